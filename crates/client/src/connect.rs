@@ -6,7 +6,10 @@ use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use liveness::{Member, Monitored};
+use proto::grpc::health::v1::HealthCheckRequest;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::watch;
@@ -15,6 +18,7 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Endpoint, Uri};
 use tonic::{Request, Status};
+use tower::{BoxError, ServiceExt};
 
 use crate::Error;
 use crate::secure::Tls;
@@ -27,23 +31,35 @@ pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// `too_many_pings`; gRPC's Go client enforces the same minimum.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 
+/// How long a TLS dial waits for the server's first bytes before it sends a request.
+const PROMPT_DELAY: Duration = Duration::from_millis(200);
+
 /// HTTP/2 flow control windows, in bytes. Large range responses and snapshots need more than the
 /// protocol's default of 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// The settings of a connection that depend on its use.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Tuning {
     /// The connection's flow control window.
     pub window_bytes: u32,
     /// Sends keepalive pings also while no call is active.
     pub pings_while_idle: bool,
+    /// The connection fails when this member hangs.
+    pub member: Option<Arc<Member>>,
 }
 
 impl Tuning {
     pub(crate) const DEFAULT: Self =
-        Self { window_bytes: CONNECTION_WINDOW_BYTES, pings_while_idle: false };
+        Self { window_bytes: CONNECTION_WINDOW_BYTES, pings_while_idle: false, member: None };
+
+    fn monitor(&self, socket: Box<dyn Socket>) -> Box<dyn Socket> {
+        match &self.member {
+            Some(member) => Box::new(Monitored::new(socket, Arc::clone(member))),
+            None => socket,
+        }
+    }
 }
 
 /// A connection to a member that adds the auth token to each request.
@@ -179,18 +195,27 @@ async fn dial_plain(
     options: &Options,
     tuning: Tuning,
 ) -> Result<tonic::transport::Channel, tonic::transport::Error> {
-    let origin = format!("http://{}", target.authority());
-    match target {
-        Target::Tcp(uri) => configure(uri.into(), options, tuning).connect().await,
-        Target::Unix(path) => {
-            let connector = tower::service_fn(move |_: Uri| {
-                let path = path.clone();
-                async move { UnixStream::connect(path).await.map(TokioIo::new) }
-            });
-            let endpoint = configure(Endpoint::from_shared(origin)?, options, tuning);
-            endpoint.connect_with_connector(connector).await
+    let endpoint = match &target {
+        Target::Tcp(uri) => uri.clone().into(),
+        Target::Unix(_) => Endpoint::from_shared(format!("http://{}", target.authority()))?,
+    };
+    let endpoint = configure(endpoint, options, &tuning);
+    // It shares the timeout among a host's addresses. A Unix socket connects or fails at once.
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(options.dial_timeout));
+    let connector = tower::service_fn(move |_: Uri| {
+        let (target, tcp, tuning) = (target.clone(), tcp.clone(), tuning.clone());
+        async move {
+            let socket: Box<dyn Socket> = match target {
+                Target::Tcp(uri) => Box::new(tcp.oneshot(uri).await?.into_inner()),
+                Target::Unix(path) => Box::new(UnixStream::connect(path).await?),
+            };
+            Ok::<_, BoxError>(TokioIo::new(tuning.monitor(socket)))
         }
-    }
+    });
+    endpoint.connect_with_connector(connector).await
 }
 
 /// Returns once the server has accepted the connection; the error is the cause of the failure.
@@ -201,25 +226,39 @@ async fn dial_tls(
     tls: &Tls,
 ) -> Result<tonic::transport::Channel, String> {
     let endpoint = Endpoint::from_shared(format!("https://{}", target.authority()));
-    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, tuning);
+    let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, &tuning);
+    let endpoint = endpoint.connect_timeout(options.dial_timeout);
     let (sender, mut verdict) = watch::channel(None);
     let tls = tls.clone();
     let connector = tower::service_fn(move |_: Uri| {
         let (target, tls, sender) = (target.clone(), tls.clone(), sender.clone());
+        let tuning = tuning.clone();
         async move {
             let stream = open(&target, 443).await.inspect_err(|error| {
-                sender.send_replace(Some(Err(error.to_string())));
+                sender.send_replace(Some(Err(go_format::go_error_text(error))));
             })?;
-            tls.handshake(target.host(), stream, sender).await.map(TokioIo::new)
+            tls.handshake(target.host(), tuning.monitor(stream), sender).await.map(TokioIo::new)
         }
     });
     let channel = endpoint.connect_with_connector(connector).await;
-    if channel.is_ok() {
-        let _ = verdict.wait_for(Option::is_some).await;
+    if let Ok(channel) = &channel {
+        tokio::select! {
+            _ = verdict.wait_for(Option::is_some) => {}
+            never = prompt(channel.clone()) => match never {},
+        }
     }
     let verdict = verdict.borrow().clone();
     verdict.transpose()?;
     channel.map_err(|error| tls::describe(&error).unwrap_or_else(|| error.to_string()))
+}
+
+/// Sends a health check to a silent server. A member that is not ready sends nothing before the
+/// first request, but does serve its status.
+async fn prompt(channel: tonic::transport::Channel) -> std::convert::Infallible {
+    tokio::time::sleep(PROMPT_DELAY).await;
+    let channel = InterceptedService::new(channel, Credentials::default());
+    let _ = crate::unary::send_once(channel, &HealthCheckRequest::default()).await;
+    std::future::pending().await
 }
 
 /// A TCP or Unix socket.
@@ -239,13 +278,11 @@ pub(crate) async fn open(target: &Target, default_port: u16) -> io::Result<Box<d
     }
 }
 
-fn configure(endpoint: Endpoint, options: &Options, tuning: Tuning) -> Endpoint {
+fn configure(endpoint: Endpoint, options: &Options, tuning: &Tuning) -> Endpoint {
     endpoint
-        .connect_timeout(options.dial_timeout)
         .http2_keep_alive_interval(options.keepalive_time.max(KEEPALIVE_TIME_MIN))
         .keep_alive_timeout(options.keepalive_timeout)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(tuning.window_bytes)
         .keep_alive_while_idle(tuning.pings_while_idle)
-        .tcp_nodelay(true)
 }

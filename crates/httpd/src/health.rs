@@ -1,8 +1,8 @@
 //! `/health`, `/livez` and `/readyz` (etcd `server/etcdserver/api/etcdhttp/health.go`).
 
 use http::StatusCode;
-use service::{Read, Service};
-use telemetry::{Counter, Gauge, Labelled, Registry};
+use service::{Read, Service, not_ready};
+use telemetry::{Counter, Gauge, Labelled, OnAbandon, Registry};
 
 use crate::query::Query;
 use crate::reply::{self, Reply};
@@ -48,11 +48,16 @@ pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Q
     } else {
         Read::Linearizable
     };
-    report(metrics, unhealthy(service, read, query).await)
+    let is_starting = service.health().is_starting;
+    let abandoned = OnAbandon::new(|| metrics.failures.inc());
+    let failure = unhealthy(service, read, query).await;
+    abandoned.disarm();
+    report(metrics, failure, is_starting)
 }
 
 /// Counts a health check and returns its response. `failure` is the reason if the check failed.
-pub(crate) fn report(metrics: &Metrics, failure: Option<String>) -> Reply {
+/// Failures are normal during a start, and are not logged then.
+pub(crate) fn report(metrics: &Metrics, failure: Option<String>, is_starting: bool) -> Reply {
     match failure {
         None => {
             metrics.success.inc();
@@ -62,7 +67,9 @@ pub(crate) fn report(metrics: &Metrics, failure: Option<String>) -> Reply {
             metrics.failures.inc();
             let body =
                 format!(r#"{{"health":"false","reason":{}}}"#, go_format::json::string(&reason));
-            tracing::warn!(output = %body, "status-code" = 503, "/health error");
+            if !is_starting {
+                tracing::warn!(output = %body, "status-code" = 503, "/health error");
+            }
             reply::error(StatusCode::SERVICE_UNAVAILABLE, &body)
         }
     }
@@ -78,7 +85,10 @@ async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option
     if read == Read::Linearizable && !state.has_leader {
         return Some("RAFT NO LEADER".to_owned());
     }
-    let error = service.try_read(read).await.err()?;
+    let error = match read {
+        Read::Linearizable if state.is_starting => not_ready(),
+        _ => service.try_read(read).await.err()?,
+    };
     Some(format!("RANGE ERROR:{}", error.message))
 }
 
@@ -101,7 +111,7 @@ impl Check {
         }
     }
 
-    async fn run<S: Service>(self, service: &S) -> Result<(), String> {
+    async fn run<S: Service>(self, service: &S, refuses_reads: bool) -> Result<(), String> {
         let read = |result: Result<(), service::Error>| {
             result.map_err(|error| format!("range error: {}", error.message))
         };
@@ -113,6 +123,7 @@ impl Check {
                 Err("not supported for learner".to_owned())
             }
             Self::DataCorruption | Self::NonLearner => Ok(()),
+            _ if refuses_reads => read(Err(not_ready())),
             Self::SerializableRead => read(service.try_read(Read::Serializable).await),
             Self::LinearizableRead => read(service.try_read(Read::Linearizable).await),
         }
@@ -167,13 +178,21 @@ pub(crate) async fn checks<S: Service>(
     if wanted.is_empty() && only.is_some() {
         return reply::not_found();
     }
+    // A starting member is alive if it can read its store, but serves no reads to clients.
+    let refuses_reads = group == Group::Readyz && service.health().is_starting;
     let mut lines = String::new();
     let mut failed = false;
     for check in wanted {
-        let (name, result) = (check.name(), check.run(service).await);
-        let status = if result.is_ok() { "success" } else { "error" };
-        metrics.result.with(&[group.name(), name]).set(f64::from(u8::from(result.is_ok())));
-        metrics.total.with(&[group.name(), name, status]).inc();
+        let name = check.name();
+        let count = |has_passed: bool| {
+            let status = if has_passed { "success" } else { "error" };
+            metrics.result.with(&[group.name(), name]).set(f64::from(u8::from(has_passed)));
+            metrics.total.with(&[group.name(), name, status]).inc();
+        };
+        let abandoned = OnAbandon::new(|| count(false));
+        let result = check.run(service, refuses_reads).await;
+        abandoned.disarm();
+        count(result.is_ok());
         match result {
             Ok(()) => lines.push_str(&format!("[+]{name} ok\n")),
             Err(error) => {
@@ -183,8 +202,10 @@ pub(crate) async fn checks<S: Service>(
         }
     }
     if failed {
-        tracing::error!(path = group.name(), reason = %lines, "status-code" = 503,
-            "Health check error");
+        if !refuses_reads {
+            tracing::error!(path = group.name(), reason = %lines, "status-code" = 503,
+                "Health check error");
+        }
         return reply::error(StatusCode::SERVICE_UNAVAILABLE, &lines);
     }
     let details = if query.first("verbose").is_some() { lines } else { String::new() };

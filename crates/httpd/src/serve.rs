@@ -17,7 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use service::stream::Boxed;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -25,7 +25,7 @@ use crate::connection::{Connection, Security};
 use crate::limits;
 use crate::linger::Lingering;
 use crate::listener::{Listener, Stream};
-use crate::multiplex::{BoxError, Driver, HttpService, RequestBody};
+use crate::multiplex::{BoxError, Driver, HttpService, RequestBody, Signals};
 use crate::preface::{self, Protocol, Rewound};
 
 /// The pause after an accept error, which could otherwise repeat immediately (no file descriptors
@@ -57,6 +57,9 @@ pub struct Limits {
     pub connections: Option<Arc<Semaphore>>,
     /// How long requests may take to finish after the stop.
     pub drain_timeout: Duration,
+    /// Until this is set, an HTTP/2 connection sends nothing before its first request. gRPC's
+    /// balancers wait for the server's SETTINGS, so they keep their calls on other members.
+    pub ready: Option<Arc<SetOnce<()>>>,
 }
 
 impl Default for Limits {
@@ -69,6 +72,7 @@ impl Default for Limits {
             ping_policy: None,
             connections: None,
             drain_timeout: limits::DRAIN_TIMEOUT,
+            ready: None,
         }
     }
 }
@@ -132,9 +136,8 @@ pub async fn serve_with_exchanges<S, B, O, E>(
 }
 
 /// Runs an HTTP/2 connection, until it closes or has drained after the stop.
-type Http2Driver = Box<
-    dyn FnOnce(Lingering<Stream>, http2::Config, HttpService, Boxed<'static, ()>) -> Served + Send,
->;
+type Http2Driver =
+    Box<dyn FnOnce(Lingering<Stream>, http2::Config, HttpService, Signals) -> Served + Send>;
 type Served = Boxed<'static, io::Result<()>>;
 /// Creates the handlers of a connection.
 type Handlers = Box<dyn Fn(Connection) -> (HttpService, Http2Driver) + Send + Sync>;
@@ -143,8 +146,8 @@ type Handlers = Box<dyn Fn(Connection) -> (HttpService, Http2Driver) + Send + Sy
 fn driver<E: Exchange>(
     open: impl FnMut(Head<'_, E::Meaning>) -> Option<E> + Send + 'static,
 ) -> Http2Driver {
-    Box::new(move |stream, config, service, stop| {
-        Box::pin(Box::new(Driver::new(stream, config, (service, Box::new(open)), stop)).run())
+    Box::new(move |stream, config, service, signals| {
+        Box::pin(Box::new(Driver::new(stream, config, (service, Box::new(open)), signals)).run())
     })
 }
 
@@ -188,7 +191,9 @@ async fn accept_until_stopped(
                         let stream = Lingering::new(stream).with_permit(permit);
                         let config = settings.http2(remote.is_tls);
                         let handlers = handlers(remote);
-                        if let Err(error) = connection(stream, config, handlers, stop).await {
+                        let ready = settings.ready.clone().filter(|ready| !ready.initialized());
+                        let served = connection(stream, config, handlers, ready, stop).await;
+                        if let Err(error) = served {
                             tracing::debug!(%error, "connection closed with an error");
                         }
                     });
@@ -242,6 +247,7 @@ async fn connection(
     mut stream: Lingering<Stream>,
     config: http2::Config,
     (service, serve_http2): (HttpService, Http2Driver),
+    ready: Option<Arc<SetOnce<()>>>,
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let deadline = Instant::now() + limits::FIRST_BYTES_TIMEOUT;
@@ -257,7 +263,8 @@ async fn connection(
         }
         Protocol::Http2 => {
             let stop = Box::pin(async move { stop_requested(&mut stop).await });
-            serve_http2(stream, config, service, stop).await
+            let ready = ready.map(|ready| Box::pin(async move { *ready.wait().await }) as _);
+            serve_http2(stream, config, service, Signals { ready, stop }).await
         }
         Protocol::Unknown => Err(io::Error::other("the client speaks neither HTTP/1 nor HTTP/2")),
     }

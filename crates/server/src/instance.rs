@@ -2,22 +2,27 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::Config;
 use diagnostics::Tracer;
 use env::Disk;
 use httpd::Limits;
 use node::{Member, Node};
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
 use crate::deployment::Deployment;
-use crate::listeners::{self, ClientListeners, Listeners};
+use crate::listeners::{self, ClientListeners, Listeners, unless_stopped};
 use crate::peers::PeerService;
 use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
 use crate::{Environment, Error, go_error_text, member, metrics};
+
+/// How long client connections stay in the backlog of a member that is not ready. Most starts take
+/// less, so a script's first health check succeeds, as with Go etcd.
+const START_GRACE: Duration = Duration::from_secs(1);
 
 /// The reason that a running instance has to exit.
 pub enum ExitReason {
@@ -34,8 +39,8 @@ pub enum ExitReason {
 /// A running member with its listeners.
 pub struct Instance {
     member: Member,
-    /// Turns true when the client listeners accept connections.
-    is_serving: watch::Receiver<bool>,
+    /// Set once the member serves all requests.
+    ready: Arc<SetOnce<()>>,
     api: Arc<api::Server>,
     tracer: Option<Tracer>,
     /// Closes the client listeners.
@@ -81,9 +86,10 @@ impl Instance {
             never = peers.refuse_connections(), if is_first_start => match never {},
         };
         let node = member.node().clone();
-        let deployment = Deployment::new(&clients, &peers, &metrics, &security);
+        let deployment = Deployment::new(config, disk, &clients, &peers, &metrics, &security);
         let api = api::Server::new(node.clone(), member::api_settings(config));
-        let api = Arc::new(api.with_deployment(deployment));
+        let ready = Arc::new(SetOnce::new());
+        let api = Arc::new(api.with_deployment(deployment).starting_until(Arc::clone(&ready)));
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);
         let console = crate::console_source::console(config, &node, &api);
         let optional = OptionalHandlers { v2, console, tracer: tracer.clone() };
@@ -98,20 +104,18 @@ impl Instance {
         let serve_peers = peers.serve_peers(service, limits.clone(), others_closed.clone());
         other_tasks.spawn_on(serve_peers, peer_runtime);
 
-        // Serve clients, once the member has published itself to its cluster.
+        // Serve clients and metrics.
         let mut client_tasks = JoinSet::new();
-        let (serving, is_serving) = watch::channel(false);
         let (close_clients, clients_closed) = watch::channel(false);
-        let client_limits = Limits { drain_timeout: config.request_timeout(), ..limits.clone() };
-        let serve_clients = clients.serve(routes.clone(), client_limits, clients_closed.clone());
-        client_tasks.spawn(serve_when_ready(node, serve_clients, serving, clients_closed));
-
-        // Serve metrics.
+        let drain_timeout = config.request_timeout();
+        let client_limits = Limits { drain_timeout, ready: Some(ready.clone()), ..limits.clone() };
+        let serve = clients.serve(routes.clone(), client_limits, clients_closed.clone());
+        client_tasks.spawn(serve_clients(node, serve, Arc::clone(&ready), clients_closed));
         other_tasks.spawn(metrics.serve_metrics(routes, limits, others_closed));
 
         Ok(Self {
             member,
-            is_serving,
+            ready,
             api,
             tracer,
             close_clients,
@@ -129,9 +133,8 @@ impl Instance {
     ) -> ExitReason {
         let node = self.member.node();
         let report_ready = async {
-            if self.is_serving.wait_for(|is_serving| *is_serving).await.is_ok() {
-                on_ready();
-            }
+            self.ready.wait().await;
+            on_ready();
             std::future::pending().await
         };
         tokio::select! {
@@ -154,7 +157,7 @@ impl Instance {
     pub async fn stop_gracefully(mut self, reason: &ExitReason) -> Result<(), Error> {
         let node = self.member.node().clone();
         let is_requested = matches!(reason, ExitReason::Requested);
-        if is_requested && *self.is_serving.borrow() {
+        if is_requested && self.ready.initialized() {
             node.cluster().transfer_leadership().await;
         }
         if !is_requested {
@@ -204,18 +207,24 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
     }
 }
 
-/// Runs `serve` once the member is ready, unless the client listeners are closed first.
-async fn serve_when_ready(
+/// Sets `ready` once the member has published itself to its cluster. Runs `serve` from then on, or
+/// after [`START_GRACE`].
+async fn serve_clients(
     node: Node,
     serve: impl Future<Output = ()>,
-    is_serving: watch::Sender<bool>,
-    mut is_closed: watch::Receiver<bool>,
+    ready: Arc<SetOnce<()>>,
+    closed: watch::Receiver<bool>,
 ) {
-    tokio::select! {
-        () = node.ready() => {}
-        _ = is_closed.wait_for(|is_closed| *is_closed) => return,
-    }
-    tracing::info!("ready to serve client requests");
-    is_serving.send_replace(true);
-    serve.await;
+    let set_ready = async {
+        node.ready().await;
+        // Before the line, because a probe that follows it must succeed.
+        let _ = ready.set(());
+        tracing::info!("ready to serve client requests");
+    };
+    let serve = async {
+        if unless_stopped(closed.clone(), tokio::time::timeout(START_GRACE, ready.wait())).await {
+            serve.await;
+        }
+    };
+    tokio::join!(unless_stopped(closed.clone(), set_ready), serve);
 }

@@ -128,14 +128,20 @@ impl Listeners {
         limits: Limits,
         stop: watch::Receiver<bool>,
     ) {
-        let mut tasks = JoinSet::new();
+        let (mut tasks, mut all_urls) = (JoinSet::new(), Vec::new());
         for Bound { urls, listener, security } in self.0 {
-            urls.iter().for_each(|url| log_serving(traffic, url));
+            all_urls.extend(urls);
             let routes = routes.clone();
             let handlers = move |connection| routes.handlers(traffic, connection);
             let (limits, stop) = (limits.clone(), stop.clone());
             tasks.spawn(httpd::serve_with_exchanges(listener, security, handlers, limits, stop));
         }
+        // Tools take these lines for a sign of readiness.
+        let is_ready = match &limits.ready {
+            Some(ready) => unless_stopped(stop, ready.wait()).await,
+            None => true,
+        };
+        all_urls.iter().filter(|_| is_ready).for_each(|url| log_serving(traffic, url));
         while tasks.join_next().await.is_some() {}
     }
 }
@@ -167,8 +173,15 @@ impl ClientListeners {
 
     /// Serves clients until `stop` turns true.
     pub async fn serve(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
-        let connections = Some(Arc::new(Semaphore::new(self.connections_max)));
-        let limits = Limits { connections, ..limits };
+        let permits = u32::try_from(self.connections_max).unwrap_or(u32::MAX);
+        let connections = Arc::new(Semaphore::new(permits as usize));
+        let limits = Limits { connections: Some(Arc::clone(&connections)), ..limits };
+        // A WebSocket outlives the task of its connection, but keeps its permit.
+        let (mut stopped, drain_timeout) = (stop.clone(), limits.drain_timeout);
+        let websockets_closed = async move {
+            let _ = stopped.wait_for(|stop| *stop).await;
+            let _ = tokio::time::timeout(drain_timeout, connections.acquire_many(permits)).await;
+        };
         let traffic = if self.http.0.is_empty() { Traffic::GrpcAndHttp } else { Traffic::Grpc };
         // In Go, `net/http` serves the TLS connections of a shared listener, and allows all pings.
         let includes_tls = traffic == Traffic::Grpc;
@@ -177,14 +190,27 @@ impl ClientListeners {
         tokio::join!(
             self.grpc.serve(traffic, routes.clone(), grpc_limits, stop.clone()),
             self.http.serve(Traffic::Http, routes, limits, stop),
+            websockets_closed,
         );
+    }
+}
+
+/// Waits for `event`. Returns `false` if `stop` turns true first.
+pub async fn unless_stopped(mut stop: watch::Receiver<bool>, event: impl Future) -> bool {
+    tokio::select! {
+        biased;
+        _ = stop.wait_for(|stop| *stop) => false,
+        _ = event => true,
     }
 }
 
 /// The connection limits that the flags set.
 pub fn limits(config: &Config) -> Limits {
     Limits {
-        concurrent_streams_max: config.max_concurrent_streams,
+        concurrent_streams_max: match config.max_concurrent_streams {
+            0 => u32::MAX,
+            streams => streams,
+        },
         ping_interval: config.client_pings.interval,
         ping_timeout: config.client_pings.timeout,
         ..Limits::default()

@@ -1,5 +1,14 @@
 //! The data that the health and version endpoints need from a member.
 
+use proto::error::{Code, Status};
+
+/// The error of a member that [is starting](Health::is_starting).
+#[must_use]
+pub fn not_ready() -> Status {
+    let text = "etcdserver: not ready: the member has not caught up with a quorum since its start";
+    Status::new(Code::Unavailable, text)
+}
+
 /// A snapshot of a member's health.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Health {
@@ -7,6 +16,8 @@ pub struct Health {
     pub alarms: Vec<&'static str>,
     /// The member knows a leader.
     pub has_leader: bool,
+    /// The member is not ready yet, and only reports on itself.
+    pub is_starting: bool,
     /// The member is a learner.
     pub is_learner: bool,
     /// The member defragments, and clients should prefer other members.

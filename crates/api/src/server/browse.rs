@@ -83,6 +83,7 @@ impl Server {
         + Send
         + 'static,
     ) -> Result<T, Error> {
+        self.check_ready()?;
         let principal = self.authorize(caller, Rule::LearnerToo).await?;
         let (node, identity) = (self.node.clone(), principal.identity.clone());
         let work = move || {

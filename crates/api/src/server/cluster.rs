@@ -8,14 +8,19 @@ use types::MemberId;
 
 use crate::server::Server;
 use crate::server::authorize::Principal;
-use service::Error;
+use service::{Error, Method};
 
 pub(crate) async fn list(
     server: &Server,
-    _: &Principal,
+    principal: &Principal,
     request: pb::MemberListRequest,
 ) -> Result<pb::MemberListResponse, Error> {
     if request.linearizable {
+        if server.is_starting() {
+            server.wait_until_ready().await?;
+            // The caller's rights may have changed in the meantime.
+            server.admit(&principal.caller, Method::MemberList).await?;
+        }
         server.node.linearize().await?;
     }
     let members = server.node.view().cluster.members().map(to_wire).collect();

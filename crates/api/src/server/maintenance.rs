@@ -40,6 +40,7 @@ pub(crate) async fn status(
     let (raft, sizes) = (server.node.raft(), server.node.maintenance().sizes());
     let no_leader = (raft.leader == MemberId(0)).then(|| EtcdError::NoLeader.text().to_owned());
     let alarms = view.alarms.of_kind(AlarmType::None.into());
+    let not_ready = server.check_ready().err().map(|error| error.message.into_owned());
     let downgrade = view.cluster.downgrade();
     Ok(pb::StatusResponse {
         header: server.header(view.read.revision()),
@@ -49,7 +50,11 @@ pub(crate) async fn status(
         raft_index: raft.committed.get(),
         raft_term: raft.term.get(),
         raft_applied_index: view.index.get(),
-        errors: no_leader.into_iter().chain(alarms.iter().map(alarm_text)).collect(),
+        errors: no_leader
+            .into_iter()
+            .chain(not_ready)
+            .chain(alarms.iter().map(alarm_text))
+            .collect(),
         db_size_in_use: sizes.referenced() as i64,
         is_learner: server.node.is_learner(),
         storage_version: schema_version(server).map_or_else(String::new, |v| v.to_string()),
@@ -166,6 +171,7 @@ pub(crate) fn health(server: &Server) -> Health {
     Health {
         alarms: alarms.iter().map(name).collect(),
         has_leader: server.node.has_leader(),
+        is_starting: server.is_starting(),
         is_learner: server.node.is_learner(),
         is_defragmenting: *server.node.maintenance().reported_defrag().borrow(),
     }

@@ -26,7 +26,7 @@ const READ_BYTES_MAX: usize = 64 << 10;
 const WRITE_BYTES_MAX: usize = 1 << 20;
 /// The most buffers in one vectored write.
 const SLICES_MAX: usize = 64;
-/// The key that the timer and the stop signal wake.
+/// The key that the timer and the signals wake.
 const CONTROL: usize = usize::MAX;
 
 thread_local! {
@@ -37,7 +37,15 @@ thread_local! {
 
 /// Returns the exchange of a request that does not go to the HTTP service.
 type Open<E> = Box<dyn FnMut(Head<'_, <E as Exchange>::Meaning>) -> Option<E> + Send>;
-type Stop = Pin<Box<dyn Future<Output = ()> + Send>>;
+type Signal = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The events of the server that concern a connection.
+pub(crate) struct Signals {
+    /// Output is withheld until this resolves or a request arrives.
+    pub(crate) ready: Option<Signal>,
+    /// Begins a graceful shutdown.
+    pub(crate) stop: Signal,
+}
 
 /// An HTTP/2 connection with its socket and its requests.
 pub(crate) struct Driver<E: Exchange> {
@@ -54,20 +62,21 @@ pub(crate) struct Driver<E: Exchange> {
     /// The timer's deadline, while it runs.
     armed: Option<Instant>,
     /// `None` once it has resolved.
-    stop: Option<Stop>,
+    stop: Option<Signal>,
+    /// Present while output is withheld.
+    ready: Option<Signal>,
     has_input_ended: bool,
     /// TLS may hold written bytes back until a flush.
     needs_flush: bool,
 }
 
 impl<E: Exchange> Driver<E> {
-    /// Takes over a socket from which the preface has been read. Once `stop` resolves, the
-    /// connection shuts down gracefully.
+    /// Takes over a socket from which the preface has been read.
     pub(crate) fn new(
         socket: Lingering<Stream>,
         config: Config,
         (http, open): (HttpService, Open<E>),
-        stop: Stop,
+        Signals { ready, stop }: Signals,
     ) -> Self {
         let (now, woken) = (Instant::now(), WokenList::default());
         let mut driver = Self {
@@ -82,6 +91,7 @@ impl<E: Exchange> Driver<E> {
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             armed: None,
             stop: Some(stop),
+            ready,
             has_input_ended: false,
             needs_flush: false,
         };
@@ -121,7 +131,7 @@ impl<E: Exchange> Driver<E> {
         if self.connection.closed().is_none() {
             self.scheduler.run(&mut self.connection);
         }
-        let has_output = self.poll_write(context)? == Poll::Ready(false);
+        let has_output = self.ready.is_none() && self.poll_write(context)? == Poll::Ready(false);
         if self.connection.has_events() {
             self.dispatch(&[], now);
         }
@@ -165,6 +175,7 @@ impl<E: Exchange> Driver<E> {
         while let Some(event) = self.connection.next_event(&mut input, now) {
             match event {
                 Event::Request { stream, end } => {
+                    self.ready = None;
                     let head = self.connection.head();
                     let handler = match (self.open)(head) {
                         Some(exchange) => Handler::Direct(exchange),
@@ -194,11 +205,13 @@ impl<E: Exchange> Driver<E> {
         self.woken_keys = keys;
     }
 
-    /// Handles the stop signal and the timer.
+    /// Handles the signals and the timer.
     fn poll_control(&mut self) {
         self.control.rearm();
         let mut context = Context::from_waker(self.control.get());
+        drop(self.ready.take_if(|ready| ready.as_mut().poll(&mut context).is_ready()));
         if self.stop.take_if(|stop| stop.as_mut().poll(&mut context).is_ready()).is_some() {
+            self.ready = None;
             self.connection.shut_down(Instant::now());
         }
         if self.armed.take_if(|_| self.timer.as_mut().poll(&mut context).is_ready()).is_some() {

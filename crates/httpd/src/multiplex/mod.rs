@@ -19,4 +19,4 @@ mod tests;
 
 pub use body::RequestBody;
 pub(crate) use bridge::{BoxError, HttpService};
-pub(crate) use driver::Driver;
+pub(crate) use driver::{Driver, Signals};

@@ -17,6 +17,7 @@ mod first_start;
 mod force_new_cluster;
 mod join;
 mod new_cluster;
+pub(crate) mod recovered;
 mod replay;
 mod resolve;
 mod restart;

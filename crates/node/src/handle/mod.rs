@@ -11,7 +11,7 @@ use auth::Identity;
 use env::Monotonic;
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
-use types::{ClusterId, MemberId, Term};
+use types::{ClusterId, Index, MemberId, Term};
 
 use crate::cluster::ClusterService;
 use crate::inspection::InspectionService;
@@ -51,11 +51,13 @@ struct Inner {
     tokens: TokenService,
     v2: V2Service,
     repair: RepairSource,
+    /// No later entry of the recovered raft log restricts access.
+    auth_index: Index,
 }
 
 impl Node {
     /// Builds the services over the shared state.
-    pub(crate) fn new(owners: &Owners, options: &Options) -> Self {
+    pub(crate) fn new(owners: &Owners, options: &Options, auth_index: Index) -> Self {
         let raft = Arc::new(RaftClient::new(owners));
         let maintenance = MaintenanceService::new(owners, &raft);
         Self(Arc::new(Inner {
@@ -71,6 +73,7 @@ impl Node {
             repair: RepairSource::new(owners, &raft, &maintenance),
             maintenance,
             raft,
+            auth_index,
         }))
     }
 
@@ -254,6 +257,14 @@ impl Node {
     /// Resolves once the member has published its name and client URLs, and may serve clients.
     pub async fn ready(&self) {
         self.0.lifecycle.ready().await;
+    }
+
+    /// Whether the view grants no access that was revoked before this member stopped, or before it
+    /// was added. Only needed until the member is [ready](Self::ready).
+    #[must_use]
+    pub fn has_recovered_auth(&self) -> bool {
+        self.0.state.applied() >= self.0.auth_index.max(Index(1))
+            && self.view().cluster.is_member(self.0.context.member_id())
     }
 
     /// Resolves shortly after this member is removed from the cluster. The delay lets its last

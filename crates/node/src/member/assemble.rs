@@ -11,6 +11,7 @@ use snap::Snapshots;
 use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
 
+use crate::bootstrap::recovered::auth_index;
 use crate::bootstrap::{BootContext, Booted, check_cluster, lost_marker};
 use crate::database::{self, Loaded};
 use crate::environment::Env;
@@ -64,6 +65,7 @@ async fn assemble_once(
         "applied-index" = booted.applied.get(), "starting member");
 
     let raft = raft_core(options, env, &booted)?;
+    let auth_index = auth_index(&booted.storage);
     let at = (booted.applied_term, booted.conf_state);
     let Loaded { applier, compaction } = database::load(
         options,
@@ -106,7 +108,7 @@ async fn assemble_once(
         commit: CommitDriver::new(CommitCore::new(booted.committer), &owners),
         watch: WatchDriver::new(&owners),
     };
-    Ok(Assembled { node: Node::new(&owners, options), owners, drivers })
+    Ok(Assembled { node: Node::new(&owners, options, auth_index), owners, drivers })
 }
 
 /// Starts the raft transport and adds the known members as its peers.

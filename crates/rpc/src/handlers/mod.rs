@@ -37,6 +37,12 @@ pub(crate) fn start(
         Method::Txn => request.unary(Service::txn),
         Method::Watch => Ok(Box::pin(watch::open(request.scope))),
         Method::LeaseKeepAlive => Ok(Box::pin(keep_alive::open(request.scope))),
+        // Not `NOT_SERVING`: clients take any status as a sign that requests are served.
+        Method::HealthCheck | Method::HealthList | Method::HealthWatch
+            if request.scope.service().health().is_starting =>
+        {
+            Ok(Box::pin(std::future::ready(Err(service::not_ready()))))
+        }
         Method::HealthCheck => health::check(&request.scope, request.message),
         Method::HealthList => health::list(&request.scope, request.message),
         Method::HealthWatch => health::watch(request.scope, request.message),
