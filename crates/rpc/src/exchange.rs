@@ -39,7 +39,7 @@ enum State {
     Refused(Status),
     /// Waits for the request message, and then for the end of the body.
     Receiving(Method, Option<Bytes>),
-    Running(ReplyFuture),
+    Running(Kind, ReplyFuture),
     Streaming(ResponseStream),
 }
 
@@ -82,10 +82,19 @@ impl GrpcExchange {
                     if has_request {
                         call.received();
                     }
-                    State::Running(future)
+                    State::Running(method.kind(), future)
                 }
-                State::Running(future) => {
-                    let reply = ready!(future.as_mut().poll(context))?;
+                State::Running(kind, future) => {
+                    let reply = future.as_mut().poll(context)?;
+                    if let (Kind::Unary, Some(call)) = (*kind, &mut self.call) {
+                        if reply.is_ready() {
+                            // As in Go, the client's download is not part of the call.
+                            call.finish(Code::Ok);
+                        } else if let Some(timeout) = self.timeout {
+                            call.waits(timeout);
+                        }
+                    }
+                    let reply = ready!(reply);
                     connection.send_headers(stream, block::GRPC_HEADERS, false);
                     self.has_sent_headers = true;
                     match reply {

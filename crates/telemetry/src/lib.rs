@@ -12,10 +12,12 @@
 //! [`json_strings`]). The field `zap-level` overrides the level's name, because `tracing` has no
 //! level above `error`.
 
+mod abandon;
 mod log;
 mod metric;
 mod settings;
 
+pub use abandon::OnAbandon;
 pub use log::{
     Format, Level, LevelHandle, Logger, LoggerOptions, Record, Sink, TimeSource, Timestamp,
     UnknownLevel, json_strings,

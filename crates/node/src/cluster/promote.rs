@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use membership::{Change, Member, reconfiguration};
 use proto::error::{Error as EtcdError, Status};
+use telemetry::OnAbandon;
 use types::MemberId;
 
 use super::ClusterService;
@@ -63,7 +64,9 @@ impl ClusterService {
 
     /// Promotes a learner as the leader.
     pub(crate) async fn promote_as_leader(&self, id: MemberId) -> Result<Vec<Member>, Status> {
+        let abandoned = OnAbandon::new(|| self.context.metrics().not_promoted("context canceled"));
         let promoted = self.try_promote(id).await;
+        abandoned.disarm();
         match &promoted {
             Ok(_) => self.context.metrics().promoted(),
             Err(error) if *error == EtcdError::NotLeader.into() => {}

@@ -92,7 +92,7 @@ impl Requests {
                 .gauge("etcd_server_proposals_pending", "Proposals waiting for their result."),
             failed: registry.counter(
                 "etcd_server_proposals_failed_total",
-                "Proposals that were rejected or timed out.",
+                "Proposals that were rejected, timed out or were abandoned.",
             ),
             late_reads: registry.counter(
                 "etcd_server_slow_read_indexes_total",
@@ -100,7 +100,7 @@ impl Requests {
             ),
             failed_reads: registry.counter(
                 "etcd_server_read_indexes_failed_total",
-                "Linearizable reads that failed before they were confirmed.",
+                "Linearizable reads that failed or were abandoned before they were confirmed.",
             ),
         }
     }
@@ -116,7 +116,7 @@ impl Requests {
         self.proposals.observe(kind, took, success);
     }
 
-    /// Counts a proposal that was rejected or timed out.
+    /// Counts a proposal that was rejected, timed out or was abandoned.
     pub(crate) fn gave_up(&self) {
         self.failed.inc();
     }

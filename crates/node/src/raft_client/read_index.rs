@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::error::{Error as EtcdError, Status};
+use telemetry::OnAbandon;
 use tokio::sync::oneshot;
 use types::Index;
 
@@ -55,6 +56,7 @@ impl RaftClient {
         confirmed: impl Future<Output = Result<(), Status>>,
     ) -> Result<(), Status> {
         let timeout = self.context.settings().request_timeout;
+        let failure = OnAbandon::new(|| self.context.metrics().requests.failed_read());
         let confirmed = tokio::select! {
             biased;
             confirmed = self.context.timeout(timeout, confirmed) => {
@@ -62,8 +64,8 @@ impl RaftClient {
             }
             () = self.lifecycle.stopped() => Err(EtcdError::Stopped.into()),
         };
-        if confirmed.is_err() {
-            self.context.metrics().requests.failed_read();
+        if confirmed.is_ok() {
+            failure.disarm();
         }
         confirmed
     }

@@ -6,7 +6,7 @@ mod waiters;
 
 pub(crate) use self::inbox::{Inbox, PushError, Urgency, WakeOn};
 pub(crate) use self::published::Published;
-pub(crate) use self::waiters::Waiters;
+pub(crate) use self::waiters::{Waiter, Waiters};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -3,11 +3,12 @@
 //! A call that does not parse or names no method is rejected earlier and is not counted.
 //!
 //! Invariants: for each method, calls started ≥ calls handled. A [`Call`] is counted as handled
-//! exactly once, with its final code, or as `Canceled` if it is dropped before it has one.
+//! exactly once, with its final code, or as abandoned if it is dropped before it has one:
+//! `DeadlineExceeded` near its deadline, and otherwise `Canceled`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use proto::error::Code;
 use service::Method;
@@ -36,6 +37,9 @@ const CODES: [&str; 17] = [
 
 /// The bucket bounds of the latency histogram, in seconds.
 const HANDLING_BOUNDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+
+/// The longest time before its deadline at which an abandoned call counts as timed out.
+const DEADLINE_SLACK_MAX: Duration = Duration::from_millis(500);
 
 /// What `/metrics` shows of a method before its first call.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -111,12 +115,23 @@ type Labels = [(&'static str, &'static str); 3];
 /// A call in progress. It is counted as handled when it is dropped.
 pub struct Call {
     counts: Arc<Counts>,
-    code: Code,
-    /// The start time, if the latency histogram is enabled.
+    code: Option<Code>,
+    /// The start time, while the call is timed for the latency histogram.
     started_at: Option<Instant>,
+    /// From this time on, a client that leaves has timed out.
+    times_out_at: Option<Instant>,
 }
 
 impl Call {
+    /// Notes the client's timeout, when the call first has to wait. The client's timer started
+    /// before the server's, so it usually cancels the call just before the server would expire it.
+    pub(crate) fn waits(&mut self, timeout: Duration) {
+        if self.times_out_at.is_none() {
+            let slack = (timeout / 10).min(DEADLINE_SLACK_MAX);
+            self.times_out_at = Instant::now().checked_add(timeout - slack);
+        }
+    }
+
     /// Counts a request message.
     pub fn received(&self) {
         self.counts.received.inc();
@@ -133,18 +148,24 @@ impl Call {
         self.counts.sent.add(sent);
     }
 
-    /// Sets the status that the call is counted with.
-    pub const fn finish(&mut self, code: Code) {
-        self.code = code;
+    /// Sets the status that the call is counted with, and stops timing it. A later status replaces
+    /// an earlier one.
+    pub fn finish(&mut self, code: Code) {
+        self.code = Some(code);
+        if let (Some(started_at), Some(times)) = (self.started_at.take(), self.counts.times.get()) {
+            times.histogram(self.counts.labels).observe_duration(started_at.elapsed());
+        }
     }
 }
 
 impl Drop for Call {
     fn drop(&mut self) {
-        if let (Some(started_at), Some(times)) = (self.started_at, self.counts.times.get()) {
-            times.histogram(self.counts.labels).observe_duration(started_at.elapsed());
-        }
-        match self.code {
+        let code = self.code.unwrap_or_else(|| match self.times_out_at {
+            Some(time) if time <= Instant::now() => Code::DeadlineExceeded,
+            _ => Code::Canceled,
+        });
+        self.finish(code);
+        match code {
             Code::Ok => self.counts.succeeded.inc(),
             code => self.counts.fail(code),
         }
@@ -232,7 +253,7 @@ impl Calls {
         let counts = Arc::clone(&self.0[method as usize]);
         counts.started.inc();
         let started_at = counts.times.get().map(|_| Instant::now());
-        Call { counts, code: Code::Canceled, started_at }
+        Call { counts, code: None, started_at, times_out_at: None }
     }
 }
 

@@ -16,19 +16,21 @@ use crate::scope::Scope;
 pub struct ForeignCall {
     scope: Arc<Scope>,
     method: Method,
-    call: Call,
+    /// `None` until a single request has been read: its upload is not part of the call.
+    call: Option<Call>,
     /// Set while a unary call is served.
     stats: Option<Stats>,
 }
 
 impl ForeignCall {
     pub(crate) fn start(scope: Arc<Scope>, method: Method) -> Self {
-        Self { call: scope.shared.calls.start(method), scope, method, stats: None }
+        let call = (method.kind() == Kind::BidiStream).then(|| scope.shared.calls.start(method));
+        Self { call, scope, method, stats: None }
     }
 
     /// Counts a request message, whose protobuf encoding is `encoded`.
     pub fn received(&mut self, request: &dyn Any, encoded: Bytes) {
-        self.call.received();
+        self.call.get_or_insert_with(|| self.scope.shared.calls.start(self.method)).received();
         if self.method.kind() == Kind::Unary {
             self.stats = Some(Stats::begin(Arc::clone(&self.scope), self.method, request, encoded));
         } else {
@@ -38,7 +40,7 @@ impl ForeignCall {
 
     /// Counts a response message that has `bytes` in protobuf.
     pub fn sent(&mut self, response: &dyn Any, bytes: usize) {
-        self.call.sent();
+        self.call.iter().for_each(Call::sent);
         match self.stats.take() {
             Some(mut stats) => {
                 stats.replied(response);
@@ -50,7 +52,9 @@ impl ForeignCall {
 
     /// Sets the status that the call is counted with.
     pub fn finish(&mut self, code: Code) {
-        self.call.finish(code);
+        if let Some(call) = &mut self.call {
+            call.finish(code);
+        }
         self.stats = None;
     }
 }

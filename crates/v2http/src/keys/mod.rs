@@ -14,7 +14,7 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use node::{Node, V2Error};
 use service::{Caller, Service};
-use telemetry::Registry;
+use telemetry::{OnAbandon, Registry};
 use v2store::{Action, Code, Error, Event, KEYS_PREFIX};
 
 pub use self::form::Form;
@@ -54,11 +54,16 @@ impl<S: Service> Keys<S> {
         };
         let is_quorum = parsed.request.method == v2store::Method::QuorumGet;
         let method = if is_quorum { "QGET" } else { head.method.as_str() };
+        let count_failure =
+            |code: Code| self.metrics.failed.with(&[method, &code.http_status().to_string()]).inc();
         let result = if let Some(wait) = parsed.wait {
             self.wait(&parsed.request, wait)
         } else {
             self.metrics.received.with(&[method]).inc();
-            self.execute(parsed).await.inspect(|_| {
+            let abandoned = OnAbandon::new(|| count_failure(Code::RaftInternal));
+            let result = self.execute(parsed).await;
+            abandoned.disarm();
+            result.inspect(|_| {
                 let elapsed = self.node.now().since(started);
                 self.metrics.seconds.with(&[method]).observe_duration(elapsed);
             })
@@ -67,7 +72,7 @@ impl<S: Service> Keys<S> {
             if error.cause.starts_with(KEYS_PREFIX) {
                 error.cause.drain(..KEYS_PREFIX.len());
             }
-            self.metrics.failed.with(&[method, &error.code.http_status().to_string()]).inc();
+            count_failure(error.code);
             Failure::Store(error).into_reply()
         })
     }

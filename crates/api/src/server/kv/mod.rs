@@ -12,6 +12,7 @@ pub(crate) use self::range_stream::open as range_stream;
 use std::sync::Arc;
 
 use apply::{NestedCost, Response};
+use env::Monotonic;
 use mvcc::{Counts, LargeRange, ReadView};
 use node::{ApplyResult, ReadKind, Slow};
 use prost::Message;
@@ -20,6 +21,7 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, AlarmType, InternalRaftRequest};
 use proto::raw;
 use proto::redacted::Redacted;
+use telemetry::OnAbandon;
 
 use self::large_range::LargeResponse;
 use crate::server::Server;
@@ -86,7 +88,9 @@ async fn serve_range(
     check::range(&request)?;
     let start = server.node.now();
     let request = Arc::new(request);
+    let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Range, start, &*request));
     let mut response = read_range(server, principal, &request, run).await;
+    abandoned.disarm();
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.redacted(),
@@ -97,6 +101,16 @@ async fn serve_range(
         server.fill_header(response.header());
     }
     response
+}
+
+/// Records a read whose client has left as failed, and warns if it was slow.
+#[cold]
+fn count_abandoned(server: &Server, kind: ReadKind, start: Monotonic, request: &impl Redacted) {
+    server.node.metrics().requests.read(kind, server.node.now().since(start), false, || Slow {
+        request: request.redacted(),
+        response: String::new(),
+        error: Some("context canceled".to_owned()),
+    });
 }
 
 async fn read_range(
@@ -223,7 +237,9 @@ async fn read_txn(
     let request = Arc::new(request);
     let run: Run<pb::TxnRequest, _> =
         |view, request, _| view.txn(request).map(|applied| (applied.response, applied.counts));
+    let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Txn, start, &*request));
     let response = server.read(principal, ReadKind::Txn, &request, run).await;
+    abandoned.disarm();
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Txn, took, response.is_ok(), || Slow {
         request: request.redacted(),
@@ -274,7 +290,9 @@ pub(crate) async fn try_read(server: &Server, read: Read) -> Result<(), Error> {
             server.timed(ReadKind::Range, || read_one(&server.node.view().read, &request, None));
         response.map(|_| ()).map_err(|error| read_error(&server.node, error))
     };
+    let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Range, start, &request));
     let response = response.await;
+    abandoned.disarm();
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.redacted(),

@@ -478,10 +478,10 @@ impl<R> RaftCore<R> {
             id
         } else if self.reads.is_late(now) || (self.leader_changed && self.reads.is_in_flight()) {
             let (id, is_late) = (self.ids.next(), self.reads.is_late(now));
+            actions.extend(is_late.then_some(RaftAction::LateRead));
             if !self.reads.retry(id, now) {
                 return;
             }
-            actions.extend(is_late.then_some(RaftAction::LateRead));
             id
         } else {
             return;
