@@ -27,7 +27,7 @@ pub const MARKS: [&str; 20] = [
     "index: a leaf is split",
     "lease: a checkpoint is proposed",
     "lease: a checkpoint is reset by a renewal",
-    "lease: deadlines are spread",
+    "lease: expiry has a backlog",
     "quota: exceeded by an applied request",
     "quota: no room for a proposal",
     "quota: refused under the alarm",

@@ -20,15 +20,11 @@ use env::Monotonic;
 use proto::etcdserverpb::LeaseCheckpoint;
 use types::{LeaseId, Term};
 
-use crate::{Error, Lease, spread};
+use crate::clock::LeaseClock;
+use crate::{Error, Lease};
 
 /// How often the caller polls for expired leases and due checkpoints.
 pub const LOOP_INTERVAL: Duration = Duration::from_millis(500);
-/// The maximum number of leases that a leader revokes per second; half as many per
-/// [`LOOP_INTERVAL`].
-pub const REVOKES_PER_SECOND: usize = 1000;
-/// The maximum number of revokes that the caller has in flight.
-pub const REVOKES_IN_FLIGHT_MAX: usize = 16;
 /// The retry interval after which an expired lease that still exists is reported again.
 pub const REVOKE_INTERVAL: Duration = Duration::from_secs(3);
 /// The default interval between checkpoints of a lease's remaining TTL.
@@ -44,17 +40,11 @@ pub struct Options {
     pub checkpoint_interval: Option<Duration>,
     /// The retry interval after which an expired lease that still exists is reported again.
     pub revoke_interval: Duration,
-    /// The revoke rate for which a promotion spreads the deadlines.
-    pub revokes_per_second: usize,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self {
-            checkpoint_interval: None,
-            revoke_interval: REVOKE_INTERVAL,
-            revokes_per_second: REVOKES_PER_SECOND,
-        }
+        Self { checkpoint_interval: None, revoke_interval: REVOKE_INTERVAL }
     }
 }
 
@@ -78,6 +68,8 @@ pub enum Renewal {
 /// The leader's expiry time for each lease.
 pub struct Deadlines {
     options: Options,
+    /// All stored times are by this clock.
+    clock: LeaseClock,
     /// The term of the promotion, or `None` if this member is not the primary.
     term: Option<Term>,
     leases: BTreeMap<LeaseId, Deadline>,
@@ -103,6 +95,7 @@ impl Deadlines {
     pub const fn new(options: Options) -> Self {
         Self {
             options,
+            clock: LeaseClock::UNLIMITED,
             term: None,
             leases: BTreeMap::new(),
             queue: BTreeSet::new(),
@@ -125,7 +118,6 @@ impl Deadlines {
 
     /// Starts tracking deadlines as the leader of `term`. Each lease gets its full remaining TTL
     /// plus `extend` (an election timeout), since the previous leader may have just renewed it.
-    /// Clustered deadlines are spread out.
     pub fn promote(
         &mut self,
         term: Term,
@@ -133,27 +125,16 @@ impl Deadlines {
         leases: impl IntoIterator<Item = Lease>,
         extend: Duration,
     ) {
+        let now = self.clock.read(now);
         self.demote();
         self.term = Some(term);
-        let mut all: Vec<(Duration, Lease)> = leases
-            .into_iter()
-            .map(|lease| (extend + seconds(lease.seconds_at_promotion()), lease))
-            .collect();
-        all.sort_by_key(|(left, lease)| (*left, lease.id));
-        let mut delays = Vec::new();
-        if all.len() >= self.options.revokes_per_second {
-            env::cover!("lease: deadlines are spread");
-            let remaining: Vec<Duration> = all.iter().map(|(left, _)| *left).collect();
-            delays = spread::delays(&remaining, self.options.revokes_per_second);
-        }
-        for (position, (left, lease)) in all.into_iter().enumerate() {
-            let delay = delays.get(position).copied().unwrap_or_default();
+        for lease in leases {
             env::planted!("lease-deadlines-kept", {
                 if self.leases.contains_key(&lease.id) {
                     continue;
                 }
             });
-            self.insert(now, lease, now + left + delay);
+            self.insert(now, lease, now + extend + seconds(lease.seconds_at_promotion()));
         }
     }
 
@@ -166,26 +147,35 @@ impl Deadlines {
         self.checkpoints.clear();
     }
 
+    /// Lets leases age by at most `allowance` until the next call. Returns the time since the
+    /// previous call during which they did not age.
+    pub fn run_for(&mut self, now: Monotonic, allowance: Duration) -> Duration {
+        self.clock.run_for(now, allowance)
+    }
+
     /// Records an applied grant.
     pub fn granted(&mut self, now: Monotonic, lease: Lease) {
+        let now = self.clock.read(now);
         if self.is_primary() {
             self.insert(now, lease, now + seconds(lease.ttl));
         }
     }
 
     /// Records an applied revoke. Pending renewals of the lease then fail with [`Error::NotFound`].
-    pub fn revoked(&mut self, id: LeaseId) {
-        if let Some(deadline) = self.leases.remove(&id) {
-            self.queue.remove(&(deadline.due, id));
-            if let Some(time) = deadline.checkpoint {
-                self.checkpoints.remove(&(time, id));
-            }
+    /// Returns whether the lease had been reported as expired.
+    pub fn revoked(&mut self, id: LeaseId) -> bool {
+        let Some(deadline) = self.leases.remove(&id) else { return false };
+        self.queue.remove(&(deadline.due, id));
+        if let Some(time) = deadline.checkpoint {
+            self.checkpoints.remove(&(time, id));
         }
+        deadline.due > deadline.expiry
     }
 
     /// Records an applied checkpoint. No deadline changes: the remaining TTL takes effect at the
     /// next promotion.
     pub fn checkpointed(&mut self, now: Monotonic, id: LeaseId, remaining_ttl: i64) {
+        let now = self.clock.read(now);
         if let Some(deadline) = self.leases.get_mut(&id) {
             deadline.remaining_ttl = remaining_ttl;
             self.schedule_checkpoint(now, id);
@@ -203,6 +193,7 @@ impl Deadlines {
     /// # Errors
     /// [`Error::NotPrimary`], [`Error::NotFound`].
     pub fn renew(&mut self, now: Monotonic, id: LeaseId) -> Result<Renewal, Error> {
+        let now = self.clock.read(now);
         if !self.is_primary() {
             return Err(Error::NotPrimary);
         }
@@ -226,6 +217,7 @@ impl Deadlines {
     /// Returns up to `max` expired leases, oldest first, for the caller to revoke. A lease that
     /// still exists after the revoke interval is returned again.
     pub fn expired(&mut self, now: Monotonic, max: usize) -> Vec<LeaseId> {
+        let now = self.clock.read(now);
         let due: Vec<(Monotonic, LeaseId)> =
             self.queue.iter().take_while(|(due, _)| *due <= now).take(max).copied().collect();
         for (due, id) in &due {
@@ -240,6 +232,7 @@ impl Deadlines {
     /// Returns the due checkpoints of up to `max` leases, for the caller to propose. A checkpoint
     /// that is never applied is due again after the interval.
     pub fn checkpoints_due(&mut self, now: Monotonic, max: usize) -> Vec<LeaseCheckpoint> {
+        let now = self.clock.read(now);
         let due = self.checkpoints.iter().take_while(|(time, _)| *time <= now).take(max);
         let due: Vec<LeaseId> = due.map(|(_, id)| *id).collect();
         let mut checkpoints = Vec::new();
@@ -265,6 +258,7 @@ impl Deadlines {
     /// # Errors
     /// [`Error::NotPrimary`], [`Error::NotFound`].
     pub fn remaining(&self, now: Monotonic, id: LeaseId) -> Result<Duration, Error> {
+        let now = self.clock.read(now);
         if !self.is_primary() {
             return Err(Error::NotPrimary);
         }
@@ -285,7 +279,8 @@ impl Deadlines {
     #[must_use]
     pub fn next_due(&self) -> Option<Monotonic> {
         let first = |set: &BTreeSet<(Monotonic, LeaseId)>| set.first().map(|(time, _)| *time);
-        first(&self.queue).into_iter().chain(first(&self.checkpoints)).min()
+        let due = first(&self.queue).into_iter().chain(first(&self.checkpoints)).min();
+        due.map(|time| self.clock.reaches(time))
     }
 
     /// Checks the module's invariants.

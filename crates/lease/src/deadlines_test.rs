@@ -164,26 +164,21 @@ fn an_old_checkpoint_does_not_shorten_a_renewal_when_checkpoints_are_off() {
 }
 
 #[test]
-fn many_leases_with_one_ttl_do_not_expire_at_once() {
+fn promotion_does_not_delay_leases_that_expire_together() {
     let leases: Vec<Lease> = (1..=20_000).map(|id| lease(id, 10)).collect();
     let mut deadlines = promoted(Options::default(), &leases);
-    let mut per_second = BTreeMap::new();
-    for id in deadlines.by_expiry() {
-        let left = deadlines.remaining(at(0), id).unwrap();
-        assert!(left >= 11 * SECOND, "a promotion only extends");
-        *per_second.entry(left.as_secs()).or_insert(0) += 1;
-    }
-    assert!(per_second.values().all(|count| *count <= 751), "{per_second:?}");
-    let mut revoked_count = 0;
-    for round in 22..80 {
-        let now = at(0) + LOOP_INTERVAL * round;
-        for id in deadlines.expired(now, REVOKES_PER_SECOND / 2) {
-            deadlines.revoked(id);
-            revoked_count += 1;
-        }
-    }
-    assert_eq!(revoked_count, 20_000, "all within 29 seconds");
+    assert_eq!(deadlines.next_due(), Some(at(11)), "a promotion only extends");
+    assert_eq!(deadlines.expired(at(11), usize::MAX).len(), 20_000);
     deadlines.check_invariants();
+}
+
+#[test]
+fn lease_counts_as_expired_once_however_often_it_is_reported() {
+    let mut deadlines = promoted(Options::default(), &[lease(1, 10), lease(2, 100)]);
+    for time in [11, 20] {
+        assert_eq!(deadlines.expired(at(time), 10), [LeaseId(1)]);
+    }
+    assert_eq!([1, 1, 2].map(|id| deadlines.revoked(LeaseId(id))), [true, false, false]);
 }
 
 /// A model that scans all leases. Each has its TTL, its expiry, and the time at which it is next

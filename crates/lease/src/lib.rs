@@ -23,16 +23,16 @@
 //! assert_eq!(deadlines.expired(start + Duration::from_secs(10), 500), [LeaseId(7)]);
 //! ```
 
+mod clock;
 mod deadlines;
 mod error;
 mod leases;
 mod map;
-mod spread;
 mod view;
 
 pub use deadlines::{
     CHECKPOINT_BATCH_MAX, CHECKPOINT_INTERVAL, Deadlines, LOOP_INTERVAL, Options, REVOKE_INTERVAL,
-    REVOKES_IN_FLIGHT_MAX, REVOKES_PER_SECOND, Renewal,
+    Renewal,
 };
 pub use error::Error;
 pub use leases::{Checkpoints, Leases, TTL_MAX};

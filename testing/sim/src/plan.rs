@@ -195,7 +195,7 @@ fn random_limits(rng: &mut SeededRng) -> Limits {
         buffer_bytes: 4 << 20,
         compacted_leaves: one_of(1, all.compacted_leaves as u64) as usize,
         lease_checkpoint_interval: Duration::from_secs(one_of(1, 300)),
-        lease_revokes_per_second: one_of(2, all.lease_revokes_per_second as u64) as usize,
+        lease_revoke_batch: one_of(1, all.lease_revoke_batch as u64) as usize,
         watch,
     }
 }

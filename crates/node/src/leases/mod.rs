@@ -2,6 +2,7 @@
 //!
 //! Grants and revocations are ordinary proposals.
 
+mod clock;
 mod expiry;
 mod keepalive;
 
@@ -14,7 +15,7 @@ use tokio::sync::Semaphore;
 
 use crate::pipeline::Owners;
 use crate::raft_client::RaftClient;
-use crate::state::{Context, LeaseDeadlines, PublishedState};
+use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
 
 /// The most renewals forwarded to the leader at once. Each uses its own connection.
 const RENEWALS_MAX: usize = 256;
@@ -25,6 +26,7 @@ pub struct LeaseService {
     context: Arc<Context>,
     state: Arc<PublishedState>,
     deadlines: Arc<LeaseDeadlines>,
+    peers: Arc<KnownPeers>,
     raft: Arc<RaftClient>,
     /// Limits the renewals being forwarded to the leader.
     renewals: Arc<Semaphore>,
@@ -36,6 +38,7 @@ impl LeaseService {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
             deadlines: Arc::clone(&owners.deadlines),
+            peers: Arc::clone(&owners.peers),
             raft: Arc::clone(raft),
             renewals: Arc::new(Semaphore::new(RENEWALS_MAX)),
         }

@@ -177,8 +177,8 @@ impl Leases {
         self.renewed.inc();
     }
 
-    pub(crate) fn expired(&self, count: usize) {
-        self.expired.add(count as u64);
+    pub(crate) fn expired(&self) {
+        self.expired.inc();
     }
 }
 

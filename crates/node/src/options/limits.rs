@@ -25,8 +25,8 @@ pub struct Limits {
     pub compacted_leaves: usize,
     /// The interval between checkpoints of a lease's remaining TTL.
     pub lease_checkpoint_interval: Duration,
-    /// Expired leases that the leader revokes per second. At least 2.
-    pub lease_revokes_per_second: usize,
+    /// Expired leases that the leader revokes in one batch. At least 1.
+    pub lease_revoke_batch: usize,
     /// Bounds for watches.
     pub watch: WatchLimits,
 }
@@ -67,7 +67,7 @@ impl Default for Limits {
             buffer_bytes: backend::BUFFER_BYTES_MAX,
             compacted_leaves: 32,
             lease_checkpoint_interval: lease::CHECKPOINT_INTERVAL,
-            lease_revokes_per_second: lease::REVOKES_PER_SECOND,
+            lease_revoke_batch: 500,
             watch: WatchLimits::default(),
         }
     }

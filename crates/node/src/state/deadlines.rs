@@ -17,7 +17,6 @@ impl LeaseDeadlines {
             checkpoint_interval: options
                 .lease_checkpoints
                 .then_some(limits.lease_checkpoint_interval),
-            revokes_per_second: limits.lease_revokes_per_second,
             ..lease::Options::default()
         })))
     }

@@ -3,6 +3,7 @@
 
 mod bootstrap;
 mod cluster;
+mod expiry;
 mod member;
 mod renewals;
 mod repair;

@@ -237,7 +237,6 @@ fn deadlines(input: &[u8]) -> u64 {
     let with_checkpoints = input.one_in(2);
     let options = Options {
         checkpoint_interval: with_checkpoints.then_some(Duration::from_secs(4)),
-        revokes_per_second: 1 + input.below(20),
         ..Options::default()
     };
     let mut model = DeadlineModel {

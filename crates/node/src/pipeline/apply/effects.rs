@@ -43,7 +43,9 @@ impl ApplyContext {
             }
             Effect::LeaseRevoked(id) => {
                 self.context.metrics().leases.revoked();
-                self.deadlines.lock().revoked(id);
+                if self.deadlines.lock().revoked(id) {
+                    self.context.metrics().leases.expired();
+                }
             }
             Effect::LeaseCheckpointed { id, remaining_ttl } => {
                 let now = self.context.now();
@@ -84,7 +86,8 @@ impl ApplyContext {
     fn promote_if_leader(&self, term: Term) {
         let mut deadlines = self.deadlines.lock();
         let status = self.state.raft_status();
-        if status.is_leader && status.term == term {
+        // A later empty entry of the term must not revive leases whose revocation is proposed.
+        if status.is_leader && status.term == term && deadlines.term() != Some(term) {
             let now = self.context.now();
             let leases = self.state.view().leases.clone();
             deadlines.promote(term, now, leases.iter(), self.context.settings().election);
