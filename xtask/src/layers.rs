@@ -16,6 +16,7 @@ const LAYERS: [&[&str]; 10] = [
         "concurrency",
         "cli",
         "dns-srv",
+        "liveness",
         "doctor",
         "activity",
     ],

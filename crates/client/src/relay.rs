@@ -119,7 +119,7 @@ impl Relay {
     /// The member's status, or `Unavailable` if no member responded.
     pub async fn unary(&self, call: RelayCall<'_>, message: Bytes) -> Result<Bytes, Status> {
         self.check_size(&message)?;
-        let send = |grpc| {
+        let send = |grpc, _: &Arc<Dialer>| {
             let request = request(call, message.clone());
             async move { Ok(unary::exchange(grpc, call.path, request?).await?.into_inner()) }
         };
@@ -138,7 +138,8 @@ impl Relay {
         is_duplex: bool,
     ) -> Result<RelayStream, Status> {
         self.check_size(&first)?;
-        let send = |mut grpc: Grpc<Channel>| {
+        let send = |mut grpc: Grpc<Channel>, dialer: &Arc<Dialer>| {
+            let dialer = Arc::clone(dialer);
             let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
             // Go etcd sends no response headers before it has a request.
             sender.try_send(first.clone()).expect("a new channel has room");
@@ -148,7 +149,7 @@ impl Relay {
                 unary::ready(&mut grpc).await?;
                 let path = PathAndQuery::from_static(call.path);
                 let responses = grpc.streaming(request?, path, BytesCodec).await?.into_inner();
-                Ok(RelayStream { requests, responses })
+                Ok(RelayStream { requests, responses, _dialer: dialer })
             }
         };
         Box::pin(self.retry(call.safety, send)).await
@@ -161,7 +162,7 @@ impl Relay {
     pub async fn metrics(&self) -> Result<Bytes, FetchError> {
         let dialer = &self.members().dialer;
         let mut result = Err(Error::NoEndpoints.into());
-        for endpoint in &dialer.config.endpoints {
+        for endpoint in dialer.config.endpoints.iter().filter(|it| !dialer.is_hung(it)) {
             let fetch = Box::pin(fetch_metrics(endpoint, dialer.tls_for(endpoint)));
             let fetched = tokio::time::timeout(self.config.options.dial_timeout, fetch).await;
             result = fetched.unwrap_or_else(|_| Err(Error::Deadline.into()));
@@ -175,7 +176,7 @@ impl Relay {
     async fn retry<T, Pending>(
         &self,
         safety: Safety,
-        send: impl Fn(Grpc<Channel>) -> Pending,
+        send: impl Fn(Grpc<Channel>, &Arc<Dialer>) -> Pending,
     ) -> Result<T, Status>
     where
         Pending: Future<Output = Result<T, Status>>,
@@ -187,7 +188,7 @@ impl Relay {
             let (channel, generation) =
                 members.balancer.pick_within(self.config.options.dial_timeout).await?;
             let grpc = Grpc::new(channel).max_decoding_message_size(self.config.receive_bytes_max);
-            let status = match send(grpc).await {
+            let status = match send(grpc, &members.dialer).await {
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
@@ -227,6 +228,8 @@ impl Relay {
 pub struct RelayStream {
     requests: Option<mpsc::Sender<Bytes>>,
     responses: Streaming<Bytes>,
+    /// Keeps the members monitored after the relay's endpoints have changed.
+    _dialer: Arc<Dialer>,
 }
 
 impl RelayStream {

@@ -30,9 +30,10 @@ impl Balancer {
         Self { endpoints: records.iter().map(endpoint).collect(), turn: 0 }
     }
 
-    /// Picks among the active endpoints of the lowest priority; `None` if none is active.
-    pub fn pick(&mut self, rng: &mut impl Rng) -> Option<usize> {
+    /// Picks among the active endpoints of the lowest priority, without the `skipped` ones.
+    pub fn pick(&mut self, rng: &mut impl Rng, skipped: &[usize]) -> Option<usize> {
         let active = self.endpoints.iter().enumerate().filter(|(_, endpoint)| endpoint.is_active);
+        let active = active.filter(|(position, _)| !skipped.contains(position));
         let best = active.clone().map(|(_, endpoint)| endpoint.priority).min()?;
         let (unweighted, weighted): (Vec<_>, Vec<_>) = active
             .filter(|(_, endpoint)| endpoint.priority == best)
@@ -48,6 +49,10 @@ impl Balancer {
             sum += endpoint.weight;
             (draw < sum).then_some(position)
         })
+    }
+
+    pub fn active_count(&self) -> usize {
+        self.endpoints.iter().filter(|endpoint| endpoint.is_active).count()
     }
 
     /// Returns whether the endpoint was active before.
@@ -72,7 +77,7 @@ mod tests {
     fn shares(balancer: &mut Balancer) -> Vec<u32> {
         let mut rng = SeededRng::new(1);
         let mut shares = vec![0; balancer.endpoints.len()];
-        for position in (0..10_000).filter_map(|_| balancer.pick(&mut rng)) {
+        for position in (0..10_000).filter_map(|_| balancer.pick(&mut rng, &[])) {
             shares[position] += 1;
         }
         shares

@@ -1,4 +1,4 @@
-//! Accepts connections, copies their bytes to and from an endpoint, and probes dead endpoints.
+//! Accepts connections, copies their bytes to and from an endpoint, and probes the endpoints.
 
 use std::convert::Infallible;
 use std::io;
@@ -10,8 +10,10 @@ use env::RealRng;
 use go_format::{GoDuration, go_error_text};
 use httpd::limits::PROBE_INTERVAL;
 use httpd::{Listener, Stream};
+use liveness::{Member, Monitor, Monitored, Probe, Schedule};
 use rustix::io::Errno;
 use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::balancer::Balancer;
@@ -20,10 +22,15 @@ use crate::balancer::Balancer;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after an accept error, which could otherwise repeat immediately.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Probes are as rare as detection within 15 s allows, because older Go members log each one that
+/// reaches a TLS listener.
+const SCHEDULE: Schedule = Schedule { silent_seconds: 8, probes_unused: false };
 
 struct Proxy {
     /// The `host:port` of each endpoint, in the balancer's order.
     addresses: Vec<String>,
+    /// In the same order.
+    members: Vec<Arc<Member>>,
     balancer: Mutex<Balancer>,
     retry_delay: Duration,
 }
@@ -38,7 +45,10 @@ pub async fn serve(
     let logged = telemetry::json_strings(addresses.iter().cloned());
     tracing::info!("endpoints[]" = logged, "ready to proxy client requests");
     let balancer = Mutex::new(Balancer::new(&endpoints));
-    let proxy = Arc::new(Proxy { addresses, balancer, retry_delay });
+    let monitor = Monitor::start(SCHEDULE);
+    let add = |address: String| monitor.add(address.clone(), Box::new(move || responds(&address)));
+    let members = addresses.iter().cloned().map(add).collect();
+    let proxy = Arc::new(Proxy { addresses, members, balancer, retry_delay });
     loop {
         match listener.accept().await {
             Ok(client) => drop(tokio::spawn(Arc::clone(&proxy).forward(client))),
@@ -59,12 +69,14 @@ impl Proxy {
     }
 
     /// Dials active endpoints until one accepts, and deactivates those that do not.
-    async fn connect(self: &Arc<Self>) -> Option<TcpStream> {
+    async fn connect(self: &Arc<Self>) -> Option<Monitored<TcpStream>> {
         for _ in &self.addresses {
-            let position = self.balancer().pick(&mut RealRng)?;
+            let position = self.pick().await?;
             let address = &self.addresses[position];
             let error = match dial(address).await {
-                Ok(member) => return Some(member),
+                Ok(stream) => {
+                    return Some(Monitored::new(stream, Arc::clone(&self.members[position])));
+                }
                 Err(error) => error,
             };
             // A lack of file descriptors says nothing about the endpoint.
@@ -78,6 +90,22 @@ impl Proxy {
             }
         }
         None
+    }
+
+    /// Picks an active endpoint that is not hung. A silent one is only the last resort.
+    async fn pick(&self) -> Option<usize> {
+        let is_hung = |position: &usize| self.members[*position].is_hung();
+        let mut skipped: Vec<usize> = (0..self.members.len()).filter(is_hung).collect();
+        let has_choice = self.balancer().active_count() > 1;
+        let mut first = None;
+        loop {
+            let Some(position) = self.balancer().pick(&mut RealRng, &skipped) else { return first };
+            if !has_choice || self.members[position].confirm().await {
+                return Some(position);
+            }
+            first.get_or_insert(position);
+            skipped.push(position);
+        }
     }
 
     /// Dials an inactive endpoint after each retry delay, and activates it once it accepts.
@@ -102,6 +130,15 @@ impl Proxy {
     fn balancer(&self) -> MutexGuard<'_, Balancer> {
         self.balancer.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Half-closes a new connection. Only a running process reacts to that, with or without TLS.
+fn responds(address: &str) -> Probe {
+    let address = address.to_owned();
+    Box::pin(async move {
+        let Ok(mut stream) = dial(&address).await else { return false };
+        stream.shutdown().await.is_ok() && stream.read(&mut [0; 256]).await.is_ok()
+    })
 }
 
 async fn dial(address: &str) -> io::Result<TcpStream> {

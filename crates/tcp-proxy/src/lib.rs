@@ -5,8 +5,9 @@
 //!
 //! Does not know: HTTP, gRPC, TLS or the cluster's membership. The caller installs the logger.
 //!
-//! Invariants: a connection stays with its endpoint until either side closes it; an endpoint that
-//! fails a dial gets no connection until a probe reaches it; an accept error never stops the proxy.
+//! Invariants: a connection stays with its endpoint until either side closes it or the endpoint
+//! hangs; an endpoint that fails a dial gets no connection until a probe reaches it; an accept error
+//! never stops the proxy.
 
 mod balancer;
 mod command;

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use hyper_util::client::legacy::connect::{Connected, Connection};
+use liveness::{Member, Monitored};
 use peer::{Connector, Io, PeerUrl};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
@@ -86,6 +87,13 @@ pub(crate) struct TimedIo {
     io: Box<dyn Io>,
     read: Timer,
     write: Timer,
+}
+
+impl TimedIo {
+    /// Makes the connection fail also when `member` hangs.
+    pub(crate) fn monitored(self, member: Arc<Member>) -> Self {
+        Self { io: Box::new(Monitored::new(self.io, member)), ..self }
+    }
 }
 
 impl AsyncRead for TimedIo {

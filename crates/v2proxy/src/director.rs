@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use env::{RealRng, Rng};
-use http::Uri;
-use http_body_util::Full;
+use http::header::HOST;
+use http::{Request, Uri};
+use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use liveness::{Member, Monitor, Probe, Schedule};
 use peer::PeerUrl;
 
 use crate::dialer::{Dialer, TimedIo};
@@ -19,9 +21,12 @@ use crate::dialer::{Dialer, TimedIo};
 /// The idle connections kept for each endpoint, as in Go.
 const IDLE_CONNECTIONS_MAX: usize = 128;
 
+const SCHEDULE: Schedule = Schedule { silent_seconds: 5, probes_unused: true };
+
 /// The client URLs of the cluster's members.
 pub(crate) struct Director {
     dialer: Dialer,
+    monitor: Monitor,
     failure_wait: Duration,
     endpoints: Mutex<Vec<Arc<Endpoint>>>,
 }
@@ -31,30 +36,37 @@ pub(crate) struct Endpoint {
     pub(crate) url: PeerUrl,
     /// Dials `url`, whatever the authority of a request's URI is.
     pub(crate) client: Client<Target, Full<Bytes>>,
+    pub(crate) member: Arc<Member>,
     failed_at: Mutex<Option<Instant>>,
 }
 
 impl Director {
     pub(crate) fn new(dialer: Dialer, failure_wait: Duration) -> Self {
-        Self { dialer, failure_wait, endpoints: Mutex::default() }
+        Self {
+            dialer,
+            monitor: Monitor::start(SCHEDULE),
+            failure_wait,
+            endpoints: Mutex::default(),
+        }
     }
 
-    /// The endpoints that have not failed within the failure wait, in the order to try them.
+    /// The endpoints that are not hung or in their failure wait, in the order to try them.
     pub(crate) fn available(&self) -> Vec<Arc<Endpoint>> {
         let is_available = |endpoint: &&Arc<Endpoint>| {
-            lock(&endpoint.failed_at).is_none_or(|at| at.elapsed() >= self.failure_wait)
+            !endpoint.member.is_hung()
+                && lock(&endpoint.failed_at).is_none_or(|at| at.elapsed() >= self.failure_wait)
         };
         lock(&self.endpoints).iter().filter(is_available).cloned().collect()
     }
 
     /// Replaces the endpoints. They are shuffled, so that several proxies spread their load. An
-    /// endpoint that stays keeps its connections, and is available again, as in Go.
+    /// endpoint that stays keeps its connections, and its failure wait is over, as in Go.
     pub(crate) fn replace(&self, urls: Vec<PeerUrl>) {
         let mut endpoints = lock(&self.endpoints);
         let mut next = Vec::new();
         for url in urls {
             let known = endpoints.iter().find(|endpoint| endpoint.url == url).cloned();
-            let endpoint = known.unwrap_or_else(|| Arc::new(Endpoint::new(&self.dialer, url)));
+            let endpoint = known.unwrap_or_else(|| Arc::new(Endpoint::new(self, url)));
             *lock(&endpoint.failed_at) = None;
             next.insert(RealRng.below(next.len() as u64 + 1) as usize, endpoint);
         }
@@ -63,12 +75,18 @@ impl Director {
 }
 
 impl Endpoint {
-    fn new(dialer: &Dialer, url: PeerUrl) -> Self {
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(Target(Arc::new((dialer.clone(), url.clone()))));
-        Self { url, client, failed_at: Mutex::new(None) }
+    fn new(director: &Director, url: PeerUrl) -> Self {
+        let pool = |member| {
+            Client::builder(TokioExecutor::new())
+                .pool_timer(TokioTimer::new())
+                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+                .build(Target(Arc::new((director.dialer.clone(), url.clone(), member))))
+        };
+        let (probes, probed) = (pool(None), url.clone());
+        let member =
+            director.monitor.add(url.to_string(), Box::new(move || responds(&probes, &probed)));
+        let client = pool(Some(Arc::clone(&member)));
+        Self { url, client, member, failed_at: Mutex::new(None) }
     }
 
     /// Makes the endpoint unavailable for the failure wait.
@@ -78,13 +96,26 @@ impl Endpoint {
     }
 }
 
+/// Requests `/version`, which needs no quorum, disk or login. Any status counts as a response.
+fn responds(client: &Client<Target, Full<Bytes>>, url: &PeerUrl) -> Probe {
+    let request = Request::get("http://member/version").header(HOST, url.host_header());
+    let response = request.body(Full::default()).map(|request| client.request(request));
+    Box::pin(async move {
+        let Ok(response) = response else { return false };
+        let Ok(mut response) = response.await else { return false };
+        // The connection is reused only if the body has been read.
+        while let Some(Ok(_)) = response.frame().await {}
+        true
+    })
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Opens the connections of one endpoint's pool.
+/// Opens the connections of one endpoint's pool. The pool for probes has no member.
 #[derive(Clone)]
-pub(crate) struct Target(Arc<(Dialer, PeerUrl)>);
+pub(crate) struct Target(Arc<(Dialer, PeerUrl, Option<Arc<Member>>)>);
 
 impl tower::Service<Uri> for Target {
     type Response = TokioIo<TimedIo>;
@@ -98,8 +129,12 @@ impl tower::Service<Uri> for Target {
     fn call(&mut self, _: Uri) -> Self::Future {
         let target = Arc::clone(&self.0);
         Box::pin(async move {
-            let (dialer, url) = &*target;
-            dialer.dial(url).await.map(TokioIo::new)
+            let (dialer, url, member) = &*target;
+            let io = dialer.dial(url).await?;
+            Ok(TokioIo::new(match member {
+                Some(member) => io.monitored(Arc::clone(member)),
+                None => io,
+            }))
         })
     }
 }

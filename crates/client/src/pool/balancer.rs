@@ -49,7 +49,7 @@ impl Balancer {
 
     /// Dials all endpoints in the background.
     pub(crate) fn spawn(dialer: &Arc<Dialer>, pings_while_idle: bool) -> Result<Self, Error> {
-        let tuning = Tuning { window_bytes: WINDOW_BYTES, pings_while_idle };
+        let tuning = Tuning { window_bytes: WINDOW_BYTES, pings_while_idle, member: None };
         let endpoints = &dialer.config.endpoints;
         for endpoint in endpoints {
             Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
@@ -58,7 +58,12 @@ impl Balancer {
         let state = watch::Sender::new(State { rotation: Vec::new(), last_generation: 0, causes });
         let mut tasks = JoinSet::new();
         for position in 0..endpoints.len() {
-            tasks.spawn(keep_connected(Arc::clone(dialer), position, tuning, state.clone()));
+            tasks.spawn(keep_connected(
+                Arc::clone(dialer),
+                position,
+                tuning.clone(),
+                state.clone(),
+            ));
         }
         Ok(Self { state, turn: AtomicUsize::new(0), _tasks: tasks })
     }
@@ -81,7 +86,7 @@ impl Balancer {
 
     /// Takes a connection out of the rotation, which makes its task dial again.
     pub(crate) fn discard(&self, generation: u64) {
-        self.state.send_modify(|state| state.rotation.retain(|(_, other)| *other != generation));
+        remove(&self.state, generation);
     }
 }
 
@@ -92,15 +97,23 @@ async fn keep_connected(
     state: watch::Sender<State>,
 ) {
     let endpoint = &dialer.config.endpoints[position];
+    let prober = &dialer.probers[endpoint];
     let mut failures = 0u32;
     loop {
-        match open(&dialer, endpoint, tuning).await {
+        match open(&dialer, endpoint, tuning.clone()).await {
             Ok(channel) => {
+                let _shared = prober.share(channel.clone());
                 let generation = add(&state, channel);
+                let removed = || async {
+                    tokio::select! {
+                        () = discarded(&state, generation) => {}
+                        () = prober.member.hung() => remove(&state, generation),
+                    }
+                };
                 // A member that keeps rejecting requests, such as a learner, keeps its backoff.
-                if tokio::time::timeout(BACKOFF_MAX, discarded(&state, generation)).await.is_err() {
+                if tokio::time::timeout(BACKOFF_MAX, removed()).await.is_err() {
                     failures = 0;
-                    discarded(&state, generation).await;
+                    removed().await;
                 }
             }
             Err(cause) => state.send_modify(|state| state.causes[position] = cause),
@@ -131,6 +144,10 @@ fn add(state: &watch::Sender<State>, channel: Channel) -> u64 {
         state.rotation.push((channel, generation));
     });
     generation
+}
+
+fn remove(state: &watch::Sender<State>, generation: u64) {
+    state.send_modify(|state| state.rotation.retain(|(_, other)| *other != generation));
 }
 
 /// Waits until the connection of `generation` has left the rotation.

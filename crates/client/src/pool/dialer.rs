@@ -1,10 +1,15 @@
 //! Opens and checks connections with a client's settings and token.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use liveness::Monitor;
 use proto::grpc::health::v1::HealthCheckRequest;
+use tonic::Status;
 
+use super::prober::{Prober, SCHEDULE};
 use crate::client::Config;
 use crate::connect::{Channel, Credentials, Tuning, connect_as, system_tls};
 use crate::error::Error;
@@ -24,6 +29,8 @@ pub(crate) struct Dialer {
     tls: Option<Tls>,
     /// Whether to use TLS if neither an endpoint's scheme nor the first endpoint's decides it.
     is_tls_by_default: bool,
+    /// One for each configured endpoint.
+    pub(super) probers: BTreeMap<String, Prober>,
 }
 
 impl Dialer {
@@ -38,11 +45,27 @@ impl Dialer {
             Some(tls) => Some(tls),
             None => system_tls(config.endpoints.iter().map(String::as_str))?,
         };
-        Ok(Self { config, credentials, tls, is_tls_by_default })
+        let mut dialer =
+            Self { config, credentials, tls, is_tls_by_default, probers: BTreeMap::new() };
+        let monitor = Monitor::start(SCHEDULE);
+        for endpoint in &dialer.config.endpoints {
+            let prober = Prober::new(&monitor, endpoint.clone(), dialer.tls_for(endpoint).cloned());
+            dialer.probers.insert(endpoint.clone(), prober);
+        }
+        Ok(dialer)
+    }
+
+    /// Whether a configured endpoint has stopped responding, while another one responds.
+    pub(crate) fn is_hung(&self, endpoint: &str) -> bool {
+        self.probers[endpoint].member.is_hung()
     }
 
     /// Dials a configured endpoint.
     pub(super) async fn dial(&self, endpoint: &str, tuning: Tuning) -> Result<Channel, Error> {
+        if self.is_hung(endpoint) {
+            return Err(Status::unavailable(format!("{endpoint} has stopped responding")).into());
+        }
+        let tuning = Tuning { member: Some(Arc::clone(&self.probers[endpoint].member)), ..tuning };
         self.dial_with(endpoint, tuning, self.tls.as_ref()).await
     }
 
@@ -88,7 +111,7 @@ impl Dialer {
         let check = unary::send_once(channel.clone(), &request);
         let response = tokio::time::timeout(self.config.options.dial_timeout, check).await;
         match response.map_err(|_| Error::Deadline)?.map_err(Error::from) {
-            Err(error) if error.is_unavailable() => Err(error),
+            Err(error) if error.is_unavailable() || error.is_from_transport() => Err(error),
             // An error response also shows that the member is alive.
             Ok(_) | Err(_) => Ok(()),
         }

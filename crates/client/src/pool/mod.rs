@@ -5,6 +5,7 @@
 
 mod balancer;
 mod dialer;
+mod prober;
 mod sticky;
 
 pub(crate) use balancer::Balancer;

@@ -1,6 +1,7 @@
-//! One connection at a time, opened on first use and kept until a call on it fails.
+//! One connection at a time, opened on first use and kept until a call on it fails or it hangs.
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
@@ -16,8 +17,16 @@ pub(crate) struct Sticky(Mutex<Connection>);
 struct Connection {
     /// Index of the endpoint in use or to be tried next, modulo the number of endpoints.
     position: usize,
-    channel: Option<Channel>,
+    channel: Option<Arc<Channel>>,
     generation: u64,
+}
+
+impl Connection {
+    fn move_on(&mut self) {
+        self.generation += 1;
+        self.position += 1;
+        self.channel = None;
+    }
 }
 
 impl Sticky {
@@ -33,15 +42,19 @@ impl Sticky {
         let mut connection = self.0.lock().await;
         let mut tries = 0;
         loop {
-            if let Some(channel) = &connection.channel {
-                return Ok((channel.clone(), connection.generation));
-            }
             let count = dialer.config.endpoints.len();
             let endpoint = &dialer.config.endpoints[connection.position % count];
+            if let Some(channel) = &connection.channel {
+                if !dialer.is_hung(endpoint) {
+                    return Ok((Channel::clone(channel), connection.generation));
+                }
+                connection.move_on();
+                continue;
+            }
             match dialer.dial(endpoint, Tuning::DEFAULT).await {
                 // A write cannot be retried elsewhere, so a stalled member is skipped beforehand.
                 Ok(channel) if count == 1 || dialer.check(&channel).await.is_ok() => {
-                    connection.channel = Some(channel);
+                    connection.channel = Some(dialer.probers[endpoint].share(channel));
                 }
                 Err(error @ Error::Endpoint { .. }) if tries as usize + 1 >= count => {
                     return Err(error);
@@ -59,9 +72,7 @@ impl Sticky {
     pub(super) async fn discard(&self, generation: u64) {
         let mut connection = self.0.lock().await;
         if connection.generation == generation {
-            connection.generation += 1;
-            connection.position += 1;
-            connection.channel = None;
+            connection.move_on();
         }
     }
 }

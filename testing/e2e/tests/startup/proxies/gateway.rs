@@ -42,7 +42,9 @@ fn dead_endpoints_are_skipped_and_retried() {
     for _ in 0..3 {
         let mut client = connect(&listen);
         client.write_all(b"request").unwrap();
-        let (mut accepted, _) = member.accept().unwrap();
+        // A probe of a silent endpoint sends no data.
+        let mut incoming = member.incoming().map(Result::unwrap);
+        let mut accepted = incoming.find(|stream| stream.peek(&mut [0]).unwrap() > 0).unwrap();
         let mut request = [0; 7];
         accepted.read_exact(&mut request).unwrap();
         assert_eq!(&request, b"request");

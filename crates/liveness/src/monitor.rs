@@ -1,0 +1,181 @@
+//! Drives the detector: ticks it, runs its probes, and publishes its verdicts.
+
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::detector::{Detector, Outcome, Schedule};
+
+const TICK: Duration = Duration::from_secs(1);
+/// A probe that finishes within this time is prompt. It is below the callers' default dial
+/// timeouts, so that a dial that times out is not taken for a refusal.
+const PROMPT: Duration = Duration::from_millis(800);
+/// How much longer a probe that is not prompt may take, before a new one replaces it.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Resolves to whether the member responded. It must be able to succeed without a
+/// [`Monitored`](crate::Monitored) connection, since those fail while the member is hung.
+pub type Probe = Pin<Box<dyn Future<Output = bool> + Send>>;
+
+/// Monitors the members of one cluster, until it and all of them are dropped.
+pub struct Monitor(Arc<Mutex<Cluster>>);
+
+struct Cluster {
+    detector: Detector,
+    members: Vec<(u64, Weak<Member>)>,
+}
+
+/// One endpoint of a cluster.
+pub struct Member {
+    id: u64,
+    monitor: Monitor,
+    pub(crate) endpoint: String,
+    probe: Box<dyn Fn() -> Probe + Send + Sync>,
+    probe_finished: Notify,
+    is_hung: watch::Sender<bool>,
+    /// A connection has received data since the last tick.
+    pub(crate) has_input: AtomicBool,
+    pub(crate) connections: AtomicUsize,
+}
+
+impl Monitor {
+    /// Spawns the monitor's task on the current tokio runtime.
+    #[must_use]
+    pub fn start(schedule: Schedule) -> Self {
+        let cluster = Cluster { detector: Detector::new(schedule), members: Vec::new() };
+        let cluster = Arc::new(Mutex::new(cluster));
+        let weak = Arc::downgrade(&cluster);
+        tokio::spawn(async move {
+            loop {
+                // Missed ticks are not made up for: a pause of this process is no member's fault.
+                sleep(TICK).await;
+                let Some(cluster) = weak.upgrade() else { return };
+                Self(cluster).tick();
+            }
+        });
+        Self(cluster)
+    }
+
+    /// Adds a member, which is monitored until it is dropped. `endpoint` names it in messages.
+    #[must_use]
+    pub fn add(
+        &self,
+        endpoint: String,
+        probe: Box<dyn Fn() -> Probe + Send + Sync>,
+    ) -> Arc<Member> {
+        let mut cluster = self.lock();
+        let member = Arc::new(Member {
+            id: cluster.detector.add(),
+            monitor: Self(Arc::clone(&self.0)),
+            endpoint,
+            probe,
+            probe_finished: Notify::new(),
+            is_hung: watch::Sender::new(false),
+            has_input: AtomicBool::new(false),
+            connections: AtomicUsize::new(0),
+        });
+        cluster.members.push((member.id, Arc::downgrade(&member)));
+        member
+    }
+
+    fn tick(&self) {
+        let Cluster { detector, members } = &mut *self.lock();
+        members.retain(|(id, member)| {
+            let Some(member) = member.upgrade() else {
+                detector.remove(*id);
+                return false;
+            };
+            if member.has_input.swap(false, Ordering::Relaxed) {
+                detector.record_input(*id);
+            }
+            true
+        });
+        detector.tick();
+        for member in members.iter().filter_map(|(_, member)| member.upgrade()) {
+            member.publish(detector);
+            member.probe_if_due(detector, member.connections.load(Ordering::Relaxed) > 0);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Cluster> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Member {
+    /// Whether the member should get no requests.
+    #[must_use]
+    pub fn is_hung(&self) -> bool {
+        *self.is_hung.borrow()
+    }
+
+    /// Resolves when the member is hung.
+    pub async fn hung(&self) {
+        // This cannot fail while `self` has the sender.
+        let _ = self.is_hung.subscribe().wait_for(|is_hung| *is_hung).await;
+    }
+
+    /// Whether the member has reacted recently, or reacts to a probe within 0.8 s.
+    pub async fn confirm(self: &Arc<Self>) -> bool {
+        let is_silent = || self.monitor.lock().detector.is_silent(self.id);
+        let finished = self.probe_finished.notified();
+        if is_silent() && !self.is_hung() {
+            self.probe_if_due(&mut self.monitor.lock().detector, true);
+            let _ = timeout(PROMPT, finished).await;
+        }
+        !is_silent()
+    }
+
+    fn probe_if_due(self: &Arc<Self>, detector: &mut Detector, is_used: bool) {
+        if !detector.start_probe(self.id, is_used) {
+            return;
+        }
+        let (member, probe) = (Arc::downgrade(self), (self.probe)());
+        tokio::spawn(async move {
+            let outcome = run(probe).await;
+            let Some(member) = member.upgrade() else { return };
+            let detector = &mut member.monitor.lock().detector;
+            detector.finish_probe(member.id, outcome);
+            member.publish(detector);
+            member.probe_finished.notify_waiters();
+        });
+    }
+
+    fn publish(&self, detector: &Detector) {
+        let (endpoint, is_hung) = (&self.endpoint, detector.is_hung(self.id));
+        if !self.is_hung.send_if_modified(|was| std::mem::replace(was, is_hung) != is_hung) {
+            return;
+        }
+        if is_hung {
+            let reason = "it does not respond to probes, while another endpoint does";
+            tracing::warn!(
+                endpoint,
+                reason,
+                "avoiding a hung endpoint and closing its connections"
+            );
+        } else {
+            tracing::info!(endpoint, "endpoint is no longer hung");
+        }
+    }
+}
+
+impl std::fmt::Debug for Member {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Member").field("endpoint", &self.endpoint).finish_non_exhaustive()
+    }
+}
+
+async fn run(mut probe: Probe) -> Outcome {
+    match timeout(PROMPT, &mut probe).await {
+        Ok(true) => Outcome::Prompt,
+        Ok(false) => Outcome::Refused,
+        Err(_) => match timeout(PROBE_TIMEOUT, probe).await {
+            Ok(true) => Outcome::Late,
+            Ok(false) | Err(_) => Outcome::TimedOut,
+        },
+    }
+}
