@@ -78,9 +78,10 @@ pub struct Config {
     /// A leader steps down when it is removed or demoted to learner.
     pub step_down_on_removal: bool,
     /// A leader steps down when appends are pending and its storage has acknowledged none for more
-    /// than an election timeout (in its own ticks), and a member in that state does not campaign.
-    /// Otherwise a leader with a hung disk would keep sending heartbeats. Applies only with
-    /// asynchronous writes and at least one other voter. etcd-raft has no such setting.
+    /// than an election timeout (in its own ticks), if a quorum of the other voters is much faster.
+    /// It appends an empty entry to test that. Otherwise a leader with a hung disk would keep
+    /// sending heartbeats. A member with slow storage also defers campaigns and quorum checks.
+    /// Applies only with asynchronous writes. etcd-raft has no such setting.
     pub step_down_on_stalled_append: bool,
     /// The source of randomness for election timeouts.
     pub rng: Box<dyn Rng>,

@@ -53,6 +53,10 @@ impl LogReads {
         self.outstanding.remove(&low);
     }
 
+    pub(crate) fn is_awaited_by(&self, follower: MemberId) -> bool {
+        self.followers.contains(&follower)
+    }
+
     /// Clears the waiting followers. Outstanding reads still complete.
     pub(crate) fn clear_followers(&mut self) {
         self.followers.clear();

@@ -292,7 +292,9 @@ impl<S: Storage> RawNode<S> {
     /// `None` if nothing depends on it.
     fn append_response(&self, ready: &Ready) -> Option<Message> {
         let unstable = self.raft.log.unstable.len() > 0;
-        if !unstable && ready.snapshot.is_none() {
+        // The stall detector also times the sync of a term or vote.
+        let is_timed = ready.must_sync && self.raft.settings.step_down_on_stalled_append;
+        if !unstable && ready.snapshot.is_none() && !is_timed {
             return None;
         }
         let mut response = Message {

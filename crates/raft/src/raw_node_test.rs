@@ -12,7 +12,7 @@ const NEW: u64 = START + 1;
 
 /// A leader with `step_down_on_stalled_append` enabled.
 fn leader_with_stall_detection() -> RawNode<MemoryStorage> {
-    let mut node = member(1, &[1, 2], |config| {
+    let mut node = member(1, &[1, 2, 3], |config| {
         asynchronous(config);
         config.step_down_on_stalled_append = true;
     });
@@ -23,13 +23,20 @@ fn leader_with_stall_detection() -> RawNode<MemoryStorage> {
     node
 }
 
+/// Ticks after both followers have stored the whole log.
+fn tick_with_fast_followers(node: &mut RawNode<MemoryStorage>) {
+    let last = node.last_index().0;
+    [2, 3].into_iter().for_each(|id| acknowledge(node, id, last));
+    node.tick();
+}
+
 #[test]
 fn stalled_leader_steps_down_and_does_not_campaign_until_storage_responds() {
     let mut node = leader_with_stall_detection();
     let stuck = node.ready().append.unwrap();
-    (0..10).for_each(|_| node.tick());
+    (0..10).for_each(|_| tick_with_fast_followers(&mut node));
     assert!(node.status().is_leader(), "an election timeout is not over");
-    node.tick();
+    tick_with_fast_followers(&mut node);
     assert_eq!(node.soft_state().role, Role::Follower);
     let term = node.term();
     (0..100).for_each(|_| node.tick());
@@ -48,7 +55,7 @@ fn leader_with_slow_storage_does_not_step_down() {
     for _ in 0..20 {
         node.propose(Bytes::from_static(b"data")).unwrap();
         let next = node.ready().append.unwrap();
-        (0..7).for_each(|_| node.tick());
+        (0..7).for_each(|_| tick_with_fast_followers(&mut node));
         do_append(&mut node, stored);
         stored = next;
     }
@@ -89,7 +96,7 @@ fn tick_without_campaign_forgets_the_leader_after_a_timeout() {
 
 #[test]
 fn stalled_leader_stays_if_sole_voter_or_step_down_is_disabled() {
-    let settings: [(&[u64], bool); 2] = [(&[1], true), (&[1, 2], false)];
+    let settings: [(&[u64], bool); 2] = [(&[1], true), (&[1, 2, 3], false)];
     for (voters, on) in settings {
         let mut node = member(1, voters, |config| {
             asynchronous(config);
@@ -102,7 +109,8 @@ fn stalled_leader_stays_if_sole_voter_or_step_down_is_disabled() {
             node.step(message(MessageType::VoteResp, 2, 1, node.term().0)).unwrap();
         }
         assert!(node.ready().append.is_some());
-        (0..100).for_each(|_| node.tick());
+        let tick = if on { RawNode::tick } else { tick_with_fast_followers };
+        (0..100).for_each(|_| tick(&mut node));
         assert!(node.status().is_leader(), "voters {voters:?}");
     }
 }

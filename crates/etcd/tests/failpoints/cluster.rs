@@ -204,7 +204,7 @@ fn bootstrap_recovers_if_only_the_follower_persisted_the_first_entry() {
 }
 
 #[test]
-fn bootstrap_recovers_if_the_first_leader_steps_down_during_a_wal_stall() {
+fn bootstrap_recovers_from_a_wal_stall_in_the_first_term() {
     let mut three = ThreeMembers::new();
     for position in INITIAL_MEMBERS {
         // Longer than an election timeout.

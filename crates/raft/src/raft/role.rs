@@ -5,6 +5,7 @@ use std::fmt;
 use types::{Index, MemberId, Term};
 
 use super::Raft;
+use super::stall::LeaderStall;
 use crate::NONE;
 use crate::logger::info;
 use crate::read_only::ReadOnly;
@@ -105,6 +106,7 @@ impl<S: Storage> Raft<S> {
         self.uncommitted_size = 0;
         self.read_only = ReadOnly::default();
         self.log_reads.clear_followers();
+        self.stall.leader = LeaderStall::default();
     }
 
     fn reset_randomized_election_timeout(&mut self) {

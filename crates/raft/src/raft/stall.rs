@@ -1,27 +1,78 @@
-//! Detects a stalled WAL writer.
+//! How a member reacts to slow storage, which may be slow on all members at once.
 //!
-//! Invariant: `waiting` holds the tick at which each unacknowledged append was dispatched, oldest
-//! first; appends are acknowledged in that order.
+//! - A leader whose storage stalls steps down only if the other voters would do better: they form a
+//!   quorum, have recently been much faster, and store a probe entry that the leader cannot.
+//! - A member with slow storage gives its peers more time. A vote waits for two syncs in a row, and
+//!   Go etcd sends nothing while it syncs.
+//!
+//! All times are in ticks. Invariant: appends are acknowledged in the order of their dispatch.
 
 use std::collections::VecDeque;
 
-use super::Raft;
-use crate::storage::Storage;
+use proto::raftpb::Entry;
+use types::{Index, MemberId};
 
-/// Tracks unacknowledged append jobs.
+use super::Raft;
+use crate::NONE;
+use crate::storage::Storage;
+use crate::tracker::ProgressState;
+
+/// How many times faster the other voters must be. On equal disks, an append that waits for another
+/// sync and starts a WAL segment takes four times as long as one that does neither.
+const FASTER_FACTOR: u64 = 5;
+/// For how many election timeouts the other voters' lag is remembered.
+const LAG_MEMORY: u64 = 3;
+/// The longest grace period after a slow append, in election timeouts.
+const GRACE_MAX: u64 = 4;
+/// How many quorum checks in a row a leader with slow storage may fail.
+const FAILED_CHECKS_MAX: u32 = 5;
+/// The most samples in `LeaderStall::unreplicated`. Further entries join the last sample.
+const SAMPLES_MAX: usize = 1024;
+
+/// Times this member's append jobs.
 #[derive(Debug, Default)]
 pub(crate) struct StallDetector {
     now: u64,
+    /// When each unacknowledged append was dispatched, oldest first.
     waiting: VecDeque<u64>,
-    /// The tick of the last acknowledgement.
     last_acknowledged: u64,
+    /// The length and the end of the grace period that follows a slow append.
+    grace: u64,
+    grace_end: u64,
+    pub(super) leader: LeaderStall,
+}
+
+/// The state of one leadership.
+#[derive(Debug, Default)]
+pub(super) struct LeaderStall {
+    /// The log's last index at earlier ticks, until the other voters have stored it.
+    unreplicated: VecDeque<(u64, Index)>,
+    /// Recent ticks, each with the age of the oldest unreplicated entry at that time.
+    lags: VecDeque<(u64, u64)>,
+    /// The empty entry that tests the other voters during this stall.
+    probe: Option<Index>,
+    failed_checks: u32,
+}
+
+impl LeaderStall {
+    /// Samples how long the other voters take to store an entry.
+    fn sample(&mut self, now: u64, last: Index, stored: Index, memory: u64) {
+        let is_full = self.unreplicated.len() >= SAMPLES_MAX;
+        match self.unreplicated.back_mut() {
+            Some((_, index)) if is_full || *index == last => *index = last,
+            _ => self.unreplicated.push_back((now, last)),
+        }
+        while self.unreplicated.pop_front_if(|(_, index)| *index <= stored).is_some() {}
+        while self.lags.pop_front_if(|(at, _)| now - *at > memory).is_some() {}
+        self.lags.extend(self.unreplicated.front().map(|(at, _)| (now, now - at)));
+    }
+
+    fn worst_lag(&self) -> u64 {
+        self.lags.iter().map(|(_, lag)| *lag).max().unwrap_or(0)
+    }
 }
 
 impl StallDetector {
-    pub(super) fn tick(&mut self) {
-        self.now += 1;
-    }
-
     /// Records the dispatch of an append that will be acknowledged.
     pub(crate) fn dispatched(&mut self) {
         self.waiting.push_back(self.now);
@@ -42,12 +93,88 @@ impl StallDetector {
 }
 
 impl<S: Storage> Raft<S> {
-    /// Whether this member's storage is stalled, so that another member should lead. Always false
-    /// for a sole voter, which has no replacement.
+    /// Advances the time. An append that takes over half an election timeout starts a grace period,
+    /// in which an equally slow peer can finish its current sync and one more.
+    pub(super) fn tick_stall(&mut self) {
+        let (stall, election) = (&mut self.stall, u64::from(self.settings.election_tick));
+        stall.now += 1;
+        env::planted!("slow-votes-time-out", { return });
+        let stalled = stall.stalled_ticks();
+        if self.settings.step_down_on_stalled_append && stalled > election / 2 {
+            stall.grace = (2 * stalled).min(GRACE_MAX * election);
+            stall.grace_end = stall.grace_end.max(stall.now + stall.grace);
+        }
+    }
+
+    /// Whether a campaign must wait for the grace period, and then for the random part of the
+    /// election timeout.
+    pub(super) fn defers_campaign(&self) -> bool {
+        let election = u64::from(self.settings.election_tick);
+        let random = u64::from(self.randomized_election_timeout).saturating_sub(election);
+        // Without pre-vote, members that campaign within one sync of each other split the vote.
+        let scale = if self.settings.pre_vote { 1 } else { 3 * self.stall.grace / election };
+        self.stall.now < self.stall.grace_end + random * scale
+    }
+
+    /// Whether the leader skips a quorum check that would fail in the grace period.
+    pub(super) fn defers_quorum_check(&mut self) -> bool {
+        let failed = &mut self.stall.leader.failed_checks;
+        *failed = if self.tracker.quorum_active() { 0 } else { *failed + 1 };
+        (1..=FAILED_CHECKS_MAX).contains(failed) && self.stall.now < self.stall.grace_end
+    }
+
+    /// Whether this member's storage has been stalled for more than an election timeout. Always
+    /// false for a sole voter, which has no replacement.
     pub(super) fn append_is_stalled(&self) -> bool {
         let voters = &self.tracker.config().voters;
         self.settings.step_down_on_stalled_append
             && self.stall.stalled_ticks() > u64::from(self.settings.election_tick)
             && voters.ids().iter().any(|id| *id != self.id)
     }
+
+    /// Compares the leader's storage with the other voters', once per tick. Returns true if the
+    /// leader should step down.
+    pub(super) fn check_stalled_leader(&mut self) -> bool {
+        env::planted!("stalled-leader-always-yields", { return self.append_is_stalled() });
+        if !self.settings.step_down_on_stalled_append {
+            return false;
+        }
+        let election = u64::from(self.settings.election_tick);
+        let (stalled, stored) = (self.stall.stalled_ticks(), self.stored_by_others());
+        let leader = &mut self.stall.leader;
+        leader.sample(self.stall.now, self.log.last_index(), stored, LAG_MEMORY * election);
+        if stalled < election || stalled <= FASTER_FACTOR * leader.worst_lag() {
+            leader.probe = None;
+            return false;
+        }
+        if let Some(probe) = leader.probe {
+            return stored >= probe;
+        }
+        // The others may have stored the last entry just before their own disks stalled, so test
+        // them with a new one. During a transfer the log must not grow.
+        if self.lead_transferee == NONE && self.append_entries(vec![Entry::default()]) {
+            self.stall.leader.probe = Some(self.log.last_index());
+            self.broadcast_append();
+        }
+        false
+    }
+
+    /// The highest index that a quorum has stored without the leader. A follower that waits for the
+    /// leader's storage, for a snapshot or evicted entries, counts like the best follower, which
+    /// could supply it instead.
+    fn stored_by_others(&self) -> Index {
+        let other =
+            |id: MemberId| self.tracker.get(id).filter(|it| id != self.id && !it.is_learner);
+        let best = self.tracker.progress().keys().filter_map(|id| Some(other(*id)?.matched)).max();
+        self.tracker.config().voters.committed_index(|id| {
+            let progress = other(id)?;
+            let is_waiting =
+                progress.state == ProgressState::Snapshot || self.log_reads.is_awaited_by(id);
+            if is_waiting { best } else { Some(progress.matched) }
+        })
+    }
 }
+
+#[cfg(test)]
+#[path = "stall_test.rs"]
+mod tests;

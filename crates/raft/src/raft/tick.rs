@@ -9,7 +9,7 @@ use crate::storage::Storage;
 
 impl<S: Storage> Raft<S> {
     pub(crate) fn tick(&mut self) {
-        self.stall.tick();
+        self.tick_stall();
         match self.role {
             Role::Leader => self.tick_leader(),
             Role::Follower | Role::Candidate | Role::PreCandidate => self.tick_election(),
@@ -18,7 +18,8 @@ impl<S: Storage> Raft<S> {
 
     fn tick_election(&mut self) {
         self.election_elapsed += 1;
-        if self.promotable() && self.election_elapsed >= self.randomized_election_timeout {
+        let is_due = self.election_elapsed >= self.randomized_election_timeout;
+        if is_due && self.promotable() && !self.defers_campaign() {
             self.election_elapsed = 0;
             self.step_local(MessageType::Hup);
         }
@@ -26,7 +27,7 @@ impl<S: Storage> Raft<S> {
 
     /// Ticks without campaigning: an election timeout only makes the member forget its leader.
     pub(crate) fn tick_without_campaign(&mut self) {
-        self.stall.tick();
+        self.tick_stall();
         self.election_elapsed += 1;
         if self.election_elapsed >= self.settings.election_tick {
             self.election_elapsed = 0;
@@ -37,10 +38,10 @@ impl<S: Storage> Raft<S> {
     fn tick_leader(&mut self) {
         self.heartbeat_elapsed += 1;
         self.election_elapsed += 1;
-        if self.append_is_stalled() {
+        if self.check_stalled_leader() {
             warning!(
                 self.logger,
-                "{} stepped down to follower since its storage has not acknowledged an append for {} ticks",
+                "{} stepped down to follower since its storage has not acknowledged an append for {} ticks, and a quorum of the others is faster",
                 self.id,
                 self.stall.stalled_ticks()
             );
@@ -49,7 +50,7 @@ impl<S: Storage> Raft<S> {
         }
         if self.election_elapsed >= self.settings.election_tick {
             self.election_elapsed = 0;
-            if self.settings.check_quorum {
+            if self.settings.check_quorum && !self.defers_quorum_check() {
                 self.step_local(MessageType::CheckQuorum);
             }
             if self.role == Role::Leader {

@@ -82,6 +82,7 @@ impl Cluster {
             15..=29 => self.compact(id),
             30..=31 => self.transfer(id),
             32 => self.forget_leader(id),
+            33..=35 if self.options.step_down_on_stalled_append => self.hang_leader(id),
             41..=45 => self.toggle_snapshots(id),
             _ => {}
         }
@@ -94,6 +95,24 @@ impl Cluster {
         let stepped_down = before == Some(Role::Leader) && self.role(id) == Some(Role::Follower);
         if stepped_down && stalled > 0 && !self.options.check_quorum {
             self.checker.counts.increment("stalled");
+        }
+    }
+
+    /// If this member leads, its storage hangs for a while, and the others work without delay.
+    fn hang_leader(&mut self, id: u64) {
+        for _ in 0..40 {
+            if self.role(id) != Some(Role::Leader) {
+                return;
+            }
+            if self.members[&id].appends.is_empty() {
+                self.propose(id);
+            }
+            self.tick(id);
+            for member in 1..=MEMBERS_MAX {
+                self.ready(member);
+                while member != id && self.do_job(member) {}
+                (0..self.network.len()).for_each(|_| self.deliver_one());
+            }
         }
     }
 
