@@ -323,7 +323,10 @@ impl LeaseService {
         check: Check<'_>,
     ) -> Result<pb::LeaseTimeToLiveResponse, LeaseError> {
         let id = LeaseId(request.id);
-        self.raft.applied_all().await.map_err(LeaseError::Status)?;
+        // Lease expiry paces itself by a follower's wait. The leader waits below, and for longer.
+        if !self.state.raft_status().is_leader {
+            self.raft.applied_all().await.map_err(LeaseError::Status)?;
+        }
         self.confirm_leading(self.raft.linearize()).await?;
         match requester {
             Requester::Client => env::fail_point!("beforeLookupWhenLeaseTimeToLive"),
