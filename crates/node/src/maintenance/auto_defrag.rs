@@ -65,7 +65,8 @@ impl MaintenanceService {
                 continue;
             }
             tracing::info!("db-size-bytes" = size, "free-bytes" = free, "starting auto defragment");
-            let pause = match self.defragment().await {
+            // Not reported: all members may be here at once, and clients would find none healthy.
+            let pause = match self.run_defrag(false).await {
                 Ok(()) => {
                     let size = self.sizes().size();
                     tracing::info!("db-size-bytes" = size, "finished auto defragment");

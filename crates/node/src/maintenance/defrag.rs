@@ -32,13 +32,17 @@ impl MaintenanceService {
     /// If the copy cannot be made; the database is then unchanged. A corrupt database also fails
     /// the member.
     pub async fn defragment(&self) -> Result<(), Status> {
+        self.run_defrag(self.context.settings().gates.stop_grpc_on_defrag).await
+    }
+
+    /// Defragments. If `is_reported`, the gRPC health service reports `NOT_SERVING` meanwhile.
+    pub(super) async fn run_defrag(&self, is_reported: bool) -> Result<(), Status> {
         let guard = Arc::clone(&self.defragmenting).lock_owned().await;
         let (sender, receiver) = oneshot::channel();
         let service = self.clone();
         self.context.tasks().spawn(Box::pin(async move {
             let (start, size) = (service.context.now(), service.sizes().committed());
             let in_flight = service.context.metrics().storage.defragmentation();
-            let is_reported = service.context.settings().gates.stop_grpc_on_defrag;
             service.reported_defrag.send_replace(is_reported);
             let done = service.rewrite().await;
             service.reported_defrag.send_replace(false);

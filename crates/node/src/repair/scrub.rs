@@ -36,8 +36,9 @@ impl Scrubber {
 
     /// Scrubs the database and the WAL periodically. Corruption fails the member.
     pub(crate) async fn run(self, interval: Duration) {
+        self.context.sleep(interval).await;
+        self.context.sleep(self.turn(interval)).await;
         loop {
-            self.context.sleep(interval).await;
             self.wal_scrub.request();
             let mut next = Some(PageId::default());
             while let Some(from) = next {
@@ -53,6 +54,16 @@ impl Scrubber {
                 };
                 self.context.sleep(CHUNK_PAUSE).await;
             }
+            self.context.sleep(interval).await;
         }
+    }
+
+    /// This member's offset in the interval. Members that start together must not scrub together,
+    /// or a brief read error of shared storage would stop them all, and leave none to repair from.
+    fn turn(&self, interval: Duration) -> Duration {
+        env::planted!("scrubs-coincide", { return Duration::ZERO });
+        let (others, me) = (self.state.other_members(), self.context.member_id());
+        let before = others.iter().filter(|member| member.id < me).count();
+        interval / (others.len() as u32 + 1) * before as u32
     }
 }
