@@ -34,6 +34,26 @@ pub(crate) fn slow(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.kernel.after(Duration::from_millis(rng.below(10_000)), move |_| disk.clear_fault());
 }
 
+/// Makes every sync on all machines equally slow for a while.
+pub(crate) fn slow_all(sim: &mut Sim, rng: &mut SeededRng) {
+    let [delay, time] = [3000, 10_000].map(|most| Duration::from_millis(rng.below(most)));
+    for number in 0..sim.machines.len() {
+        sim.injected.slow_disks += 1;
+        delay_syncs(sim, number, delay);
+        let disk = sim.machines[number].disk.clone();
+        sim.kernel.after(time, move |_| disk.clear_fault());
+    }
+}
+
+/// Delays every sync of a file or directory, until the disk's fault is cleared.
+pub(crate) fn delay_syncs(sim: &Sim, number: usize, delay: Duration) {
+    let machine = &sim.machines[number];
+    sim.kernel.trace(&machine.name(), format_args!("disk: every sync takes {delay:?}"));
+    machine.disk.set_fault(move |operation, _| {
+        matches!(operation, Operation::Sync | Operation::SyncDir).then_some(Fault::Slow(delay))
+    });
+}
+
 /// Makes some of the member's reads fail for a while. Reads by the oracles are exempt.
 fn unreadable(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     sim.injected.read_errors += 1;

@@ -29,7 +29,7 @@ pub struct Faults {
     pub cut: u64,
     /// The network drops, duplicates, reorders and delays messages for a while.
     pub network_faults: u64,
-    /// A disk has slow syncs.
+    /// A disk has slow syncs, or all disks have.
     pub slow: u64,
     /// A disk returns errors.
     pub error: u64,

@@ -104,6 +104,7 @@ fn inject(sim: &mut Sim, kind: FaultKind, number: usize, faults: Faults, rng: &m
                 }
             });
         }
+        FaultKind::Slow if rng.below(8) == 0 => disks::slow_all(sim, rng),
         FaultKind::Slow => disks::slow(sim, number, rng),
         FaultKind::Error => disks::fail(sim, number, rng),
         FaultKind::Maintenance if rng.below(2) == 0 => defragment(sim, number),
