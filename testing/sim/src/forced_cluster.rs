@@ -127,10 +127,12 @@ fn change_members(sim: &mut Sim, survivor: &ServerHandle, rng: &mut SeededRng) {
     }
 }
 
-/// The keys that this phase's puts have in a member's WAL.
+/// The keys that this phase's puts have in the synced part of a member's WAL. A power cut may still
+/// lose the rest, which the member never acknowledged.
 fn logged_keys(sim: &mut Sim, number: usize) -> Option<Vec<Bytes>> {
     let machine = &sim.machines[number];
-    let Some(persisted) = Persisted::of(&machine.disk, &machine.options.paths) else {
+    let synced = machine.disk.crash_at(sim.kernel.now()).nothing();
+    let Some(persisted) = Persisted::of(&synced, &machine.options.paths) else {
         sim.oracles.report(format!("{} has no readable WAL", machine.name()));
         return None;
     };
