@@ -52,7 +52,8 @@ impl ServerBuilder {
     }
 
     /// Starts the member, and returns once it serves clients. That takes a quorum, so start the
-    /// members of a cluster concurrently. Dropping the future stops the member.
+    /// members of a cluster concurrently. Dropping the future stops the member once it has loaded
+    /// its data.
     ///
     /// # Errors
     /// If a flag is invalid, the member cannot start, or the client cannot connect.

@@ -10,6 +10,9 @@ pub enum ServerError {
     /// The member failed, for example because of a listener or its data directory.
     #[error(transparent)]
     Member(#[from] server::Error),
+    /// Another server runs on the data directory.
+    #[error("data directory {0:?} is in use by another server")]
+    DataDirInUse(std::path::PathBuf),
     /// The member started, but the client could not connect or authenticate.
     #[error(transparent)]
     Client(#[from] client::Error),

@@ -3,6 +3,7 @@
 //! Invariant: the member has stopped before its temporary directory is removed.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 
@@ -10,8 +11,8 @@ use config::Config;
 use server::Handle;
 use tempfile::TempDir;
 
-use super::ServerError;
 use super::ports::Ports;
+use super::{ServerError, directory};
 
 /// Values by flag name, without dashes.
 pub(super) type Flags = BTreeMap<String, String>;
@@ -33,6 +34,7 @@ pub(super) struct Member {
     /// The member restarted, and its advertised peer URL has a newly chosen port.
     pub has_new_peer_port: bool,
     _ports: Ports,
+    _lock: Option<File>,
     _temporary: Option<TempDir>,
 }
 
@@ -52,11 +54,19 @@ impl Member {
             let parent = temporary.insert(TempDir::with_prefix("oxetcd-")?);
             config.data_dir = parent.path().join("data");
         }
+        let lock = directory::lock(&config.data_dir)?;
         let has_new_peer_port = config.wal_path().exists()
             && given_peer_urls.as_ref() != flags.get("initial-advertise-peer-urls");
         let handle = server::Server::start(config.clone())?;
         let config = Box::new(config);
-        Ok(Self { handle, config, has_new_peer_port, _ports: ports, _temporary: temporary })
+        Ok(Self {
+            handle,
+            config,
+            has_new_peer_port,
+            _ports: ports,
+            _lock: lock,
+            _temporary: temporary,
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! A member inside the caller's process, with its ports, its data directory and a client.
 
 mod builder;
+mod directory;
 mod error;
 mod member;
 mod ports;

@@ -50,6 +50,21 @@ async fn data_survives_shutdown_and_drop() {
 }
 
 #[tokio::test]
+async fn a_data_directory_in_use_is_an_error() {
+    let folder = TempDir::new().unwrap();
+    let builder = Server::builder().data_dir(folder.path().join("data"));
+    let both = tokio::join!(builder.clone().start(), builder.clone().start());
+    let ((Ok(server), Err(error)) | (Err(error), Ok(server))) = both else { panic!("{both:?}") };
+    assert!(matches!(error, ServerError::DataDirInUse(_)), "{error}");
+    server.client().put("key", "value").await.unwrap();
+    server.shutdown().await.unwrap();
+
+    let database = std::fs::File::open(folder.path().join("data/member/snap/db")).unwrap();
+    database.lock().unwrap();
+    assert!(matches!(builder.start().await, Err(ServerError::DataDirInUse(_))));
+}
+
+#[tokio::test]
 async fn restarts_with_authentication_enabled() {
     let folder = TempDir::new().unwrap();
     let builder = Server::builder().data_dir(folder.path().join("data")).flag("bcrypt-cost", 4);
