@@ -60,7 +60,13 @@ pub async fn downgrades(calls: &mut Calls) {
     if minor > 5 {
         let below = format!("3.{}.0", minor - 1);
         maintenance.downgrade(request(DowngradeAction::Enable, &below)).await.unwrap();
-        let again = maintenance.downgrade(request(DowngradeAction::Enable, &below)).await;
+        let mut again = maintenance.downgrade(request(DowngradeAction::Enable, &below)).await;
+        // The target is checked first, against a cluster version that may have been lowered by now.
+        let invalid = EtcdError::InvalidDowngradeTargetVersion.text();
+        if again.as_ref().is_err_and(|status| status.message() == invalid) {
+            let next = format!("3.{}.0", minor - 2);
+            again = maintenance.downgrade(request(DowngradeAction::Enable, &next)).await;
+        }
         calls.fails_later("a downgrade again", EtcdError::DowngradeInProcess, again);
         maintenance.downgrade(request(DowngradeAction::Cancel, "")).await.unwrap();
     }
