@@ -3,6 +3,9 @@
 //! A member that was added at run time derives a different cluster ID if it starts without data and
 //! with `--initial-cluster-state=new`. Its peers then reject it forever.
 //!
+//! If the two clusters have no member ID in common, as with a new `--initial-cluster-token`, the old
+//! one may be being replaced member by member. The member then logs the instructions and waits.
+//!
 //! Invariants: a member that has keys, or an entry from a leader, never exits here. Only the
 //! responses of its own voters count, and only if the remaining voters are no quorum.
 
@@ -22,14 +25,25 @@ struct ForeignPeer {
     members: Vec<Member>,
 }
 
+/// Foreign peers prevent a quorum.
+struct Mismatch {
+    error: Error,
+    has_common_member: bool,
+}
+
 impl ClusterService {
     /// Checks the peers once per election timeout, until the cluster has had a leader.
     pub(crate) async fn exit_among_foreign_peers(self) {
-        let mut mismatch: Option<Error> = None;
+        let (mut mismatch, mut has_warned) = (None, false);
         // Evaluated again after the queries, during which a leader may have been elected.
         while self.is_unused() {
-            if let Some(error) = mismatch {
-                return self.lifecycle.fail(error.to_string());
+            if let Some(Mismatch { error, has_common_member }) = mismatch {
+                if has_common_member {
+                    return self.lifecycle.fail(error.to_string());
+                }
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(%error, "waiting for the peers to be replaced");
+                }
             }
             self.context.sleep(self.context.settings().election).await;
             mismatch = self.find_mismatch().await;
@@ -43,7 +57,7 @@ impl ClusterService {
             && self.state.view().read.revision() <= 1
     }
 
-    async fn find_mismatch(&self) -> Option<Error> {
+    async fn find_mismatch(&self) -> Option<Mismatch> {
         // The voters are known only once all bootstrap entries are applied.
         if !self.is_unused() || self.state.view().index != self.state.raft_status().last.1 {
             return None;
@@ -59,7 +73,11 @@ impl ClusterService {
         }
         let ForeignPeer { url, cluster: remote, members } = foreign.pop()?;
         let (local, steps) = (self.context.cluster_id(), steps_to_join(me, &members));
-        Some(Error::ForeignPeers { local, remote, url, steps })
+        let has_common_member = members.iter().any(|member| cluster.member(member.id).is_some());
+        Some(Mismatch {
+            error: Error::ForeignPeers { local, remote, url, steps },
+            has_common_member,
+        })
     }
 
     /// The peer at `url`, if it is in another cluster that has served. If neither cluster has, the

@@ -133,6 +133,24 @@ fn a_peer_of_another_cluster_neither_stops_a_member_nor_floods_its_log() {
 }
 
 #[test]
+fn a_cluster_with_a_new_token_replaces_the_old_one_member_by_member() {
+    let mut cluster = clusters::stopped(vec![server_under_test(); 2], &[]);
+    cluster.start().unwrap();
+    let replace = |member: &mut harness::Member| {
+        member.kill().unwrap();
+        member.wipe().unwrap();
+        member.options.arguments.push("--initial-cluster-token=replacement".to_owned());
+    };
+    replace(cluster.member(0));
+    cluster.member(0).spawn().unwrap();
+    let is_waiting = |line: &LogLine| line.message == "waiting for the peers to be replaced";
+    poll::until("the member waits", || cluster.members()[0].log().iter().any(is_waiting));
+    replace(cluster.member(1));
+    cluster.member(1).start().unwrap();
+    put(&cluster.members()[0].endpoint());
+}
+
+#[test]
 fn a_server_that_responds_403_at_a_peer_url_does_not_stop_the_member() {
     let member = Member::started("forbidden", server_under_test(), &[]);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
