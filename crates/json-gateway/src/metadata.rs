@@ -27,6 +27,7 @@ impl Metadata {
         let caller = Caller {
             token: TOKEN_HEADERS.into_iter().find_map(text).map(Cow::into_owned),
             requires_leader: text("grpc-metadata-hasleader").as_deref() == Some("true"),
+            connection: Some(remote.connection()),
             ..Caller::default()
         };
         let timeout = text("grpc-timeout").filter(|text| !text.is_empty()).map(|text| {
@@ -59,6 +60,17 @@ fn parse_timeout(text: &str) -> Option<Option<Duration>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn requests_of_a_connection_share_its_id() {
+        let id = |remote: &Remote| {
+            let remote = remote.for_request(["via"].into_iter());
+            Metadata::parse(&HeaderMap::new(), remote).unwrap().caller.connection.unwrap()
+        };
+        let (one, other) = (Remote::new("@"), Remote::new("@"));
+        assert_eq!(id(&one), id(&one));
+        assert_ne!(id(&one), id(&other));
+    }
 
     #[test]
     fn timeouts_are_parsed_like_grpc_gateway() {

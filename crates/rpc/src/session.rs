@@ -8,7 +8,7 @@ use activity::Activity;
 use env::RealClock;
 use http2::Head;
 use proto::error::{Error as EtcdError, Status};
-use service::{Caller, ConnectionId, Kind, Method, Remote, Service};
+use service::{Caller, Kind, Method, Remote, Service};
 use telemetry::Registry;
 
 use crate::exchange::GrpcExchange;
@@ -55,7 +55,7 @@ impl Grpc {
     /// The services for one connection.
     #[must_use]
     pub fn session(&self, remote: Remote) -> Session {
-        let caller = Caller { connection: Some(ConnectionId::unique()), ..Caller::default() };
+        let caller = Caller { connection: Some(remote.connection()), ..Caller::default() };
         let scope = Scope::new(&self.0, remote, caller);
         Session { scope, versions: VersionCounters::default() }
     }
@@ -132,6 +132,7 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
 #[cfg(test)]
 mod tests {
     use http2::Meaning;
+    use service::ConnectionId;
 
     use super::*;
 

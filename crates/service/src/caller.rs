@@ -20,14 +20,15 @@ impl ConnectionId {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Remote {
     address: Arc<str>,
+    connection: ConnectionId,
     common_name: Option<Arc<str>>,
 }
 
 impl Remote {
-    /// A client at this address.
+    /// A new connection of a client at this address.
     #[must_use]
     pub fn new(address: &str) -> Self {
-        Self { address: address.into(), common_name: None }
+        Self { address: address.into(), connection: ConnectionId::unique(), common_name: None }
     }
 
     /// Adds the common name, possibly empty, of the client's verified certificate. The name is a
@@ -43,13 +44,19 @@ impl Remote {
     pub fn for_request<'a>(&self, mut headers: impl Iterator<Item = &'a str>) -> Self {
         let is_direct = |_: &Arc<str>| !headers.any(|name| is_proxy_header(name.as_bytes()));
         let common_name = self.common_name.clone().filter(is_direct);
-        Self { address: Arc::clone(&self.address), common_name }
+        Self { address: Arc::clone(&self.address), connection: self.connection, common_name }
     }
 
     /// The address, as logs show it.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.address
+    }
+
+    /// The same for all requests of the connection, whatever their protocol.
+    #[must_use]
+    pub const fn connection(&self) -> ConnectionId {
+        self.connection
     }
 
     /// See [`with_common_name`](Self::with_common_name).
@@ -90,7 +97,7 @@ pub struct Caller {
     /// The common name of the client's verified certificate, which is the user if there is no
     /// token. Never set for the JSON gateway.
     pub common_name: Option<Arc<str>>,
-    /// The gRPC connection, whose calls share limits whatever their metadata.
+    /// The connection, whose calls share limits whatever their metadata.
     pub connection: Option<ConnectionId>,
     /// Where the transport counts the caller's requests. The API adds what only it knows.
     pub source: Option<Arc<activity::Source>>,
