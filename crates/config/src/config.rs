@@ -73,6 +73,9 @@ declare_config! {
         /// The maximum size of a request, in bytes.
         max_request_bytes: u64 = flag(Member, "max-request-bytes", "1572864",
             "Maximum size of a client request in bytes"),
+        /// The memory that the budgets for requests and responses are sized by; 0 to detect it.
+        max_memory_bytes: u64 = flag(Member, "max-memory-bytes", "0",
+            "Memory that request and response budgets are sized by (0 = the cgroup's limit, or else the machine's memory; oxetcd only)"),
         /// The most concurrent streams on one client connection.
         max_concurrent_streams: u32 = flag(Member, "max-concurrent-streams", "4294967295",
             "HTTP/2 streams allowed per client connection (0 = no limit)"),

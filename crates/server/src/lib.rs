@@ -27,6 +27,7 @@ mod http2_debug;
 mod instance;
 mod listeners;
 mod member;
+mod memory;
 mod metrics;
 mod peers;
 mod proxy;

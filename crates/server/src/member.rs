@@ -18,7 +18,7 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 
 use crate::peers::PeerNetwork;
-use crate::{Error, startup_log};
+use crate::{Error, memory, startup_log};
 
 /// Whether the member has no WAL yet.
 pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
@@ -39,6 +39,7 @@ pub async fn start(
 ) -> Result<(Member, Transport), Error> {
     startup_log::log(config, &**disk);
     let mut options = options(config);
+    options.settings.memory_bytes = memory::resolve(config.max_memory_bytes);
     if config.discovery.is_some() {
         options.initial_cluster = discover(config, &**disk).await?.to_string();
     }
@@ -196,6 +197,8 @@ fn settings(config: &Config) -> Settings {
         tick: config.heartbeat,
         election: config.election,
         request_bytes_max: usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX),
+        // Depends on the machine, so `start` resolves it.
+        memory_bytes: Settings::default().memory_bytes,
         quota: match config.quota {
             Quota::Unlimited => apply::Quota::Unlimited,
             Quota::Bytes(bytes) => apply::Quota::Bytes(bytes),

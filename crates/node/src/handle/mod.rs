@@ -154,6 +154,12 @@ impl Node {
         self.0.context.blocking(work).await
     }
 
+    /// `--max-memory-bytes`, or the detected limit.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        self.0.context.settings().memory_bytes
+    }
+
     /// The latest applied state.
     #[must_use]
     pub fn view(&self) -> Arc<View> {

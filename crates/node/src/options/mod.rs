@@ -135,6 +135,8 @@ pub struct Settings {
     pub election: Duration,
     /// `--max-request-bytes`.
     pub request_bytes_max: usize,
+    /// `--max-memory-bytes`, or the detected limit. Budgets are fractions of it.
+    pub memory_bytes: u64,
     /// `--quota-backend-bytes`.
     pub quota: apply::Quota,
     /// `--strict-reconfig-check`.
@@ -158,6 +160,7 @@ impl Default for Settings {
             tick: Duration::from_millis(100),
             election: Duration::from_secs(1),
             request_bytes_max: 1_572_864,
+            memory_bytes: 1 << 30,
             quota: apply::Quota::Bytes(2 << 30),
             strict_reconfig_check: true,
             learners_max: 1,

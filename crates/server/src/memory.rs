@@ -1,0 +1,110 @@
+//! The memory that a member sizes its budgets by: `--max-memory-bytes`, or else the lowest of the
+//! machine's memory and the limits of the process's cgroup and its ancestors.
+
+use std::path::Path;
+
+use node::Settings;
+
+/// Returns the contents of a file, if it can be read.
+type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
+
+/// Resolves `--max-memory-bytes`, and logs the result.
+pub fn resolve(flag: u64) -> u64 {
+    let (bytes, source) = limit(flag, &|path| std::fs::read_to_string(path).ok());
+    tracing::info!("max-memory-bytes" = bytes, source, "sized the memory budgets");
+    bytes
+}
+
+/// The limit in bytes, and where it comes from.
+fn limit(flag: u64, read: ReadFile<'_>) -> (u64, &'static str) {
+    if flag > 0 {
+        return (flag, "flag");
+    }
+    // Cgroup v1 reports no limit as a number near `i64::MAX`.
+    let cgroup = cgroup_limit(read).filter(|bytes| *bytes < 1 << 62);
+    match (cgroup, machine_memory(read)) {
+        (Some(cgroup), machine) if machine.is_none_or(|all| cgroup < all) => (cgroup, "cgroup"),
+        (_, Some(machine)) => (machine, "machine"),
+        (_, None) => (Settings::default().memory_bytes, "default"),
+    }
+}
+
+fn machine_memory(read: ReadFile<'_>) -> Option<u64> {
+    let info = read(Path::new("/proc/meminfo"))?;
+    let total = info.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    total.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
+}
+
+fn cgroup_limit(read: ReadFile<'_>) -> Option<u64> {
+    let groups = read(Path::new("/proc/self/cgroup"))?;
+    let mounts = read(Path::new("/proc/self/mountinfo"))?;
+    mounts.lines().filter_map(|mount| limit_in_mount(mount, &groups, read)).min()
+}
+
+/// The lowest limit on the way from the process's cgroup up to a mount point. `None` if there is
+/// none, or if the line of `mountinfo` is not a hierarchy with the memory controller.
+fn limit_in_mount(mount: &str, groups: &str, read: ReadFile<'_>) -> Option<u64> {
+    let has = |list: &str, name: &str| list.split(',').any(|item| item == name);
+    let (place, file_system) = mount.split_once(" - ")?;
+    let (controller, file) = match file_system.split(' ').collect::<Vec<_>>()[..] {
+        ["cgroup2", ..] => ("", "memory.max"),
+        ["cgroup", _, options] if has(options, "memory") => ("memory", "memory.limit_in_bytes"),
+        _ => return None,
+    };
+    let mut place = place.split(' ').skip(3);
+    let (root, mount_point) = (place.next()?, Path::new(place.next()?));
+    let group = groups.lines().find_map(|line| {
+        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+        has(controllers, controller).then_some(Path::new(path))
+    })?;
+    // A container often has only its own cgroup mounted.
+    let below_root = group.strip_prefix(root).unwrap_or(Path::new(""));
+    let limit_of = |group: &Path| read(&mount_point.join(group).join(file))?.trim().parse().ok();
+    below_root.ancestors().filter_map(limit_of).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MACHINE: (&str, &str) = ("/proc/meminfo", "MemTotal:        1000 kB\nMemFree: 1 kB\n");
+
+    fn limit_with(flag: u64, files: &[(&str, &str)]) -> (u64, &'static str) {
+        let read = |path: &Path| files.iter().find(|(name, _)| Path::new(name) == path);
+        limit(flag, &|path| read(path).map(|(_, text)| (*text).to_owned()))
+    }
+
+    #[test]
+    fn lowest_limit_of_a_v2_cgroup_and_its_ancestors_applies() {
+        let files = [
+            MACHINE,
+            ("/proc/self/cgroup", "0::/a/b/c\n"),
+            ("/proc/self/mountinfo", "30 24 0:26 / /cg rw shared:4 - cgroup2 cgroup2 rw\n"),
+            ("/cg/a/b/c/memory.max", "max\n"),
+            ("/cg/a/b/memory.max", "7000\n"),
+            ("/cg/a/memory.max", "5000\n"),
+        ];
+        assert_eq!(limit_with(0, &files), (5000, "cgroup"));
+        assert_eq!(limit_with(0, &files[..4]), (1_024_000, "machine"));
+        assert_eq!(limit_with(9_000_000, &files), (9_000_000, "flag"));
+    }
+
+    #[test]
+    fn v1_limit_is_found_where_a_container_mounts_its_own_cgroup() {
+        let mounts = "36 30 0:33 /docker/x /cg/cpu rw - cgroup cgroup rw,cpu\n\
+                      37 30 0:34 /docker/x /cg/memory rw - cgroup cgroup rw,memory\n";
+        let with = |bytes| {
+            let groups = ("/proc/self/cgroup", "5:cpu:/other\n4:memory:/docker/x\n0::/\n");
+            let limit = ("/cg/memory/memory.limit_in_bytes", bytes);
+            limit_with(0, &[MACHINE, groups, ("/proc/self/mountinfo", mounts), limit])
+        };
+        assert_eq!(with("4096\n"), (4096, "cgroup"));
+        assert_eq!(with("2000000\n"), (1_024_000, "machine"));
+        assert_eq!(with("9223372036854771712\n"), (1_024_000, "machine"));
+    }
+
+    #[test]
+    fn default_applies_without_proc() {
+        assert_eq!(limit_with(0, &[]), (Settings::default().memory_bytes, "default"));
+    }
+}
