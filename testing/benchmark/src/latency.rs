@@ -28,6 +28,12 @@ impl Latencies {
         self.total += count;
     }
 
+    /// The number of samples.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.total
+    }
+
     /// The latency that the fraction `share` of the samples did not exceed; zero if there are none.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Duration {

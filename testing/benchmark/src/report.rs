@@ -25,6 +25,8 @@ pub struct Report {
 pub struct Tally {
     /// The latency of each request.
     pub latencies: Latencies,
+    /// The number of failed requests, in the workloads that tolerate them.
+    pub failures: u64,
     /// The highest revision in any response header.
     newest_revision: i64,
     /// The total size of the response messages.
@@ -68,6 +70,7 @@ pub struct ServerCost {
 #[derive(Serialize, Debug)]
 pub struct Figures {
     requests: u64,
+    failures: u64,
     seconds: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     drain_seconds: Option<f64>,
@@ -86,6 +89,7 @@ impl Report {
     pub fn figures(&self) -> Figures {
         Figures {
             requests: self.requests,
+            failures: self.tally.failures,
             seconds: self.cost.elapsed.as_secs_f64(),
             drain_seconds: self.drain.map(|drain| drain.as_secs_f64()),
             client_cpu_seconds: self.cost.client_cpu_seconds,
@@ -115,6 +119,9 @@ impl fmt::Display for Report {
             self.millis(0.9),
             self.millis(0.99),
         )?;
+        if self.tally.failures > 0 {
+            write!(f, ", {} failed", self.tally.failures)?;
+        }
         if let Some(drain) = self.drain {
             write!(f, ", drained in {:.2} s", drain.as_secs_f64())?;
         }

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use anyhow::{Result, ensure};
 use harness::pki::{Ca, Profile};
-use harness::{Folder, Port, Server, ServerOptions};
+use harness::{Folder, Port, Server, ServerOptions, poll};
 use serde_json::Value;
 
 struct Reference {
@@ -86,6 +86,32 @@ fn every_workload_sends_its_requests() -> Result<()> {
     let message = String::from_utf8_lossy(&failed.stderr);
     assert!(!failed.status.success());
     assert!(message.contains("gRPC status 11: etcdserver: mvcc: required revision"), "{message}");
+    Ok(())
+}
+
+#[test]
+fn incident_workloads_report_successes_and_failures() -> Result<()> {
+    let etcd = Reference::start(|_| vec!["--max-request-bytes=1000".to_owned()], &[])?;
+    let probe = |arguments| -> Result<Vec<String>> {
+        let lines = String::from_utf8(etcd.output(arguments, &[])?.stdout)?;
+        Ok(lines.lines().filter_map(|line| Some(line.splitn(3, ' ').nth(2)?.to_owned())).collect())
+    };
+    assert_eq!(probe("--total=2 probe")?, ["ok"; 2]);
+
+    let flood = etcd.run("--clients=5 --total=50 flood --seconds=60 --key-space-size=50")?;
+    assert_eq!((&flood["requests"], &flood["failures"]), (&50.into(), &0.into()));
+    // The server refuses these before it has read them.
+    poll::until("a client is refused twice", || {
+        let refused = etcd.run("flood --seconds=1 --val-size=600000").unwrap();
+        assert_eq!(refused["requests"], 0);
+        refused["failures"].as_u64() > Some(1)
+    });
+
+    let pages = etcd.run("--clients=3 --total=2 pages-after-lists 0 : --rev=10 --delay-ms=0")?;
+    let bytes = pages["response_bytes"].as_u64().unwrap_or(0);
+    assert!((2 * 40..2 * 80).contains(&bytes), "{bytes}");
+
+    assert_eq!(probe("--total=2 probe --retry-after-ms=0")?, ["canceled by the client"; 2]);
     Ok(())
 }
 

@@ -26,6 +26,9 @@ pub const END_HEADERS: u8 = 0x4;
 pub const PADDED: u8 = 0x8;
 pub const PRIORITY: u8 = 0x20;
 
+// Error codes.
+pub const CANCEL: u32 = 8;
+
 // Settings.
 pub const HEADER_TABLE_SIZE: u16 = 1;
 pub const MAX_CONCURRENT_STREAMS: u16 = 3;

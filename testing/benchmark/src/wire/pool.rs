@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use env::{RealClock, RealDisk};
@@ -93,7 +93,7 @@ impl Pool {
         let mut events = Events::with_capacity(number + 1);
         let mut ready = vec![(number, true)];
         while !self.connections[number].receiver.has_settings() {
-            self.turn(&mut ready, &mut events, &mut NoCalls)?;
+            self.turn(&mut ready, &mut events, None, &mut NoCalls)?;
         }
         Ok(())
     }
@@ -106,10 +106,19 @@ impl Pool {
 
     /// Sends the queued requests, and serves all connections until `handler` is finished.
     pub fn run(&mut self, handler: &mut impl Handler) -> Result<()> {
+        self.run_until(None, handler)
+    }
+
+    /// Like [`run`](Self::run), but also returns at `deadline`.
+    pub fn run_until(
+        &mut self,
+        deadline: Option<Instant>,
+        handler: &mut impl Handler,
+    ) -> Result<()> {
         let mut events = Events::with_capacity(self.connections.len());
         let mut ready = (0..self.connections.len()).map(|number| (number, true)).collect();
-        while !handler.is_finished() {
-            self.turn(&mut ready, &mut events, handler)?;
+        while !handler.is_finished() && deadline.is_none_or(|deadline| Instant::now() < deadline) {
+            self.turn(&mut ready, &mut events, deadline, handler)?;
         }
         Ok(())
     }
@@ -120,9 +129,14 @@ impl Pool {
         &mut self,
         ready: &mut Vec<(usize, bool)>,
         events: &mut Events,
+        deadline: Option<Instant>,
         handler: &mut impl Handler,
     ) -> Result<()> {
-        let timeout = if ready.is_empty() { SILENCE_MAX } else { Duration::ZERO };
+        let timeout = match deadline {
+            _ if !ready.is_empty() => Duration::ZERO,
+            Some(deadline) => deadline.saturating_duration_since(Instant::now()),
+            None => SILENCE_MAX,
+        };
         match self.poll.poll(events, Some(timeout)) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
             result => result.context("wait for responses")?,
@@ -138,7 +152,7 @@ impl Pool {
                 ready.push((number, true));
             }
         }
-        ensure!(!ready.is_empty(), "no response within {SILENCE_MAX:?}");
+        ensure!(!ready.is_empty() || deadline.is_some(), "no response within {SILENCE_MAX:?}");
         let served = ready.len();
         for at in 0..served {
             let (number, reads) = ready[at];

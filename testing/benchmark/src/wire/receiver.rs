@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 
 use super::flow::{ConnectionFlow, StreamFlow};
 use super::frame::{self, Frame, PREFIX_BYTES};
@@ -29,6 +29,11 @@ pub trait Handler {
 
     /// Called when a call with one request has completed with status OK.
     fn on_completion(&mut self, _sender: &mut Sender, _call: Call) {}
+
+    /// Called when the server has failed or reset a call. Returning the error aborts the run.
+    fn on_failure(&mut self, _sender: &mut Sender, _call: Call, error: Error) -> Result<()> {
+        Err(error)
+    }
 
     /// Whether [`Pool::run`](super::Pool::run) should return.
     fn is_finished(&self) -> bool;
@@ -112,7 +117,7 @@ impl Receiver {
         self.has_settings
     }
 
-    /// Handles all frames of `input`. Fails if a call fails or the server closes the connection.
+    /// Handles all frames of `input`. Fails if the handler fails or the server closes the connection.
     pub fn receive(
         &mut self,
         mut input: &[u8],
@@ -163,7 +168,11 @@ impl Receiver {
             }
             frame::RST_STREAM => {
                 if let Some(call) = sender.find(frame.stream) {
-                    bail!("{}: stream reset with error code {}", call.method.path(), word(0)?);
+                    let (path, code) = (call.method.path(), word(0)?);
+                    self.bodies.remove(&call.stream);
+                    sender.close(call.stream);
+                    let error = anyhow!("{path}: stream reset with error code {code}");
+                    handler.on_failure(sender, call, error)?;
                 }
             }
             frame::GOAWAY => {
@@ -175,6 +184,15 @@ impl Receiver {
         Ok(())
     }
 
+    /// The call that a response frame belongs to; `None` if it was canceled.
+    fn call_of(&mut self, frame: Frame, sender: &Sender) -> Result<Option<Call>> {
+        if sender.is_canceled(frame.stream) {
+            self.bodies.remove(&frame.stream);
+            return Ok(None);
+        }
+        sender.find(frame.stream).context("a response on a closed stream").map(Some)
+    }
+
     fn on_data(
         &mut self,
         frame: Frame,
@@ -182,7 +200,7 @@ impl Receiver {
         handler: &mut impl Handler,
     ) -> Result<()> {
         self.flow.on_data(frame.payload.len() as u32, sender);
-        let call = sender.find(frame.stream).context("data on a closed stream")?;
+        let Some(call) = self.call_of(frame, sender)? else { return Ok(()) };
         ensure!(!frame.has(frame::END_STREAM), "{}: no status", call.method.path());
         let data = content(frame)?;
         sender.window_update(call.stream, (frame.payload.len() - data.len()) as u32);
@@ -205,7 +223,7 @@ impl Receiver {
             return Ok(());
         }
         let status = self.decoder.decode(&self.block)?;
-        let call = sender.find(frame.stream).context("headers on a closed stream")?;
+        let Some(call) = self.call_of(frame, sender)? else { return Ok(()) };
         let path = call.method.path();
         if let Some(status) = status.http_error {
             bail!("{path}: HTTP status {status}");
@@ -214,9 +232,17 @@ impl Receiver {
             return Ok(());
         }
         let code = status.code.with_context(|| format!("{path}: no status"))?;
-        ensure!(code == 0, "{path}: gRPC status {code}: {}", status.message);
-        ensure!(!call.method.is_bidirectional(), "{path}: the server closed the stream");
         let body = self.bodies.remove(&frame.stream).unwrap_or_default();
+        if code != 0 {
+            if sender.is_sending(call) {
+                sender.cancel(call);
+            } else {
+                sender.close(call.stream);
+            }
+            let error = anyhow!("{path}: gRPC status {code}: {}", status.message);
+            return handler.on_failure(sender, call, error);
+        }
+        ensure!(!call.method.is_bidirectional(), "{path}: the server closed the stream");
         ensure!(body.has_message && body.prefix_filled == 0, "{path}: incomplete response");
         sender.close(frame.stream);
         handler.on_completion(sender, call);

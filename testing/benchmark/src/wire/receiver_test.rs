@@ -96,3 +96,30 @@ fn ok_status_without_a_message_is_an_error() {
         Receiver::default().receive(&input, &mut sender_with_call(), &mut Recorder::default());
     assert!(result.unwrap_err().to_string().ends_with("incomplete response"));
 }
+
+#[test]
+fn canceled_call_is_reset_and_its_response_is_ignored() {
+    let (mut sender, mut recorder) = (sender_with_call(), Recorder::default());
+    sender.cancel(sender.find(1).unwrap());
+    assert_eq!(sent(&mut sender), [(frame::RST_STREAM, 1, vec![0, 0, 0, 8])]);
+    let mut input = Vec::new();
+    frame::put(&mut input, frame::DATA, 0, 1, b"\0\0\0\0\0");
+    let flags = frame::END_STREAM | frame::END_HEADERS;
+    frame::put(&mut input, frame::HEADERS, flags, 1, b"\x00\x0bgrpc-status\x010");
+    Receiver::default().receive(&input, &mut sender, &mut recorder).unwrap();
+    assert_eq!((recorder.responses.len(), recorder.completions), (0, 0));
+}
+
+#[test]
+fn large_requests_take_turns_across_window_updates() {
+    let mut sender = sender_with_call();
+    for caller in 0..3 {
+        sender.call(Method::Put, caller, &vec![0_u8; 50_000]);
+    }
+    let data_streams = |sender: &mut Sender| -> Vec<u32> {
+        sent(sender).iter().filter(|frame| frame.0 == frame::DATA).map(|frame| frame.1).collect()
+    };
+    assert_eq!(data_streams(&mut sender), [3, 5, 7, 3]);
+    sender.on_window_update(0, 40_000);
+    assert_eq!(data_streams(&mut sender), [5, 7, 3]);
+}

@@ -1,6 +1,6 @@
 //! The sending half of a connection: queues requests, and frames them within the server's limits.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use prost::Message;
@@ -28,14 +28,24 @@ struct Stream {
     unsent: VecDeque<Bytes>,
 }
 
+/// The state of a stream after its turn to send.
+enum Turn {
+    Finished,
+    HasMore,
+    /// A window or the limit on streams is exhausted.
+    Blocked,
+}
+
 /// Produces the bytes that the client writes to one connection.
 #[derive(Debug)]
 pub struct Sender {
     output: Vec<u8>,
     encoder: Encoder,
     streams: BTreeMap<u32, Stream>,
-    /// The streams with unsent messages, in the order of their first.
-    queued: Vec<u32>,
+    /// The streams with unsent messages, in the order of their turns.
+    queued: VecDeque<u32>,
+    /// The streams that this side has reset. Their frames may still arrive.
+    canceled: BTreeSet<u32>,
     next_stream: u32,
     /// The streams that count toward the server's limit.
     open_streams: u32,
@@ -53,7 +63,8 @@ impl Sender {
             output,
             encoder: Encoder::new(authority, is_tls),
             streams: BTreeMap::new(),
-            queued: Vec::new(),
+            queued: VecDeque::new(),
+            canceled: BTreeSet::new(),
             next_stream: 1,
             open_streams: 0,
             open_streams_max: u32::MAX,
@@ -81,7 +92,7 @@ impl Sender {
         message.extend_from_slice(&(length as u32).to_be_bytes());
         request.encode(&mut message).expect("a Vec grows");
         if stream.unsent.is_empty() {
-            self.queued.push(call.stream);
+            self.queued.push_back(call.stream);
         }
         stream.unsent.push_back(message.into());
     }
@@ -89,6 +100,25 @@ impl Sender {
     /// The call on `stream`; `None` if it is closed.
     pub(super) fn find(&self, stream: u32) -> Option<Call> {
         self.streams.get(&stream).map(|stream| stream.call)
+    }
+
+    /// Abandons a call. Its handler sees nothing more of it.
+    pub fn cancel(&mut self, call: Call) {
+        if self.streams.get(&call.stream).is_some_and(|stream| stream.has_sent_headers) {
+            let code = frame::CANCEL.to_be_bytes();
+            frame::put(&mut self.output, frame::RST_STREAM, 0, call.stream, &code);
+            self.canceled.insert(call.stream);
+        }
+        self.close(call.stream);
+    }
+
+    pub(super) fn is_canceled(&self, stream: u32) -> bool {
+        self.canceled.contains(&stream)
+    }
+
+    /// Whether a part of the call's requests has not been framed.
+    pub(super) fn is_sending(&self, call: Call) -> bool {
+        self.streams.get(&call.stream).is_some_and(|stream| !stream.unsent.is_empty())
     }
 
     pub(super) fn close(&mut self, stream: u32) {
@@ -127,20 +157,27 @@ impl Sender {
     }
 
     /// Frames the queued requests, and returns the bytes to write. The caller removes what it wrote.
+    ///
+    /// As in grpc-go, streams take turns of one frame, so large requests all arrive side by side.
     pub(super) fn output(&mut self) -> &mut Vec<u8> {
-        let mut queued = std::mem::take(&mut self.queued);
+        let mut turns = std::mem::take(&mut self.queued);
         let mut block = Vec::new();
-        queued.retain(|stream| !self.frame_stream(*stream, &mut block));
-        self.queued = queued;
+        while let Some(id) = turns.pop_front() {
+            match self.take_turn(id, &mut block) {
+                Turn::Finished => {}
+                Turn::HasMore => turns.push_back(id),
+                Turn::Blocked => self.queued.push_back(id),
+            }
+        }
         &mut self.output
     }
 
-    /// Frames as much of a stream as the limits allow. True if nothing remains.
-    fn frame_stream(&mut self, id: u32, block: &mut Vec<u8>) -> bool {
-        let Some(stream) = self.streams.get_mut(&id) else { return true };
+    /// Frames the headers of a new stream and one DATA frame, as far as the limits allow.
+    fn take_turn(&mut self, id: u32, block: &mut Vec<u8>) -> Turn {
+        let Some(stream) = self.streams.get_mut(&id) else { return Turn::Finished };
         if !stream.has_sent_headers {
             if self.open_streams >= self.open_streams_max {
-                return false;
+                return Turn::Blocked;
             }
             self.open_streams += 1;
             stream.has_sent_headers = true;
@@ -148,24 +185,23 @@ impl Sender {
             self.encoder.encode(stream.call.method, block);
             frame::put(&mut self.output, frame::HEADERS, frame::END_HEADERS, id, block);
         }
-        while let Some(message) = stream.unsent.front_mut() {
-            let window = self.window.min(self.initial_window + stream.credit);
-            if window <= 0 {
-                return false;
-            }
-            let length = message.len().min(PAYLOAD_BYTES_MAX).min(window as usize);
-            let is_last = length == message.len();
-            let closes = is_last && !stream.call.method.is_bidirectional();
-            let flags = if closes { frame::END_STREAM } else { 0 };
-            frame::put(&mut self.output, frame::DATA, flags, id, &message[..length]);
-            self.window -= length as i64;
-            stream.credit -= length as i64;
-            if is_last {
-                stream.unsent.pop_front();
-            } else {
-                bytes::Buf::advance(message, length);
-            }
+        let Some(message) = stream.unsent.front_mut() else { return Turn::Finished };
+        let window = self.window.min(self.initial_window + stream.credit);
+        if window <= 0 {
+            return Turn::Blocked;
         }
-        true
+        let length = message.len().min(PAYLOAD_BYTES_MAX).min(window as usize);
+        let is_last = length == message.len();
+        let closes = is_last && !stream.call.method.is_bidirectional();
+        let flags = if closes { frame::END_STREAM } else { 0 };
+        frame::put(&mut self.output, frame::DATA, flags, id, &message[..length]);
+        self.window -= length as i64;
+        stream.credit -= length as i64;
+        if is_last {
+            stream.unsent.pop_front();
+        } else {
+            bytes::Buf::advance(message, length);
+        }
+        if stream.unsent.is_empty() { Turn::Finished } else { Turn::HasMore }
     }
 }

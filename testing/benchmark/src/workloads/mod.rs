@@ -1,10 +1,13 @@
 //! The workloads: each sends its warm-up, then its measured requests. A failed request aborts the
-//! run.
+//! run. The workloads for incidents have no warm-up, and [`flood`] and [`probe`] count failures.
 
 mod clients;
 mod fields;
+mod flood;
 mod kv;
 mod lease;
+mod pages;
+mod probe;
 mod range;
 mod watch;
 
@@ -30,6 +33,13 @@ pub enum Workload {
     LeaseGrant,
     /// Grants leases, and then renews them in turn on keep-alive streams.
     LeaseKeepalive(lease::Options),
+    /// Sends puts at an interval from one client. Prints a line for each: its start in seconds
+    /// since 1970, its latency in seconds, and "ok" or the error.
+    Probe(probe::Options),
+    /// Sends puts for a limited time, and replaces each failed one at once.
+    Flood(flood::Options),
+    /// Starts one list per client, and then reads pages of one key on the first connection.
+    PagesAfterLists(pages::Options),
 }
 
 /// Connects and runs the workload of `arguments`.
@@ -47,5 +57,8 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         Workload::Watch(options) => watch::measure(arguments, pool, options),
         Workload::LeaseGrant => clients::measure(arguments, pool, lease::Grants::default()),
         Workload::LeaseKeepalive(options) => lease::measure(arguments, pool, options),
+        Workload::Probe(options) => probe::measure(arguments, pool, options),
+        Workload::Flood(options) => flood::measure(arguments, pool, options),
+        Workload::PagesAfterLists(options) => pages::measure(arguments, pool, options),
     }
 }

@@ -10,7 +10,7 @@ use super::fields;
 use crate::wire::{Method, Sender};
 
 /// More than a response header can take.
-const HEADER_BYTES_MAX: usize = 64;
+pub const HEADER_BYTES_MAX: usize = 64;
 
 // The tags of `RangeStreamResponse`, `RangeResponse` and `KeyValue`.
 const RANGE_RESPONSE: u64 = 1;

@@ -1,4 +1,4 @@
-//! A TCP proxy that delays traffic and preserves byte order.
+//! A TCP proxy that delays or throttles traffic, and preserves byte order.
 
 use anyhow::{Context, Result, bail};
 use rustix::io::Errno;
@@ -16,16 +16,22 @@ const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// Chunks in flight in one direction of a connection before the sender blocks.
 const CHUNKS_MAX: usize = 256;
 
+/// The receive buffer of a throttled connection, which is the link's queue. The kernel's own choice
+/// grows to many megabytes.
+const THROTTLED_QUEUE_BYTES: usize = 128 << 10;
+
 /// The timeout of one connection attempt, and the number of attempts.
 const CONNECT_MAX: Duration = Duration::from_millis(300);
 const CONNECT_TRIES: u32 = 40;
 
-/// The delay in one direction of a link.
+/// The delay and the bandwidth in one direction of a link.
 #[derive(Debug)]
 pub struct LinkDelay {
     delay_us: AtomicU64,
     jitter_us: AtomicU64,
     random: AtomicU64,
+    /// 0 for no limit.
+    bits_per_second: AtomicU64,
 }
 
 impl LinkDelay {
@@ -33,7 +39,12 @@ impl LinkDelay {
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         let (delay_us, jitter_us) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { delay_us, jitter_us, random: AtomicU64::new(seed) }
+        Self {
+            delay_us,
+            jitter_us,
+            random: AtomicU64::new(seed),
+            bits_per_second: AtomicU64::new(0),
+        }
     }
 
     /// Delays each later chunk by `delay` plus up to `jitter`.
@@ -46,6 +57,17 @@ impl LinkDelay {
     /// Removes the delay.
     pub fn clear(&self) {
         self.set(Duration::ZERO, Duration::ZERO);
+    }
+
+    /// Limits the bandwidth of each connection. Those that are opened later also have a short queue.
+    pub fn throttle(&self, bits_per_second: u64) {
+        self.bits_per_second.store(bits_per_second, Ordering::Relaxed);
+    }
+
+    /// How long `bytes` occupy the link.
+    fn transmission(&self, bytes: usize) -> Duration {
+        let rate = self.bits_per_second.load(Ordering::Relaxed);
+        Duration::from_nanos((bytes as u64 * 8_000_000_000).checked_div(rate).unwrap_or(0))
     }
 
     fn next(&self) -> Duration {
@@ -192,7 +214,13 @@ type Chunk = (Instant, Vec<u8>);
 
 fn read_chunks(mut from: TcpStream, to: &SyncSender<Chunk>, link_delay: &LinkDelay) {
     let mut buffer = vec![0; CHUNK_BYTES_MAX];
+    if link_delay.bits_per_second.load(Ordering::Relaxed) > 0 {
+        // Linux limits the size instead of failing.
+        let _ = sockopt::set_socket_recv_buffer_size(&from, THROTTLED_QUEUE_BYTES);
+    }
     while let Ok(count @ 1..) = from.read(&mut buffer) {
+        // Not reading meanwhile gives the sender backpressure, as a slow link does.
+        std::thread::sleep(link_delay.transmission(count));
         let due = Instant::now() + link_delay.next();
         if to.send((due, buffer[..count].to_vec())).is_err() {
             break;
@@ -262,6 +290,13 @@ mod tests {
         crate::poll::until("a round trip without the delay", || {
             round_trip_time(&mut stream) < Duration::from_millis(100)
         });
+    }
+
+    #[test]
+    fn throttled_bytes_take_their_transmission_time() {
+        let (_proxy, link_delay, mut stream) = echo_behind_proxy();
+        link_delay.throttle(320);
+        assert!(round_trip_time(&mut stream) >= Duration::from_millis(100));
     }
 
     #[test]
