@@ -1,9 +1,9 @@
 //! The tables of the report: which figures each shows, and their floors.
 
 use super::loads::{LOADS, Workload};
-use super::results::{Medians, Pair};
+use super::results::{Medians, Pair, counts_failures, row_of};
 
-use Floor::{AtMost, FractionOfReference, TimesReference};
+use Floor::{AtMost, FractionOfReference, ReferencePlus, TimesReference};
 
 /// "No slower" allows this factor.
 const TOLERANCE: f64 = 1.1;
@@ -15,12 +15,18 @@ pub enum Floor {
     FractionOfReference(f64),
     /// At least this multiple of the reference's result.
     TimesReference(f64),
+    /// At most the reference's result plus this margin, in the line's unit.
+    ReferencePlus(f64),
     /// At most this value, in the line's unit.
     AtMost(f64),
 }
 
 const HALF: Option<Floor> = Some(FractionOfReference(0.5));
 const NO_SLOWER: Option<Floor> = Some(FractionOfReference(TOLERANCE));
+const NONE_FAILS: Option<Floor> = Some(AtMost(0.0));
+
+/// The section whose plot is the [timeline](super::timeline).
+pub const INCIDENTS: &str = "incidents";
 
 /// A line of a table.
 #[derive(Clone, Debug)]
@@ -29,6 +35,8 @@ pub struct Line {
     pub row: String,
     pub label: String,
     pub figures: Pair,
+    /// Whether the figures are whole numbers, which have no ratio in the table.
+    pub is_count: bool,
     pub floor: Option<Floor>,
     /// The ratio that tuning aims for.
     pub aim: Option<f64>,
@@ -40,6 +48,7 @@ impl Line {
         Some(match self.floor? {
             FractionOfReference(part) => self.figures.ratio() <= part,
             TimesReference(times) => self.figures.ratio() >= times,
+            ReferencePlus(margin) => self.figures.oxetcd <= self.figures.reference + margin,
             AtMost(most) => self.figures.oxetcd <= most,
         })
     }
@@ -51,6 +60,7 @@ pub struct Section {
     /// Names the table's place in the manual, and its plot's file.
     pub name: &'static str,
     pub title: &'static str,
+    /// Whether the ratios are drawn as bars.
     pub has_plot: bool,
     pub lines: Vec<Line>,
 }
@@ -89,6 +99,46 @@ const MILLION: [Entry; 10] = [
     ("one-key.relative", "CPU per put, one key relative to new keys", Some(AtMost(TOLERANCE))),
 ];
 
+const INCIDENT_TIMES: [Entry; 9] = [
+    (
+        "leader-killed-retry.gap",
+        "leader killed, retrying client: longest gap",
+        Some(FractionOfReference(0.2)),
+    ),
+    ("leader-killed.gap", "leader killed: longest gap", Some(FractionOfReference(0.1))),
+    ("leader-frozen.gap", "leader frozen: longest gap", Some(FractionOfReference(0.3))),
+    ("leader-stopped.gap", "leader stopped with SIGTERM: longest gap", Some(ReferencePlus(30.0))),
+    (
+        "slow-disk.p50",
+        "the leader's syncs take 300 ms: median put",
+        Some(FractionOfReference(0.03)),
+    ),
+    ("many-puts.gap", "beside 20,000 puts: longest gap", Some(FractionOfReference(0.1))),
+    ("many-puts.p50", "beside 20,000 puts: median put", Some(AtMost(34.0))),
+    ("large-puts.gap", "beside 1,000 puts of 500 kB: longest gap", Some(AtMost(735.0))),
+    (
+        "slow-link.p50",
+        "after 70 lists at 100 Mbit/s: a page of one key",
+        Some(FractionOfReference(2.0)),
+    ),
+];
+
+const INCIDENT_FAILURES: [Entry; 6] = [
+    ("leader-killed.failed", "leader killed", None),
+    ("leader-frozen.failed", "leader frozen", None),
+    ("leader-stopped.failed", "leader stopped with SIGTERM", NONE_FAILS),
+    ("slow-disk.failed", "the leader's syncs take 300 ms", None),
+    ("many-puts.failed", "beside 20,000 puts", NONE_FAILS),
+    ("large-puts.failed", "beside 1,000 puts of 500 kB", None),
+];
+
+const NOISE: [Entry; 4] = [
+    ("many-puts.noise-rate", "20,000 puts: successful puts per second", None),
+    ("many-puts.noise-failed", "20,000 puts: failed puts in the worst round", None),
+    ("large-puts.noise-rate", "1,000 puts of 500 kB: successful puts per second", None),
+    ("large-puts.noise-failed", "1,000 puts of 500 kB: failed puts in the worst round", None),
+];
+
 /// The floor of a request workload's `measure`.
 fn floor(load: &Workload, measure: &str) -> Option<Floor> {
     match (load.row, measure) {
@@ -104,8 +154,9 @@ fn floor(load: &Workload, measure: &str) -> Option<Floor> {
 /// All tables, each with the lines for which `medians` has a figure.
 pub fn sections(medians: &Medians) -> Vec<Section> {
     let line = |name: &str, label: &str, floor, aim| {
-        let (row, figures) = (name.split('.').next()?.to_owned(), *medians.get(name)?);
-        Some(Line { row, label: label.to_owned(), figures, floor, aim })
+        let (row, figures) = (row_of(name).to_owned(), *medians.get(name)?);
+        let is_count = counts_failures(name);
+        Some(Line { row, label: label.to_owned(), figures, is_count, floor, aim })
     };
     let listed = |entries: &[Entry]| -> Vec<Line> {
         entries.iter().filter_map(|(name, label, floor)| line(name, label, *floor, None)).collect()
@@ -125,6 +176,14 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("memory", "Resident memory in MiB", true, listed(&MEMORY)),
         ("large-reads", "Large reads", false, listed(&LARGE_READS)),
         ("million", "A store of 1,000,000 keys", false, listed(&MILLION)),
+        (INCIDENTS, "What the small client sees, in ms", false, listed(&INCIDENT_TIMES)),
+        (
+            "failures",
+            "The small client's failed puts in the worst round",
+            false,
+            listed(&INCIDENT_FAILURES),
+        ),
+        ("noise", "The clients that cause the overload", false, listed(&NOISE)),
         (
             "generator",
             "The load generator's CPU seconds per 100,000 operations",

@@ -1,10 +1,11 @@
-//! `cargo xtask bench`: compares request cost, memory use and startup time with Go etcd 3.5.16, in
-//! one run on one machine, and writes the tables and plots of `docs/performance.md`.
+//! `cargo xtask bench`: compares request cost, memory use, startup time and incidents with Go etcd
+//! 3.5.16, in one run on one machine, and writes the tables and plots of `docs/performance.md`.
 //!
 //! Both servers get the same requests from the same program ([`subject`]), one after the other and
 //! in alternating order. CPU time and memory are those of the server processes. On a busy machine
 //! throughput and latency are unreliable, so most floors use CPU seconds and ratios.
 
+mod incidents;
 mod layout;
 mod loads;
 mod memory;
@@ -12,13 +13,16 @@ mod million;
 mod page;
 mod plan;
 mod plot;
+mod probe;
 mod results;
+mod slow_syncs;
 mod subject;
 mod table;
+mod timeline;
 
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 
 use plan::{Plan, Step, Task};
 use results::{Medians, Samples};
@@ -37,26 +41,31 @@ pub fn run(arguments: &[&str]) -> Result<()> {
     let plan = Plan::parse(arguments)?;
     let subjects = Subjects::prepare()?;
     let mut samples = Samples::default();
-    let measured = measure(&plan, &subjects, &mut samples);
-    // Print the results gathered before a failure too.
-    let (medians, version) = (samples.medians(), &subjects.reference_version);
+    let failed = measure(&plan, &subjects, &mut samples);
+    // A failed row shows its earlier rounds here, but not in the manual.
+    let (mut medians, version) = (samples.medians(), &subjects.reference_version);
     print!("{}", table::report(&medians, version));
     page::write_run(&medians, version)?;
-    measured?;
+    medians.retain(|name, _| !failed.contains(&results::row_of(name)));
     if plan.is_publishable() && version == page::REFERENCE_VERSION {
         page::update(&medians)?;
     }
+    ensure!(failed.is_empty(), "these rows failed: {}", failed.join(","));
     Ok(())
 }
 
-/// Runs the steps of `plan`, and shows the progress on standard error.
-fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Result<()> {
-    let (steps, start) = (plan.steps(), Instant::now());
+/// Runs the steps of `plan`, and shows the progress on standard error. Returns the rows that failed.
+/// Their remaining rounds are skipped, and the other rows go on.
+fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Vec<&'static str> {
+    let (steps, start, mut failed) = (plan.steps(), Instant::now(), Vec::new());
     let clock = || {
         let seconds = start.elapsed().as_secs();
         format!("{}:{:02}", seconds / 60, seconds % 60)
     };
     for (done, Step { task, side, round }) in steps.iter().enumerate() {
+        if failed.contains(&task.rows()[0]) {
+            continue;
+        }
         let name = format!("{side}, round {}: {}", round + 1, task.rows().join(", "));
         eprintln!("[{}/{} {}] {name}", done + 1, steps.len(), clock());
         let run = &mut Run { subjects, side: *side, scale: plan.scale, samples };
@@ -68,9 +77,13 @@ fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Result<()
             Task::RangeStream => memory::range_stream(run),
             Task::Million => million::measure(run),
             Task::OneKey => million::one_key(run, *round),
+            Task::Incident(incident, rows) => incidents::measure(run, *incident, rows),
         };
-        result.context(name)?;
+        if let Err(error) = result {
+            eprintln!("    failed: {error:#}");
+            failed.extend(task.rows());
+        }
     }
     eprintln!("finished in {}", clock());
-    Ok(())
+    failed
 }

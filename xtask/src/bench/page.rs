@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use super::layout::{self, Section};
 use super::results::{self, Medians};
-use super::{layout, plot, table};
+use super::{plot, table, timeline};
 use crate::workspace;
 
 /// The Go etcd that the manual compares with.
@@ -59,9 +60,19 @@ fn manual_files(changes: &Medians) -> Result<Files> {
 
 fn data_files(folder: &Path, medians: &Medians, version: &str) -> Files {
     let plots = layout::sections(medians).into_iter().filter_map(|section| {
-        Some((folder.join(format!("{}.svg", section.name)), plot::svg(&section, version)?))
+        let (_, svg) = plot_of(&section, medians, version)?;
+        Some((folder.join(format!("{}.svg", section.name)), svg))
     });
     plots.chain([(folder.join(RESULTS), results::to_tsv(medians))]).collect()
+}
+
+/// The description and the contents of a section's plot, if it has one.
+fn plot_of(section: &Section, medians: &Medians, version: &str) -> Option<(String, String)> {
+    Some(if section.name == layout::INCIDENTS {
+        (timeline::TITLE.to_owned(), timeline::svg(medians, version)?)
+    } else {
+        (format!("{}, relative to Go", section.title), plot::svg(section, version)?)
+    })
 }
 
 /// Puts each table, and a link to its plot, between its markers.
@@ -74,11 +85,8 @@ fn with_tables(mut page: String, medians: &Medians) -> Result<String> {
             page[start..].find("<!--").filter(|at| page[start + at..].starts_with(END_MARKER));
         let length = length.with_context(|| format!("no {END_MARKER} for {}", section.name))?;
         let mut text = String::new();
-        if plot::svg(&section, REFERENCE_VERSION).is_some() {
-            text += &format!(
-                "\n![{}, relative to Go](performance/{}.svg)\n",
-                section.title, section.name
-            );
+        if let Some((description, _)) = plot_of(&section, medians, REFERENCE_VERSION) {
+            text += &format!("\n![{description}](performance/{}.svg)\n", section.name);
         }
         if !section.lines.is_empty() {
             text += &format!("\n{}\n", table::figures_only(section, REFERENCE_VERSION));
@@ -120,6 +128,18 @@ mod tests {
         let changed: Vec<&str> = changed.map(|(_, new)| new).collect();
         assert_eq!(changed.len(), 1);
         assert!(changed[0].contains("| `cas` | 80.0 | 8.00 | 0.100 |"), "{changed:?}");
+    }
+
+    #[test]
+    fn incidents_change_only_their_section() {
+        let changes = "leader-killed.gap\t7000\t70\nleader-killed.at+0000\t7000\t70";
+        let mut files = manual_files(&results::from_tsv(changes).unwrap()).unwrap();
+        let (file, after) = files.pop().unwrap();
+        let (others, incidents) = after.split_once("## Incidents").unwrap();
+        assert!(read(&file).unwrap().starts_with(others));
+        assert!(incidents.contains("| `leader-killed` | 7,000 | 70.0 | 0.010 |"), "{incidents}");
+        assert!(incidents.contains("](performance/incidents.svg)"), "{incidents}");
+        assert!(files.iter().any(|(file, _)| file.ends_with("performance/incidents.svg")));
     }
 
     #[test]

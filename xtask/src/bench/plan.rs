@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::incidents::{self, Incident};
 use super::loads::{LOADS, Setup, Workload};
 use super::results::Side;
 use super::subject::{Scale, order};
@@ -11,7 +12,10 @@ const ROUNDS: usize = 5;
 /// The most rounds of a short measurement of memory or of large reads.
 const SHORT_ROUNDS_MAX: usize = 3;
 
-/// The tasks other than the request workloads, each with its part.
+/// The part that has the rows of [`incidents`].
+const INCIDENTS: &str = "incidents";
+
+/// The tasks other than the request workloads and the incidents, each with its part.
 const OTHER_TASKS: [(&str, Task); 6] = [
     ("memory", Task::IdleMember),
     ("memory", Task::IdleStreams),
@@ -31,6 +35,7 @@ pub enum Task {
     RangeStream,
     Million,
     OneKey,
+    Incident(Incident, Vec<&'static str>),
 }
 
 impl Task {
@@ -38,6 +43,7 @@ impl Task {
     pub fn rows(&self) -> Vec<&'static str> {
         vec![match self {
             Self::Loads(_, loads) => return loads.iter().map(|load| load.row).collect(),
+            Self::Incident(_, rows) => return rows.clone(),
             Self::IdleMember => "idle-member",
             Self::IdleStreams => "idle-streams",
             Self::LargeLists => "large-lists",
@@ -50,7 +56,7 @@ impl Task {
     /// In how many of `rounds` the task runs on `side`.
     fn rounds(&self, side: Side, rounds: usize) -> usize {
         match (self, side) {
-            (Self::Loads(..), _) | (Self::OneKey, Side::Oxetcd) => rounds,
+            (Self::Loads(..) | Self::Incident(..), _) | (Self::OneKey, Side::Oxetcd) => rounds,
             (Self::IdleMember, _) => rounds.min(SHORT_ROUNDS_MAX),
             // The reference has no RangeStream.
             (Self::RangeStream, Side::Reference) => 0,
@@ -73,26 +79,29 @@ pub struct Plan {
     pub scale: Scale,
     /// The parts and rows named by `--only`.
     only: Option<Vec<String>>,
+    skips_reference: bool,
 }
 
 /// Every row, with its part.
 fn rows() -> Vec<(&'static str, &'static str)> {
     let others = OTHER_TASKS.into_iter().map(|(part, task)| (part, task.rows()[0]));
-    LOADS.iter().map(|load| (load.part, load.row)).chain(others).collect()
+    let incidents = incidents::ROWS.map(|(row, _)| (INCIDENTS, row));
+    LOADS.iter().map(|load| (load.part, load.row)).chain(others).chain(incidents).collect()
 }
 
 pub fn usage() -> String {
     let mut usage = format!(
-        "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]]
+        "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]] [--skip-go]
        cargo xtask bench --render
 
   --quick      use a tenth of the requests and keys (a smoke test, not a measurement)
   --rounds N   number of runs from which medians are taken (default {ROUNDS})
   --only       run only these parts or rows; one-key runs only if it is named
+  --skip-go    measure only oxetcd, for example to compare two builds named by OXETCD_BIN
   --render     run nothing; rewrite docs/performance.md from docs/performance/results.tsv
 
-A run writes its tables and plots to target/bench. With at least {ROUNDS} rounds and without --quick,
-it also replaces its rows in docs/performance.md.
+A run writes its tables and plots to target/bench. With at least {ROUNDS} rounds and without --quick
+or --skip-go, it also replaces its rows in docs/performance.md.
 
 Parts and their rows:
 "
@@ -101,14 +110,15 @@ Parts and their rows:
     rows.sort_by_key(|(part, _)| *part);
     for part in rows.chunk_by(|left, right| left.0 == right.0) {
         let names: Vec<&str> = part.iter().map(|(_, row)| *row).collect();
-        usage += &format!("  {:<9}{}\n", part[0].0, names.join(", "));
+        usage += &format!("  {:<11}{}\n", part[0].0, names.join(", "));
     }
     usage
 }
 
 impl Plan {
     pub fn parse(arguments: &[&str]) -> Result<Self> {
-        let mut plan = Self { scale: Scale { divisor: 1, rounds: ROUNDS }, only: None };
+        let scale = Scale { divisor: 1, rounds: ROUNDS };
+        let mut plan = Self { scale, only: None, skips_reference: false };
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value =
@@ -117,6 +127,7 @@ impl Plan {
                 "--quick" => plan.scale.divisor = 10,
                 "--rounds" => plan.scale.rounds = value()?.parse().context("--rounds")?,
                 "--only" => plan.only = Some(value()?.split(',').map(str::to_owned).collect()),
+                "--skip-go" => plan.skips_reference = true,
                 "--render" => bail!("--render takes no other arguments"),
                 other => bail!("unknown bench argument {other}\n{}", usage()),
             }
@@ -131,7 +142,7 @@ impl Plan {
 
     /// Whether the run follows the method that the manual describes.
     pub fn is_publishable(&self) -> bool {
-        self.scale.divisor == 1 && self.scale.rounds >= ROUNDS
+        self.scale.divisor == 1 && self.scale.rounds >= ROUNDS && !self.skips_reference
     }
 
     fn selects(&self, part: &str, row: &str) -> bool {
@@ -148,11 +159,17 @@ impl Plan {
         let others = OTHER_TASKS.into_iter();
         let others = others.filter(|(part, task)| self.selects(part, task.rows()[0]));
         let tasks = groups.map(|group| Task::Loads(group[0].setup, group.to_vec()));
+        let mut incidents = incidents::ROWS.to_vec();
+        incidents.retain(|(row, _)| self.selects(INCIDENTS, row));
+        let incidents = incidents
+            .chunk_by(|a, b| a.1 == b.1)
+            .map(|group| Task::Incident(group[0].1, group.iter().map(|(row, _)| *row).collect()));
         let mut steps = Vec::new();
-        for task in tasks.chain(others.map(|(_, task)| task)) {
+        for task in tasks.chain(others.map(|(_, task)| task)).chain(incidents) {
             for round in 0..self.scale.rounds {
                 for side in order(round) {
-                    if round < task.rounds(side, self.scale.rounds) {
+                    let is_skipped = self.skips_reference && side == Side::Reference;
+                    if !is_skipped && round < task.rounds(side, self.scale.rounds) {
                         steps.push(Step { task: task.clone(), side, round });
                     }
                 }
@@ -196,6 +213,15 @@ mod tests {
             ]
         );
         assert_eq!(steps(&["--rounds", "1", "--only", "watches"]).len(), 4);
+    }
+
+    #[test]
+    fn incidents_can_be_selected_singly_and_without_go() {
+        let all = steps(&["--rounds", "1", "--only", "incidents"]);
+        assert_eq!((all.len(), all[0].as_str()), (14, "Go leader-killed-retry,leader-killed"));
+        let one = ["--only", "leader-killed", "--skip-go"];
+        assert_eq!(steps(&one), ["oxetcd leader-killed"; ROUNDS]);
+        assert!(!Plan::parse(&one).unwrap().is_publishable());
     }
 
     #[test]

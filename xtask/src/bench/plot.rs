@@ -4,20 +4,21 @@ use super::layout::{Floor, Line, Section};
 use super::results::shown;
 
 // The geometry, in pixels.
-const WIDTH: f64 = 760.0;
+pub const WIDTH: f64 = 760.0;
 const BARS_LEFT: f64 = 250.0;
 const BARS_WIDTH: f64 = 440.0;
 const BARS_TOP: f64 = 76.0;
 const LINE_HEIGHT: f64 = 24.0;
 
-const BLUE: &str = "#2f6fb0";
-const ORANGE: &str = "#d9730d";
+pub const BLUE: &str = "#2f6fb0";
+pub const ORANGE: &str = "#d9730d";
 
 /// The floor of a line as a ratio.
 fn floor_ratio(line: &Line) -> Option<f64> {
     Some(match line.floor? {
         Floor::FractionOfReference(ratio) | Floor::TimesReference(ratio) => ratio,
         Floor::AtMost(most) => most / line.figures.reference,
+        Floor::ReferencePlus(margin) => 1.0 + margin / line.figures.reference,
     })
 }
 
@@ -33,12 +34,10 @@ pub fn svg(section: &Section, version: &str) -> Option<String> {
     let pixels_per_unit = BARS_WIDTH / ratios.fold(1.0, f64::max);
     let bottom = BARS_TOP + lines.len() as f64 * LINE_HEIGHT;
     let (height, one, title) = (bottom + 12.0, BARS_LEFT + pixels_per_unit, section.title);
-    let mut svg = format!(
-        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="12" fill="#222">
-<rect width="100%" height="100%" fill="#fff"/>
-<text x="12" y="22" font-size="14" font-weight="bold">{title}: oxetcd relative to Go</text>
-<text x="12" y="42" fill="#555">A black mark is the floor. A bar that misses its floor is orange.</text>
-<path d="M{one:.1} 70V{bottom}" stroke="#888" stroke-dasharray="4 3"/>
+    let note = "A black mark is the floor. A bar that misses its floor is orange.";
+    let mut svg = header(height, &format!("{title}: oxetcd relative to Go"), note);
+    svg += &format!(
+        r##"<path d="M{one:.1} 70V{bottom}" stroke="#888" stroke-dasharray="4 3"/>
 <text x="{one:.1}" y="65" text-anchor="middle" fill="#555">Go {version}</text>
 "##
     );
@@ -46,6 +45,17 @@ pub fn svg(section: &Section, version: &str) -> Option<String> {
         svg += &bar(line, BARS_TOP + at as f64 * LINE_HEIGHT, pixels_per_unit);
     }
     Some(svg + "</svg>\n")
+}
+
+/// The start of an SVG file: the background, the title and a note below it.
+pub fn header(height: f64, title: &str, note: &str) -> String {
+    format!(
+        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="12" fill="#222">
+<rect width="100%" height="100%" fill="#fff"/>
+<text x="12" y="22" font-size="14" font-weight="bold">{title}</text>
+<text x="12" y="42" fill="#555">{note}</text>
+"##
+    )
 }
 
 fn bar(line: &Line, top: f64, pixels_per_unit: f64) -> String {

@@ -1,6 +1,7 @@
 //! Samples, their medians, and the file that keeps the medians.
 //!
-//! A figure is named `<row>.<measure>`. A side that has no figure is NaN.
+//! A figure is named `<row>.<measure>`. A side that has no figure is NaN. A count of failures
+//! takes its worst sample instead of the median, which would hide a rare failure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -51,15 +52,29 @@ impl Samples {
 
     pub fn medians(self) -> Medians {
         let medians = self.0.into_iter().map(|(name, samples)| {
-            let [reference, oxetcd] = samples.map(median);
+            let [reference, oxetcd] =
+                samples.map(if counts_failures(&name) { worst } else { median });
             (name, Pair { reference, oxetcd })
         });
         medians.collect()
     }
 }
 
+/// The row that the figure `name` belongs to.
+pub fn row_of(name: &str) -> &str {
+    name.split_once('.').map_or(name, |(row, _)| row)
+}
+
+pub fn counts_failures(name: &str) -> bool {
+    name.ends_with("failed")
+}
+
+fn worst(counts: Vec<f64>) -> f64 {
+    counts.into_iter().fold(f64::NAN, f64::max)
+}
+
 /// The median. For an even count, the lower of the two middle values; NaN if there are none.
-fn median(mut figures: Vec<f64>) -> f64 {
+pub fn median(mut figures: Vec<f64>) -> f64 {
     figures.sort_by(f64::total_cmp);
     figures.get(figures.len().saturating_sub(1) / 2).copied().unwrap_or(f64::NAN)
 }
@@ -87,6 +102,11 @@ pub fn from_tsv(text: &str) -> Result<Medians> {
         .collect()
 }
 
+/// Formats a whole number; a missing one is empty.
+pub fn shown_count(count: f64) -> String {
+    if count < 100.0 { format!("{count:.0}") } else { shown(count) }
+}
+
 /// Formats a value with about three significant digits; a missing one is empty.
 pub fn shown(figure: f64) -> String {
     match figure.abs() {
@@ -112,6 +132,15 @@ mod tests {
         assert_eq!(median(vec![3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), 2.0);
         assert!(median(Vec::new()).is_nan());
+    }
+
+    #[test]
+    fn a_failure_in_one_round_is_reported() {
+        let mut samples = Samples::default();
+        for count in [0.0, 2.0, 0.0] {
+            samples.add("a.failed", Side::Oxetcd, count);
+        }
+        assert!(to_tsv(&samples.medians()).ends_with("a.failed\tNaN\t2\n"));
     }
 
     #[test]

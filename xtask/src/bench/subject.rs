@@ -54,6 +54,8 @@ impl Run<'_> {
 /// The paths of both servers and of the load generator.
 pub struct Subjects {
     reference: PathBuf,
+    /// The reference's `etcdctl`.
+    etcdctl: PathBuf,
     oxetcd: PathBuf,
     benchmark: PathBuf,
     /// The version of the reference etcd.
@@ -71,7 +73,8 @@ impl Subjects {
             ensure!(program.is_file(), "{} does not exist", program.display());
         }
         let reference_version = reference.version.clone();
-        Ok(Self { reference: reference.program("etcd"), oxetcd, benchmark, reference_version })
+        let [reference, etcdctl] = ["etcd", "etcdctl"].map(|name| reference.program(name));
+        Ok(Self { reference, etcdctl, oxetcd, benchmark, reference_version })
     }
 
     /// Starts one member of `side` with an empty data directory.
@@ -115,6 +118,23 @@ impl Subjects {
         subject.started()
     }
 
+    /// The position of the member that leads `subject`.
+    pub fn leader(&self, subject: &Subject) -> Result<usize> {
+        let endpoints = subject.cluster.endpoints();
+        let output = Command::new(&self.etcdctl)
+            .args(["endpoint", "status", "--write-out=json", "--endpoints", &endpoints.join(",")])
+            .stderr(Stdio::inherit())
+            .output()
+            .context("run etcdctl")?;
+        let members: Vec<Value> =
+            serde_json::from_slice(&output.stdout).context("parse the members' status")?;
+        let leads =
+            |member: &&Value| member["Status"]["leader"] == member["Status"]["header"]["member_id"];
+        let leader = members.iter().find(leads).context("no member is the leader")?;
+        let position = endpoints.iter().position(|endpoint| leader["Endpoint"] == **endpoint);
+        position.context("the leader has an unknown endpoint")
+    }
+
     fn stopped(&self, side: Side, members: usize) -> Result<Subject> {
         let program = match side {
             Side::Reference => &self.reference,
@@ -154,7 +174,7 @@ impl Load {
 /// A running member or cluster.
 pub struct Subject {
     benchmark: PathBuf,
-    cluster: Cluster,
+    pub cluster: Cluster,
     /// The TLS flags of the load generator.
     client_flags: Vec<String>,
     /// Keeps the ports of additional listeners reserved.
@@ -167,26 +187,40 @@ impl Subject {
         Ok(self)
     }
 
+    /// The `benchmark` program as a client of the member at `position`, without a workload.
+    pub fn client_of(&self, position: usize) -> Command {
+        self.client(&self.cluster.members()[position].endpoint())
+    }
+
+    fn client(&self, endpoints: &str) -> Command {
+        let mut command = Command::new(&self.benchmark);
+        command.arg(format!("--endpoints={endpoints}")).args(&self.client_flags);
+        command.stdin(Stdio::null()).stderr(Stdio::inherit());
+        command
+    }
+
     /// Runs the `benchmark` program with the space-separated arguments `workload`. Connections are
     /// spread over all members.
     ///
     /// # Errors
     /// If a request fails. The error includes the tail of the first member's log.
     pub fn load(&self, load: Load, workload: &str) -> Result<Figures> {
+        self.load_at(&self.cluster.endpoints().join(","), load, workload)
+    }
+
+    /// Like [`load`](Self::load), with connections to the comma-separated `endpoints`.
+    pub fn load_at(&self, endpoints: &str, load: Load, workload: &str) -> Result<Figures> {
         let members = self.cluster.members();
         let pids = members.iter().map(|member| Ok(member.server()?.pid().to_string()));
-        let output = Command::new(&self.benchmark)
-            .arg(format!("--endpoints={}", self.cluster.endpoints().join(",")))
+        let output = self
+            .client(endpoints)
             .arg(format!("--pids={}", pids.collect::<Result<Vec<_>>>()?.join(",")))
             .arg(format!("--clients={}", load.clients))
             .arg(format!("--conns={}", load.connections))
             .arg(format!("--total={}", load.requests))
             .arg(format!("--warm-up={}", load.warm_up))
             .arg("--format=json")
-            .args(&self.client_flags)
             .args(workload.split(' '))
-            .stdin(Stdio::null())
-            .stderr(Stdio::inherit())
             .output()
             .context("run benchmark")?;
         ensure!(
@@ -228,6 +262,8 @@ fn log_tail(log: &str) -> String {
 pub struct Figures {
     pub seconds: f64,
     pub per_second: f64,
+    /// The number of failed requests, which only `flood` tolerates.
+    pub failures: f64,
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub cpu_s_per_100k: f64,
@@ -274,6 +310,7 @@ fn figures(results: &Value) -> Option<Figures> {
     Some(Figures {
         seconds,
         per_second: requests / seconds,
+        failures: results["failures"].as_f64().unwrap_or(0.0),
         p50_ms: results["p50_ms"].as_f64()?,
         p99_ms: results["p99_ms"].as_f64()?,
         cpu_s_per_100k: sum("cpu_seconds")? * 100_000.0 / requests,

@@ -1,7 +1,7 @@
 //! The results of both servers side by side, with their floors, as Markdown.
 
 use super::layout::{self, Floor, Line, Section};
-use super::results::{Medians, shown};
+use super::results::{Medians, shown, shown_count};
 
 /// All tables that have results, and how many floors hold. `version` is the reference's.
 pub fn report(medians: &Medians, version: &str) -> String {
@@ -36,18 +36,20 @@ fn markdown(section: &Section, version: &str) -> String {
 }
 
 fn cells(line: &Line) -> [String; 8] {
+    let value = if line.is_count { shown_count } else { shown };
     let floor = match line.floor {
         None => String::new(),
         Some(Floor::FractionOfReference(part)) => format!("ratio ≤ {part:.2}"),
         Some(Floor::TimesReference(times)) => format!("ratio ≥ {times:.2}"),
-        Some(Floor::AtMost(most)) => format!("oxetcd ≤ {}", shown(most)),
+        Some(Floor::ReferencePlus(margin)) => format!("oxetcd ≤ Go + {}", value(margin)),
+        Some(Floor::AtMost(most)) => format!("oxetcd ≤ {}", value(most)),
     };
     [
         line.label.clone(),
         format!("`{}`", line.row),
-        shown(line.figures.reference),
-        shown(line.figures.oxetcd),
-        shown(line.figures.ratio()),
+        value(line.figures.reference),
+        value(line.figures.oxetcd),
+        if line.is_count { String::new() } else { shown(line.figures.ratio()) },
         floor,
         line.is_met().map_or("", |met| if met { "yes" } else { "NO" }).to_owned(),
         line.aim.map(|aim| format!("{aim:.2}")).unwrap_or_default(),
@@ -75,6 +77,14 @@ mod tests {
         ] {
             assert!(report.lines().any(|line| line == expected), "{expected}\n{report}");
         }
+    }
+
+    #[test]
+    fn incidents_have_margins_and_whole_counts() {
+        let medians = from_tsv("leader-stopped.gap\t17\t47\nleader-stopped.failed\t4\t1").unwrap();
+        let report = report(&medians, "3.5.16");
+        assert!(report.contains("| 17.0 | 47.0 | 2.76 | oxetcd ≤ Go + 30.0 | yes |"), "{report}");
+        assert!(report.contains("| `leader-stopped` | 4 | 1 | oxetcd ≤ 0 | NO |"), "{report}");
     }
 
     #[test]
