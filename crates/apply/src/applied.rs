@@ -3,7 +3,7 @@
 use auth::Login;
 use lease::Lease;
 use membership::Change;
-use mvcc::{Counts, ScheduledCompaction};
+use mvcc::{Counts, Draft, ScheduledCompaction};
 use prost::Message as _;
 use proto::RequestKind;
 use proto::authpb::Permission;
@@ -13,6 +13,9 @@ use proto::raftpb::{ConfChangeV2, ConfState};
 use proto::raw;
 use proto::version::Version;
 use types::{Index, LeaseId, Term};
+
+/// The most bytes of key-values in a [`Response`]. One with more is a [`Response::Draft`].
+pub const RESPONSE_BYTES_MAX: usize = 32 << 10;
 
 /// The result of one entry.
 pub struct Applied {
@@ -46,6 +49,8 @@ pub enum Response {
     DeleteRange(raw::DeleteRangeResponse),
     /// The response to a transaction.
     Txn(raw::TxnResponse),
+    /// The response to a put, delete or transaction whose key-values are yet to be read.
+    Draft(Box<Draft>),
     /// The granted lease.
     Lease(Lease),
     /// The alarms listed, activated or deactivated.

@@ -13,7 +13,7 @@ use proto::version::Version;
 use types::{Index, MemberId, Term};
 
 use crate::alarms::Alarms;
-use crate::applied::{Applied, Effect, Response};
+use crate::applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response};
 use crate::content::V2Entry;
 use crate::quota::Quota;
 use crate::v2::V2;
@@ -102,7 +102,8 @@ impl Applier {
     /// # Errors
     /// If the alarms cannot be read.
     pub fn new(parts: Parts, settings: Settings) -> Result<Self, Error> {
-        let Parts { backend, store, leases, auth, members, term, conf_state } = parts;
+        let Parts { backend, mut store, leases, auth, members, term, conf_state } = parts;
+        store.defer_above(RESPONSE_BYTES_MAX);
         let alarms = Alarms::load(&backend)?;
         let index = backend.last_committed().position().index;
         Ok(Self {

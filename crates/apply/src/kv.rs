@@ -1,8 +1,9 @@
 //! Applies KV requests through `mvcc`, and updates the lease attachments of the changed keys.
 
 use bytes::Bytes;
-use mvcc::{Changed, Counts, Ranges};
+use mvcc::{Applied, Changed, Counts, Draft, Ranges};
 use proto::etcdserverpb::InternalRaftRequest;
+use proto::raw;
 
 use crate::applied::{Effect, Response};
 use crate::applier::{Applier, Error, Waiter};
@@ -22,15 +23,15 @@ impl Applier {
         let done = if let Some(put) = &request.put {
             store
                 .put(backend, put, &is_lease)
-                .map(|applied| (Response::Put(applied.response), applied.changes, applied.counts))
+                .map(|applied| split(applied, Response::Put, raw::Response::ResponsePut))
         } else if let Some(txn) = &request.txn {
             let ranges = if waiter == Waiter::Present { Ranges::Execute } else { Ranges::Skip };
             store
                 .txn(backend, txn, &is_lease, ranges)
-                .map(|applied| (Response::Txn(applied.response), applied.changes, applied.counts))
+                .map(|applied| split(applied, Response::Txn, raw::Response::ResponseTxn))
         } else if let Some(delete) = &request.delete_range {
             store.delete_range(backend, delete).map(|applied| {
-                (Response::DeleteRange(applied.response), applied.changes, applied.counts)
+                split(applied, Response::DeleteRange, raw::Response::ResponseDeleteRange)
             })
         } else if let Some(range) = &request.range {
             let result = store.view(backend).range(range);
@@ -78,4 +79,17 @@ impl Applier {
             }
         }
     }
+}
+
+/// Takes the result of a write apart. Its response is `whole`, or else the `outline` of a draft.
+fn split<R>(
+    Applied { response, deferred, changes, counts }: Applied<R>,
+    whole: impl FnOnce(R) -> Response,
+    outline: impl FnOnce(R) -> raw::Response,
+) -> (Response, Vec<Changed>, Counts) {
+    let response = match deferred.is_empty() {
+        true => whole(response),
+        false => Response::Draft(Box::new(Draft { response: outline(response), deferred })),
+    };
+    (response, changes, counts)
 }

@@ -30,7 +30,7 @@ mod v2;
 mod view;
 
 pub use alarms::Alarms;
-pub use applied::{Applied, Effect, Response};
+pub use applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response};
 pub use applier::{Applier, Error, Parts, Settings, Waiter};
 pub use content::{V2Entry, check};
 pub use quota::{DEFAULT_BYTES, NestedCost, Quota, SUGGESTED_BYTES_MAX, put_cost, txn_cost};

@@ -15,7 +15,7 @@ use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
 use prost_reflect::MessageDescriptor;
 use proto::error::Code;
 use service::dispatch::{AnyRequest, Encode};
-use service::{Caller, Error, Method, Replies, Service};
+use service::{Caller, Chunked, Error, Method, Replies, Reply, Service};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -31,6 +31,8 @@ const RENEWALS_MAX: usize = 128;
 pub(crate) enum Output {
     /// The response of a unary method.
     Unary(Bytes),
+    /// A large response of a unary method, in pieces of text.
+    Pieces(BoxStream<'static, Result<Bytes, Error>>),
     /// One `{"result":...}` line for each response, newline included.
     Stream(BoxStream<'static, Result<Bytes, Error>>),
 }
@@ -91,11 +93,19 @@ impl Call {
         self.metrics.received(request.message().as_any(), encode(request.message()).into());
         match request {
             AnyRequest::Unary(request) => {
-                let response = request.call(&*self.service, &self.caller).await?;
-                let encoded = encode(&response);
-                self.metrics.sent(response.as_any(), encoded.len());
+                let output = match request.call(&*self.service, &self.caller).await? {
+                    Reply::Whole(response, share) => {
+                        let encoded = encode(&response);
+                        self.metrics.sent(response.as_any(), encoded.len());
+                        Output::Unary(share.attach(render(&self.response, &encoded, "", "")?))
+                    }
+                    Reply::Chunked(chunked) => {
+                        self.metrics.sent(&chunked, chunked.bytes);
+                        Output::Pieces(render_chunks(&self.response, chunked))
+                    }
+                };
                 self.metrics.finish(Code::Ok);
-                render(&self.response, &encoded, "", "").map(Output::Unary)
+                Ok(output)
             }
             AnyRequest::ServerStream(request) => {
                 if !method.rule().allows_learner() {
@@ -231,8 +241,27 @@ fn render(
 ) -> Result<Bytes, Error> {
     let mut text = String::with_capacity(encoded.len() / 2 * 3 + 256);
     text.push_str(prefix);
-    json::from_protobuf(message, encoded, &mut text)
-        .ok_or_else(|| Error::new(Code::Internal, "failed to marshal the response"))?;
+    json::from_protobuf(message, encoded, &mut text).ok_or_else(malformed)?;
     text.push_str(suffix);
     Ok(text.into())
+}
+
+/// Transcodes each chunk when the client is ready for it.
+fn render_chunks(
+    message: &MessageDescriptor,
+    Chunked { bytes, chunks, share, .. }: Chunked,
+) -> BoxStream<'static, Result<Bytes, Error>> {
+    let mut text = String::new();
+    let mut transcoder = json::Transcoder::new(message, bytes, &mut text);
+    let render = move |chunk: Result<Bytes, Error>| {
+        let chunk = chunk?;
+        text.reserve(chunk.len() / 2 * 3);
+        transcoder.push(&chunk, &mut text).ok_or_else(malformed)?;
+        Ok(share.attach(std::mem::take(&mut text).into()))
+    };
+    into_stream(chunks).map(render).boxed()
+}
+
+fn malformed() -> Error {
+    Error::new(Code::Internal, "failed to marshal the response")
 }

@@ -1,6 +1,5 @@
 //! Turns the output of a call into an HTTP response.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -22,7 +21,17 @@ pub struct Body(Content);
 enum Content {
     /// Empty once it has been sent.
     Whole(Bytes),
+    /// One value. An error can only cut it off, because the status has been sent.
+    Pieces(BoxStream<'static, Result<Bytes, Error>>),
     Lines(BoxStream<'static, Bytes>),
+}
+
+/// A part of a body.
+pub(crate) enum Part {
+    /// A whole JSON value.
+    Value(Bytes),
+    /// A piece of the body's only value, or the error that cuts it off.
+    Piece(Result<Bytes, Error>),
 }
 
 /// The response to a call. As in Go, a stream's headers wait for its first message, so that an
@@ -30,6 +39,7 @@ enum Content {
 pub(crate) async fn from_output(route: &Route, output: Result<Output, Error>) -> Response<Body> {
     let mut lines = match output {
         Ok(Output::Unary(body)) => return json(StatusCode::OK, Content::Whole(body)),
+        Ok(Output::Pieces(pieces)) => return json(StatusCode::OK, Content::Pieces(pieces)),
         Ok(Output::Stream(lines)) => lines,
         Err(error) if route.descriptor().is_server_streaming() => return stream_error(&error),
         Err(error) => return unary_error(&error),
@@ -71,29 +81,31 @@ impl Body {
         Self(Content::Whole(Bytes::new()))
     }
 
-    /// The body as a stream of chunks. Each chunk is one JSON value.
-    pub(crate) fn into_chunks(self) -> BoxStream<'static, Bytes> {
+    pub(crate) fn into_parts(self) -> BoxStream<'static, Part> {
         match self.0 {
-            Content::Whole(bytes) => stream::iter((!bytes.is_empty()).then_some(bytes)).boxed(),
-            Content::Lines(lines) => lines,
+            Content::Whole(bytes) if bytes.is_empty() => stream::empty().boxed(),
+            Content::Whole(bytes) => stream::iter([Part::Value(bytes)]).boxed(),
+            Content::Pieces(pieces) => pieces.map(Part::Piece).boxed(),
+            Content::Lines(lines) => lines.map(Part::Value).boxed(),
         }
     }
 }
 
 impl http_body::Body for Body {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         let chunk = match &mut self.0 {
             Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
-            Content::Whole(bytes) => Poll::Ready(Some(std::mem::take(bytes))),
-            Content::Lines(lines) => lines.poll_next_unpin(context),
+            Content::Whole(bytes) => Poll::Ready(Some(Ok(std::mem::take(bytes)))),
+            Content::Pieces(pieces) => pieces.poll_next_unpin(context),
+            Content::Lines(lines) => lines.poll_next_unpin(context).map(|line| line.map(Ok)),
         };
-        chunk.map(|chunk| chunk.map(|chunk| Ok(Frame::data(chunk))))
+        chunk.map_ok(Frame::data)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -103,7 +115,7 @@ impl http_body::Body for Body {
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Content::Lines(_) => SizeHint::default(),
+            Content::Pieces(_) | Content::Lines(_) => SizeHint::default(),
         }
     }
 }

@@ -22,13 +22,14 @@ use service::{Caller, Error};
 use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
-use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
+use tokio_tungstenite::tungstenite::protocol::frame::Frame;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{self, Message};
 
 use crate::input::{self, Transport};
 use crate::metadata::Metadata;
-use crate::response::{self, Body};
+use crate::response::{self, Body, Part};
 use crate::{Gateway, Route, call};
 
 /// How long a client has for the closing handshake, and for reading after the server has stopped.
@@ -94,7 +95,7 @@ async fn serve(gateway: Gateway, route: &'static Route, metadata: Metadata, upgr
     let responses = async move {
         let output =
             call::run(gateway, route, metadata, Transport::WebSocket, chunks.boxed()).await;
-        response::from_output(route, output).await.into_body().into_chunks()
+        response::from_output(route, output).await.into_body().into_parts()
     };
     let stopped = async {
         service.stream_aborted(&Caller::default()).await;
@@ -109,10 +110,10 @@ async fn serve(gateway: Gateway, route: &'static Route, metadata: Metadata, upgr
 async fn relay_and_close(
     mut socket: Socket,
     requests: mpsc::Sender<Bytes>,
-    responses: BoxStream<'static, Bytes>,
+    responses: BoxStream<'static, Part>,
 ) {
     let code = match relay(&mut socket, requests, responses).await {
-        Ok(()) => CloseCode::Normal,
+        Ok(code) => code,
         Err(tungstenite::Error::Capacity(_)) => CloseCode::Size,
         Err(tungstenite::Error::Utf8(_)) => CloseCode::Invalid,
         Err(_) => CloseCode::Protocol,
@@ -129,16 +130,31 @@ async fn relay_and_close(
 async fn relay(
     socket: &mut Socket,
     requests: mpsc::Sender<Bytes>,
-    mut responses: BoxStream<'static, Bytes>,
-) -> Result<(), tungstenite::Error> {
+    mut responses: BoxStream<'static, Part>,
+) -> Result<CloseCode, tungstenite::Error> {
     let mut pending: Option<Bytes> = None;
+    // The kind of the next fragment, if the response comes in pieces.
+    let mut fragment = Data::Text;
     loop {
         tokio::select! {
-            response = responses.next() => {
-                let Some(response) = response else { return Ok(()) };
-                let text = response.slice(..response.trim_ascii_end().len());
-                socket.send(Message::Text(text.try_into()?)).await?;
-            }
+            response = responses.next() => match response {
+                Some(Part::Value(value)) => {
+                    let text = value.slice(..value.trim_ascii_end().len());
+                    socket.send(Message::Text(text.try_into()?)).await?;
+                }
+                Some(Part::Piece(Ok(piece))) => {
+                    let kind = OpCode::Data(std::mem::replace(&mut fragment, Data::Continue));
+                    socket.send(Message::Frame(Frame::message(piece, kind, false))).await?;
+                }
+                Some(Part::Piece(Err(_))) => return Ok(CloseCode::Error),
+                None => {
+                    if fragment == Data::Continue {
+                        let last = Frame::message(Bytes::new(), OpCode::Data(fragment), true);
+                        socket.send(Message::Frame(last)).await?;
+                    }
+                    return Ok(CloseCode::Normal);
+                }
+            },
             permit = requests.reserve(), if pending.is_some() => {
                 // A call that takes a single request has closed the channel; the rest is ignored.
                 if let (Some(message), Ok(permit)) = (pending.take(), permit) {
@@ -151,7 +167,7 @@ async fn relay(
                 // Waits for the pong to be written, so that pongs cannot pile up in memory.
                 Some(Message::Ping(_)) => socket.flush().await?,
                 Some(Message::Pong(_) | Message::Frame(_)) => {}
-                Some(Message::Close(_)) | None => return Ok(()),
+                Some(Message::Close(_)) | None => return Ok(CloseCode::Normal),
             },
         }
     }

@@ -5,7 +5,7 @@
 //!   [`Store::put`], [`Store::delete_range`], [`Store::delete_keys`], [`Store::txn`],
 //!   [`Store::compact`]. It publishes a [`ReadView`] per batch of entries.
 //! - **Readers** on any thread query a [`ReadView`]: [`ReadView::range`], [`ReadView::txn`],
-//!   [`LargeRange`], [`RangeStream`], [`ReadView::events`], [`ReadView::prev_kv`],
+//!   [`LargeResponse`], [`RangeStream`], [`ReadView::events`], [`ReadView::prev_kv`],
 //!   [`ReadView::hash`]; and for operators [`UsageScan`], [`ReadView::children`] and
 //!   [`ReadView::key_history`].
 //! - The **commit** thread runs a [`Compaction`] step by step.
@@ -37,7 +37,7 @@ pub use events::{Event, EventKind, Events};
 pub use hash::{HASHES_MAX, Hashes, KvHash};
 pub use index::{IndexBatch, IndexBuilder};
 pub use inspect::UsageScan;
-pub use range::{LargeRange, RangeStream};
+pub use range::{Deferred, Draft, KEYS_INLINE_MAX, LargeResponse, RangeStream, ResponseMemory};
 pub use record::user_key;
 pub use restore::{Restored, Scanned};
 pub use store::Store;

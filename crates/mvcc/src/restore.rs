@@ -79,7 +79,8 @@ impl Scanned {
         let compacted = compact_revision.max(scheduled.unwrap_or(NEVER_COMPACTED));
         let revision = newest.max(compacted);
         env::planted!("restored-revision-too-low", revision = newest);
-        let mut store = Store { revision, compact_revision, index: builder.index };
+        let mut store =
+            Store { revision, compact_revision, index: builder.index, response_bytes_max: None };
         let unfinished = scheduled.filter(|scheduled| *scheduled > compact_revision);
         let compaction =
             unfinished.map(|revision| store.schedule_compaction(revision, Origin::Restart));

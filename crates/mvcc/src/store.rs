@@ -21,9 +21,16 @@ pub struct Store {
     pub(crate) revision: i64,
     pub(crate) compact_revision: i64,
     pub(crate) index: Index,
+    pub(crate) response_bytes_max: Option<usize>,
 }
 
 impl Store {
+    /// From now on, a write returns at most `bytes` of key-values. Further ones, and ranges over
+    /// many keys, are [deferred](crate::Applied::deferred).
+    pub const fn defer_above(&mut self, bytes: usize) {
+        self.response_bytes_max = Some(bytes);
+    }
+
     /// The main revision of the last transaction; 1 if there was none.
     #[must_use]
     pub const fn revision(&self) -> i64 {

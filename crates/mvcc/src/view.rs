@@ -17,8 +17,8 @@ use crate::{Error, Result};
 
 /// A snapshot of the store. Cheap to clone and usable on any thread; reads may do I/O.
 ///
-/// A view pins database pages, so hold it for at most one read or one chunk of a long read, and
-/// never while waiting for a client.
+/// A view pins database pages and write buffers, so a holder that waits for a client must
+/// [follow](crate::Draft::follow) the newest view.
 #[derive(Clone)]
 pub struct ReadView {
     pub(crate) revision: i64,
@@ -141,21 +141,31 @@ impl ReadView {
         self.checked(revision, bytes, |found| found == key)
     }
 
-    /// Reads the records of `found` and returns them in the same order. They are read in revision
-    /// order, with a single forward cursor.
+    /// Reads the records of `found` and returns them in the same order.
     pub(crate) fn fetch(&self, found: &[Found<'_>]) -> Result<Vec<Bytes>> {
+        let mut kvs = vec![Bytes::new(); found.len()];
+        self.scan(found, |at, bytes| kvs[at] = bytes)?;
+        Ok(kvs)
+    }
+
+    /// Calls `visit` with each position in `found` and its validated record. They are read in
+    /// revision order, with a single forward cursor.
+    pub(crate) fn scan(
+        &self,
+        found: &[Found<'_>],
+        mut visit: impl FnMut(usize, Bytes),
+    ) -> Result<()> {
         let mut order: Vec<usize> = (0..found.len()).collect();
         let revision = |&at: &usize| found[at].entry.revision;
         if !order.is_sorted_by_key(revision) {
             order.sort_unstable_by_key(revision);
         }
         let revisions: Vec<Revision> = order.iter().map(revision).collect();
-        let mut kvs = vec![Bytes::new(); found.len()];
         for (at, bytes) in order.into_iter().zip(self.records.fetch(&revisions)) {
             let Found { key, entry } = found[at];
-            kvs[at] = self.checked(entry.revision, bytes?, |found| key.is(found))?;
+            visit(at, self.checked(entry.revision, bytes?, |found| key.is(found))?);
         }
-        Ok(kvs)
+        Ok(())
     }
 
     /// Checks that a record exists and has the expected key, and counts it against the read limit.
@@ -176,7 +186,8 @@ impl ReadView {
         Ok(bytes)
     }
 
-    fn spend(&self, bytes: usize) -> Result<()> {
+    /// Counts bytes against the read limit.
+    pub(crate) fn spend(&self, bytes: usize) -> Result<()> {
         let Some(left) = &self.read_limit else { return Ok(()) };
         let rest = |left: usize| left.checked_sub(bytes);
         let spent = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, rest);

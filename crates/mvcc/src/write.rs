@@ -12,7 +12,7 @@ use types::{KeyRange, LeaseId, RecordKey, Revision};
 
 use crate::index::{Direction, Index};
 use crate::record::{self, Record};
-use crate::{ReadView, Store};
+use crate::{Deferred, ReadView, Store};
 
 /// A key that a transaction changed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,6 +65,8 @@ impl Counts {
 pub struct Applied<R> {
     /// The response. Its header has only the revision.
     pub response: R,
+    /// The results that the response lacks. If there are any, the two make a [`Draft`](crate::Draft).
+    pub deferred: Vec<Deferred>,
     /// The changes in order. A key changed twice appears twice.
     pub changes: Vec<Changed>,
     /// The operation counts, for metrics.

@@ -1,26 +1,71 @@
-//! Range responses that are too large to be held in memory while a client receives them.
+//! Responses that take a share of a memory budget until they are sent, and those that are too large
+//! to be in memory while a client receives them.
+
+use std::any::Any;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use proto::raw;
 
 use crate::Replies;
 
-/// The response to `KV.Range`, for a transport that can send one message in pieces.
+/// The response to a request for keys, for a transport that can send one message in pieces.
 #[derive(Debug)]
-pub enum RangeReply {
+pub enum Reply<T> {
     /// A response that is in memory.
-    Whole(raw::RangeResponse),
-    /// A response that is read from the store while it is sent.
-    Chunked(ChunkedRange),
+    Whole(T, Share),
+    /// A response that is produced while it is sent.
+    Chunked(Chunked),
 }
 
-/// An encoded `RangeResponse` in pieces.
+impl<T> From<T> for Reply<T> {
+    fn from(response: T) -> Self {
+        Self::Whole(response, Share::default())
+    }
+}
+
+/// An encoded response in pieces, which may be cut anywhere.
 #[derive(Debug)]
-pub struct ChunkedRange {
-    /// The response's `count`.
+pub struct Chunked {
+    /// The `count` of a range, or the `deleted` of a delete, for the logger.
     pub count: i64,
+    /// The `succeeded` of a transaction, for the logger.
+    pub succeeded: bool,
     /// The total length of the chunks, unless one is an error.
     pub bytes: usize,
-    /// The pieces, in order. Only a few are read ahead of the caller.
+    /// The pieces, in order. One is read ahead of the caller.
     pub chunks: Replies<Bytes>,
+    /// Covers the pieces that the transport has not written yet.
+    pub share: Share,
+}
+
+/// A share of a budget, which is returned when its last clone is dropped. The default is none.
+#[derive(Clone, Default, Debug)]
+pub struct Share(Option<Arc<dyn Any + Send + Sync>>);
+
+impl Share {
+    /// A share that is returned by dropping `permit`.
+    #[must_use]
+    pub fn new(permit: impl Any + Send + Sync) -> Self {
+        Self(Some(Arc::new(permit)))
+    }
+
+    /// The same bytes, which keep the share until they are dropped.
+    #[must_use]
+    pub fn attach(&self, bytes: Bytes) -> Bytes {
+        match self.0 {
+            Some(_) => Bytes::from_owner(Covered { bytes, _share: self.clone() }),
+            None => bytes,
+        }
+    }
+}
+
+struct Covered {
+    bytes: Bytes,
+    _share: Share,
+}
+
+impl AsRef<[u8]> for Covered {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }

@@ -6,12 +6,12 @@ use std::future::poll_fn;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use prost::Message;
+use prost::{Message, Name};
 use proto::DecodeError;
 
 use crate::stream::{Boxed, ReplySource};
 use crate::table::types::*;
-use crate::{Caller, Error, Method, Service};
+use crate::{Caller, Error, Method, Reply, Service};
 
 /// What a transport needs of a message. Unlike [`Message`], it can encode a trait object.
 pub trait Encode: Send + Sync + 'static {
@@ -72,7 +72,7 @@ pub trait Request<T>: Send {
 /// The request of any RPC that takes a single message.
 pub enum AnyRequest {
     /// It gets one response.
-    Unary(Box<dyn Request<AnyResponse>>),
+    Unary(Box<dyn Request<Reply<AnyResponse>>>),
     /// It gets a stream of responses.
     ServerStream(Box<dyn Request<Replies<AnyResponse>>>),
 }
@@ -82,14 +82,7 @@ macro_rules! decode {
         $method:ident($grpc_name:literal, $kind:ident, $($columns:tt)*)
         $(=> $name:ident($request:ty) -> $reply:ty, $handler:path, $proxy:ident)?;
     )* })*) => {
-        /// Decodes a client's request for `method`.
-        ///
-        /// # Errors
-        /// Those of [`proto::decode_request`].
-        ///
-        /// # Panics
-        /// If the method's row in the table has no `=>` part.
-        pub fn decode(method: Method, bytes: Bytes) -> Result<Self, DecodeError> {
+        fn decode_by_table(method: Method, bytes: Bytes) -> Result<Self, DecodeError> {
             match method {
                 $($($(
                     Method::$method => proto::decode_request(bytes).map(|message: $request| {
@@ -103,6 +96,31 @@ macro_rules! decode {
 }
 
 impl AnyRequest {
+    /// Decodes a client's request for `method`.
+    ///
+    /// # Errors
+    /// Those of [`proto::decode_request`].
+    ///
+    /// # Panics
+    /// If the method's row in the table has no `=>` part.
+    pub fn decode(method: Method, bytes: Bytes) -> Result<Self, DecodeError> {
+        match method {
+            Method::Range => Self::chunked(bytes, Service::range_chunked),
+            Method::Put => Self::chunked(bytes, Service::put_chunked),
+            Method::DeleteRange => Self::chunked(bytes, Service::delete_range_chunked),
+            Method::Txn => Self::chunked(bytes, Service::txn_chunked),
+            _ => Self::decode_by_table(method, bytes),
+        }
+    }
+
+    fn chunked<Q, R>(bytes: Bytes, api: Api<Q, Reply<R>>) -> Result<Self, DecodeError>
+    where
+        Q: Message + Name + Default + 'static,
+        R: Message + 'static,
+    {
+        Ok(Self::Unary(Box::new(Typed { message: proto::decode_request(bytes)?, api })))
+    }
+
     crate::with_rpc_table!(decode);
 
     /// The request message.
@@ -146,10 +164,21 @@ trait Erase: 'static {
 }
 
 impl<M: Message + 'static> Erase for M {
-    type Erased = AnyResponse;
+    type Erased = Reply<AnyResponse>;
 
-    fn erase(self) -> AnyResponse {
-        AnyResponse(Box::new(self))
+    fn erase(self) -> Self::Erased {
+        AnyResponse(Box::new(self)).into()
+    }
+}
+
+impl<M: Message + 'static> Erase for Reply<M> {
+    type Erased = Reply<AnyResponse>;
+
+    fn erase(self) -> Self::Erased {
+        match self {
+            Self::Whole(response, share) => Reply::Whole(AnyResponse(Box::new(response)), share),
+            Self::Chunked(chunked) => Reply::Chunked(chunked),
+        }
     }
 }
 
@@ -165,7 +194,7 @@ struct ErasedReplies<M>(Replies<M>);
 
 impl<M: Message + 'static> ReplySource<AnyResponse> for ErasedReplies<M> {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<AnyResponse, Error>>> {
-        self.0.poll_next(context).map_ok(M::erase)
+        self.0.poll_next(context).map_ok(|response| AnyResponse(Box::new(response)))
     }
 }
 
@@ -186,7 +215,8 @@ mod tests {
     #[test]
     fn erased_response_keeps_its_type_and_encoding() {
         let response = pb::HashResponse { header: None, hash: 7 };
-        let (erased, mut encoded) = (response.erase(), Vec::new());
+        let Reply::Whole(erased, _) = response.erase() else { panic!("a message is whole") };
+        let mut encoded = Vec::new();
         erased.append_to(&mut encoded);
         assert_eq!((erased.size(), encoded), (response.encoded_len(), response.encode_to_vec()));
         assert_eq!(erased.as_any().downcast_ref(), Some(&response));

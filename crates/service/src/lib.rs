@@ -21,7 +21,7 @@ pub mod table;
 
 pub use crate::service::{Service, WatchStream};
 pub use caller::{Caller, ConnectionId, Remote, StreamLogin, is_proxy_header};
-pub use chunked::{ChunkedRange, RangeReply};
+pub use chunked::{Chunked, Reply, Share};
 pub use health::{Health, Read, Versions, not_ready};
 pub use method::{Kind, Method, Retry, Rule};
 pub use proto::error::Status as Error;

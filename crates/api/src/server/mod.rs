@@ -12,11 +12,13 @@ mod downgrade;
 mod header;
 mod inspect;
 mod kv;
+mod large_response;
 mod lease;
 mod maintenance;
 mod quota;
 mod read;
 mod recipes;
+mod response_budget;
 mod snapshot;
 mod starting;
 mod stream_login;
@@ -31,11 +33,10 @@ use ::auth::password::Cost;
 use node::Node;
 use service::stream::Boxed;
 use service::table::types::*;
-use service::{
-    Caller, Error, Health, Method, RangeReply, Read, Rule, Service, Versions, WatchStream,
-};
+use service::{Caller, Error, Health, Method, Read, Reply, Rule, Service, Versions, WatchStream};
 
 use crate::server::connection_limit::ConnectionLimit;
+use crate::server::response_budget::ResponseBudget;
 
 /// The flags that configure the API.
 #[derive(Clone, Copy, Debug)]
@@ -61,11 +62,10 @@ pub struct Server {
     login_queue: Arc<tokio::sync::Semaphore>,
     /// Limits the reads that are too large for the network threads.
     large_reads: Arc<tokio::sync::Semaphore>,
-    /// Each connection's share of the large reads, and of the large responses that are not sent yet.
+    /// Each connection's share of the large reads.
     connection_reads: Arc<ConnectionLimit>,
-    connection_responses: Arc<ConnectionLimit>,
-    /// The bytes that large range responses may still hold in memory.
-    response_budget: Arc<tokio::sync::Semaphore>,
+    /// The memory for responses that are not sent yet.
+    responses: Arc<ResponseBudget>,
     /// Set once the member serves all calls.
     ready: Arc<tokio::sync::SetOnce<()>>,
     /// Turns true when a graceful shutdown begins.
@@ -95,7 +95,7 @@ impl Server {
         let logins = Arc::new(tokio::sync::Semaphore::new(auth::RUNNING_LOGINS_MAX));
         let login_queue = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_MAX));
         let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_MAX));
-        let response_budget = Arc::new(tokio::sync::Semaphore::new(kv::RESPONSE_BYTES_MAX));
+        let responses = Arc::new(ResponseBudget::new(node.memory_bytes()));
         let is_draining = tokio::sync::watch::Sender::new(false);
         Self {
             node,
@@ -104,8 +104,7 @@ impl Server {
             login_queue,
             large_reads,
             connection_reads: Arc::new(ConnectionLimit::new(read::CONNECTION_READS_MAX)),
-            connection_responses: Arc::new(ConnectionLimit::new(read::CONNECTION_RESPONSES_MAX)),
-            response_budget,
+            responses,
             ready: Arc::new(tokio::sync::SetOnce::new_with(Some(()))),
             is_draining,
             deployment: None,
@@ -113,10 +112,16 @@ impl Server {
         }
     }
 
-    /// Sets the bytes that large range responses may hold in memory together. Tests lower it.
+    /// Sizes the budget for responses by other memory than the member's. For tests.
     #[must_use]
-    pub fn with_response_budget(self, bytes: usize) -> Self {
-        Self { response_budget: Arc::new(tokio::sync::Semaphore::new(bytes)), ..self }
+    pub fn with_memory(self, bytes: u64) -> Self {
+        Self { responses: Arc::new(ResponseBudget::new(bytes)), ..self }
+    }
+
+    /// The bytes that large responses keep in memory, of what they could read again.
+    #[must_use]
+    pub fn response_cache_bytes(&self) -> usize {
+        self.responses.memory.kept()
     }
 
     /// Adds the listeners and certificates to the member's reports.
@@ -159,19 +164,29 @@ macro_rules! serve {
     };
 }
 
+macro_rules! chunked {
+    ($name:ident: $method:ident($request:ty) -> $reply:ty, $handler:path) => {
+        fn $name<'a>(
+            &'a self,
+            caller: &'a Caller,
+            request: $request,
+        ) -> Boxed<'a, Result<Reply<$reply>, Error>> {
+            Box::pin(async move {
+                let principal = self.admit(caller, Method::$method).await?;
+                Ok(self.reply($handler(self, &principal, request).await?))
+            })
+        }
+    };
+}
+
 impl Service for Server {
     service::with_rpc_table!(serve);
 
-    fn range_chunked<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: pb::RangeRequest,
-    ) -> Boxed<'a, Result<RangeReply, Error>> {
-        Box::pin(async move {
-            let principal = self.admit(caller, Method::Range).await?;
-            kv::range_chunked(self, &principal, request).await
-        })
-    }
+    chunked!(range_chunked: Range(pb::RangeRequest) -> raw::RangeResponse, kv::serve_range);
+    chunked!(put_chunked: Put(pb::PutRequest) -> raw::PutResponse, kv::serve_put);
+    chunked!(delete_range_chunked:
+        DeleteRange(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse, kv::serve_delete_range);
+    chunked!(txn_chunked: Txn(pb::TxnRequest) -> raw::TxnResponse, kv::serve_txn);
 
     fn lease_keep_alive<'a>(
         &'a self,

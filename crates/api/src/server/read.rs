@@ -1,92 +1,169 @@
 //! Reads from views, with the caller's permissions. Large reads run off the network threads.
 //!
-//! Invariants: permissions are checked in the view that is read; no view outlives a read or is held
-//! across an await; at most [`LARGE_READS_MAX`] large reads run at a time.
+//! Work and size are limited separately: a read that visits many keys takes a blocking thread, but
+//! only one with a large response waits for its connection's other large responses.
+//!
+//! Invariants: permissions are checked in the view that is read; a read that waits holds no view;
+//! at most [`LARGE_READS_MAX`] large reads run at a time.
 
 use std::sync::Arc;
 
 use ::auth::Identity;
-use mvcc::{Counts, ReadView};
+use mvcc::{Applied, Counts, Draft, KEYS_INLINE_MAX, ReadView};
 use node::{Node, ReadKind};
-use proto::access::{Access, Kind, Op, accesses};
+use prost::Message;
+use proto::access::{Kind, Op, accesses};
 use proto::error::{Code, Error as EtcdError};
-use proto::etcdserverpb::RangeRequest;
-use proto::etcdserverpb::range_request::SortTarget;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use types::KeyRange;
+use proto::etcdserverpb::{RangeRequest, ResponseHeader, TxnRequest};
+use proto::raw;
+use tokio::sync::Semaphore;
 
 use crate::server::Server;
 use crate::server::authorize::Principal;
-use service::Error;
+use crate::server::large_response::{Origin, Outcome};
+use crate::server::response_budget::{MEDIUM_BYTES_MAX, PLACE_BYTES};
+use service::{Caller, Error};
 
-/// The most large reads that run concurrently. Each may hold a large response in memory.
+/// The most large reads that run concurrently.
 pub(crate) const LARGE_READS_MAX: usize = 16;
 /// The most of them for one connection, so that its queue does not delay other connections.
 pub(crate) const CONNECTION_READS_MAX: usize = LARGE_READS_MAX / 2;
-/// The most large range responses that one connection has in progress. Each holds a few MiB until
-/// the client has read it.
-pub(crate) const CONNECTION_RESPONSES_MAX: usize = 64;
-/// The most keys that a read may visit on a network thread.
-const KEYS_INLINE_MAX: i64 = 1000;
-/// The most bytes of records that a read may load on a network thread, unless it reads a single
-/// key.
-const BYTES_INLINE_MAX: usize = 512 << 10;
 
-/// Executes a request on a view. Returns the response and the store's operation counts. A large
-/// read, which runs off the network threads, also gets its allowance.
-pub(crate) type Run<R, T> = fn(&ReadView, &R, Option<Allowance>) -> mvcc::Result<(T, Counts)>;
+/// A read-only request. Both ways to execute it also return the store's operation counts.
+pub(crate) trait Query: Send + Sync + 'static {
+    type Response: Message + 'static;
+    const KIND: ReadKind;
 
-/// What a large response may hold until it is sent.
-pub(crate) struct Allowance {
-    /// The server's budget, in bytes.
-    pub(crate) budget: Arc<Semaphore>,
-    /// One of its connection's [`CONNECTION_RESPONSES_MAX`] places.
-    pub(crate) place: Option<OwnedSemaphorePermit>,
+    fn op(&self) -> Op<'_>;
+
+    fn whole(&self, view: &ReadView) -> mvcc::Result<(Self::Response, Counts)>;
+
+    fn draft(&self, view: &ReadView) -> mvcc::Result<(Draft, Counts)>;
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader>;
 }
 
-/// Where a read runs.
-enum Place {
-    /// On a network thread, with an optional limit on the bytes of records.
-    Inline(Option<usize>),
-    /// On a blocking thread.
-    Blocking(Allowance),
+impl Query for RangeRequest {
+    type Response = raw::RangeResponse;
+    const KIND: ReadKind = ReadKind::Range;
+
+    fn op(&self) -> Op<'_> {
+        Op::Range(self)
+    }
+
+    fn whole(&self, view: &ReadView) -> mvcc::Result<(Self::Response, Counts)> {
+        Ok((view.range(self)?, Counts { ranges: 1, ..Counts::default() }))
+    }
+
+    fn draft(&self, view: &ReadView) -> mvcc::Result<(Draft, Counts)> {
+        Ok((view.draft_range(self)?, Counts { ranges: 1, ..Counts::default() }))
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
+}
+
+impl Query for TxnRequest {
+    type Response = raw::TxnResponse;
+    const KIND: ReadKind = ReadKind::Txn;
+
+    fn op(&self) -> Op<'_> {
+        Op::Txn(self)
+    }
+
+    fn whole(&self, view: &ReadView) -> mvcc::Result<(Self::Response, Counts)> {
+        view.txn(self).map(|applied| (applied.response, applied.counts))
+    }
+
+    fn draft(&self, view: &ReadView) -> mvcc::Result<(Draft, Counts)> {
+        let Applied { response, deferred, counts, .. } = view.draft_txn(self)?;
+        Ok((Draft { response: raw::Response::ResponseTxn(response), deferred }, counts))
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<ResponseHeader> {
+        &mut response.header
+    }
 }
 
 impl Server {
     /// Serves a read-only request from the newest view.
-    pub(crate) async fn read<R, T>(
+    pub(crate) async fn read<Q: Query>(
         &self,
         principal: &Principal,
-        kind: ReadKind,
-        request: &Arc<R>,
-        run: Run<R, T>,
-    ) -> Result<T, Error>
-    where
-        R: Send + Sync + 'static,
-        T: Send + 'static,
-        for<'a> Op<'a>: From<&'a R>,
-    {
-        let read_large = || async move {
-            let place = self.connection_responses.acquire(&principal.caller).await;
-            let allowance = Allowance { budget: Arc::clone(&self.response_budget), place };
-            let turn = self.connection_reads.acquire(&principal.caller).await;
-            let (server, identity) = (self.clone(), principal.identity.clone());
-            let request = Arc::clone(request);
-            let reading = self.spawn_large_read(move || {
-                // Held until the read is done, even if the call is canceled.
-                let _turn = turn;
-                read_now(&server, &identity, kind, &*request, run, Place::Blocking(allowance))
-            });
-            reading.await?.unwrap_or_else(|| Err(EtcdError::RequestTooLarge.into()))
-        };
-        let result = match read_inline(self, &principal.identity, kind, &**request, run) {
+        request: &Arc<Q>,
+    ) -> Result<Outcome<Q::Response>, Error> {
+        let result = match self.read_inline(principal, &**request) {
             Some(result) => result,
             // Boxed, because most reads are small and would otherwise carry this state in their
             // future.
-            None => Box::pin(read_large()).await,
+            None => Box::pin(self.read_large(principal, request)).await,
         };
         self.check_unchanged(principal)?;
         result
+    }
+
+    /// Reads on the current thread. Returns `None` if the read is too large for that, or the budget
+    /// has no room for its response.
+    fn read_inline<Q: Query>(
+        &self,
+        principal: &Principal,
+        request: &Q,
+    ) -> Option<Result<Outcome<Q::Response>, Error>> {
+        let keys = keys_visited(&self.node.view().read, request.op());
+        if keys > KEYS_INLINE_MAX {
+            return None;
+        }
+        self.read_now(&principal.identity, request, |view| {
+            let limited = (keys > 1).then(|| view.with_read_limit(MEDIUM_BYTES_MAX));
+            let (mut response, counts) = request.whole(limited.as_ref().unwrap_or(view))?;
+            let share = self.responses.whole(principal.caller.connection, response.encoded_len());
+            self.fill_header(Q::header(&mut response));
+            Ok((Outcome::Whole(response, share.ok_or(mvcc::Error::TooMuch)?), counts))
+        })
+    }
+
+    /// Reads on a blocking thread. If no place is free, it waits for one only after the response has
+    /// turned out to need it.
+    async fn read_large<Q: Query>(
+        &self,
+        principal: &Principal,
+        request: &Arc<Q>,
+    ) -> Result<Outcome<Q::Response>, Error> {
+        let connection = principal.caller.connection;
+        let mut place = self.responses.try_place(connection);
+        loop {
+            let (server, identity) = (self.clone(), principal.identity.clone());
+            let request = Arc::clone(request);
+            let read = move || {
+                server.read_now(&identity, &*request, |view| {
+                    let (draft, counts) = request.draft(view)?;
+                    Ok((server.measure(connection, draft, place, Origin::Read)?, counts))
+                })
+            };
+            if let Some(result) = self.spawn_read_for(&principal.caller, read).await? {
+                return result;
+            }
+            place = Some(self.responses.places(connection, PLACE_BYTES).await);
+        }
+    }
+
+    /// Reads with the caller's permissions. Returns `None` if `read` finds the response too large.
+    fn read_now<Q: Query, T>(
+        &self,
+        identity: &Identity,
+        request: &Q,
+        read: impl FnOnce(&ReadView) -> mvcc::Result<(T, Counts)>,
+    ) -> Option<Result<T, Error>> {
+        let view = self.node.view();
+        let permitted = view.auth.check_op(identity, request.op(), |lease| view.leases.keys(lease));
+        if let Err(refusal) = permitted {
+            return Some(Err(EtcdError::from(refusal).into()));
+        }
+        match self.timed(Q::KIND, || read(&view.read)) {
+            Err(mvcc::Error::TooMuch) => None,
+            result => Some(result.map_err(|error| read_error(&self.node, error))),
+        }
     }
 
     /// Runs a read of the store and records its metrics.
@@ -98,7 +175,7 @@ impl Server {
         let start = self.node.now();
         let result = read();
         if let Err(mvcc::Error::TooMuch) = result {
-            // The read is retried off the network thread, and is counted then.
+            // The read is repeated with a higher limit, and is counted then.
             return Err(mvcc::Error::TooMuch);
         }
         let metrics = self.node.metrics();
@@ -116,6 +193,21 @@ impl Server {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         blocking(&self.node, &self.large_reads, work).await
+    }
+
+    /// Like [`spawn_large_read`](Self::spawn_large_read), within the share of the caller's connection.
+    pub(crate) async fn spawn_read_for<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let turn = self.connection_reads.acquire(caller).await;
+        let work = move || {
+            // Held until the read is done, even if the call is canceled.
+            let _turn = turn;
+            work()
+        };
+        self.spawn_large_read(work).await
     }
 
     /// Fails if the auth revision changed during a read, because the caller may have lost
@@ -147,54 +239,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
     working.await.ok_or_else(|| EtcdError::Stopped.into())
 }
 
-/// Reads on the current thread. Returns `None` if the read is too large for that.
-fn read_inline<R, T>(
-    server: &Server,
-    identity: &Identity,
-    kind: ReadKind,
-    request: &R,
-    run: Run<R, T>,
-) -> Option<Result<T, Error>>
-where
-    for<'a> Op<'a>: From<&'a R>,
-{
-    let keys = keys_visited(&server.node.view().read, Op::from(request));
-    if keys > KEYS_INLINE_MAX {
-        return None;
-    }
-    let bytes_max = (keys > 1).then_some(BYTES_INLINE_MAX);
-    read_now(server, identity, kind, request, run, Place::Inline(bytes_max))
-}
-
-/// Reads with the caller's permissions. Returns `None` if the records exceed the limit of `place`.
-fn read_now<R, T>(
-    server: &Server,
-    identity: &Identity,
-    kind: ReadKind,
-    request: &R,
-    run: Run<R, T>,
-    place: Place,
-) -> Option<Result<T, Error>>
-where
-    for<'a> Op<'a>: From<&'a R>,
-{
-    let view = server.node.view();
-    let op = Op::from(request);
-    if let Err(refusal) = view.auth.check_op(identity, op, |lease| view.leases.keys(lease)) {
-        return Some(Err(EtcdError::from(refusal).into()));
-    }
-    let (bytes_max, allowance) = match place {
-        Place::Inline(bytes_max) => (bytes_max, None),
-        Place::Blocking(allowance) => (None, Some(allowance)),
-    };
-    let limited = bytes_max.map(|bytes| view.read.with_read_limit(bytes));
-    let read = limited.as_ref().unwrap_or(&view.read);
-    match server.timed(kind, || run(read, request, allowance)) {
-        Err(mvcc::Error::TooMuch) => None,
-        result => Some(result.map_err(|error| read_error(&server.node, error))),
-    }
-}
-
 /// The error for a failed read: either the request is invalid or the database is unreadable.
 pub(crate) fn read_error(node: &Node, error: mvcc::Error) -> Error {
     match error.client_error() {
@@ -214,43 +258,11 @@ pub(crate) fn unreadable(node: &Node, error: &dyn std::error::Error) -> Error {
 fn keys_visited(view: &ReadView, op: Op<'_>) -> i64 {
     let mut keys = 0;
     for access in accesses(op) {
-        keys += keys_of(view, &access);
+        let range = if let Kind::Range(range) = access.kind { Some(range) } else { None };
+        keys += view.keys_visited(&access.range, range);
         if keys > KEYS_INLINE_MAX {
             break;
         }
     }
     keys
-}
-
-/// The number of keys that one operation visits.
-fn keys_of(view: &ReadView, access: &Access<'_>) -> i64 {
-    if matches!(access.range, KeyRange::Key(_)) {
-        return 1;
-    }
-    let (revision, limit) = match access.kind {
-        Kind::Range(range) => (range.revision, limit(range)),
-        _ => (0, None),
-    };
-    if 0 < revision && revision < view.revision() {
-        // Counting keys at a past revision requires visiting those that changed since.
-        return KEYS_INLINE_MAX + 1;
-    }
-    // An unreadable revision is rejected before any key is visited.
-    let keys = view.count(&access.range, revision).unwrap_or(0);
-    limit.map_or(keys, |limit| keys.min(limit))
-}
-
-/// The number of keys after which a range can stop; `None` if it must visit all of them.
-fn limit(range: &RangeRequest) -> Option<i64> {
-    if range.count_only {
-        return Some(1);
-    }
-    let filters = [
-        range.min_mod_revision,
-        range.max_mod_revision,
-        range.min_create_revision,
-        range.max_create_revision,
-    ];
-    let in_order = range.sort_target() == SortTarget::Key && filters == [0; 4];
-    (in_order && range.limit > 0).then_some(range.limit)
 }

@@ -6,7 +6,7 @@ mod cluster;
 mod fixture;
 mod kv;
 mod lagging;
-mod large_range;
+mod large_response;
 mod lease;
 mod maintenance;
 mod watch;

@@ -107,3 +107,19 @@ fn errors_do_not_repeat_passwords() {
         assert!(!error.to_string().contains("31337"), "{error}");
     }
 }
+
+#[test]
+fn pieces_that_are_cut_anywhere_give_the_same_json() {
+    let text = r#"{"compare":[{"key":"YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXo=","value":""}],"success":[{},{"request_txn":{"failure":[{"request_range":{"key":"YQ==","revision":"-1"}}]}}]}"#;
+    let request: TxnRequest =
+        proto::decode(transcode("/v3/kv/txn", text).expect("valid")).expect("decodes");
+    let (message, encoded) =
+        (Route::find("/v3/kv/txn").expect("a route").descriptor().input(), request.encode_to_vec());
+    for bytes in 1..=encoded.len() {
+        let mut output = String::new();
+        let mut transcoder = Transcoder::new(&message, encoded.len(), &mut output);
+        encoded.chunks(bytes).for_each(|piece| transcoder.push(piece, &mut output).expect("valid"));
+        assert_eq!(output, text, "pieces of {bytes}");
+    }
+    assert_eq!(from_protobuf(&message, &encoded[..encoded.len() - 1], &mut String::new()), None);
+}

@@ -17,6 +17,7 @@ mod scalar;
 mod split;
 
 pub use decode::to_protobuf;
+pub(crate) use encode::Transcoder;
 pub use encode::from_protobuf;
 pub use split::Splitter;
 

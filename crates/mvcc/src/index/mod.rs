@@ -86,9 +86,20 @@ impl Index {
 
     /// The number of keys in a range that were live at a revision.
     pub(crate) fn count(&self, range: &KeyRange, at: i64) -> i64 {
+        let mut leaves_left = i64::MAX;
+        self.count_within(range, at, &mut leaves_left).expect("no index has that many leaves")
+    }
+
+    /// Like [`count`](Self::count), but returns `None` if it would visit more than `leaves_left`.
+    pub(crate) fn count_within(
+        &self,
+        range: &KeyRange,
+        at: i64,
+        leaves_left: &mut i64,
+    ) -> Option<i64> {
         match bounds(range) {
-            Some(bounds) => walk::count(&self.root, bounds, at),
-            None => i64::from(self.get(range.start(), at).is_some()),
+            Some(bounds) => walk::count(&self.root, bounds, at, leaves_left),
+            None => Some(i64::from(self.get(range.start(), at).is_some())),
         }
     }
 
@@ -124,7 +135,8 @@ impl Index {
 
     /// Whether any key was live at a revision.
     pub(crate) fn has_live(&self, at: i64) -> bool {
-        walk::count(&self.root, Bounds::NONE, at) > 0
+        let mut leaves_left = i64::MAX;
+        walk::count(&self.root, Bounds::NONE, at, &mut leaves_left) > Some(0)
     }
 
     /// Whether any entry, including tombstones, has `main <= at`.

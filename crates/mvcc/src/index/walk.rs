@@ -22,19 +22,28 @@ pub(super) fn find<'a>(mut node: &'a Node, key: &[u8]) -> Option<(Key<'a>, Row<'
 }
 
 /// The number of keys that were live at a revision. Visits only the nodes at the bounds and those
-/// with later creations or deletions.
-pub(super) fn count(child: &Child, bounds: Bounds<'_>, at: i64) -> i64 {
+/// with later creations or deletions. Returns `None` if they have more than `leaves_left` leaves.
+pub(super) fn count(
+    child: &Child,
+    bounds: Bounds<'_>,
+    at: i64,
+    leaves_left: &mut i64,
+) -> Option<i64> {
     if child.summary.has_no_keys_at(at) {
-        return 0;
+        return Some(0);
     }
     if bounds.are_none() && child.summary.has_same_keys_at(at) {
-        return child.summary.live;
+        return Some(child.summary.live);
     }
     match &*child.node {
         Node::Branch(branch) => {
-            branch.overlapping(bounds).map(|(child, bounds)| count(child, bounds, at)).sum()
+            let children = branch.overlapping(bounds);
+            children.map(|(child, bounds)| count(child, bounds, at, leaves_left)).sum()
         }
-        Node::Leaf(leaf) => leaf.live_at(leaf.slots(bounds.start, bounds.end), at),
+        Node::Leaf(leaf) => {
+            *leaves_left -= 1;
+            (*leaves_left >= 0).then(|| leaf.live_at(leaf.slots(bounds.start, bounds.end), at))
+        }
     }
 }
 

@@ -3,10 +3,17 @@
 //! Only records that appear in the response are read. Filters, counts, `keys_only` and all sort
 //! targets except the value need only the index.
 
+mod draft;
+mod fields;
 mod large;
+mod memory;
+mod rows;
 mod stream;
 
-pub use self::large::LargeRange;
+pub(crate) use self::draft::Deferral;
+pub use self::draft::{Deferred, Draft};
+pub use self::large::LargeResponse;
+pub use self::memory::ResponseMemory;
 pub use self::stream::RangeStream;
 
 use std::cmp::Ordering;
@@ -22,6 +29,11 @@ use crate::index::{Direction, Entry, Key};
 use crate::record::Record;
 use crate::view::Found;
 use crate::{ReadView, Result};
+
+/// The most keys that a read may visit on a thread that other requests wait for.
+pub const KEYS_INLINE_MAX: i64 = 1000;
+/// The keys that cost as much to visit as a leaf of the index costs to count.
+const KEYS_PER_COUNTED_LEAF: i64 = 4;
 
 /// What the `count` of a response counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,6 +98,30 @@ impl ReadView {
         Ok(self.index.count(keys, at))
     }
 
+    /// The cost of a range, or of a compare if there is no `request`, as the number of keys visited.
+    /// It is cheap to compute, and exact only up to [`KEYS_INLINE_MAX`].
+    #[must_use]
+    pub fn keys_visited(&self, keys: &KeyRange, request: Option<&RangeRequest>) -> i64 {
+        if matches!(keys, KeyRange::Key(_)) {
+            return 1;
+        }
+        // An unreadable revision is rejected before any key is visited.
+        let Ok(at) = self.read_at(request.map_or(0, |request| request.revision)) else { return 0 };
+        // Counting at a past revision visits the leaves with later creations or deletions.
+        let leaves_max = KEYS_INLINE_MAX / KEYS_PER_COUNTED_LEAF;
+        let mut leaves_left = leaves_max;
+        let Some(count) = self.index.count_within(keys, at, &mut leaves_left) else {
+            return KEYS_INLINE_MAX + 1;
+        };
+        let counted = if at < self.revision { leaves_max - leaves_left } else { 0 };
+        let limit = match request {
+            Some(request) if request.count_only => 1,
+            Some(request) if Selection::of(request).stops_at_limit() => request.limit,
+            _ => count,
+        };
+        count.min(limit) + counted * KEYS_PER_COUNTED_LEAF
+    }
+
     /// The candidate keys for the response, in key order in the selection's direction, each as
     /// `convert` returns it.
     fn select<'a, T>(
@@ -125,6 +161,7 @@ impl ReadView {
         }
         found.truncate(page);
         if selection.keys_only {
+            self.spend(found.iter().map(|found| found.key.len()).sum())?;
             return Ok(found.iter().map(key_only).collect());
         }
         self.fetch(&found)
@@ -193,6 +230,10 @@ impl Selection {
         let limit = usize::try_from(request.limit).unwrap_or(0);
         let take = (limits && limit > 0).then(|| limit.saturating_add(1));
         Self { direction, take, filter, sort, keys_only: request.keys_only }
+    }
+
+    const fn stops_at_limit(&self) -> bool {
+        self.take.is_some() && self.filter.is_unbounded()
     }
 }
 

@@ -16,7 +16,7 @@ use types::KeyRange;
 
 use crate::range::Count;
 use crate::record::Record;
-use crate::{ReadView, Result};
+use crate::{Error, ReadView, Result};
 
 /// The maximum number of keys in the first chunk.
 const FIRST_CHUNK_KEYS: i64 = 10;
@@ -58,6 +58,7 @@ impl RangeStream {
     ///
     /// # Errors
     /// As for [`ReadView::range`]. The revision may have been compacted since the previous chunk.
+    /// After [`Error::TooMuch`], for a view with a read limit, the call can be repeated.
     pub fn next(&mut self, view: &ReadView) -> Result<Option<RangeResponse>> {
         if self.done {
             return Ok(None);
@@ -67,7 +68,7 @@ impl RangeStream {
             return view.range_counting(&self.request, Count::All).map(Some);
         }
         env::fail_point!("beforeRangeStreamChunk");
-        let chunk = view.range_counting(&self.request, Count::Visited)?;
+        let chunk = self.read(view)?;
         let header_revision = *self.header_revision.get_or_insert(view.revision());
         if self.request.revision <= 0 {
             self.request.revision = header_revision;
@@ -92,6 +93,24 @@ impl RangeStream {
             self.request.limit = self.next_limit(chunk_bytes);
         }
         Ok(Some(response))
+    }
+
+    /// The most bytes of key-values in a chunk of several keys.
+    #[must_use]
+    pub const fn chunk_bytes_max(&self) -> usize {
+        self.chunk_bytes.saturating_mul(2)
+    }
+
+    /// Reads a chunk, with fewer keys if they are much larger than the previous ones.
+    fn read(&mut self, view: &ReadView) -> Result<RangeResponse> {
+        while view.read_limit.is_none() && self.request.limit > 1 {
+            let limited = view.with_read_limit(self.chunk_bytes_max());
+            match limited.range_counting(&self.request, Count::Visited) {
+                Err(Error::TooMuch) => self.request.limit /= 2,
+                chunk => return chunk,
+            }
+        }
+        view.range_counting(&self.request, Count::Visited)
     }
 
     /// The number of keys in the range after those already sent.

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, TxnRequest};
-use types::{KeyRange, RecordKey};
+use types::KeyRange;
 
 use super::branch;
 use crate::index::{Direction, Entry};
@@ -14,7 +14,7 @@ use crate::record::Record;
 use crate::view::Found;
 use crate::{Counts, ReadView, Result};
 
-/// The number of records that a range compare holds in memory at once.
+/// The number of records that a range compare reads before it may stop. It holds one at a time.
 const RECORDS_AT_ONCE: usize = 1000;
 
 /// The branch that each transaction takes: the outermost first, then those nested in its branch, in
@@ -95,16 +95,17 @@ fn needs_record(compare: &Compare) -> bool {
 fn records_relate(view: &ReadView, compare: &Compare, found: &[Found<'_>]) -> Result<bool> {
     env::planted!("compare-of-records-holds", { return Ok(true) });
     for found in found.chunks(RECORDS_AT_ONCE) {
-        for (found, bytes) in found.iter().zip(view.fetch(found)?) {
-            let key = RecordKey { revision: found.entry.revision, tombstone: false };
-            let record: Record<'_> = view.parse(key, &bytes)?;
+        let mut holds = true;
+        view.scan(found, |_, bytes| {
+            let record = Record::parse(&bytes).expect("a view returns validated records");
             let ordering = match compare.target() {
                 CompareTarget::Value => record.value.cmp(value_operand(compare)),
                 _ => record.lease.get().cmp(&number_operand(compare)),
             };
-            if !relates(compare, ordering) {
-                return Ok(false);
-            }
+            holds &= relates(compare, ordering);
+        })?;
+        if !holds {
+            return Ok(false);
         }
     }
     Ok(true)

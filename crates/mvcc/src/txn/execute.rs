@@ -11,6 +11,7 @@ use types::{KeyRange, LeaseId};
 
 use super::check::reads_previous;
 use super::{Ranges, branch, header, skipped};
+use crate::range::Deferral;
 use crate::record::Record;
 use crate::write::Write;
 use crate::{Counts, Error, ReadView, Result};
@@ -21,9 +22,10 @@ pub(super) fn txn(
     request: &TxnRequest,
     path: &[bool],
     ranges: Ranges,
+    deferral: &mut Deferral,
 ) -> Result<(TxnResponse, Counts)> {
     let target = Target::Write(write, ranges);
-    Execution { target, path: path.iter(), counts: Counts::default() }.run(request)
+    Execution { target, path: path.iter(), counts: Counts::default(), deferral }.run(request)
 }
 
 /// Executes the chosen branches of a read-only transaction.
@@ -31,9 +33,10 @@ pub(super) fn read_only_txn(
     view: &ReadView,
     request: &TxnRequest,
     path: &[bool],
+    deferral: &mut Deferral,
 ) -> Result<(TxnResponse, Counts)> {
     let target = Target::View(view);
-    Execution { target, path: path.iter(), counts: Counts::default() }.run(request)
+    Execution { target, path: path.iter(), counts: Counts::default(), deferral }.run(request)
 }
 
 /// What the operations run against.
@@ -47,6 +50,7 @@ struct Execution<'a, 'w> {
     /// The branch that each transaction takes, in execution order.
     path: std::slice::Iter<'a, bool>,
     counts: Counts,
+    deferral: &'a mut Deferral,
 }
 
 impl<'w> Execution<'_, 'w> {
@@ -67,19 +71,23 @@ impl<'w> Execution<'_, 'w> {
     }
 
     fn op(&mut self, op: &RequestOp) -> Result<Option<Response>> {
-        Ok(Some(match &op.request {
+        let response = match &op.request {
             Some(Request::RequestRange(range)) => Response::ResponseRange(self.range(range)?),
             Some(Request::RequestPut(request)) => {
-                let (write, counts) = self.write();
-                Response::ResponsePut(put(write, request, counts)?)
+                let (write, counts, deferral) = self.write();
+                Response::ResponsePut(put(write, request, counts, deferral)?)
             }
             Some(Request::RequestDeleteRange(request)) => {
-                let (write, counts) = self.write();
-                Response::ResponseDeleteRange(delete_range(write, request, counts)?)
+                let (write, counts, deferral) = self.write();
+                Response::ResponseDeleteRange(delete_range(write, request, counts, deferral)?)
             }
-            Some(Request::RequestTxn(nested)) => Response::ResponseTxn(self.txn(nested)?),
+            Some(Request::RequestTxn(nested)) => {
+                return Ok(Some(Response::ResponseTxn(self.txn(nested)?)));
+            }
             None => return Ok(None),
-        }))
+        };
+        self.deferral.finish_op();
+        Ok(Some(response))
     }
 
     fn range(&mut self, request: &RangeRequest) -> Result<RangeResponse> {
@@ -87,18 +95,18 @@ impl<'w> Execution<'_, 'w> {
             Target::Write(write, Ranges::Skip) => Ok(skipped(write.revision())),
             Target::Write(write, Ranges::Execute) => {
                 self.counts.ranges += 1;
-                write.view().range(request)
+                self.deferral.range(&write.view(), request)
             }
             Target::View(view) => {
                 self.counts.ranges += 1;
-                view.range(request)
+                self.deferral.range(view, request)
             }
         }
     }
 
-    fn write(&mut self) -> (&mut Write<'w>, &mut Counts) {
+    fn write(&mut self) -> (&mut Write<'w>, &mut Counts, &mut Deferral) {
         match &mut self.target {
-            Target::Write(write, _) => (write, &mut self.counts),
+            Target::Write(write, _) => (write, &mut self.counts, self.deferral),
             Target::View(_) => panic!("write in a read-only transaction"),
         }
     }
@@ -109,6 +117,7 @@ pub(super) fn put(
     write: &mut Write<'_>,
     request: &PutRequest,
     counts: &mut Counts,
+    deferral: &mut Deferral,
 ) -> Result<PutResponse> {
     let before = if reads_previous(request) {
         counts.ranges += 1;
@@ -128,8 +137,13 @@ pub(super) fn put(
     }
     counts.puts += 1;
     counts.put_bytes += (request.key.len() + value.len()) as u64;
+    let prev_kv = match &before {
+        Some(record) if request.prev_kv => {
+            deferral.previous(&write.view(), &request.key, record.clone())?
+        }
+        _ => None,
+    };
     write.put(&request.key, value, lease);
-    let prev_kv = before.filter(|_| request.prev_kv);
     Ok(PutResponse { header: header(write.revision()), prev_kv })
 }
 
@@ -138,6 +152,7 @@ pub(super) fn delete_range(
     write: &mut Write<'_>,
     request: &DeleteRangeRequest,
     counts: &mut Counts,
+    deferral: &mut Deferral,
 ) -> Result<DeleteRangeResponse> {
     let DeleteRangeRequest { key, range_end, prev_kv } = request;
     let mut prev_kvs = Vec::new();
@@ -148,7 +163,7 @@ pub(super) fn delete_range(
             range_end: range_end.clone(),
             ..RangeRequest::default()
         };
-        prev_kvs = write.view().range(&all)?.kvs;
+        prev_kvs = deferral.range(&write.view(), &all)?.kvs;
     }
     counts.deletes += 1;
     let deleted = write.delete_range(&KeyRange::parse(key.clone(), range_end.clone()));

@@ -19,6 +19,7 @@ use proto::etcdserverpb::{
 use proto::raw::{DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse};
 use types::{KeyRange, LeaseId};
 
+use crate::range::Deferral;
 use crate::write::{Undo, Write};
 use crate::{Applied, Counts, ReadView, Result, Store};
 
@@ -46,12 +47,12 @@ impl Store {
         is_lease: &dyn Fn(LeaseId) -> bool,
     ) -> Result<Applied<PutResponse>> {
         check::lease(request, is_lease)?;
-        let mut counts = Counts::default();
+        let (mut counts, mut deferral) = (Counts::default(), self.deferral());
         let mut write = Write::begin(self, backend, Undo::Needless);
-        let mut response = execute::put(&mut write, request, &mut counts)?;
+        let mut response = execute::put(&mut write, request, &mut counts, &mut deferral)?;
         let (changes, revision) = write.commit();
         response.header = header(revision);
-        Ok(Applied { response, changes, counts: counts.close_txn() })
+        Ok(Applied { response, deferred: deferral.deferred, changes, counts: counts.close_txn() })
     }
 
     /// Deletes the keys of a range. Takes a revision only if it deletes a key.
@@ -63,11 +64,11 @@ impl Store {
         backend: &mut Backend,
         request: &DeleteRangeRequest,
     ) -> Result<Applied<DeleteRangeResponse>> {
-        let mut counts = Counts::default();
+        let (mut counts, mut deferral) = (Counts::default(), self.deferral());
         let mut write = Write::begin(self, backend, Undo::Needless);
-        let response = execute::delete_range(&mut write, request, &mut counts)?;
+        let response = execute::delete_range(&mut write, request, &mut counts, &mut deferral)?;
         let (changes, _) = write.commit();
-        Ok(Applied { response, changes, counts: counts.close_txn() })
+        Ok(Applied { response, deferred: deferral.deferred, changes, counts: counts.close_txn() })
     }
 
     /// Deletes individual keys in one transaction, in the given order, as a lease revocation does.
@@ -79,7 +80,7 @@ impl Store {
         }
         let (changes, response) = write.commit();
         let counts = Counts { deletes: keys.len() as u64, ..Counts::default() };
-        Applied { response, changes, counts: counts.close_txn() }
+        Applied { response, deferred: Vec::new(), changes, counts: counts.close_txn() }
     }
 
     /// Executes a transaction. It takes one revision if it changes anything.
@@ -106,11 +107,18 @@ impl Store {
         drop(before);
         // After a single write, only a backend error is possible.
         let undo = if writes > 1 { Undo::Possible } else { Undo::Needless };
+        let mut deferral = self.deferral();
         let mut write = Write::begin(self, backend, undo);
-        let (mut response, counts) = execute::txn(&mut write, request, &path, ranges)?;
+        let (mut response, counts) =
+            execute::txn(&mut write, request, &path, ranges, &mut deferral)?;
         let (changes, revision) = write.commit();
         response.header = header(revision);
-        Ok(Applied { response, changes, counts: checked.close_txn().plus(counts.close_txn()) })
+        let counts = checked.close_txn().plus(counts.close_txn());
+        Ok(Applied { response, deferred: deferral.deferred, changes, counts })
+    }
+
+    const fn deferral(&self) -> Deferral {
+        Deferral::new(self.response_bytes_max, self.revision)
     }
 }
 
@@ -123,13 +131,29 @@ impl ReadView {
     /// # Panics
     /// If the transaction can write. The caller must check [`proto::access::is_read_only`].
     pub fn txn(&self, request: &TxnRequest) -> Result<Applied<TxnResponse>> {
+        self.read_txn(request, Deferral::new(None, self.revision))
+    }
+
+    /// Like [`txn`](Self::txn), but the results of the ranges are [deferred](Applied::deferred).
+    ///
+    /// # Errors
+    /// As for [`txn`](Self::txn).
+    pub fn draft_txn(&self, request: &TxnRequest) -> Result<Applied<TxnResponse>> {
+        self.read_txn(request, Deferral::new(Some(0), self.revision))
+    }
+
+    fn read_txn(
+        &self,
+        request: &TxnRequest,
+        mut deferral: Deferral,
+    ) -> Result<Applied<TxnResponse>> {
         let mut counts = Counts::default();
         let path = compare::path(self, request, &mut counts)?;
         check::txn(self, request, &path, &|_| false, &mut counts)?;
-        let (mut response, executed) = execute::read_only_txn(self, request, &path)?;
+        let (mut response, executed) = execute::read_only_txn(self, request, &path, &mut deferral)?;
         response.header = header(self.revision());
         let counts = counts.plus(executed).close_txn();
-        Ok(Applied { response, changes: Vec::new(), counts })
+        Ok(Applied { response, deferred: deferral.deferred, changes: Vec::new(), counts })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Compaction: rejected revisions, removed and remaining records, and compaction hashes.
 
-use mvcc::Error;
+use mvcc::{Error, LargeResponse, ResponseMemory};
+use prost::Message;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use types::Revision;
 
@@ -194,20 +195,18 @@ fn first_view_after_a_compaction_still_has_previous_values() {
 }
 
 #[test]
-fn large_range_continues_in_a_later_view_unless_a_record_is_compacted() {
+fn large_response_follows_later_views_until_its_revision_is_compacted() {
     let mut fixture = Fixture::new();
-    put(&mut fixture, "kept");
-    put(&mut fixture, "overwritten");
-    let first = fixture.view();
+    ["kept", "last", "more", "overwritten"].into_iter().for_each(|key| put(&mut fixture, key));
     let all = RangeRequest { key: "a".into(), range_end: "z".into(), ..RangeRequest::default() };
-    let [mut pinned, mut moved] =
-        [(); 2].map(|()| first.large_range(&all, &mut |_| false).unwrap());
+    let expected = fixture.view().range(&all).unwrap().encode_to_vec();
+    let draft = fixture.view().draft_range(&all).unwrap();
+    let mut response = LargeResponse::new(draft, &ResponseMemory::new(0, 0), usize::MAX).unwrap();
     put(&mut fixture, "overwritten");
-    fixture.compact(4).unwrap();
-    fixture.finish_compactions();
-    let later = fixture.view();
-    assert_eq!(moved.read_chunk(&later, 1).unwrap(), pinned.read_chunk(&first, 1).unwrap());
-    assert!(matches!(moved.read_chunk(&later, 1), Err(Error::Compacted)));
-    pinned.read_chunk(&first, 1).unwrap();
-    assert!(pinned.is_finished());
+    for (revision, can_follow) in [(5, true), (6, false)] {
+        fixture.compact(revision).unwrap();
+        fixture.finish_compactions();
+        assert_eq!(response.follow(&fixture.view()), can_follow);
+    }
+    assert_eq!(response.next_chunk(usize::MAX).unwrap(), expected);
 }

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use env::{Rng, SeededRng};
-use mvcc::{EventKind, LargeRange, RangeStream, Ranges, ReadView};
+use mvcc::{
+    Applied, Draft, EventKind, LargeResponse, RangeStream, Ranges, ReadView, ResponseMemory,
+};
 use prost::Message;
 use proto::etcdserverpb::compare::TargetUnion;
 use proto::etcdserverpb::request_op::Request;
@@ -181,12 +183,21 @@ impl Run {
         assert_eq!(self.fixture.store.compact_revision(), self.model.compacted);
     }
 
+    /// Makes the store defer all, some or no results.
+    fn choose_deferral(&mut self) {
+        let bytes = [0, 40, usize::MAX][self.below(3) as usize];
+        self.fixture.store.defer_above(bytes);
+    }
+
     fn write(&mut self) {
+        self.choose_deferral();
         if self.one_in(4) {
             let request = self.delete();
             let expected = self.model.delete_range(&request);
             let Fixture { store, backend, .. } = &mut self.fixture;
             let applied = store.delete_range(backend, &request).unwrap();
+            let applied =
+                complete(applied, raw::Response::ResponseDeleteRange, &store.view(backend));
             assert_eq!(applied.response, (&expected).into(), "seed {}: {request:?}", self.seed);
             assert!(applied.changes.iter().all(|changed| changed.lease == LeaseId::NONE));
             assert_eq!(applied.changes.len() as i64, expected.deleted);
@@ -196,6 +207,8 @@ impl Run {
         let expected = self.model.put(&request);
         let Fixture { store, backend, .. } = &mut self.fixture;
         let actual = store.put(backend, &request, &is_lease);
+        let view = store.view(backend);
+        let actual = actual.map(|applied| complete(applied, raw::Response::ResponsePut, &view));
         if let Ok(applied) = &actual {
             let now = self.model.get(&request.key, self.model.revision).unwrap();
             let [changed] = &applied.changes[..] else { panic!("{:?}", applied.changes) };
@@ -215,9 +228,16 @@ impl Run {
         if access::is_read_only(&request) && ranges == Ranges::Execute {
             let actual = self.fixture.view().txn(&request).map(|applied| applied.response);
             assert_eq!(actual.map_err(Refusal::from), expected, "seed {}", self.seed);
+            let view = self.fixture.view();
+            let drafted = view.draft_txn(&request).map_err(Refusal::from);
+            let actual = drafted.map(|draft| complete(draft, raw::Response::ResponseTxn, &view));
+            assert_eq!(actual.map(|applied| applied.response), expected, "seed {}", self.seed);
         }
+        self.choose_deferral();
         let Fixture { store, backend, .. } = &mut self.fixture;
         let actual = store.txn(backend, &request, &is_lease, ranges);
+        let view = store.view(backend);
+        let actual = actual.map(|applied| complete(applied, raw::Response::ResponseTxn, &view));
         let actual = actual.map(|applied| (applied.response, applied.changes));
         match (actual, expected) {
             (Ok((response, changes)), Ok(expected)) => {
@@ -402,28 +422,45 @@ fn compare_range(view: &ReadView, model: &Model, request: &RangeRequest, seed: u
     let actual = view.range(request).map_err(Refusal::from);
     let expected = model.range(request).map(|response| raw::RangeResponse::from(&response));
     assert_eq!(actual, expected, "seed {seed}: {request:?}");
-    if LargeRange::supports(request) {
-        let expected = expected.map(|response| response.encode_to_vec());
-        for is_held in [true, false] {
-            let actual = encode_in_chunks(view, request, is_held).map_err(Refusal::from);
-            assert_eq!(actual, expected, "seed {seed}, held {is_held}: {request:?}");
-        }
-    }
+    let drafted = view.draft_range(request).map(|draft| completed(&draft, view));
+    assert_eq!(drafted.map_err(Refusal::from), expected, "seed {seed}: {request:?}");
 }
 
-/// The concatenated chunks of a large range, with a few keys in each.
-fn encode_in_chunks(
-    view: &ReadView,
-    request: &RangeRequest,
-    is_held: bool,
-) -> mvcc::Result<Vec<u8>> {
-    let mut range = view.large_range(request, &mut |_| is_held)?;
-    let mut all = Vec::new();
-    while !range.is_finished() {
-        all.extend(if is_held { range.held_chunk(40) } else { range.read_chunk(view, 40)? });
+/// Checks that a draft has the same encoding with any budget, and returns its response.
+fn completed<R: Message + Default>(draft: &Draft, newest: &ReadView) -> R {
+    let encode = |(bytes, pause): (usize, usize)| {
+        let memory = ResponseMemory::new(bytes, bytes / 4);
+        let mut response = LargeResponse::new(draft.clone(), &memory, usize::MAX).unwrap();
+        let mut all = Vec::new();
+        while !response.is_finished() {
+            all.extend(response.next_chunk(23).unwrap());
+            if (all.len() / 23).is_multiple_of(pause) {
+                response.release();
+                response.follow(newest);
+                assert_eq!(memory.kept(), 0);
+            }
+        }
+        assert_eq!(all.len(), response.encoded_len());
+        all
+    };
+    let [held, others @ ..] = [(1 << 20, usize::MAX), (1 << 20, 3), (1200, 5), (0, 2)].map(encode);
+    assert!(others.iter().all(|other| *other == held));
+    let response = R::decode(&held[..]).unwrap();
+    assert_eq!(response.encode_to_vec(), held);
+    response
+}
+
+/// Fills in the deferred results of a response.
+fn complete<R: Message + Default>(
+    applied: Applied<R>,
+    outline: fn(R) -> raw::Response,
+    newest: &ReadView,
+) -> Applied<R> {
+    if applied.deferred.is_empty() {
+        return applied;
     }
-    assert_eq!(all.len(), range.encoded_len());
-    Ok(all)
+    let draft = Draft { response: outline(applied.response), deferred: applied.deferred };
+    Applied { response: completed(&draft, newest), deferred: Vec::new(), ..applied }
 }
 
 /// The multiplier for the number of runs, for long manual runs.

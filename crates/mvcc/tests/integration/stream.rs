@@ -49,3 +49,17 @@ fn sorted_chunks_return_every_key_exactly_once() {
     assert_eq!(chunks[2], (30..35).rev().collect::<Vec<_>>());
     assert_eq!(chunks.len(), 3);
 }
+
+#[test]
+fn chunk_of_unexpectedly_large_values_has_fewer_keys() {
+    let mut fixture = fixture(10);
+    for number in 10..30 {
+        let (key, value) = (format!("k{number}").into(), vec![0; 900].into());
+        let put = PutRequest { key, value, ..PutRequest::default() };
+        fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+    }
+    let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
+    let mut stream = RangeStream::new(all, 1000);
+    let chunks = std::iter::from_fn(|| stream.next(&fixture.view()).unwrap());
+    assert!(chunks.map(|chunk| chunk.kvs.len()).eq([10].into_iter().chain([2; 10])));
+}

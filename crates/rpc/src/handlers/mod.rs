@@ -31,10 +31,10 @@ pub(crate) fn start(
 ) -> Result<ReplyFuture, Status> {
     let request = Request { method, scope, message };
     match method {
-        Method::Range => request.range(),
-        Method::Put => request.unary(Service::put),
-        Method::DeleteRange => request.unary(Service::delete_range),
-        Method::Txn => request.unary(Service::txn),
+        Method::Range => request.unary(Service::range_chunked),
+        Method::Put => request.unary(Service::put_chunked),
+        Method::DeleteRange => request.unary(Service::delete_range_chunked),
+        Method::Txn => request.unary(Service::txn_chunked),
         Method::Watch => Ok(Box::pin(watch::open(request.scope))),
         Method::LeaseKeepAlive => Ok(Box::pin(keep_alive::open(request.scope))),
         // Not `NOT_SERVING`: clients take any status as a sign that requests are served.

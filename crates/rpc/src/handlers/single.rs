@@ -7,9 +7,8 @@ use activity::StreamMeter;
 use bytes::Bytes;
 use prost::{Message, Name};
 use proto::error::Status;
-use proto::etcdserverpb::RangeRequest;
 use service::dispatch::{AnyRequest, Api, Encode};
-use service::{ChunkedRange, Method, RangeReply};
+use service::{Chunked, Method};
 
 use super::channel::Channel;
 use super::reply::{Reply, ReplyFuture, Responses};
@@ -26,40 +25,16 @@ pub(super) struct Request {
 
 impl Request {
     /// Serves a unary call without the allocations of [`Self::dispatch`].
-    pub(super) fn unary<Q, R>(self, api: Api<Q, R>) -> Result<ReplyFuture, Status>
+    pub(super) fn unary<Q, R>(self, api: Api<Q, service::Reply<R>>) -> Result<ReplyFuture, Status>
     where
         Q: Message + Name + Default + 'static,
         R: Message + 'static,
     {
         let request: Q = decode(self.message.clone())?;
-        let mut stats = Stats::begin(self.scope, self.method, &request, self.message);
+        let stats = Stats::begin(self.scope, self.method, &request, self.message);
         Ok(Box::pin(async move {
             let reply = api(stats.scope.service(), &stats.scope.caller, request).await?;
-            stats.replied(&reply);
-            let framed = encode(reply).await?;
-            stats.succeed(framed.len() - PREFIX_BYTES);
-            Ok(Reply::Message(framed))
-        }))
-    }
-
-    /// Like [`Self::unary`], but a large response is sent while it is read.
-    pub(super) fn range(self) -> Result<ReplyFuture, Status> {
-        let request: RangeRequest = decode(self.message.clone())?;
-        let mut stats = Stats::begin(self.scope, self.method, &request, self.message);
-        Ok(Box::pin(async move {
-            let reply = stats.scope.service().range_chunked(&stats.scope.caller, request).await?;
-            match reply {
-                RangeReply::Whole(whole) => {
-                    stats.replied(&whole);
-                    let framed = encode(whole).await?;
-                    stats.succeed(framed.len() - PREFIX_BYTES);
-                    Ok(Reply::Message(framed))
-                }
-                RangeReply::Chunked(range) => {
-                    stats.replied(&range);
-                    Ok(Reply::finite(Pieces { range, has_begun: false, stats: Some(stats) }))
-                }
-            }
+            respond(stats, reply).await
         }))
     }
 
@@ -68,13 +43,10 @@ impl Request {
         let Self { method, scope, message } = self;
         match AnyRequest::decode(method, message.clone()).map_err(unreadable)? {
             AnyRequest::Unary(request) => {
-                let mut stats = Stats::begin(scope, method, request.message().as_any(), message);
+                let stats = Stats::begin(scope, method, request.message().as_any(), message);
                 Ok(Box::pin(async move {
                     let reply = request.call(stats.scope.service(), &stats.scope.caller).await?;
-                    stats.replied(reply.as_any());
-                    let framed = encode(reply).await?;
-                    stats.succeed(framed.len() - PREFIX_BYTES);
-                    Ok(Reply::Message(framed))
+                    respond(stats, reply).await
                 }))
             }
             AnyRequest::ServerStream(request) => {
@@ -94,9 +66,25 @@ impl Request {
     }
 }
 
+/// Encodes a response that is in memory. A large one is sent while it is read.
+async fn respond(mut stats: Stats, reply: service::Reply<impl Encode>) -> Result<Reply, Status> {
+    match reply {
+        service::Reply::Whole(response, share) => {
+            stats.replied(response.as_any());
+            let framed = encode(response).await?;
+            stats.succeed(framed.len() - PREFIX_BYTES);
+            Ok(Reply::Message(share.attach(framed)))
+        }
+        service::Reply::Chunked(message) => {
+            stats.replied(&message);
+            Ok(Reply::finite(Pieces { message, has_begun: false, stats: Some(stats) }))
+        }
+    }
+}
+
 /// One encoded message that arrives in pieces.
 struct Pieces {
-    range: ChunkedRange,
+    message: Chunked,
     /// The message's prefix has been sent.
     has_begun: bool,
     /// `None` after the last piece.
@@ -110,14 +98,14 @@ impl Responses for Pieces {
         context: &mut Context<'_>,
     ) -> Poll<Result<(), Status>> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            channel.send_prefix(self.range.bytes)?;
+            channel.send_prefix(self.message.bytes)?;
         }
         while channel.has_room() {
-            match ready!(self.range.chunks.poll_next(context)) {
-                Some(piece) => channel.send_piece(piece?),
+            match ready!(self.message.chunks.poll_next(context)) {
+                Some(piece) => channel.send_piece(self.message.share.attach(piece?)),
                 None => {
                     if let Some(stats) = self.stats.take() {
-                        stats.succeed(self.range.bytes);
+                        stats.succeed(self.message.bytes);
                     }
                     return Poll::Ready(Ok(()));
                 }

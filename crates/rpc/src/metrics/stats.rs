@@ -13,7 +13,7 @@ use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::raw;
 use proto::redacted::Redacted;
-use service::{ChunkedRange, Method};
+use service::{Chunked, Method};
 use telemetry::Timestamp;
 
 use crate::scope::Scope;
@@ -76,8 +76,8 @@ impl Stats {
     pub(crate) fn replied(&mut self, reply: &dyn Any) {
         if let Some(range) = reply.downcast_ref::<raw::RangeResponse>() {
             self.reply.count = range.count;
-        } else if let Some(range) = reply.downcast_ref::<ChunkedRange>() {
-            self.reply.count = range.count;
+        } else if let Some(&Chunked { count, succeeded, .. }) = reply.downcast_ref() {
+            self.reply = LoggedReply { count, succeeded };
             self.scope.source.start_sending(&mut self.call);
         } else if let Some(delete) = reply.downcast_ref::<raw::DeleteRangeResponse>() {
             self.reply.count = delete.deleted;

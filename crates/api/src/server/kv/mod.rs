@@ -3,17 +3,14 @@
 //! Read-only requests are served from a view. All others are proposed, and their permissions are
 //! checked during apply; those of a transaction also before it is proposed.
 
-mod large_range;
 mod range_stream;
 
-pub(crate) use self::large_range::RESPONSE_BYTES_MAX;
 pub(crate) use self::range_stream::open as range_stream;
 
 use std::sync::Arc;
 
 use apply::{NestedCost, Response};
 use env::Monotonic;
-use mvcc::{Counts, LargeRange, ReadView};
 use node::{ApplyResult, ReadKind, Slow};
 use prost::Message;
 use proto::access::{is_read_only, is_serializable};
@@ -23,65 +20,40 @@ use proto::raw;
 use proto::redacted::Redacted;
 use telemetry::OnAbandon;
 
-use self::large_range::LargeResponse;
 use crate::server::Server;
 use crate::server::authorize::Principal;
-use crate::server::read::{Allowance, Run, read_error};
-use service::{Error, RangeReply, Read, Rule, check};
+use crate::server::large_response::Outcome;
+use crate::server::read::{Query, read_error};
+use service::stream::Boxed;
+use service::{Error, Read, Rule, Share, check};
 
-/// The result of a range request.
-enum Ranged {
-    Whole(raw::RangeResponse),
-    Large(Box<LargeResponse>),
+/// The handlers for callers inside the server, which take a response as a whole.
+macro_rules! whole {
+    ($( $name:ident($request:ty) -> $reply:ty = $serve:ident; )*) => {
+        $(
+            pub(crate) async fn $name(
+                server: &Server,
+                principal: &Principal,
+                request: $request,
+            ) -> Result<$reply, Error> {
+                server.whole($serve(server, principal, request).await?).await
+            }
+        )*
+    };
 }
 
-impl Ranged {
-    const fn header(&mut self) -> &mut Option<pb::ResponseHeader> {
-        match self {
-            Self::Whole(response) => &mut response.header,
-            Self::Large(large) => &mut large.range.header,
-        }
-    }
-
-    /// The summary for the slow-request warning.
-    fn summarize(&self) -> String {
-        let (count, bytes) = match self {
-            Self::Whole(response) => (response.kvs.len(), response.encoded_len()),
-            Self::Large(large) => (large.range.keys(), large.range.encoded_len()),
-        };
-        format!("range_response_count:{count} size:{bytes}")
-    }
+whole! {
+    range(pb::RangeRequest) -> raw::RangeResponse = serve_range;
+    put(pb::PutRequest) -> raw::PutResponse = serve_put;
+    delete_range(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse = serve_delete_range;
+    txn(pb::TxnRequest) -> raw::TxnResponse = serve_txn;
 }
 
-pub(crate) async fn range(
+pub(crate) async fn serve_range(
     server: &Server,
     principal: &Principal,
     request: pb::RangeRequest,
-) -> Result<raw::RangeResponse, Error> {
-    let run: Run<_, _> = |view, request, _| read_one(view, request, None);
-    match serve_range(server, principal, request, run).await? {
-        Ranged::Whole(response) => Ok(response),
-        Ranged::Large(_) => unreachable!("a range without a budget is read whole"),
-    }
-}
-
-pub(crate) async fn range_chunked(
-    server: &Server,
-    principal: &Principal,
-    request: pb::RangeRequest,
-) -> Result<RangeReply, Error> {
-    Ok(match serve_range(server, principal, request, read_one).await? {
-        Ranged::Whole(response) => RangeReply::Whole(response),
-        Ranged::Large(large) => RangeReply::Chunked(large.into_chunks(server)),
-    })
-}
-
-async fn serve_range(
-    server: &Server,
-    principal: &Principal,
-    request: pb::RangeRequest,
-    run: Run<pb::RangeRequest, Ranged>,
-) -> Result<Ranged, Error> {
+) -> Result<Outcome<raw::RangeResponse>, Error> {
     if !request.serializable {
         server.check_member(&principal.caller, Rule::Keys)?;
     }
@@ -89,18 +61,24 @@ async fn serve_range(
     let start = server.node.now();
     let request = Arc::new(request);
     let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Range, start, &*request));
-    let mut response = read_range(server, principal, &request, run).await;
+    let response = read_range(server, principal, &request).await;
     abandoned.disarm();
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.redacted(),
-        response: response.as_ref().map_or_else(|_| String::new(), Ranged::summarize),
+        response: response.as_ref().map_or_else(|_| String::new(), summarize_range),
         error: response.as_ref().err().map(|error| error.message.to_string()),
     });
-    if let Ok(response) = &mut response {
-        server.fill_header(response.header());
-    }
     response
+}
+
+/// Summarizes the response to a range for the slow-request warning.
+fn summarize_range(outcome: &Outcome<raw::RangeResponse>) -> String {
+    let (count, bytes) = match outcome {
+        Outcome::Whole(response, _) => (response.kvs.len(), response.encoded_len()),
+        Outcome::Large(large, ..) => (large.range_keys.iter().sum(), large.encoded_len()),
+    };
+    format!("range_response_count:{count} size:{bytes}")
 }
 
 /// Records a read whose client has left as failed, and warns if it was slow.
@@ -117,79 +95,78 @@ async fn read_range(
     server: &Server,
     principal: &Principal,
     request: &Arc<pb::RangeRequest>,
-    run: Run<pb::RangeRequest, Ranged>,
-) -> Result<Ranged, Error> {
+) -> Result<Outcome<raw::RangeResponse>, Error> {
     let refreshed = match request.serializable {
         true => None,
         false => Some(server.linearize(principal).await?),
     };
-    server.read(refreshed.as_ref().unwrap_or(principal), ReadKind::Range, request, run).await
+    server.read(refreshed.as_ref().unwrap_or(principal), request).await
 }
 
-/// Reads a range, within the allowance if there is one. Also returns the operation counts for the
-/// metrics.
-fn read_one(
-    view: &ReadView,
-    request: &pb::RangeRequest,
-    allowance: Option<Allowance>,
-) -> mvcc::Result<(Ranged, Counts)> {
-    let ranged = match allowance.filter(|_| LargeRange::supports(request)) {
-        Some(allowance) => Ranged::Large(Box::new(LargeResponse::read(view, request, allowance)?)),
-        None => Ranged::Whole(view.range(request)?),
-    };
-    Ok((ranged, Counts { ranges: 1, ..Counts::default() }))
-}
-
-pub(crate) async fn put(
+pub(crate) async fn serve_put(
     server: &Server,
     principal: &Principal,
     request: pb::PutRequest,
-) -> Result<raw::PutResponse, Error> {
+) -> Result<Outcome<raw::PutResponse>, Error> {
     server.check_quota(apply::put_cost(&request)).await?;
     check::put(&request)?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
     let ApplyResult { response, index, .. } = server.propose(principal, request).await?;
     principal.note_applied(index);
-    let Response::Put(mut response) = response else { unreachable!("{response:?}") };
+    let Response::Put(mut response) = response else {
+        return complete(server, principal, response).await;
+    };
     server.fill_header(&mut response.header);
-    Ok(response)
+    Ok(Outcome::Whole(response, Share::default()))
 }
 
-pub(crate) async fn delete_range(
+pub(crate) async fn serve_delete_range(
     server: &Server,
     principal: &Principal,
     request: pb::DeleteRangeRequest,
-) -> Result<raw::DeleteRangeResponse, Error> {
+) -> Result<Outcome<raw::DeleteRangeResponse>, Error> {
     check::delete_range(&request)?;
     let request =
         InternalRaftRequest { delete_range: Some(request), ..InternalRaftRequest::default() };
     let ApplyResult { response, index, .. } = server.propose(principal, request).await?;
     principal.note_applied(index);
-    let Response::DeleteRange(mut response) = response else { unreachable!("{response:?}") };
+    let Response::DeleteRange(mut response) = response else {
+        return complete(server, principal, response).await;
+    };
     server.fill_header(&mut response.header);
-    Ok(response)
+    Ok(Outcome::Whole(response, Share::default()))
 }
 
-pub(crate) async fn txn(
+pub(crate) async fn serve_txn(
     server: &Server,
     principal: &Principal,
     request: pb::TxnRequest,
-) -> Result<raw::TxnResponse, Error> {
+) -> Result<Outcome<raw::TxnResponse>, Error> {
     server.check_quota(apply::txn_cost(&request, NestedCost::Counted)).await?;
     check::txn(&request, server.settings.txn_ops_max)?;
-    let mut response = if is_read_only(&request) {
-        read_txn(server, principal, request).await?
-    } else {
-        let refreshed = check_txn(server, principal, &request).await?;
-        let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
-        let ApplyResult { response, index, .. } =
-            server.propose(refreshed.as_ref().unwrap_or(principal), request).await?;
-        principal.note_applied(index);
-        let Response::Txn(response) = response else { unreachable!("{response:?}") };
-        response
+    if is_read_only(&request) {
+        return read_txn(server, principal, request).await;
+    }
+    let refreshed = check_txn(server, principal, &request).await?;
+    let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
+    let ApplyResult { response, index, .. } =
+        server.propose(refreshed.as_ref().unwrap_or(principal), request).await?;
+    principal.note_applied(index);
+    let Response::Txn(mut response) = response else {
+        return complete(server, principal, response).await;
     };
     server.fill_header(&mut response.header);
-    Ok(response)
+    Ok(Outcome::Whole(response, Share::default()))
+}
+
+/// Completes the response to a write that apply has left as a draft. Boxed, because few are.
+fn complete<'a, T: Send + 'static>(
+    server: &'a Server,
+    principal: &'a Principal,
+    response: Response,
+) -> Boxed<'a, Result<Outcome<T>, Error>> {
+    let Response::Draft(draft) = response else { unreachable!("{response:?}") };
+    Box::pin(server.complete(&principal.caller, draft))
 }
 
 /// Rejects a transaction before proposing it if this member would reject it during apply while
@@ -226,7 +203,7 @@ async fn read_txn(
     server: &Server,
     principal: &Principal,
     request: pb::TxnRequest,
-) -> Result<raw::TxnResponse, Error> {
+) -> Result<Outcome<raw::TxnResponse>, Error> {
     let refreshed = match is_serializable(&request) {
         true => None,
         false => Some(server.linearize(principal).await?),
@@ -235,10 +212,8 @@ async fn read_txn(
     // As in Go, the wait for the read index is not part of the measured time.
     let start = server.node.now();
     let request = Arc::new(request);
-    let run: Run<pb::TxnRequest, _> =
-        |view, request, _| view.txn(request).map(|applied| (applied.response, applied.counts));
     let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Txn, start, &*request));
-    let response = server.read(principal, ReadKind::Txn, &request, run).await;
+    let response = server.read(principal, &request).await;
     abandoned.disarm();
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Txn, took, response.is_ok(), || Slow {
@@ -250,15 +225,20 @@ async fn read_txn(
 }
 
 /// Summarizes the response to a read-only transaction for the slow-request warning.
-fn summarize_txn(response: &raw::TxnResponse) -> String {
-    let counts = response.responses.iter().filter_map(|op| match op.response.as_ref()? {
-        raw::Response::ResponseRange(range) => {
-            Some(format!("range_response_count:{}", range.kvs.len()))
+fn summarize_txn(outcome: &Outcome<raw::TxnResponse>) -> String {
+    let (counts, bytes) = match outcome {
+        Outcome::Whole(response, _) => {
+            let counts = response.responses.iter().filter_map(|op| match op.response.as_ref()? {
+                raw::Response::ResponseRange(range) => Some(range.kvs.len()),
+                _ => None,
+            });
+            (counts.collect(), response.encoded_len())
         }
-        _ => None,
-    });
-    let counts = counts.collect::<Vec<_>>().join(" ");
-    format!("responses:<{counts}> size:{}", response.encoded_len())
+        Outcome::Large(large, ..) => (large.range_keys.clone(), large.encoded_len()),
+    };
+    let counts: Vec<_> =
+        counts.iter().map(|count| format!("range_response_count:{count}")).collect();
+    format!("responses:<{}> size:{bytes}", counts.join(" "))
 }
 
 pub(crate) async fn compact(
@@ -286,8 +266,7 @@ pub(crate) async fn try_read(server: &Server, read: Read) -> Result<(), Error> {
         if read == Read::Linearizable {
             server.node.linearize().await?;
         }
-        let response =
-            server.timed(ReadKind::Range, || read_one(&server.node.view().read, &request, None));
+        let response = server.timed(ReadKind::Range, || request.whole(&server.node.view().read));
         response.map(|_| ()).map_err(|error| read_error(&server.node, error))
     };
     let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Range, start, &request));

@@ -1,8 +1,11 @@
 //! `KV.RangeStream`: a range in chunks. Each chunk is read from the view that is current when the
 //! stream has capacity for it.
 //!
-//! Invariant: at most [`CHUNKS_MAX`] chunks are buffered for the caller; a chunk is read only when
-//! it can be queued immediately.
+//! Invariants: at most [`CHUNKS_MAX`] chunks are buffered for the caller; a chunk is read only when
+//! it can be queued immediately; all are small until the stream has places in the budget.
+
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
 
 use mvcc::{Counts, RangeStream};
 use node::ReadKind;
@@ -15,11 +18,13 @@ use types::KeyRange;
 
 use crate::server::authorize::Principal;
 use crate::server::read::read_error;
+use crate::server::response_budget::SMALL_BYTES_MAX;
 use crate::server::{Server, stream_login};
-use service::{Error, Replies, check, stream};
+use service::stream::ReplySource;
+use service::{Error, Replies, Share, check, stream};
 
-/// The most chunks buffered for the caller. One chunk can be a few times `--max-request-bytes`.
-const CHUNKS_MAX: usize = 2;
+/// The most chunks buffered for the caller. One chunk can be twice `--max-request-bytes`.
+const CHUNKS_MAX: usize = 1;
 
 type Slots = mpsc::Sender<Result<raw::RangeStreamResponse, Error>>;
 
@@ -44,9 +49,34 @@ pub(crate) async fn open(
     let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
     let chunks = RangeStream::new(request, server.settings.request_bytes_max);
     let (slots, replies) = stream::replies_of(CHUNKS_MAX);
-    let producer = ChunkProducer { server: server.clone(), principal, keys, chunks };
+    let places = Arc::default();
+    let queue = Queue { replies, _places: Arc::clone(&places) };
+    let producer = ChunkProducer { server: server.clone(), principal, keys, chunks, places };
     tokio::spawn(producer.run(slots));
-    Ok(replies)
+    Ok(Replies::new(queue))
+}
+
+/// The caller's end, which keeps the places after the last chunk has been read.
+struct Queue {
+    replies: Replies<raw::RangeStreamResponse>,
+    _places: Arc<OnceLock<Share>>,
+}
+
+impl ReplySource<raw::RangeStreamResponse> for Queue {
+    fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<raw::RangeStreamResponse, Error>>> {
+        self.replies.poll_next(context)
+    }
+}
+
+/// The result of reading a chunk.
+enum Step {
+    Chunk(raw::RangeResponse),
+    /// The chunk is not small, and the stream has no places yet.
+    NeedsPlaces,
+    End,
 }
 
 /// The state of the task that produces a stream's chunks.
@@ -55,6 +85,7 @@ struct ChunkProducer {
     principal: Principal,
     keys: KeyRange,
     chunks: RangeStream,
+    places: Arc<OnceLock<Share>>,
 }
 
 impl ChunkProducer {
@@ -68,14 +99,26 @@ impl ChunkProducer {
             };
             match chunk {
                 Err(error) => return slot.send(Err(error)),
-                Ok(None) => break,
-                Ok(Some(chunk)) => slot.send(Ok(self.reply(chunk))),
+                Ok(Step::End) => break,
+                Ok(Step::Chunk(chunk)) => slot.send(Ok(self.reply(chunk))),
+                Ok(Step::NeedsPlaces) => {
+                    // The transport holds a chunk too.
+                    let bytes = self.chunks.chunk_bytes_max().saturating_mul(CHUNKS_MAX + 1);
+                    let connection = self.principal.caller.connection;
+                    tokio::select! {
+                        biased;
+                        () = slots.closed() => break,
+                        places = self.server.responses.places(connection, bytes) => {
+                            self.places.get_or_init(|| places);
+                        }
+                    }
+                }
             }
         }
     }
 
     /// Reads the next chunk, if the caller still has permission.
-    async fn next(mut self) -> Result<(Self, Result<Option<raw::RangeResponse>, Error>), Error> {
+    async fn next(mut self) -> Result<(Self, Result<Step, Error>), Error> {
         let server = self.server.clone();
         let reading = move || {
             let view = self.server.node.view();
@@ -85,12 +128,18 @@ impl ChunkProducer {
             let chunk = match permitted {
                 Ok(()) => {
                     let chunks = &mut self.chunks;
+                    let has_places = self.places.get().is_some();
+                    let limited = (!has_places).then(|| view.read.with_read_limit(SMALL_BYTES_MAX));
                     let chunk = self.server.timed(ReadKind::Range, || {
-                        let chunk = chunks.next(&view.read)?;
+                        let chunk = chunks.next(limited.as_ref().unwrap_or(&view.read))?;
                         let ranges = u64::from(chunk.is_some());
                         Ok((chunk, Counts { ranges, ..Counts::default() }))
                     });
-                    chunk.map_err(|error| read_error(&self.server.node, error))
+                    match chunk {
+                        Ok(chunk) => Ok(chunk.map_or(Step::End, Step::Chunk)),
+                        Err(mvcc::Error::TooMuch) => Ok(Step::NeedsPlaces),
+                        Err(error) => Err(read_error(&self.server.node, error)),
+                    }
                 }
                 Err(refusal) => Err(refusal),
             };

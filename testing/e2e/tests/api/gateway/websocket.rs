@@ -173,3 +173,18 @@ fn open_sockets_do_not_prevent_shutdown() {
         assert!(message.is_close() || message.to_text().unwrap().contains("server stopped"));
     }
 }
+
+#[test]
+fn large_response_is_one_value_over_http_and_websocket() {
+    let member = start("gateway-ws-large", &[]);
+    let values = ["1", "2", "3"].map(|digit| digit.repeat(200_001));
+    values.iter().for_each(|value| put(&member, &format!("k{}", &value[..1]), value));
+    let request = json!({"key": base64("k"), "range_end": base64("l")});
+    let response = call(&member, "/v3/kv/range", &request);
+    let received = response["kvs"].as_array().unwrap().iter().map(|kv| kv["value"].clone());
+    assert!(received.eq(values.iter().map(base64)) && response["count"] == "3");
+    let mut socket = Socket::open(&member, "/v3/kv/range", &[]);
+    socket.send(&request.to_string());
+    assert!(socket.receive() == response);
+    assert_eq!(socket.close_code(), CloseCode::Normal);
+}

@@ -1,0 +1,166 @@
+//! Tests of large responses and their memory budget.
+
+use std::task::{Context, Waker};
+
+use harness::poll::until_async;
+use prost::Message;
+use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{self as pb, RangeRequest};
+use proto::raw;
+use service::{Caller, Chunked, ConnectionId, Error, Reply, Service};
+
+use crate::fixture::{TestMember, anonymous, chunks, range};
+
+fn connect() -> Caller {
+    Caller { connection: Some(ConnectionId::unique()), ..anonymous() }
+}
+
+fn chunked<T>(reply: Result<Reply<T>, Error>) -> Chunked {
+    let Reply::Chunked(chunked) = reply.unwrap() else { panic!("a large response is whole") };
+    chunked
+}
+
+async fn receive<T: Message + Default>(mut response: Chunked) -> T {
+    let mut message = Vec::new();
+    while let Some(chunk) = response.chunks.next().await {
+        message.extend_from_slice(&chunk.unwrap());
+    }
+    assert_eq!(message.len(), response.bytes);
+    T::decode(&message[..]).unwrap()
+}
+
+fn txn(requests: impl IntoIterator<Item = Request>) -> pb::TxnRequest {
+    let success = requests.into_iter().map(|request| pb::RequestOp { request: Some(request) });
+    pb::TxnRequest { success: success.collect(), ..pb::TxnRequest::default() }
+}
+
+/// A member with the keys `k0` to `k3` of 300 kB each, and the response to a range over them.
+async fn filled(name: &str) -> (TestMember, raw::RangeResponse) {
+    let member = TestMember::start(name).await;
+    let mut kvs = Vec::new();
+    for number in 0..4 {
+        let key = format!("k{number}");
+        member.set(&key, &number.to_string().repeat(300_000)).await;
+        kvs.push(member.range(&anonymous(), range(&key, "")).await.unwrap());
+    }
+    let header = kvs[3].header;
+    let kvs = kvs.into_iter().flat_map(|response| response.kvs).collect();
+    (member, raw::RangeResponse { header, kvs, more: false, count: 4 })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_response_returns_its_memory_and_survives_a_compaction() {
+    let (member, expected) = filled("stalled").await;
+    let stalled = chunked(member.range_chunked(&connect(), range("k", "l")).await);
+    let revision = member.set("k3", "changed").await;
+    member.compact_at(revision).await.unwrap();
+    until_async("the cache is returned", async || member.response_cache_bytes() == 0).await;
+    assert!(receive::<raw::RangeResponse>(stalled).await == expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_large_responses_wait_for_those_of_their_connection() {
+    let (member, expected) = filled("unread-ranges").await;
+    let past = member.set("a", "v").await;
+    member.set("b", "v").await;
+    let server = api::Server::clone(&member).with_memory(4 << 30);
+    let (stalled, other) = (connect(), connect());
+    let mut unread = Vec::new();
+    for _ in 0..64 {
+        unread.push(server.range_chunked(&stalled, range("k1", "k3")).await.unwrap());
+    }
+    // Other metadata does not make it another connection.
+    let stalled = Caller { token: Some("new".to_owned()), requires_leader: true, ..stalled };
+    let mut waiting = server.range_chunked(&stalled, range("k", "l"));
+    for _ in 0..20 {
+        assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        server.range_chunked(&other, range("k", "l")).await.unwrap();
+    }
+    let page = RangeRequest { limit: 1, revision: past, ..range("k", "l") };
+    let reply = server.range_chunked(&stalled, page.clone()).await.unwrap();
+    assert!(matches!(reply, Reply::Whole(page, _) if page.kvs == expected.kvs[..1] && page.more));
+    // It reads more than a network thread may, but its response is not large.
+    let (sort_target, sort_order) = (SortTarget::Value.into(), SortOrder::Descend.into());
+    let last = RangeRequest { sort_target, sort_order, ..page };
+    let last: raw::RangeResponse =
+        receive(chunked(server.range_chunked(&stalled, last).await)).await;
+    assert!(last.kvs == expected.kvs[3..]);
+    unread.pop();
+    assert!(receive::<raw::RangeResponse>(chunked(waiting.await)).await.kvs == expected.kvs);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_is_served_while_others_hold_the_whole_budget() {
+    let (member, expected) = filled("no-budget").await;
+    // Two places for all connections, and one of them for each.
+    let server = api::Server::clone(&member).with_memory(32 << 20);
+    let mut unread = Vec::new();
+    for stalled in [connect(), connect()] {
+        for _ in 0..3 {
+            unread.push(server.range_chunked(&stalled, range("k", "l")).await.unwrap());
+        }
+    }
+    assert!(server.response_cache_bytes() <= 4 << 20);
+    let other = connect();
+    let list = chunked(server.range_chunked(&other, range("k", "l")).await);
+    assert!(receive::<raw::RangeResponse>(list).await == expected);
+    let stream = chunks(server.range_stream(&other, range("k", "l")).await.unwrap()).await.unwrap();
+    assert!(stream.into_iter().flat_map(|chunk| chunk.kvs).eq(expected.kvs));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unread_values_are_in_memory_only_as_far_as_the_budget_allows() {
+    let (member, _) = filled("unread-gets").await;
+    let (server, caller) = (api::Server::clone(&member).with_memory(0), connect());
+    let mut unread = Vec::new();
+    for _ in 0..7 {
+        unread.push(server.range_chunked(&caller, range("k0", "")).await.unwrap());
+    }
+    assert!(matches!(unread[..], [.., Reply::Whole(..), Reply::Chunked(_)]));
+    unread.swap_remove(0);
+    assert!(matches!(server.range_chunked(&caller, range("k0", "")).await, Ok(Reply::Whole(..))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_and_previous_values_are_sent_in_chunks() {
+    let (member, expected) = filled("large-writes").await;
+    let (server, caller) = (api::Server::clone(&member).with_memory(0), connect());
+    let list = || Request::RequestRange(range("k", "l"));
+    let ranges = |response: raw::TxnResponse| {
+        let responses = response.responses.into_iter().filter_map(|op| match op.response {
+            Some(raw::Response::ResponseRange(range)) => Some(range.kvs),
+            _ => None,
+        });
+        responses.collect::<Vec<_>>()
+    };
+    let read = chunked(server.txn_chunked(&caller, txn([list(), list()])).await);
+    assert!(ranges(receive(read).await) == [expected.kvs.clone(), expected.kvs.clone()]);
+
+    let delete = |key: &'static str, range_end: &'static str| pb::DeleteRangeRequest {
+        key: key.into(),
+        range_end: range_end.into(),
+        prev_kv: true,
+    };
+    let request = txn([list(), Request::RequestDeleteRange(delete("k0", "")), list()]);
+    let written = chunked(server.txn_chunked(&connect(), request).await);
+    let put = pb::PutRequest { key: "k1".into(), prev_kv: true, ..pb::PutRequest::default() };
+    let put = chunked(server.put_chunked(&caller, put).await);
+    let deleted = chunked(server.delete_range_chunked(&caller, delete("k2", "l")).await);
+    member.compact_at(member.set("a", "v").await).await.unwrap();
+
+    assert!(ranges(receive(written).await) == [&expected.kvs[..], &expected.kvs[1..]]);
+    assert!(receive::<raw::PutResponse>(put).await.prev_kv.unwrap() == expected.kvs[1]);
+    let deleted: raw::DeleteRangeResponse = receive(deleted).await;
+    assert!(deleted.prev_kvs == expected.kvs[2..] && deleted.deleted == 2);
+    assert_eq!(deleted.header.unwrap().member_id, expected.header.unwrap().member_id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_response_is_whole() {
+    let member = TestMember::start("small-range").await;
+    member.set("k", "v").await;
+    let expected = member.range(&anonymous(), range("k", "l")).await.unwrap();
+    let reply = member.range_chunked(&anonymous(), range("k", "l")).await.unwrap();
+    assert!(matches!(reply, Reply::Whole(response, _) if response == expected));
+}

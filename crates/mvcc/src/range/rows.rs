@@ -1,0 +1,212 @@
+//! The keys of a deferred range as rows of fixed size: selects and sorts them, and reads their
+//! key-values without holding more than one.
+//!
+//! Invariant: the rows depend only on the request and the revision, so a selection can be repeated.
+
+use std::ops::ControlFlow;
+
+use proto::etcdserverpb::range_request::SortTarget;
+use types::{KeyRange, RecordKey, Revision};
+
+use super::draft::Deferred;
+use super::memory::{ResponseMemory, Working};
+use super::{Order, Selection, field, key_only};
+use crate::Result;
+use crate::record::Record;
+use crate::view::Found;
+
+/// The memory of a row while it is selected, sorted and read.
+const WORKING_ROW_BYTES: usize = 2 * size_of::<Row>();
+
+/// A key of the response.
+#[derive(Clone, Copy)]
+pub(super) struct Row {
+    revision: Revision,
+    /// The position among the keys that the index yields for the request.
+    ordinal: u32,
+    /// The length of the key-value as a field of the response; 0 until it has been read.
+    pub(super) len: u32,
+    /// The sort key at first. Afterwards the reader of the rows notes here where the field goes.
+    pub(super) place: u64,
+}
+
+/// The result of a selection.
+pub(super) struct Selected<'a> {
+    /// In the order of the response.
+    pub(super) rows: Vec<Row>,
+    pub(super) more: bool,
+    pub(super) count: i64,
+    /// Covers the rows until they are kept or dropped.
+    pub(super) working: Working<'a>,
+}
+
+type Visit<'a> = &'a mut dyn FnMut(&mut Row, &[u8]) -> Result<()>;
+
+impl Deferred {
+    fn keys(&self) -> KeyRange {
+        KeyRange::parse(self.request.key.clone(), self.request.range_end.clone())
+    }
+
+    /// Selects the rows of the response. May wait for working memory.
+    pub(super) fn select<'a>(&self, memory: &'a ResponseMemory) -> Result<Selected<'a>> {
+        let (selection, keys) = (Selection::of(&self.request), self.keys());
+        let count = self.view.index.count(&keys, self.at);
+        if self.request.count_only {
+            return Ok(Selected { rows: Vec::new(), more: false, count, working: memory.work(0) });
+        }
+        let candidates = selection.take.unwrap_or(usize::MAX).min(count as usize);
+        let is_by_value = matches!(selection.sort, Some((SortTarget::Value, _)));
+        let values = if is_by_value { memory.sort_bytes() } else { 0 };
+        let working = memory.work(candidates * WORKING_ROW_BYTES + values);
+        let target = selection.sort.map_or(SortTarget::Key, |(target, _)| target);
+        let (mut rows, _) = self.view.select(&selection, &keys, self.at, |_, entry| {
+            let place = field(target, &entry).cast_unsigned() ^ 1 << 63;
+            Row { revision: entry.revision, ordinal: 0, len: 0, place }
+        });
+        rows.iter_mut().zip(0..).for_each(|(row, ordinal)| row.ordinal = ordinal);
+        let limit = usize::try_from(self.request.limit).ok().filter(|limit| *limit > 0);
+        let limit = limit.unwrap_or(usize::MAX);
+        match selection.sort {
+            Some((SortTarget::Value, order)) => {
+                self.sort_by_value(&mut rows, order, limit, memory.sort_bytes())?;
+            }
+            Some((_, order)) => sort_by_place(&mut rows, order),
+            None => {}
+        }
+        let more = rows.len() > limit;
+        rows.truncate(limit);
+        Ok(Selected { rows, more, count, working })
+    }
+
+    /// Orders the first `limit` rows with at most `bytes_max` of values in memory. It is a quicksort
+    /// that reads the values again for each partition, until a partition fits.
+    fn sort_by_value(
+        &self,
+        rows: &mut [Row],
+        order: Order,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<()> {
+        self.read_records(rows, &mut |row, record| {
+            row.len = value(record).len() as u32;
+            Ok(())
+        })?;
+        let mut unsorted = vec![(0, rows.len())];
+        while let Some((start, end)) = unsorted.pop() {
+            let rows = &mut rows[start..end];
+            if start >= limit || rows.len() < 2 {
+                continue;
+            }
+            let bytes = |row: &Row| row.len as usize + size_of::<Vec<u8>>();
+            if rows.iter().map(bytes).sum::<usize>() <= bytes_max {
+                let values = self.values(rows)?;
+                let of = |row: &Row| &values[row.place as usize];
+                rows.sort_unstable_by(|a, b| {
+                    order.apply(of(a).cmp(of(b))).then(a.ordinal.cmp(&b.ordinal))
+                });
+                continue;
+            }
+            // Scattered, so that no usual order of values makes the sort quadratic.
+            let scattered = ((start + end) as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+            let pivot = self.values(&mut [rows[scattered as usize % rows.len()]])?;
+            self.read_records(rows, &mut |row, record| {
+                row.place = (order.apply(value(record).cmp(&pivot[0])) as i64 + 1) as u64;
+                Ok(())
+            })?;
+            sort_by_place(rows, Order::Ascending);
+            unsorted.push((start, start + rows.partition_point(|row| row.place == 0)));
+            unsorted.push((start + rows.partition_point(|row| row.place <= 1), end));
+        }
+        rows.iter_mut().for_each(|row| row.len = 0);
+        Ok(())
+    }
+
+    /// Copies the values of the rows. Each row's `place` becomes the index of its value.
+    fn values(&self, rows: &mut [Row]) -> Result<Vec<Vec<u8>>> {
+        let mut values = Vec::with_capacity(rows.len());
+        self.read_records(rows, &mut |row, record| {
+            row.place = values.len() as u64;
+            values.push(value(record).to_vec());
+            Ok(())
+        })?;
+        Ok(values)
+    }
+
+    /// Calls `visit` with the encoded key-value of each row, in any order.
+    pub(super) fn read(&self, rows: &mut [Row], visit: Visit<'_>) -> Result<()> {
+        if !self.request.keys_only {
+            return self.read_records(rows, visit);
+        }
+        if self.request.sort_target() != SortTarget::Value {
+            return self.read_keys(rows, visit);
+        }
+        self.read_records(rows, &mut |row, record| {
+            visit(row, &Record { value: b"", ..parsed(record) }.encode())
+        })
+    }
+
+    /// Reads in revision order, so that each page is read once.
+    fn read_records(&self, rows: &mut [Row], visit: Visit<'_>) -> Result<()> {
+        // Main revision and position in one number, which sorts fastest. Then by sub-revision.
+        let rank = |(at, row): (usize, &Row)| (row.revision.main as u128) << 64 | at as u128;
+        let mut order: Vec<u128> = rows.iter().enumerate().map(rank).collect();
+        order.sort_unstable();
+        for of_txn in order.chunk_by_mut(|a, b| a >> 64 == b >> 64) {
+            of_txn.sort_unstable_by_key(|ranked| rows[*ranked as u64 as usize].revision.sub);
+        }
+        let mut reader = self.view.records.reader();
+        for ranked in order {
+            let row = &mut rows[ranked as u64 as usize];
+            let key = row.record_key();
+            let Some(record) = reader.get(row.revision)? else {
+                return Err(self.view.corrupted(key, "a record for the indexed revision", b""));
+            };
+            self.view.parse(key, record)?;
+            visit(row, record)?;
+        }
+        Ok(())
+    }
+
+    /// Finds the rows in the index again, which has all that `keys_only` returns.
+    fn read_keys(&self, rows: &mut [Row], visit: Visit<'_>) -> Result<()> {
+        let mut order: Vec<usize> = (0..rows.len()).collect();
+        order.sort_unstable_by_key(|at| rows[*at].ordinal);
+        let mut order = order.into_iter().peekable();
+        let selection = Selection::of(&self.request);
+        let (mut ordinal, mut result) = (0, Ok(()));
+        self.view.index.visit(&self.keys(), self.at, selection.direction, &mut |key, entry| {
+            if selection.filter.matches(&entry) {
+                if let Some(at) = order.next_if(|at| rows[*at].ordinal == ordinal) {
+                    result = visit(&mut rows[at], &key_only(&Found { key, entry }));
+                }
+                ordinal += 1;
+            }
+            match result.is_ok() && order.peek().is_some() {
+                true => ControlFlow::Continue(()),
+                false => ControlFlow::Break(()),
+            }
+        });
+        result
+    }
+}
+
+impl Row {
+    pub(super) const fn record_key(&self) -> RecordKey {
+        RecordKey { revision: self.revision, tombstone: false }
+    }
+}
+
+/// Rows that sort as equal stay in key order.
+fn sort_by_place(rows: &mut [Row], order: Order) {
+    rows.sort_unstable_by(|a, b| {
+        order.apply(a.place.cmp(&b.place)).then(a.ordinal.cmp(&b.ordinal))
+    });
+}
+
+fn parsed(record: &[u8]) -> Record<'_> {
+    Record::parse(record).expect("records are validated when they are read")
+}
+
+fn value(record: &[u8]) -> &[u8] {
+    parsed(record).value
+}
