@@ -59,7 +59,7 @@ pub const ROWS: [(&str, Incident); 8] = [
     ("slow-disk", Incident::SlowDisk),
     ("slow-link", Incident::SlowLink),
     ("many-puts", Incident::ManyPuts),
-    // Last, because deleting its gigabytes can delay the syncs of the next row.
+    // Last, because deleting its gigabyte can delay the syncs of the next row.
     ("large-puts", Incident::LargePuts),
 ];
 
@@ -76,8 +76,9 @@ pub fn measure(run: &mut Run, incident: Incident, rows: &[&str]) -> Result<()> {
         Incident::SlowDisk => slow_disk(run, rows[0]),
         Incident::SlowLink => slow_link(run, rows[0]),
         Incident::ManyPuts => flood(run, rows[0], load(20_000, 20, 2_000_000), 256, 5),
-        // 1.5 GB stay below the default quota.
-        Incident::LargePuts => flood(run, rows[0], load(1000, 4, 3000), 500_000, 7),
+        // One burst. Its puts arrive side by side, so a short time limit would expire before the
+        // first is complete.
+        Incident::LargePuts => flood(run, rows[0], load(1000, 4, 1000), 500_000, 12),
     }
 }
 

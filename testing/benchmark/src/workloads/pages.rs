@@ -30,7 +30,7 @@ pub struct Options {
     #[arg(long, default_value_t = 0)]
     rev: i64,
     /// Time between the lists and the first page. The other pages follow every 100 ms.
-    #[arg(long, default_value_t = 1000)]
+    #[arg(long, default_value_t = 2000)]
     delay_ms: u32,
 }
 
