@@ -31,6 +31,10 @@ impl<S> Lingering<S> {
         Self { stream, deadline: None, permit: None }
     }
 
+    pub(crate) const fn get_ref(&self) -> &S {
+        &self.stream
+    }
+
     /// Holds `permit` until the stream is dropped.
     pub(crate) fn with_permit(mut self, permit: Option<OwnedSemaphorePermit>) -> Self {
         self.permit = permit;

@@ -173,6 +173,21 @@ impl Stream {
             Self::Tls(stream) => stream.get_ref().0.remote(),
         }
     }
+
+    /// Keeps the kernel's queue of unsent data short. On a slow link it would grow to megabytes,
+    /// which a small response on the same connection has to wait for.
+    pub(crate) fn shorten_send_queue(&self) {
+        match self {
+            // A kernel without the option only has the longer queue.
+            #[cfg(target_os = "linux")]
+            Self::Tcp(stream) => {
+                let _ = SockRef::from(stream)
+                    .set_tcp_notsent_lowat(crate::limits::KERNEL_UNSENT_BYTES_MAX);
+            }
+            Self::Tls(stream) => stream.get_ref().0.shorten_send_queue(),
+            _ => {}
+        }
+    }
 }
 
 macro_rules! forward {

@@ -262,6 +262,7 @@ async fn connection(
             served.await.map_err(io::Error::other)
         }
         Protocol::Http2 => {
+            stream.get_ref().shorten_send_queue();
             let stop = Box::pin(async move { stop_requested(&mut stop).await });
             let ready = ready.map(|ready| Box::pin(async move { *ready.wait().await }) as _);
             serve_http2(stream, config, service, Signals { ready, stop }).await
