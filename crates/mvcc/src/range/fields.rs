@@ -126,32 +126,19 @@ impl Fields {
             end += rows[taken].len as usize;
             taken += 1;
         }
-        let (rows, start) = (&mut rows[..taken], chunk.len());
-        chunk.resize(start + room.min(end - skip), 0);
-        let out = &mut chunk[start..];
-        let mut offset = 0;
-        for row in &mut *rows {
-            match blocks {
-                Some(blocks) => copy_overlap(out, skip, blocks.field(row), offset),
-                None => row.place = offset as u64,
+        let (rows, len) = (&mut rows[..taken], room.min(end - skip));
+        let stop = chunk.len() + len;
+        if let Some(blocks) = blocks {
+            let mut skip = skip;
+            for row in &*rows {
+                let field = &blocks.field(row)[std::mem::take(&mut skip)..];
+                chunk.extend_from_slice(&field[..field.len().min(stop - chunk.len())]);
             }
-            offset += row.len as usize;
+        } else {
+            chunk.resize(stop, 0);
+            read_fields(&self.source, self.tag, rows, &mut chunk[stop - len..], skip)?;
         }
-        if blocks.is_none() {
-            let (source, mut prefix) = (&self.source, vec![self.tag]);
-            source.read(rows, &mut |row, kv| {
-                if field_len(kv) != row.len {
-                    let expected = "the record that was read before";
-                    return Err(source.view.corrupted(row.record_key(), expected, kv));
-                }
-                prefix.truncate(1);
-                varint::put(&mut prefix, kv.len() as u64);
-                copy_overlap(out, skip, &prefix, row.place as usize);
-                copy_overlap(out, skip, kv, row.place as usize + prefix.len());
-                Ok(())
-            })?;
-        }
-        (self.next, self.sent) = match end - skip - out.len() {
+        (self.next, self.sent) = match end - skip - len {
             0 => (self.next + taken, 0),
             rest => (self.next + taken - 1, rows[taken - 1].len as usize - rest),
         };
@@ -178,6 +165,33 @@ impl Fields {
             Ok(())
         })
     }
+}
+
+/// Fills `out` with the fields of `rows`, of which the first `skip` bytes are left out.
+fn read_fields(
+    source: &Deferred,
+    tag: u8,
+    rows: &mut [Row],
+    out: &mut [u8],
+    skip: usize,
+) -> Result<()> {
+    let mut offset = 0;
+    for row in &mut *rows {
+        row.place = offset;
+        offset += u64::from(row.len);
+    }
+    let mut prefix = vec![tag];
+    source.read(rows, &mut |row, kv| {
+        if field_len(kv) != row.len {
+            let expected = "the record that was read before";
+            return Err(source.view.corrupted(row.record_key(), expected, kv));
+        }
+        prefix.truncate(1);
+        varint::put(&mut prefix, kv.len() as u64);
+        copy_overlap(out, skip, &prefix, row.place as usize);
+        copy_overlap(out, skip, kv, row.place as usize + prefix.len());
+        Ok(())
+    })
 }
 
 /// The length of a key-value as a field. The backend limits records to 2 GiB.
