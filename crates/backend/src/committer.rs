@@ -230,7 +230,7 @@ impl Committer {
     }
 
     /// Passes the footprint of the last scan to the writer.
-    fn pass_footprint(&mut self) {
+    pub(crate) fn pass_footprint(&mut self) {
         if let Some(footprint) = self.state.take_footprint() {
             self.writer.learn(footprint);
         }
@@ -251,7 +251,7 @@ impl Committer {
         &mut self.writer
     }
 
-    /// Commits record deletions without changing the position.
+    /// Commits deleted or repacked records without changing the position.
     pub(crate) fn commit_deletions(&mut self) -> Result<Done> {
         self.check_running()?;
         self.pass_footprint();
@@ -265,7 +265,7 @@ impl Committer {
         self.stopped = true;
     }
 
-    fn check_running(&self) -> Result<()> {
+    pub(crate) fn check_running(&self) -> Result<()> {
         if self.stopped { Err(bolt::Error::Poisoned.into()) } else { Ok(()) }
     }
 

@@ -94,6 +94,7 @@ impl Committer {
         if to_delete.is_empty() && finished.is_none() {
             return Ok(self.maintenance_done());
         }
+        self.make_room_for_compaction();
         for key in to_delete {
             self.writer().delete(Bucket::Key.as_bytes(), stored_key(*key))?;
         }

@@ -66,6 +66,13 @@ pub enum DefragProgress {
 }
 
 impl Defrag {
+    /// Makes the copy fail rather than leave less than `reserve` bytes of disk space.
+    #[must_use]
+    pub fn leaving(mut self, reserve: u64) -> Self {
+        self.space_needed = space_to_leave(self.source.size_in_use(), reserve);
+        self
+    }
+
     /// Copies one transaction's worth of rows.
     ///
     /// # Errors
@@ -114,6 +121,10 @@ impl Defrag {
         }
         while self.step()? == DefragProgress::More {}
         let Stage::Copied(writer) = &mut self.stage else { return Ok(0) };
+        let added = state.size_in_use().saturating_sub(self.source.size_in_use());
+        if added > TRANSACTION_BYTES as u64 {
+            self.file.check_space(self.space_needed + added)?;
+        }
         let transactions = copy_changes(writer, &self.source, state).map_err(failed)?;
         self.source = state.clone();
         Ok(transactions)
@@ -140,7 +151,7 @@ impl Committer {
         let pages = source.pages().clone();
         let bulk = Compaction::start(pages, &*file.disk, &file.path, &options).map_err(failed);
         env::fail_point!("defragBeforeCopy");
-        let space_needed = space_needed_for(source.size_in_use());
+        let space_needed = space_to_leave(source.size_in_use(), 0);
         Ok(Defrag { stage: Stage::Bulk(Box::new(bulk?)), source, file, space_needed })
     }
 
@@ -190,10 +201,11 @@ impl Committer {
     }
 }
 
-/// The free space required for one step of copying `bytes` bytes, plus the reserve for other
-/// writers.
-fn space_needed_for(bytes: u64) -> u64 {
-    bytes.min(TRANSACTION_BYTES as u64) + (bytes / RESERVE_PART).min(RESERVE_BYTES)
+/// The free space that each step of copying `bytes` bytes requires: that of the step, plus at least
+/// `reserve` for other writers.
+#[must_use]
+pub fn space_to_leave(bytes: u64, reserve: u64) -> u64 {
+    bytes.min(TRANSACTION_BYTES as u64) + (bytes / RESERVE_PART).min(RESERVE_BYTES).max(reserve)
 }
 
 /// Applies the changes between `earlier` and `state` to a copy of `earlier`; returns the number of

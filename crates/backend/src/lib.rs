@@ -25,6 +25,7 @@ mod defrag;
 mod error;
 mod hash;
 mod image;
+mod in_place;
 mod open;
 mod position;
 mod records;
@@ -38,7 +39,7 @@ pub use bolt::{KEY_BYTES_MAX, PageId, Sync};
 pub use committed::Committed;
 pub use committer::{CommitJob, Committer, Done};
 pub use compaction::{Compacted, CompactionStep, Retention};
-pub use defrag::{Defrag, DefragProgress};
+pub use defrag::{Defrag, DefragProgress, space_to_leave};
 pub use error::{Error, Result};
 pub use image::Image;
 pub use open::{

@@ -167,6 +167,7 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     let mut root_edits = Vec::new();
     for (name, change) in &writer.changes {
         let fill = writer.fills.get(name).copied().unwrap_or(Fill::HALF);
+        transaction.repacks = change.repacks;
         let Some(value) = rebuild(&mut transaction, &base, name, change, fill)? else { continue };
         match &value {
             Some((_, bucket)) => buckets.insert(name.clone(), Arc::clone(bucket)),
@@ -175,6 +176,7 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
         let value = value.map(|(value, _)| value);
         root_edits.push(Edit { key: name.clone(), value, is_bucket: true });
     }
+    transaction.repacks = false;
     let top = base.load(base.meta().root)?;
     let Some(node) = transaction.update(Some(&top), &root_edits, Fill::HALF)? else {
         return Ok(None);

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::io::IoSlice;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -208,6 +209,13 @@ impl PageFile {
             None => write(),
         };
         written.map_err(|source| Error::io(&self.path, "write", source))
+    }
+
+    /// Returns the disk space of a run of free pages to the file system.
+    pub(crate) fn punch_hole(&self, pages: Range<u64>) -> Result<()> {
+        let (start, end) = (self.offset(PageId(pages.start)), self.offset(PageId(pages.end)));
+        let punched = self.file.punch_hole(start, end - start);
+        punched.map_err(|source| Error::io(&self.path, "release the free pages of", source))
     }
 
     /// Makes the writes durable.

@@ -28,6 +28,22 @@ impl Writer {
     pub fn find_free_pages(&mut self) -> Result<()> {
         find(self)
     }
+
+    /// Returns the disk space of the free pages to the file system, by punching holes. The file
+    /// keeps its size, and no view changes. Returns the bytes of all free pages.
+    ///
+    /// # Errors
+    /// If the file system cannot do that, or as [`find_free_pages`](Self::find_free_pages). The
+    /// writer stays usable. [`Error::Poisoned`].
+    pub fn release_free_pages(&mut self) -> Result<u64> {
+        self.check_open()?;
+        find(self)?;
+        let Some(freelist) = &mut self.freelist else { return Ok(0) };
+        freelist.release(&self.file.live()).map_err(|page| freed_twice(&self.view, page))?;
+        forget_released(&self.file, freelist);
+        freelist.free_runs().try_for_each(|run| self.file.punch_hole(run))?;
+        Ok(freelist.free_pages() * self.file.page_size() as u64)
+    }
 }
 
 /// Fills the writer's freelist, if it has none.

@@ -66,6 +66,11 @@ impl Freelist {
         self.free.pages()
     }
 
+    /// The runs that are available for allocation, ascending.
+    pub(crate) fn free_runs(&self) -> impl Iterator<Item = Range<u64>> + '_ {
+        self.free.iter()
+    }
+
     /// Allocates `pages` consecutive pages, if possible.
     pub(crate) fn take(&mut self, pages: u64) -> Option<PageId> {
         self.free.take(pages)

@@ -97,6 +97,7 @@ impl Transaction<'_> {
         let small = fill.merge_bytes(page_size);
         let bytes_max = match (&left, &right) {
             _ if left.is_lone() || right.is_lone() => usize::MAX,
+            (Slot::New(_), Slot::New(_)) if self.repacks => usize::MAX,
             _ if left.is_shrunk_to(small) || right.is_shrunk_to(small) => page_size,
             (Slot::New(one), Slot::New(other)) if one.shrunk || other.shrunk => {
                 fill.split_bytes(page_size).max(page_size / 4 * 3)

@@ -48,12 +48,14 @@ pub(crate) struct Transaction<'a> {
     pub(crate) high_water: u64,
     pub(crate) dirty: Vec<DirtyRun>,
     pub(crate) freed: Vec<Run>,
+    /// Whether the current tree is [repacked](crate::Writer::repack_edited).
+    pub(crate) repacks: bool,
 }
 
 impl<'a> Transaction<'a> {
     pub(crate) fn new(base: &'a View, freelist: &'a mut Freelist) -> Self {
         let high_water = base.meta().high_water;
-        Self { base, freelist, high_water, dirty: Vec::new(), freed: Vec::new() }
+        Self { base, freelist, high_water, dirty: Vec::new(), freed: Vec::new(), repacks: false }
     }
 
     /// Merges edits, sorted by key, into the tree under `top`, or into an empty tree for `None`.
@@ -117,7 +119,7 @@ impl<'a> Transaction<'a> {
     /// Merges sorted edits into a leaf.
     fn apply_leaf(&mut self, page: &Page, edits: &[Edit]) -> Option<Rebuilt> {
         let mut items = Vec::with_capacity(page.count() + edits.len());
-        let (mut changed, mut shrunk) = (false, false);
+        let (mut changed, mut shrunk) = (self.repacks && !edits.is_empty(), false);
         let mut index = 0;
         for edit in edits {
             while index < page.count() && page.key(index) < &edit.key[..] {

@@ -63,6 +63,8 @@ pub(crate) struct Change {
     pub(crate) exists: bool,
     /// The sequence of a newly created bucket.
     pub(crate) sequence: u64,
+    /// Whether to rewrite every edited leaf, and to fill adjacent ones.
+    pub(crate) repacks: bool,
     /// Last value per key; `None` deletes.
     pub(crate) edits: BTreeMap<Bytes, Option<Bytes>>,
 }
@@ -156,6 +158,17 @@ impl Writer {
     /// [`Error::BucketNotFound`]; [`Error::Poisoned`].
     pub fn delete(&mut self, bucket: &[u8], key: Bytes) -> Result<()> {
         self.change(bucket)?.edits.insert(key, None);
+        Ok(())
+    }
+
+    /// Makes the next commit rewrite every leaf of a bucket that has an edit, even one that changes
+    /// nothing, and pack adjacent ones to the fill factor. That frees pages without a copy of the
+    /// file.
+    ///
+    /// # Errors
+    /// [`Error::BucketNotFound`]; [`Error::Poisoned`].
+    pub fn repack_edited(&mut self, bucket: &[u8]) -> Result<()> {
+        self.change(bucket)?.repacks = true;
         Ok(())
     }
 
@@ -256,7 +269,7 @@ impl Writer {
         self.changes.get_mut(bucket).ok_or_else(|| Error::no_bucket(bucket))
     }
 
-    fn check_open(&self) -> Result<()> {
+    pub(crate) fn check_open(&self) -> Result<()> {
         match self.phase {
             Phase::Open => Ok(()),
             Phase::Committing => Err(Error::Poisoned),

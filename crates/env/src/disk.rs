@@ -45,6 +45,15 @@ pub struct Metadata {
     pub mode: u32,
 }
 
+/// A mounted file system.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Volume {
+    /// Equal for paths that share their free space.
+    pub id: u64,
+    /// The total size in bytes; `u64::MAX` if unknown.
+    pub size: u64,
+}
+
 /// A directory entry.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DirEntry {
@@ -127,6 +136,14 @@ pub trait Disk: Send + Sync + 'static {
         Ok(u64::MAX)
     }
 
+    /// The file system that holds a path. The default is a single one of unknown size.
+    ///
+    /// # Errors
+    /// Any OS error.
+    fn volume(&self, _path: &Path) -> io::Result<Volume> {
+        Ok(Volume { id: 0, size: u64::MAX })
+    }
+
     /// The target of a symbolic link, which need not exist. The default is a disk without links.
     ///
     /// # Errors
@@ -201,6 +218,15 @@ pub trait File: Send + Sync + 'static {
     /// # Errors
     /// Any OS error; `StorageFull` if there is not enough space.
     fn allocate(&self, len: u64) -> io::Result<()>;
+
+    /// Returns the space of a range to the file system. The range then reads as zeros, and the
+    /// file's size stays.
+    ///
+    /// # Errors
+    /// Any OS error; `Unsupported` if the file system cannot do that.
+    fn punch_hole(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Tries to take a lock without blocking; returns `false` if a conflicting lock is held.
     ///

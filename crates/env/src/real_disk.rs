@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use rustix::fs::{FallocateFlags, FlockOperation};
 
-use crate::disk::{DirEntry, Disk, File, Lock, Metadata, OpenMode};
+use crate::disk::{DirEntry, Disk, File, Lock, Metadata, OpenMode, Volume};
 
 /// The maximum number of buffers per system call (`IOV_MAX` is 1024 on Linux).
 const BUFFERS_PER_CALL_MAX: usize = 1024;
@@ -79,6 +79,12 @@ impl Disk for RealDisk {
         let is_known = stat.f_blocks > 0;
         Ok(if is_known { stat.f_bavail.saturating_mul(stat.f_frsize) } else { u64::MAX })
     }
+
+    fn volume(&self, path: &Path) -> io::Result<Volume> {
+        let stat = rustix::fs::statvfs(path)?;
+        let size = Some(stat.f_blocks.saturating_mul(stat.f_frsize)).filter(|size| *size > 0);
+        Ok(Volume { id: fs::metadata(path)?.dev(), size: size.unwrap_or(u64::MAX) })
+    }
 }
 
 struct RealFile(fs::File);
@@ -132,6 +138,11 @@ impl File for RealFile {
                 result => return Ok(result?),
             }
         }
+    }
+
+    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
+        let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        Ok(rustix::io::retry_on_intr(|| rustix::fs::fallocate(&self.0, mode, offset, len))?)
     }
 
     fn try_lock(&self, lock: Lock) -> io::Result<bool> {

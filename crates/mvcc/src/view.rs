@@ -68,6 +68,12 @@ impl ReadView {
         self.index.live()
     }
 
+    /// An estimate of the total length of the live keys in bytes, from a sample of them.
+    #[must_use]
+    pub fn live_key_bytes(&self) -> u64 {
+        self.index.live_key_bytes()
+    }
+
     /// The memory used by the key index, in bytes. For tests and diagnostics: visits the whole
     /// index.
     #[must_use]

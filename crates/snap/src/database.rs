@@ -26,6 +26,12 @@ const UNFINISHED_MAX: u32 = 1000;
 /// seconds.
 const SYNC_BYTES: u64 = 16 << 20;
 
+/// The disk space that a transfer leaves for the member's own writes, whose failure is fatal. It
+/// also leaves a 256th of the database's size, for the page checksums.
+const RESERVE_BYTES: u64 = 8 << 20;
+/// The free space is checked once in this many bytes.
+const CHECK_BYTES: u64 = 1 << 20;
+
 /// The buffer size for checking a database against its receipt.
 const READ_BYTES: usize = 256 << 10;
 
@@ -175,13 +181,25 @@ impl DatabaseWriter {
     /// Appends a chunk.
     ///
     /// # Errors
-    /// [`Error::DiskFull`], [`Error::Io`]; the writer must not be used afterwards.
+    /// [`Error::DiskFull`], shortly before the disk is full; [`Error::Io`]. The writer must not be
+    /// used afterwards.
     pub fn write(&mut self, chunk: &[u8]) -> Result<()> {
+        self.check_space(chunk.len() as u64)?;
         self.file.write_at(chunk, self.bytes).context("write", &self.temporary)?;
         self.bytes += chunk.len() as u64;
         self.crc = crc32c::crc32c_append(self.crc, chunk);
         if self.bytes >= self.synced + SYNC_BYTES {
             self.sync(|file| file.sync_data())?;
+        }
+        Ok(())
+    }
+
+    fn check_space(&self, len: u64) -> Result<()> {
+        let end = self.bytes + len;
+        let is_due = self.bytes.next_multiple_of(CHECK_BYTES) < end;
+        let available = || self.snapshots.disk.available(&self.snapshots.dir).unwrap_or(u64::MAX);
+        if is_due && available() < len + RESERVE_BYTES + end / 256 {
+            return Err(Error::DiskFull { action: "write", path: self.temporary.clone() });
         }
         Ok(())
     }

@@ -83,7 +83,7 @@ impl Wal {
         let file = disk.open(&path, OpenMode::Create).context("create", &path)?;
         segment::lock(&*file, &path)?;
         file.set_len(0).context("truncate", &path)?;
-        file.allocate(options.segment_bytes).context("allocate", &path)?;
+        segment::extend(&*disk, &*file, &path, options.segment_bytes)?;
         let mut wal = Self {
             disk,
             dir: dir.to_path_buf(),

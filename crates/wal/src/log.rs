@@ -154,7 +154,7 @@ impl Wal {
         let done = self.poisoning(|wal| {
             let mut done = Flushed::default();
             wal.write(&mut done)?;
-            wal.cut(&mut done, Some(state), entries)?;
+            wal.cut(&mut done, Some(state), entries, Some(Fill::Reserve))?;
             Ok(done)
         })?;
         self.record_durable_offset();
@@ -212,6 +212,43 @@ impl Wal {
         self.positions.release(self.segments[0].name.sequence);
     }
 
+    /// The first indexes of the oldest locked segment and of the tail.
+    #[must_use]
+    pub fn segment_starts(&self) -> (Index, Index) {
+        (self.segments[0].name.first, self.tail().name.first)
+    }
+
+    /// Finishes the tail before it is full, so that a later snapshot lets all its entries be
+    /// [released](Self::release_to). The new tail is sparse. Does nothing if the tail has no
+    /// entries.
+    ///
+    /// # Errors
+    /// As [`flush`](Self::flush).
+    pub fn cut_early(&mut self) -> Result<Flushed> {
+        let mut done = Flushed::default();
+        if self.tail().name.first <= self.last_index {
+            self.discard_prepared()?;
+            self.poisoning(|wal| {
+                wal.write(&mut done)?;
+                wal.cut(&mut done, None, &[], None)
+            })?;
+            self.record_durable_offset();
+        }
+        Ok(done)
+    }
+
+    /// Removes the preallocated segment, if one is ready.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn discard_prepared(&mut self) -> Result<()> {
+        match std::mem::replace(&mut self.next, NextSegment::None) {
+            NextSegment::Ready(prepared) => return prepared.discard(),
+            other => self.next = other,
+        }
+        Ok(())
+    }
+
     /// Returns a job that preallocates the next segment, unless one is ready or in progress. Pass
     /// its result to [`accept`](Self::accept).
     pub fn prepare(&mut self) -> Option<PrepareJob> {
@@ -219,7 +256,7 @@ impl Wal {
             return None;
         }
         self.next = NextSegment::InProgress;
-        Some(self.prepare_job("0.tmp", self.options.fill))
+        Some(self.prepare_job("0.tmp", Some(self.options.fill)))
     }
 
     /// Takes the result of the job from [`prepare`](Self::prepare). After an error, the WAL creates
@@ -240,10 +277,7 @@ impl Wal {
     /// As [`flush`](Self::flush).
     pub fn close(mut self) -> Result<Flushed> {
         let done = self.flush(Sync::Required)?;
-        match std::mem::replace(&mut self.next, NextSegment::None) {
-            NextSegment::Ready(prepared) => prepared.discard()?,
-            NextSegment::None | NextSegment::InProgress => {}
-        }
+        self.discard_prepared()?;
         if self.durable_offsets.is_some() {
             // A missing marker only looks like a kill, so this is no reason to fail.
             let _ = clean_shutdown::write_marker(&*self.disk, &self.dir, self.end_with_crc());
@@ -308,7 +342,7 @@ impl Wal {
         let mut done = Flushed::default();
         self.write(&mut done)?;
         if done.bytes > 0 && self.offset >= self.options.segment_bytes {
-            self.cut(&mut done, None, &[])?;
+            self.cut(&mut done, None, &[], Some(Fill::Reserve))?;
             return Ok(done);
         }
         let must_sync = sync == Sync::Required || self.sync_due;
@@ -329,6 +363,7 @@ impl Wal {
         done: &mut Flushed,
         state: Option<HardState>,
         entries: &[Entry],
+        fill: Option<Fill>,
     ) -> Result<()> {
         let tail = self.tail();
         tail.file.set_len(self.offset).context("truncate", &tail.path)?;
@@ -341,7 +376,7 @@ impl Wal {
         })?;
         name.first = Index(self.last_index.0.saturating_add(1));
         let path = self.dir.join(name.to_string());
-        let prepared = self.take_next()?;
+        let prepared = self.take_next(fill)?;
         // Until the rename, error messages use the temporary path.
         let file = Arc::clone(&prepared.file);
         self.segments.push_back(Segment { name, path: prepared.path.clone(), file });
@@ -373,17 +408,17 @@ impl Wal {
 
     /// Returns the preallocated segment, or creates one if none is ready. A running prepare job
     /// uses a different file name, and its result serves the segment after this one.
-    fn take_next(&mut self) -> Result<Prepared> {
+    fn take_next(&mut self, fill: Option<Fill>) -> Result<Prepared> {
         match std::mem::replace(&mut self.next, NextSegment::None) {
             NextSegment::Ready(prepared) => Ok(prepared),
             other => {
                 self.next = other;
-                self.prepare_job("1.tmp", Fill::Reserve).run()
+                self.prepare_job("1.tmp", fill).run()
             }
         }
     }
 
-    fn prepare_job(&self, name: &str, fill: Fill) -> PrepareJob {
+    fn prepare_job(&self, name: &str, fill: Option<Fill>) -> PrepareJob {
         let (disk, len) = (Arc::clone(&self.disk), self.options.segment_bytes);
         PrepareJob { disk, path: self.dir.join(name), len, fill }
     }

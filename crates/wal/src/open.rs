@@ -115,7 +115,7 @@ impl Wal {
     fn make_ready(&mut self) -> Result<()> {
         self.remove_leftovers()?;
         let tail = self.tail();
-        segment::clear_tail(&*tail.file, &tail.path, self.offset, self.options.segment_bytes)?;
+        segment::clear_tail(&*self.disk, tail, self.offset, self.options.segment_bytes)?;
         // Records that an earlier process wrote but did not sync were read like any others and now
         // count as persisted. Sync them, along with the zeros after them.
         let mut done = Flushed::default();

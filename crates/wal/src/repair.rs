@@ -1,5 +1,6 @@
 //! Truncates a torn record at the end of the WAL (docs/formats/wal.md).
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use env::{Disk, File, OpenMode};
@@ -8,7 +9,7 @@ use types::Index;
 use crate::error::{Context, Error, Result};
 use crate::name;
 use crate::record::{Records, TailState};
-use crate::segment::Segment;
+use crate::segment::{Segment, has_room};
 
 /// The size of the copy buffer.
 const COPY_BYTES: usize = 1024 * 1024;
@@ -25,7 +26,8 @@ pub struct Repaired {
 }
 
 /// If the last segment has a torn tail, truncates it after its last complete record and keeps a
-/// copy of the original as `<name>.broken`. Returns `None` if there is nothing to repair.
+/// copy of the original as `<name>.broken`; on a nearly full disk, only of the part that is cut off.
+/// Returns `None` if there is nothing to repair.
 ///
 /// # Errors
 /// [`Error::Corrupted`] for corruption other than a torn tail; [`Error::Locked`];
@@ -45,7 +47,8 @@ pub fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<Repaired>> {
     };
     let broken = dir.join(format!("{last}.broken"));
     let copy = disk.open(&broken, OpenMode::Truncate).context("create", &broken)?;
-    copy_all(&segment, &*copy, &broken, len)?;
+    let is_whole = has_room(disk, dir, 2 * len);
+    copy_range(&segment, &*copy, &broken, if is_whole { 0 } else { offset }..len, is_whole)?;
     copy.sync_all().context("sync", &broken)?;
     disk.sync_dir(dir).context("sync", dir)?;
     segment.file.set_len(offset).context("truncate", &segment.path)?;
@@ -53,15 +56,24 @@ pub fn repair(disk: &dyn Disk, dir: &Path) -> Result<Option<Repaired>> {
     Ok(Some(Repaired { file: segment.path, offset, broken }))
 }
 
-fn copy_all(from: &Segment, to: &dyn File, to_path: &Path, len: u64) -> Result<()> {
+/// Copies a range to the same offsets. Without `with_zeros`, it leaves holes for runs of zeros.
+fn copy_range(
+    from: &Segment,
+    to: &dyn File,
+    to_path: &Path,
+    range: Range<u64>,
+    with_zeros: bool,
+) -> Result<()> {
     let mut buffer = vec![0; COPY_BYTES];
-    let mut offset = 0;
-    while offset < len {
+    let mut offset = range.start;
+    while offset < range.end {
         let read = from.file.read_at(&mut buffer, offset).context("read", &from.path)?;
         if read == 0 {
             break;
         }
-        to.write_at(&buffer[..read], offset).context("write", to_path)?;
+        if with_zeros || buffer[..read].iter().any(|byte| *byte != 0) {
+            to.write_at(&buffer[..read], offset).context("write", to_path)?;
+        }
         offset += read as u64;
     }
     Ok(())

@@ -2,6 +2,7 @@
 //!
 //! A finished segment ends with its last record. The tail is preallocated to the full segment size,
 //! so that appending does not change the file size. The next tail waits as `0.tmp` or `1.tmp`.
+//! On a nearly full disk, segments are sparse instead, and take space only as they are written.
 //!
 //! This module handles files, not records. Invariant: every segment that the writer holds is
 //! locked.
@@ -17,6 +18,9 @@ use crate::record::Source;
 
 /// The size of a segment: 64 * 1000 * 1000 bytes, as in etcd.
 pub const SEGMENT_BYTES: u64 = 64_000_000;
+
+/// A segment's space is reserved only while the disk has room for this many segments.
+pub const PREALLOCATION_SEGMENTS: u64 = 4;
 
 /// The size of the buffer used to write or compare zeros.
 const ZEROS_BYTES: usize = 1024 * 1024;
@@ -69,7 +73,8 @@ pub struct PrepareJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) path: PathBuf,
     pub(crate) len: u64,
-    pub(crate) fill: Fill,
+    /// `None` for a sparse file.
+    pub(crate) fill: Option<Fill>,
 }
 
 impl PrepareJob {
@@ -110,11 +115,11 @@ impl Prepared {
     }
 }
 
-fn prepare(prepared: &Prepared, len: u64, fill: Fill) -> Result<()> {
-    let Prepared { path, file, .. } = prepared;
+fn prepare(prepared: &Prepared, len: u64, fill: Option<Fill>) -> Result<()> {
+    let Prepared { disk, path, file } = prepared;
     lock(&**file, path)?;
-    file.allocate(len).context("allocate", path)?;
-    if fill == Fill::Zeros {
+    let Some(fill) = fill else { return file.set_len(len).context("allocate", path) };
+    if extend(&**disk, &**file, path, len)? && fill == Fill::Zeros {
         let zeros = vec![0; ZEROS_BYTES];
         let mut offset = 0;
         while offset < len {
@@ -127,10 +132,23 @@ fn prepare(prepared: &Prepared, len: u64, fill: Fill) -> Result<()> {
     Ok(())
 }
 
+/// Extends a file to `len` bytes. Returns whether their space is reserved.
+pub(crate) fn extend(disk: &dyn Disk, file: &dyn File, path: &Path, len: u64) -> Result<bool> {
+    let has_room = has_room(disk, path, len.saturating_mul(PREALLOCATION_SEGMENTS));
+    let extended = if has_room { file.allocate(len) } else { file.set_len(len) };
+    extended.context("allocate", path).map(|()| has_room)
+}
+
+/// Whether the disk has `bytes` available. A failed query does not mean that it is full.
+pub(crate) fn has_room(disk: &dyn Disk, path: &Path, bytes: u64) -> bool {
+    disk.available(path).unwrap_or(u64::MAX) >= bytes
+}
+
 /// Zeroes everything after `offset` and extends the file to the full segment size, without syncing.
 /// Leftovers of a torn write must not stay, because they would look like corruption once new
 /// records partly overwrite them.
-pub(crate) fn clear_tail(file: &dyn File, path: &Path, offset: u64, len_min: u64) -> Result<()> {
+pub(crate) fn clear_tail(disk: &dyn Disk, tail: &Segment, offset: u64, len_min: u64) -> Result<()> {
+    let (file, path) = (&*tail.file, &tail.path);
     let len = file.len().context("read the size of", path)?;
     let mut wanted = len;
     if offset < len_min {
@@ -141,9 +159,9 @@ pub(crate) fn clear_tail(file: &dyn File, path: &Path, offset: u64, len_min: u64
         file.set_len(offset).context("truncate", path)?;
     }
     if dirty || wanted > len {
-        match file.allocate(wanted).context("allocate", path) {
+        match extend(disk, file, path, wanted) {
             // New records may still fit on a full disk.
-            Ok(()) | Err(Error::DiskFull { .. }) => {}
+            Ok(_) | Err(Error::DiskFull { .. }) => {}
             Err(error) => return Err(error),
         }
     }

@@ -6,5 +6,6 @@ mod corruption;
 mod crash;
 mod format;
 mod golden;
+mod in_place;
 mod model;
 mod support;

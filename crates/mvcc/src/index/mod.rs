@@ -73,6 +73,12 @@ impl Index {
         self.root.summary.live
     }
 
+    /// An estimate of the total length of the live keys, at a bounded cost.
+    pub(crate) fn live_key_bytes(&self) -> u64 {
+        const SAMPLED_LEAVES: usize = 32;
+        self.root.live_key_bytes(SAMPLED_LEAVES)
+    }
+
     /// The newest entry of a key with `main <= at`.
     pub(crate) fn newest(&self, key: &[u8], at: i64) -> Option<Entry> {
         let (_, row) = walk::find(&self.root.node, key)?;

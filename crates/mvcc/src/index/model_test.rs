@@ -431,3 +431,14 @@ fn writes_and_compactions_copy_only_the_affected_path() {
     assert_eq!(index.nodes_not_in(&overwritten), depth);
     index.check_invariants();
 }
+
+#[test]
+fn length_of_the_live_keys_is_estimated_from_all_parts_of_the_index() {
+    let mut index = Index::default();
+    assert_eq!(index.live_key_bytes(), 0);
+    for main in 0..10_000_i64 {
+        let width = if main < 5000 { 10 } else { 90 };
+        index.put(format!("{main:08}{:1$}", "", width - 8).as_bytes(), Revision::new(main + 2, 0));
+    }
+    assert!((400_000..600_000).contains(&index.live_key_bytes()), "{}", index.live_key_bytes());
+}

@@ -238,3 +238,13 @@ fn concurrent_removal_is_not_an_error() {
     });
     assert_eq!(snapshots.release_databases(Index(5)).expect("release").len(), 1);
 }
+
+#[test]
+fn received_database_never_fills_the_disk() {
+    let disk = disk();
+    disk.set_capacity(12 << 20);
+    let mut writer = on(&disk).receive(Index(7)).unwrap();
+    let error = std::iter::repeat_with(|| writer.write(&[1; 100_000])).find_map(Result::err);
+    assert!(matches!(error, Some(Error::DiskFull { .. })));
+    assert!((3 << 20..6 << 20).contains(&disk.used()), "{}", disk.used());
+}

@@ -101,6 +101,23 @@ fn wal_opens_on_a_full_disk() {
 }
 
 #[test]
+fn early_cut_lets_a_snapshot_release_every_earlier_entry() {
+    let dir = TestDir::new("early");
+    let mut wal = dir.create();
+    put(&mut wal, entry(1, 1, 10));
+    assert!(wal.cut_early().expect("cut").new_segment.is_some());
+    assert!(wal.cut_early().expect("cut").new_segment.is_none(), "the tail has no entries");
+    wal.append(Some(state(1, 1, 2)), &[entry(2, 1, 10), entry(3, 1, 10)]).expect("append");
+    wal.save_snapshot(&snapshot(2, 1)).expect("save");
+    wal.release_to(Index(3));
+    assert_eq!(wal.segment_starts(), (Index(2), Index(2)));
+    assert_eq!(wal::purge(&RealDisk, &dir.wal(), 1).expect("purge").len(), 1);
+    drop(wal);
+    let opened = Wal::open(Arc::new(RealDisk), &dir.wal(), &snapshot(2, 1), options());
+    assert_eq!(opened.expect("open").1.entries, [entry(3, 1, 10)]);
+}
+
+#[test]
 fn wal_and_its_jobs_are_send() {
     fn is_send<T: Send + 'static>() {}
     is_send::<Wal>();
