@@ -55,6 +55,25 @@ pub fn disk_free(check: &SelfCheckResponse) -> Option<u64> {
     check.database_volume.iter().chain(&check.wal_volume).filter_map(|it| it.available_bytes).min()
 }
 
+/// How short of disk space a member says that it is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiskShortage {
+    /// The member is using its reserve.
+    NearlyFull,
+    /// The member stores no more entries, so it serves neither writes nor linearizable reads.
+    Full,
+}
+
+/// The shortage among the errors of a status. Go etcd reports none.
+#[must_use]
+pub fn disk_shortage(status: &StatusResponse) -> Option<DiskShortage> {
+    status.errors.iter().find_map(|error| match error.split_once(':')?.0 {
+        "disk nearly full" => Some(DiskShortage::NearlyFull),
+        "disk full" => Some(DiskShortage::Full),
+        _ => None,
+    })
+}
+
 /// The state of compaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct History {

@@ -24,6 +24,9 @@ use crate::shared::Shared;
 /// The maximum number of chunks queued for the disk.
 const CHUNKS_MAX: usize = 4;
 
+/// Delays the response if the disk is full, because the leader sends the database again at once.
+const DISK_FULL_PAUSE: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// The metric label for the sender of a snapshot that was rejected before it was read.
 pub(crate) const UNKNOWN_SENDER: &str = "UNKNOWN_SNAPSHOT_SENDER";
 
@@ -193,6 +196,9 @@ where
                 %error,
                 "failed to save incoming database snapshot"
             );
+            if matches!(error, WriteError::Disk(snap::Error::DiskFull { .. })) {
+                tokio::time::sleep(DISK_FULL_PAUSE).await;
+            }
             let reason = format!("failed to save KV snapshot ({error})");
             Err(reply::text(StatusCode::INTERNAL_SERVER_ERROR, &reason))
         }

@@ -196,6 +196,7 @@ fn random_limits(rng: &mut SeededRng) -> Limits {
         compacted_leaves: one_of(1, all.compacted_leaves as u64) as usize,
         lease_checkpoint_interval: Duration::from_secs(one_of(1, 300)),
         lease_revoke_batch: one_of(1, all.lease_revoke_batch as u64) as usize,
+        disk_reserve_bytes: all.disk_reserve_bytes,
         watch,
     }
 }
@@ -224,7 +225,8 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
         lease_checkpoints: flags.lease_checkpoints,
         persist_checkpoints: flags.lease_checkpoints,
         checks: flags.checks,
-        limits: flags.limits,
+        // A simulated disk fills in order to fail a write.
+        limits: Limits { disk_reserve_bytes: 0, ..flags.limits },
         scrub_interval: Duration::from_secs(10),
         settings: Settings {
             request_timeout: Duration::from_secs(5) + 2 * ELECTION,

@@ -53,6 +53,7 @@ pub(crate) async fn status(
         errors: no_leader
             .into_iter()
             .chain(not_ready)
+            .chain(server.node.maintenance().disk_problem().map(str::to_owned))
             .chain(alarms.iter().map(alarm_text))
             .collect(),
         db_size_in_use: sizes.referenced() as i64,

@@ -1,9 +1,8 @@
-//! The quota check before a proposal (etcd `v3rpc/quota.go`). A request that would exceed the quota
-//! is rejected without entering the raft log; only the alarm is proposed.
+//! The checks of the quota (etcd `v3rpc/quota.go`) and of the disk space before a proposal. A request
+//! that does not fit is rejected without entering the raft log; only the alarm is proposed.
 
+use node::Reservation;
 use proto::error::Error as EtcdError;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 
 use crate::server::Server;
 use service::Error;
@@ -12,31 +11,17 @@ use service::Error;
 pub(crate) const LEASE_COST: u64 = 64;
 
 impl Server {
-    /// Rejects a request whose cost in bytes would exceed the quota, and raises the NOSPACE alarm.
-    pub(crate) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        if self.node.maintenance().quota().has_room(self.node.maintenance().sizes().size(), cost) {
-            return Ok(());
+    /// Reserves space for a request whose cost is in bytes. If that would exceed the quota, rejects
+    /// the request and raises the NOSPACE alarm.
+    pub(crate) async fn reserve_space(&self, cost: u64) -> Result<Reservation<'_>, Error> {
+        let maintenance = self.node.maintenance();
+        if maintenance.quota().has_room(maintenance.sizes().size(), cost) {
+            return maintenance.reserve_disk(cost).await;
         }
         env::cover!("quota: no room for a proposal");
         // Boxed, because few requests get here and all would otherwise carry this state in their
         // future.
-        Box::pin(self.raise_no_space()).await;
+        Box::pin(maintenance.raise_no_space()).await;
         Err(EtcdError::NoSpace.into())
-    }
-
-    async fn raise_no_space(&self) {
-        let (_, member) = self.node.ids();
-        if !self.node.view().alarms.is_raised_by(member, AlarmType::Nospace) {
-            let alarm = AlarmRequest {
-                action: AlarmAction::Activate.into(),
-                member_id: member.get(),
-                alarm: AlarmType::Nospace.into(),
-            };
-            let request =
-                InternalRaftRequest { alarm: Some(alarm), ..InternalRaftRequest::default() };
-            if let Err(error) = self.node.propose_as_root(request).await {
-                tracing::warn!(%error, "failed to raise the NOSPACE alarm");
-            }
-        }
     }
 }

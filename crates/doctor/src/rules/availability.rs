@@ -208,8 +208,9 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
 pub fn member_error(facts: &Facts) -> Finding {
     let evidence = facts.evidence(|observation| {
         let errors = &observation.status.errors;
-        let has_other =
-            observation.status.leader != 0 && errors.len() > observation.alarms().count();
+        let shortages = crate::disk_shortage(&observation.status).iter().count();
+        let has_other = observation.status.leader != 0
+            && errors.len() > observation.alarms().count() + shortages;
         has_other.then(|| errors.iter().map(display::name).collect::<Vec<_>>().join("; "))
     });
     Finding {

@@ -4,9 +4,9 @@ use display::{count, duration, name, size};
 use proto::oxetcd::v1::Volume;
 use std::time::Duration;
 
-use crate::{Facts, Finding, Observation, Severity, quote};
+use crate::{DiskShortage, Facts, Finding, Observation, Severity, disk_shortage, quote};
 
-/// Two WAL segments, in bytes. A member allocates a whole segment at a time.
+/// In bytes. From about here on, a member trims its WAL in order to keep its reserve.
 const DISK_CRITICAL: u64 = 128_000_000;
 /// In bytes. The database's disk also needs room for a copy of the database.
 const DISK_WARNING: u64 = 512_000_000;
@@ -19,7 +19,7 @@ fn volumes(observation: &Observation) -> impl Iterator<Item = &Volume> {
 }
 
 pub fn disk_nearly_full(facts: &Facts) -> Finding {
-    let mut least = u64::MAX;
+    let (mut least, mut is_short) = (u64::MAX, false);
     let (evidence, command) = facts.cases(|member, observation| {
         let copies = [observation.status.db_size_in_use.unsigned_abs(), 0];
         let cases = volumes(observation).zip(copies).filter_map(|(volume, copy)| {
@@ -30,15 +30,27 @@ pub fn disk_nearly_full(facts: &Facts) -> Finding {
             let line = format!("{free} free for {}, which should have {needed}", name(directory));
             Some((line, member.on_host(&format!("df -h {}", quote(directory)))))
         });
-        cases.collect()
+        let mut cases: Vec<_> = cases.collect();
+        if let Some(shortage) = disk_shortage(&observation.status) {
+            is_short = true;
+            let line = match shortage {
+                DiskShortage::NearlyFull => "is using its reserve",
+                DiskShortage::Full => "stores no more entries, and sends its clients away",
+            };
+            let command = member.on_host(&format!("df -h {}", quote(&observation.check.data_dir)));
+            let command = cases.first().map_or(command, |(_, command)| command.clone());
+            cases.push((line.to_owned(), command));
+        }
+        cases
     });
     Finding {
         name: "disk-nearly-full",
-        severity: Severity::critical_if(least < DISK_CRITICAL),
-        summary: "A disk is nearly full, and a member exits when a write fails.".to_owned(),
+        severity: Severity::critical_if(is_short || least < DISK_CRITICAL),
+        summary: "A disk is nearly full.".to_owned(),
         evidence,
-        advice: "Enlarge the volume, or delete other files on it, but none of the member's. \
-                 Defragment only afterwards: that needs room for a copy of the database.",
+        advice: "Enlarge the volume, or delete other files on it, but none of the member's. Or \
+                 delete keys and run etcdctl space reclaim; that does not help a member that \
+                 stores no more entries.",
         command,
         last_resort: None,
     }

@@ -8,7 +8,7 @@ mod latency;
 mod security;
 mod space;
 
-pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, percent};
+pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};
 
 use std::cmp::Reverse;
 

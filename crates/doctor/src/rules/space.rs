@@ -5,7 +5,7 @@ use proto::etcdserverpb::{AlarmType, StatusResponse};
 use std::time::Duration;
 
 use super::consistency::alarm_evidence;
-use crate::{Facts, Finding, Observation, Severity};
+use crate::{Facts, Finding, Observation, Severity, disk_shortage};
 
 /// The share of the quota from which a database is nearly full.
 pub const QUOTA_WARNING_PERCENT: u64 = 80;
@@ -28,6 +28,12 @@ pub fn percent(part: i64, whole: u64) -> u64 {
     u64::try_from(part).unwrap_or(0).saturating_mul(100) / whole.max(1)
 }
 
+/// Whether so many voters are short of disk space that they raise NOSPACE: the others are no quorum.
+#[must_use]
+pub const fn lacks_quorum(voters: usize, short: usize) -> bool {
+    short > 0 && voters.saturating_sub(short) <= voters / 2
+}
+
 /// Whether `bytes` is known to be well below the quota on every member that responded.
 fn all_fit(facts: &Facts, bytes: fn(&StatusResponse) -> i64) -> bool {
     facts.observed().all(|(_, Observation { status, quota, .. })| match quota {
@@ -48,7 +54,17 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
     // `alarm disarm` would clear CORRUPT too.
     let is_stale = all_fit(facts, |status| status.db_size)
         && alarm_evidence(facts, AlarmType::Corrupt).is_empty();
+    let voters = facts.members.iter().filter(|member| !member.info.is_learner).count();
+    let short = facts.observed().filter(|(member, observation)| {
+        !member.info.is_learner && disk_shortage(&observation.status).is_some()
+    });
+    let is_disk = lacks_quorum(voters, short.count());
     let (advice, command) = match reclaim_keeping_history(facts) {
+        _ if is_disk => (
+            "The disks are nearly full. Delete keys unless etcdctl space shows mostly history, or \
+             enlarge the volumes. Then discard the history, release its space and disarm the alarm.",
+            facts.etcdctl(RECLAIM),
+        ),
         _ if is_stale => (
             "The databases that were examined have room, so only disarm the alarm. A member that \
              is still full raises it again.",

@@ -24,7 +24,7 @@ use crate::pipeline::watch::{WatchRequests, WatchStream, WatchStreams};
 use crate::pipeline::{ApplyResult, Lifecycle, Owners};
 use crate::raft_client::RaftClient;
 use crate::repair::RepairSource;
-use crate::state::{Context, Leadership, PublishedState, RaftStatus};
+use crate::state::{Context, Leadership, PublishedState, RaftStatus, Standing};
 use crate::tokens::TokenService;
 use crate::v2::V2Service;
 
@@ -59,7 +59,7 @@ impl Node {
     /// Builds the services over the shared state.
     pub(crate) fn new(owners: &Owners, options: &Options, auth_index: Index) -> Self {
         let raft = Arc::new(RaftClient::new(owners));
-        let maintenance = MaintenanceService::new(owners, &raft);
+        let maintenance = MaintenanceService::new(owners, &raft, options);
         Self(Arc::new(Inner {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
@@ -189,15 +189,19 @@ impl Node {
         self.0.state.leadership()
     }
 
-    /// Whether this member knows of a leader.
+    /// Whether this member knows of a leader, and has the disk space to follow it.
     #[must_use]
     pub fn has_leader(&self) -> bool {
-        self.0.state.has_leader()
+        self.0.state.has_leader() && self.0.context.disk_space().check_not_paused().is_ok()
     }
 
-    /// Resolves once there has been no leader for `duration`.
+    /// Resolves once there has been no leader for `duration`, or no disk space to follow it.
     pub async fn leaderless_for(&self, duration: Duration) {
-        self.0.state.leaderless_for(duration).await;
+        tokio::select! {
+            biased;
+            () = self.0.state.leaderless_for(duration) => {}
+            () = self.0.context.disk_space().wait_for(|now| *now == Standing::Paused) => {}
+        }
     }
 
     /// Whether this member is a learner.
@@ -236,6 +240,7 @@ impl Node {
     /// # Errors
     /// On timeout, or if the member is stopping.
     pub async fn linearize(&self) -> Result<(), Status> {
+        self.0.context.disk_space().check_not_paused()?;
         self.0.raft.linearize().await
     }
 

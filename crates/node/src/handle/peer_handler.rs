@@ -15,7 +15,7 @@ use types::{ClusterId, Index, LeaseId, MemberId};
 
 use super::Node;
 use crate::leases::Requester;
-use crate::peer_api::{CopyKind, DbCopy, Handler, LeaseError, RepairError};
+use crate::peer_api::{CopyKind, DbCopy, Handler, LeaseError, RepairError, SpaceReport};
 
 impl Handler for Node {
     fn cluster_id(&self) -> ClusterId {
@@ -33,6 +33,10 @@ impl Handler for Node {
     async fn is_downgrade_enabled(&self) -> Result<bool, Status> {
         self.linearize().await?;
         Ok(self.view().cluster.downgrade().is_enabled)
+    }
+
+    fn disk_space(&self) -> SpaceReport {
+        self.maintenance().space_report()
     }
 
     async fn promote(&self, id: MemberId, token: Option<&str>) -> Result<Vec<Member>, Status> {

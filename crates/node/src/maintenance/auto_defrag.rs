@@ -65,12 +65,16 @@ impl MaintenanceService {
                 continue;
             }
             tracing::info!("db-size-bytes" = size, "free-bytes" = free, "starting auto defragment");
+            let generation = self.state.view().read.committed().generation();
             // Not reported: all members may be here at once, and clients would find none healthy.
             let pause = match self.run_defrag(false).await {
                 Ok(()) => {
-                    let size = self.sizes().size();
-                    tracing::info!("db-size-bytes" = size, "finished auto defragment");
-                    self.context.now().since(now) * PAUSE_FACTOR
+                    let after = self.sizes().size();
+                    tracing::info!("db-size-bytes" = after, "finished auto defragment");
+                    let pause = self.context.now().since(now) * PAUSE_FACTOR;
+                    // Without room for a copy, the file keeps its size, and so the need remains.
+                    let is_in_place = self.state.view().read.committed().generation() == generation;
+                    if is_in_place { pause.max(RETRY_INTERVAL) } else { pause }
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed auto defragment");

@@ -1,5 +1,6 @@
 //! Online defragmentation. The copy is built next to the database and catches up with concurrent
-//! writes; the commit thread only swaps the files.
+//! writes; the commit thread only swaps the files. Without room for a copy, the free pages are
+//! released in place.
 
 use std::sync::Arc;
 
@@ -59,6 +60,7 @@ impl MaintenanceService {
                 Ok(()) => service.committed_snapshot().await.map(drop),
                 failed => failed,
             };
+            service.measure_after_defrag().await;
             service.record_event(size, &done);
             drop(guard);
             // The caller may have left.
@@ -77,8 +79,14 @@ impl MaintenanceService {
     }
 
     async fn rewrite(&self) -> Result<(), Status> {
+        if !self.make_room_for_copy().await? {
+            let text = "no room for a copy of the database; released its free pages in place";
+            self.state.events().record(self.context.clock(), EventKind::Defragmentation, text);
+            return Ok(());
+        }
+        let reserve = self.defrag_reserve();
         for _ in 0..ATTEMPTS {
-            let finished = match self.copy().await? {
+            let finished = match self.copy(reserve).await? {
                 Ok(defrag) => self.swap(|committer| committer.finish_defrag(defrag)).await?,
                 Err(error) => Err(error),
             };
@@ -91,8 +99,8 @@ impl MaintenanceService {
         }
         // No compaction can interleave on the commit thread. Commits wait for the whole copy
         // instead.
-        let rewritten = self.swap(|committer| {
-            let mut defrag = committer.start_defrag()?;
+        let rewritten = self.swap(move |committer| {
+            let mut defrag = committer.start_defrag()?.leaving(reserve);
             while defrag.step()? == DefragProgress::More {}
             committer.finish_defrag(defrag)
         });
@@ -100,10 +108,10 @@ impl MaintenanceService {
     }
 
     /// Builds a copy that is nearly up to date, because commits wait while the remainder is copied.
-    async fn copy(&self) -> Result<Result<Defrag, BackendError>, Status> {
+    async fn copy(&self, reserve: u64) -> Result<Result<Defrag, BackendError>, Status> {
         let started = self.on_committer(|committer| committer.start_defrag().map(Ok)).await?;
         let copying = move || {
-            let mut defrag = started?;
+            let mut defrag = started?.leaving(reserve);
             while defrag.step()? == DefragProgress::More {}
             Ok(defrag)
         };
@@ -143,8 +151,8 @@ impl MaintenanceService {
         }
     }
 
-    /// Runs `work`, which must not modify the file, on the commit thread.
-    async fn on_committer<T: Send + 'static>(
+    /// Runs `work`, which must not commit, on the commit thread.
+    pub(super) async fn on_committer<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Committer) -> Result<Result<T, BackendError>, BackendError>
         + Send
@@ -168,10 +176,18 @@ impl MaintenanceService {
         &self,
         work: impl FnOnce(&mut Committer) -> Result<Done, BackendError> + Send + 'static,
     ) -> Result<Result<(), BackendError>, Status> {
+        self.commit_with(|committer| Ok((work(committer)?, ()))).await
+    }
+
+    /// Runs `work`, which yields a new committed state, on the commit thread.
+    pub(super) async fn commit_with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Committer) -> Result<(Done, T), BackendError> + Send + 'static,
+    ) -> Result<Result<T, BackendError>, Status> {
         let (sender, receiver) = oneshot::channel();
         self.queues.commit().push(CommitTask::Maintain(Box::new(move |committer, _| {
             let (result, finished) = match work(committer) {
-                Ok(done) => (Ok(()), Finished::Committed(done)),
+                Ok((done, value)) => (Ok(value), Finished::Committed(done)),
                 Err(error @ (BackendError::Defrag(_) | BackendError::Stale)) => {
                     (Err(error), Finished::Nothing)
                 }

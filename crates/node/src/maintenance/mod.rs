@@ -1,8 +1,10 @@
-//! Maintenance of the database: snapshots, hashes, compaction, defragmentation and old files.
+//! Maintenance of the database: snapshots, hashes, compaction, defragmentation, old files and free
+//! disk space.
 
 mod auto_defrag;
 mod compactor;
 mod defrag;
+mod disk;
 mod hash_check;
 mod purge;
 
@@ -16,11 +18,13 @@ use mvcc::KvHash;
 use proto::error::{Code, Error as EtcdError, Status};
 use tokio::sync::{oneshot, watch};
 
+use self::disk::DiskGuard;
+use crate::options::Options;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::raft_client::RaftClient;
 use crate::runtime::blocking;
-use crate::state::{Context, PublishedState};
+use crate::state::{Context, DiskSpace, KnownPeers, PublishedState};
 
 /// Inspects and maintains this member's database.
 #[derive(Clone)]
@@ -30,6 +34,8 @@ pub struct MaintenanceService {
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
     raft: Arc<RaftClient>,
+    peers: Arc<KnownPeers>,
+    disk: Arc<DiskGuard>,
     /// Held by the running defragmentation.
     defragmenting: Arc<tokio::sync::Mutex<()>>,
     /// True during a defragmentation, if the gate `StopGRPCServiceOnDefrag` is on.
@@ -37,16 +43,24 @@ pub struct MaintenanceService {
 }
 
 impl MaintenanceService {
-    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>) -> Self {
-        Self {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, options: &Options) -> Self {
+        let service = Self {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
             raft: Arc::clone(raft),
+            peers: Arc::clone(&owners.peers),
+            disk: Arc::new(DiskGuard::new(options)),
             defragmenting: Arc::default(),
             reported_defrag: watch::Sender::new(false),
+        };
+        // The limits must be in place before the first entry arrives.
+        if service.guards_disk() {
+            service.context.disk_space().set_window(DiskSpace::FIRST_WINDOW_BYTES);
+            service.measure_now();
         }
+        service
     }
 
     /// The sizes of the database file.

@@ -26,6 +26,12 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     if let Some(interval) = options.checks.compaction {
         spawn(owners, maintenance().check_compactions(interval));
     }
+    if node.maintenance().guards_disk() {
+        spawn(owners, maintenance().watch_disk());
+        spawn(owners, maintenance().watch_peer_disks());
+        spawn(owners, maintenance().trim_wal_when_due());
+        spawn(owners, maintenance().respond_to_full_disk());
+    }
     if options.auto_defrag {
         spawn(owners, maintenance().auto_defrag());
     }

@@ -27,6 +27,9 @@ pub struct Limits {
     pub lease_checkpoint_interval: Duration,
     /// Expired leases that the leader revokes in one batch. At least 1.
     pub lease_revoke_batch: usize,
+    /// The most disk space that is kept free for reads, compactions and restarts. With 0, the
+    /// member writes until a write fails.
+    pub disk_reserve_bytes: u64,
     /// Bounds for watches.
     pub watch: WatchLimits,
 }
@@ -68,6 +71,7 @@ impl Default for Limits {
             compacted_leaves: 32,
             lease_checkpoint_interval: lease::CHECKPOINT_INTERVAL,
             lease_revoke_batch: 500,
+            disk_reserve_bytes: 64 << 20,
             watch: WatchLimits::default(),
         }
     }

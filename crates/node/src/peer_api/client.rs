@@ -16,8 +16,9 @@ use types::{ClusterId, Index, LeaseId, MemberId};
 use super::repair::{BUSY, CopyKind, DbCopy};
 use super::routes::{
     CHUNKS, COPIES, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL, MEMBERS,
-    PROMOTE, PROTOBUF, TEXT, VERSION,
+    PROMOTE, PROTOBUF, SPACE, TEXT, VERSION,
 };
+use super::space::SpaceReport;
 use super::transport::{Method, Network, PeerRequest, PeerResponse};
 
 /// Why a request to a peer failed.
@@ -210,6 +211,17 @@ pub(crate) async fn downgrade_enabled(
         b"false" => Ok(false),
         other => Err(malformed("parse the response", String::from_utf8_lossy(other))),
     }
+}
+
+/// Fetches the peer's free disk space. Go etcd responds with 404.
+pub(crate) async fn space(
+    network: &dyn Network,
+    url: &str,
+    timeout: Duration,
+) -> Result<SpaceReport> {
+    let response = send(network, PeerRequest::get(url, SPACE, timeout)).await?;
+    SpaceReport::decode(&response.body)
+        .ok_or_else(|| malformed("parse the response", "other bytes"))
 }
 
 /// Forwards a learner promotion to the leader.

@@ -13,6 +13,7 @@ use proto::version::Version;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
 use super::repair::{CopyKind, DbCopy};
+use super::space::SpaceReport;
 
 /// The operations behind the peer endpoints (etcd's `ServerPeer`).
 pub(crate) trait Handler {
@@ -26,6 +27,8 @@ pub(crate) trait Handler {
 
     /// Whether a downgrade is in progress, read linearizably.
     async fn is_downgrade_enabled(&self) -> Result<bool, Status>;
+
+    fn disk_space(&self) -> SpaceReport;
 
     /// Promotes a learner as the leader, on behalf of the client that owns `token`.
     async fn promote(&self, id: MemberId, token: Option<&str>) -> Result<Vec<Member>, Status>;

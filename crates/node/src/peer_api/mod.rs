@@ -10,6 +10,7 @@ mod handler;
 mod repair;
 mod routes;
 mod server;
+mod space;
 mod transport;
 
 pub(crate) use self::client::{PeerError, PeerHash, PeerVersions};
@@ -18,6 +19,7 @@ pub(crate) use self::repair::{CopyKind, DbCopy};
 pub(crate) use self::routes::MEMBERS;
 pub use self::routes::{CLUSTER_ID_HEADER, ROUTES, has_allow_header, is_repair_route, method};
 pub(crate) use self::server::serve;
+pub(crate) use self::space::SpaceReport;
 pub use self::transport::{
     Alone, Database, Identity, Incoming, Method, Network, PeerRequest, PeerResponse, Peers,
     ResolveFuture, ResponseFuture,

@@ -8,6 +8,7 @@ pub(crate) const COPIES: &str = "/members/copies";
 pub(crate) const CHUNKS: &str = "/members/copies/";
 pub(crate) const ENTRIES: &str = "/members/entries/";
 pub(crate) const HASH_KV: &str = "/members/hashkv";
+pub(crate) const SPACE: &str = "/members/space";
 pub(crate) const VERSION: &str = "/version";
 pub(crate) const DOWNGRADE_ENABLED: &str = "/downgrade/enabled";
 pub(crate) const LEASES: &str = "/leases";
@@ -32,6 +33,7 @@ pub const ROUTES: &[&str] = &[
     COPIES,
     CHUNKS,
     ENTRIES,
+    SPACE,
 ];
 
 /// The entry of [`ROUTES`] that matches a path.

@@ -13,7 +13,7 @@ use super::handler::{Handler, LeaseError, RepairError};
 use super::repair::{BUSY, CopyKind};
 use super::routes::{
     CHUNKS, COPIES, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL, MEMBERS,
-    PROMOTE, PROTOBUF, TEXT, VERSION, method, route,
+    PROMOTE, PROTOBUF, SPACE, TEXT, VERSION, method, route,
 };
 use super::transport::{PeerRequest, PeerResponse};
 
@@ -29,6 +29,7 @@ pub(crate) async fn serve(handler: &impl Handler, request: PeerRequest) -> PeerR
         MEMBERS => json(format!("{}\n", Member::list_to_json(handler.view().cluster.members()))),
         VERSION => serve_version(handler),
         DOWNGRADE_ENABLED => serve_downgrade(handler).await,
+        SPACE => ok(Some(TEXT), handler.disk_space().encode()),
         PROMOTE => serve_promote(handler, argument, &request).await,
         HASH_KV => serve_hash_kv(handler, &request).await,
         LEASES => serve_renewal(handler, &request).await,

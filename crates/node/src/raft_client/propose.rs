@@ -101,8 +101,9 @@ impl RaftClient {
         if auth.is_enabled() { Identity::root(auth.revision()) } else { Identity::default() }
     }
 
-    /// Rejects a proposal while too many committed entries wait to be applied.
+    /// Rejects a proposal while too many committed entries wait to be applied, or cannot be stored.
     fn check_gap(&self, gap_max: u64) -> Result<(), Status> {
+        self.context.disk_space().check_not_paused()?;
         let applied = self.state.applied().get();
         if self.state.raft_status().committed.get() > applied + gap_max {
             return Err(EtcdError::TooManyRequests.into());

@@ -5,10 +5,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use activity::Activity;
-use env::{Clock, Monotonic, Rng, Task, Tasks, Timeout};
+use env::{Clock, Disk, Monotonic, Rng, Task, Tasks, Timeout};
 use telemetry::Registry;
 use types::{ClusterId, MemberId};
 
+use super::disk_space::DiskSpace;
 use super::request_id::RequestIds;
 use crate::environment::Env;
 use crate::metrics::Metrics;
@@ -27,6 +28,7 @@ pub(crate) struct Context {
     limits: Limits,
     env: Env,
     request_ids: RequestIds,
+    disk_space: DiskSpace,
     metrics: Metrics,
     activity: Arc<Activity>,
     wal_write_start: Mutex<Option<Monotonic>>,
@@ -46,6 +48,7 @@ impl Context {
             settings: options.settings,
             limits: options.limits,
             env: env.clone(),
+            disk_space: DiskSpace::default(),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             wal_write_start: Mutex::default(),
             metrics: Metrics::new(registry, &options.settings),
@@ -85,6 +88,14 @@ impl Context {
     /// A request ID that is unique in the cluster.
     pub(crate) fn next_id(&self) -> u64 {
         self.request_ids.next()
+    }
+
+    pub(crate) const fn disk_space(&self) -> &DiskSpace {
+        &self.disk_space
+    }
+
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.env.disk
     }
 
     pub(crate) fn clock(&self) -> &dyn Clock {

@@ -5,6 +5,7 @@
 
 mod context;
 mod deadlines;
+mod disk_space;
 mod events;
 mod gauges;
 mod peers;
@@ -14,6 +15,8 @@ mod token_table;
 
 pub(crate) use self::context::Context;
 pub(crate) use self::deadlines::LeaseDeadlines;
+pub use self::disk_space::Reservation;
+pub(crate) use self::disk_space::{Allowance, DiskSpace, Standing};
 pub(crate) use self::gauges::register_gauges;
 pub(crate) use self::peers::KnownPeers;
 pub(crate) use self::published::PublishedState;

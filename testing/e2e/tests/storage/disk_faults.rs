@@ -15,7 +15,7 @@ use e2e::kill::verify::verify;
 use e2e::{Api, Member, runtime, server_under_test};
 use harness::poll::DEADLINE;
 use harness::{LogLine, oxetcd_on_faulty_disk, read_log};
-use proto::etcdserverpb::DefragmentRequest;
+use proto::etcdserverpb::{DefragmentRequest, DeleteRangeRequest};
 use std::sync::Arc;
 use tokio::time::timeout;
 
@@ -166,24 +166,31 @@ fn wal_segment_allocation_failure_exits_without_data_loss() {
     });
 }
 
-/// Uses a real file system. The server exits with the cause, and serves all acknowledged writes
-/// once there is space again.
+/// Uses a real file system, which shrinks so far that not even deletes fit. The server exits with
+/// the cause, and serves all acknowledged writes once there is space again.
 #[test]
 #[ignore = "full tier: needs root"]
 fn full_database_disk_exits_without_data_loss() {
+    const KEYS: usize = 100;
     let mut member = Member::new("full", server_under_test(), &["--log-level=warn"]);
-    let disk = SmallDisk::mount(&member.options.data_dir, 4);
+    let disk = SmallDisk::mount(&member.options.data_dir, 100);
     let script = member.folder().join("etcd");
     member.options.program = disk.program(&server_under_test(), &script);
     let wal = member.folder().join("wal");
     member.options.arguments.push(format!("--wal-dir={}", wal.display()));
     member.start();
-    let value = [b'v'; 50_000];
-    let (mut acknowledged, runtime) = (0u32, runtime());
+    // A tombstone is as large as its key.
+    let key = |number: usize| format!("{number:03}{}", "k".repeat(50_000));
+    let (mut deleted, runtime) = (0, runtime());
     runtime.block_on(async {
-        let api = member.api().await;
-        while api.put(format!("key {acknowledged}").as_bytes(), &value).await.is_ok() {
-            acknowledged += 1;
+        let mut api = member.api().await;
+        for number in 0..KEYS {
+            api.put(key(number).as_bytes(), b"v").await.unwrap();
+        }
+        disk.resize(7);
+        let delete = |number| DeleteRangeRequest { key: key(number).into(), ..Default::default() };
+        while deleted < KEYS && api.kv.delete_range(delete(deleted)).await.is_ok() {
+            deleted += 1;
         }
     });
     assert_eq!(member.wait(DEADLINE), 1);
@@ -196,10 +203,10 @@ fn full_database_disk_exits_without_data_loss() {
     member.start();
     runtime.block_on(async {
         let api = member.api().await;
-        let kvs = api.all_at(0).await.unwrap().kvs;
-        let intact = kvs.iter().filter(|kv| kv.value == value.as_slice()).count();
-        assert!(intact >= acknowledged as usize, "{intact} of {acknowledged} are present");
-        api.put(b"more", &value).await.unwrap();
+        let left = api.all_at(0).await.unwrap().kvs.len();
+        // The delete that failed may have taken effect.
+        assert!((KEYS - 1..=KEYS).contains(&(left + deleted)), "{left} after {deleted} deletes");
+        api.put(b"more", b"v").await.unwrap();
     });
     member.kill();
 }

@@ -108,7 +108,7 @@ pub(crate) async fn serve_put(
     principal: &Principal,
     request: pb::PutRequest,
 ) -> Result<Outcome<raw::PutResponse>, Error> {
-    server.check_quota(apply::put_cost(&request)).await?;
+    let _space = server.reserve_space(apply::put_cost(&request)).await?;
     check::put(&request)?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
     let ApplyResult { response, index, .. } = server.propose(principal, request).await?;
@@ -142,7 +142,7 @@ pub(crate) async fn serve_txn(
     principal: &Principal,
     request: pb::TxnRequest,
 ) -> Result<Outcome<raw::TxnResponse>, Error> {
-    server.check_quota(apply::txn_cost(&request, NestedCost::Counted)).await?;
+    let _space = server.reserve_space(apply::txn_cost(&request, NestedCost::Counted)).await?;
     check::txn(&request, server.settings.txn_ops_max)?;
     if is_read_only(&request) {
         return read_txn(server, principal, request).await;

@@ -5,7 +5,7 @@ use doctor::QUOTA_WARNING_PERCENT;
 use proto::oxetcd::v1::PrefixUsage;
 
 use super::Contents;
-use super::usage::Usage;
+use super::usage::{Usage, disks_raise_alarm};
 use crate::members::Member;
 use crate::print::json::{Object, array, base64, string};
 
@@ -62,10 +62,20 @@ pub fn text(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
         let gaps = gaps.iter().map(|gap| format!("  - {gap}"));
         sections.push(["Not measured:".to_owned()].into_iter().chain(gaps).collect());
     }
+    let short =
+        rows.iter().filter(|(_, usage)| usage.as_ref().is_ok_and(|it| it.shortage.is_some()));
+    let short: Vec<&Member> = short.map(|(member, _)| *member).collect();
+    if !short.is_empty() {
+        let line = |member: &&Member| format!("The disk of {} is nearly full.", member.label());
+        sections.push(short.iter().map(line).collect());
+    }
     if has_alarm(rows, NOSPACE) {
         let mut usages = rows.iter().filter_map(|(_, usage)| usage.as_ref().ok());
         let fits = |it: &Usage| it.quota.is_some() && it.percent() < Some(QUOTA_WARNING_PERCENT);
         let hint = match usages.all(fits) && !has_alarm(rows, "alarm:CORRUPT") {
+            _ if disks_raise_alarm(rows.iter().map(|(member, _)| *member), &short) => {
+                "Delete keys unless the data is mostly history, and run: etcdctl space reclaim"
+            }
             true => "The databases have room. To disarm it, run: etcdctl alarm disarm",
             false => "To free space and disarm it, run: etcdctl space reclaim",
         };

@@ -7,13 +7,13 @@ use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags, write_out};
 use client::{Client, EtcdError};
 use display::{duration, human_size, size};
-use doctor::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT};
+use doctor::{DiskShortage, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT};
 use proto::etcdserverpb::{AlarmType, StatusResponse};
 use proto::oxetcd::v1::SpaceRequest;
 use std::time::Instant;
 
 use super::print::{member_object, with_usage};
-use super::usage::Usage;
+use super::usage::{Usage, disks_raise_alarm};
 use super::{leader_last, measure};
 use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe};
@@ -33,9 +33,9 @@ Compacts the history, defragments one member at a time with the leader last, and
 alarm. Live keys are not changed. Old revisions can no longer be read or watched, except those of
 --keep. A Go member delays its requests while it defragments; an oxetcd member serves them.
 
-The command fails, and leaves the alarm active, if a member still uses 95% of its quota. It also
-fails if a member is down, after it has done the rest. Compaction and defragmentation have no
-timeout unless --command-timeout is given.",
+The command fails, and leaves the alarm active, if a member still uses 95% of its quota or no quorum
+has disk space. It also fails if a member is down, after it has done the rest. Compaction and
+defragmentation have no timeout unless --command-timeout is given.",
         flags: flags![KEEP, DRY_RUN],
         ..Spec::default()
     }
@@ -122,6 +122,7 @@ impl<'a> Reclaim<'a> {
         if self.is_dry {
             self.predict(members).await?;
         } else {
+            self.check_disks(members)?;
             self.check_fit()?;
         }
         self.disarm(&client).await?;
@@ -176,10 +177,17 @@ impl<'a> Reclaim<'a> {
                 Ok(status) => {
                     let after = Usage::new(&status, before.quota);
                     let (took, from) = (duration(start.elapsed()), human_size(before.file));
-                    self.say(format!(
-                        "Defragmented {label} in {took}: {from} -> {}.",
-                        after.text()
-                    ))?;
+                    self.say(match after.is_sparse() {
+                        true => format!(
+                            "Released the free pages of {label} in {took}: {} of {}. Its disk has \
+                             no room for a copy, so the file keeps its size.",
+                            human_size(after.free),
+                            after.text()
+                        ),
+                        false => {
+                            format!("Defragmented {label} in {took}: {from} -> {}.", after.text())
+                        }
+                    })?;
                     (after, object.always("defragmented", true).always("size_before", before.file))
                 }
                 // A Go learner rejects the requests, and one that is catching up times out.
@@ -201,7 +209,9 @@ impl<'a> Reclaim<'a> {
     async fn rewrite(&self, link: &Link) -> Result<StatusResponse, client::Error> {
         let client = self.dialer.only(&link.endpoint).client().await?;
         let steps = async {
-            if let Some(revision) = self.revision
+            // A member that stores no entries cannot compact.
+            let is_following = doctor::disk_shortage(&link.status) != Some(DiskShortage::Full);
+            if let Some(revision) = self.revision.filter(|_| is_following)
                 && let Err(error) = client.compact_physical(revision).await
                 && error.known() != Some(EtcdError::Compacted)
             {
@@ -226,7 +236,25 @@ impl<'a> Reclaim<'a> {
         self.say(format!("The whole history takes {history}; the live keys take {live} and stay."))
     }
 
-    /// Fails if a member would raise the alarm again at once.
+    /// Fails if the members would raise the alarm again at once, for lack of disk space.
+    fn check_disks(&self, members: &[Member]) -> Result<(), Failure> {
+        let short = self.usages.iter().filter(|(_, usage)| usage.shortage.is_some());
+        let short: Vec<&Member> = short.map(|(member, _)| *member).collect();
+        if short.is_empty() {
+            return Ok(());
+        }
+        let labels: Vec<String> = short.iter().map(|member| member.label()).collect();
+        let state = format!("the disk of {} is still nearly full", labels.join(", "));
+        if !disks_raise_alarm(members.iter(), &short) {
+            return self
+                .say(format!("Warning: {state}. Enlarge the volume, or replace the member."));
+        }
+        let advice = "delete keys (etcdctl space shows the largest prefixes) or enlarge the \
+                      volumes, and run this command again";
+        Err(Failure::new(ERROR, format!("{state}; {advice}. No alarm was disarmed.")))
+    }
+
+    /// Fails if a member would raise the alarm again at once, because of its quota.
     fn check_fit(&self) -> Result<(), Failure> {
         let fullest = self.usages.iter().max_by_key(|(_, usage)| usage.percent());
         let Some((member, usage)) = fullest else { return Ok(()) };
@@ -246,6 +274,10 @@ impl<'a> Reclaim<'a> {
             (true, _) => format!(
                 "the learner {state}; stop it, run etcdutl defrag on its data directory, start it, \
                  and run this command again"
+            ),
+            (false, _) if usage.is_sparse() => format!(
+                "{state}, and its disk has no room for the copy that shrinks the file; enlarge the \
+                 volume, or {advice}"
             ),
             (false, 0) => format!("the live data does not fit: {state}; {advice}"),
             (false, _) => format!(

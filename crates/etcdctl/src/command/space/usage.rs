@@ -1,10 +1,20 @@
 //! The size of one member's database against its quota.
 
 use display::{human_size, size};
+use doctor::DiskShortage;
 use proto::etcdserverpb::StatusResponse;
 
 use crate::context::Context;
 use crate::members::{Member, metrics};
+
+/// Whether the voters among `short`, whose disks are nearly full, would raise NOSPACE.
+pub fn disks_raise_alarm<'a>(members: impl Iterator<Item = &'a Member>, short: &[&Member]) -> bool {
+    let is_voter = |member: &&Member| !member.info.is_learner;
+    doctor::lacks_quorum(
+        members.filter(is_voter).count(),
+        short.iter().copied().filter(is_voter).count(),
+    )
+}
 
 /// Sizes in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +27,8 @@ pub struct Usage {
     pub quota: Option<i64>,
     /// The available bytes on the member's disk, if they were requested and reported.
     pub disk_free: Option<u64>,
+    /// Set if the member reports that it is short of disk space.
+    pub shortage: Option<DiskShortage>,
 }
 
 impl Usage {
@@ -47,13 +59,24 @@ impl Usage {
     /// The usage in a status, with the quota from elsewhere.
     pub fn new(status: &StatusResponse, quota: Option<i64>) -> Self {
         let free = status.db_size.saturating_sub(status.db_size_in_use).max(0);
-        Self { file: status.db_size, free, quota, disk_free: None }
+        Self {
+            file: status.db_size,
+            free,
+            quota,
+            disk_free: None,
+            shortage: doctor::disk_shortage(status),
+        }
     }
 
     /// The used percentage of the quota, if there is one.
     pub fn percent(&self) -> Option<u64> {
         let quota = self.quota.filter(|quota| *quota > 0)?;
         Some(doctor::percent(self.file, quota.unsigned_abs()))
+    }
+
+    /// After a defragmentation, whether it was done in place: a copy leaves next to no free pages.
+    pub fn is_sparse(&self) -> bool {
+        self.free > (self.file / 20).max(4 << 20)
     }
 
     /// The quota for people.

@@ -59,6 +59,8 @@ pub enum ApplyEvent<T> {
     SendSnapshot(Box<Message>),
     /// Migrate the database schema to this version.
     StorageVersion(Version),
+    /// Take a raft snapshot once the entry at this index is applied.
+    SnapshotFrom(Index),
     /// The local snapshot at this index is durable.
     SnapshotSaved(Index),
 }
@@ -154,6 +156,8 @@ pub struct ApplyCore<T> {
     compacting: bool,
     snapshot_count: u64,
     last_snapshot: Index,
+    /// The index of the last [`ApplyEvent::SnapshotFrom`].
+    snapshot_from: Index,
     /// A raft snapshot is waiting for its commit.
     snapshotting: bool,
     /// The index of the entry that lowered the cluster version, until a snapshot that includes it
@@ -197,6 +201,7 @@ impl<T> ApplyCore<T> {
             compacting: false,
             snapshot_count,
             last_snapshot,
+            snapshot_from: Index(0),
             snapshotting: false,
             lowered: None,
             compacted_leaves: Limits::default().compacted_leaves,
@@ -264,9 +269,8 @@ impl<T> ApplyCore<T> {
                 ApplyEvent::CommittedSnapshot(caller) => self.want(Purpose::Caller(caller)),
                 ApplyEvent::SendSnapshot(message) => self.want(Purpose::Send(message)),
                 ApplyEvent::StorageVersion(version) => self.migrate(version)?,
-                ApplyEvent::SnapshotSaved(index) => {
-                    self.lowered = self.lowered.filter(|lowered| *lowered > index);
-                }
+                ApplyEvent::SnapshotFrom(index) => self.snapshot_from = index,
+                ApplyEvent::SnapshotSaved(index) => _ = self.lowered.take_if(|at| *at <= index),
             }
         }
         self.migrate_late()?;
@@ -443,7 +447,9 @@ impl<T> ApplyCore<T> {
     fn snapshot_if_due(&mut self) {
         let since = self.applier.index().get().saturating_sub(self.last_snapshot.get());
         let is_lowered = self.lowered.is_some_and(|lowered| lowered > self.last_snapshot);
-        if !self.snapshotting && (since > self.snapshot_count || is_lowered) {
+        let is_requested =
+            (self.last_snapshot.next()..=self.applier.index()).contains(&self.snapshot_from);
+        if !self.snapshotting && (since > self.snapshot_count || is_lowered || is_requested) {
             self.snapshotting = true;
             self.want(Purpose::Snapshot);
         }

@@ -84,6 +84,8 @@ pub enum RaftEvent<R> {
         /// Entries up to this index are no longer needed.
         compact_to: Index,
     },
+    /// Discard the entries up to this index as soon as a snapshot covers them, to free disk space.
+    TrimLog(Index),
     /// Transfer leadership to this member.
     Transfer(MemberId),
     /// A query for each member's match index.
@@ -175,6 +177,8 @@ pub struct RaftCore<R> {
     in_flight: InFlight,
     /// Entries up to this index may be compacted once no snapshot is in flight.
     compact_to: Index,
+    /// The index of a pending [`RaftEvent::TrimLog`].
+    pub(super) trim_to: Option<Index>,
 }
 
 impl<R> RaftCore<R> {
@@ -202,6 +206,7 @@ impl<R> RaftCore<R> {
             bootstrap_index: Index(0),
             in_flight: InFlight::default(),
             compact_to: Index(0),
+            trim_to: None,
         }
     }
 
@@ -311,6 +316,7 @@ impl<R> RaftCore<R> {
             self.read(now, &mut actions);
         }
         self.compact(now, &mut actions);
+        self.trim(&mut actions);
         actions
     }
 
@@ -349,6 +355,7 @@ impl<R> RaftCore<R> {
             RaftEvent::SnapshotSaved { snapshot, compact_to } => {
                 self.snapshot_saved(*snapshot, compact_to);
             }
+            RaftEvent::TrimLog(index) => self.trim_to = Some(index),
             RaftEvent::Transfer(member) => self.raw.transfer_leader(member),
             RaftEvent::Progress { id } => actions.push(RaftAction::Progress(id, self.progress())),
             RaftEvent::GetStatusJson { id } => {

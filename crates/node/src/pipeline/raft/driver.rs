@@ -14,6 +14,7 @@ use super::batching::ProposalBatching;
 use super::coalesce::coalesce;
 use super::core::{RaftAction, RaftCore, RaftEvent};
 use super::data_loss::{DataLossGuard, LostMarker};
+use super::disk_gate::drop_unfit;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::wal::{Append, WalTask};
 use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queues, ReadWaiter};
@@ -105,6 +106,7 @@ impl RaftDriver {
     /// Passes the queued events to the core and performs its actions, except for sending.
     fn run(&mut self, wake_on: WakeOn, wait: Duration) {
         self.queues.raft().drain_for(wake_on, &mut self.events, Some(wait));
+        drop_unfit(self.context.disk_space(), &self.core.status(), &mut self.events);
         let now = self.context.now();
         for event in &self.events {
             if let RaftEvent::Appended(append) = event {
@@ -249,6 +251,9 @@ impl RaftDriver {
     /// immediately, because raft rediscovers the commit index after a crash.
     fn append(&mut self, append: Append) {
         let is_commit = append.entries.is_empty() && append.snapshot.is_none();
+        if !is_commit {
+            self.context.disk_space().on_append(&append.entries);
+        }
         let vote = append.hard_state.map(|state| (state.term, state.vote));
         let is_known = vote.is_none() || vote == self.last_vote;
         self.last_vote = vote.or(self.last_vote);

@@ -5,6 +5,7 @@ mod batching;
 mod coalesce;
 mod core;
 mod data_loss;
+mod disk_gate;
 mod driver;
 mod forwarded;
 mod in_flight;

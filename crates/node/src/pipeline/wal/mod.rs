@@ -8,4 +8,4 @@ mod writer;
 pub(crate) use self::driver::WalDriver;
 pub(crate) use self::durable_index::DurableIndex;
 pub(crate) use self::scrub::WalScrub;
-pub(crate) use self::writer::{Append, WalRound, WalTask, WalWriter, record_of};
+pub(crate) use self::writer::{Append, Shrink, WalRound, WalTask, WalWriter, record_of};

@@ -15,6 +15,7 @@ use env::Disk;
 use proto::raftpb::{Entry, HardState, Message, Snapshot, SnapshotMetadata};
 use proto::walpb;
 use snap::{Purge, Saved, Snapshots};
+use tokio::sync::oneshot;
 use types::Index;
 use wal::{CheckJob, PrepareJob, Prepared, ReadJob, SegmentName, Sync, Wal};
 
@@ -40,6 +41,8 @@ pub enum WalTask {
         /// The applied index. A received database after it may still be waiting to be installed.
         applied: Index,
     },
+    /// Free disk space, and report [`Wal::segment_starts`].
+    Shrink(Shrink, oneshot::Sender<(Index, Index)>),
     /// Create jobs that check the segments for corruption.
     Check,
     /// Set a corrupt segment aside if it is no longer needed.
@@ -53,6 +56,15 @@ pub enum WalTask {
         /// The size limit. At least one entry is read.
         bytes_max: u64,
     },
+}
+
+/// How to free disk space.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Shrink {
+    /// Remove the preallocated segment and all released ones, whatever `--max-wals` keeps.
+    Purge,
+    /// Also start a new segment.
+    CutAndPurge,
 }
 
 /// A request from raft to persist state.
@@ -139,7 +151,7 @@ impl WalWriter {
         let mut pending = Vec::new();
         let mut sync = Sync::Skippable;
         let (mut restored, mut to_record, mut corrupt) = (None, None, Vec::new());
-        let mut purges = Vec::new();
+        let (mut purges, mut shrinks) = (Vec::new(), Vec::new());
         for task in tasks.drain(..) {
             match task {
                 WalTask::Append(append) => {
@@ -177,6 +189,7 @@ impl WalWriter {
                 WalTask::Check => round.done.push(WalDone::Check(self.wal.check_jobs())),
                 WalTask::Corrupt(segment, error) => corrupt.push((segment, error)),
                 WalTask::Purge { applied } => purges.push(applied),
+                WalTask::Shrink(how, caller) => shrinks.push((how, caller)),
                 WalTask::Read { low, high, bytes_max } => {
                     self.flush(sync, &mut pending, &mut round)?;
                     env::cover!("raft: entries are read from the log");
@@ -197,6 +210,7 @@ impl WalWriter {
         for applied in purges {
             round.done.push(WalDone::Purged(self.purge(applied)?));
         }
+        shrinks.into_iter().try_for_each(|(how, caller)| self.shrink(how, caller, &mut round))?;
         corrupt.retain(|(segment, error)| !self.set_aside(*segment, error));
         round.done.extend(corrupt.into_iter().map(|(_, error)| WalDone::Corrupt(error)));
         Ok(round)
@@ -291,6 +305,24 @@ impl WalWriter {
             removed.extend(self.snapshots.purge(Purge::Databases(applied), keep)?);
         }
         Ok(removed)
+    }
+
+    fn shrink(
+        &mut self,
+        how: Shrink,
+        caller: oneshot::Sender<(Index, Index)>,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
+        self.wal.discard_prepared()?;
+        round.done.push(WalDone::Purged(wal::purge(&*self.disk, self.wal.dir(), 1)?));
+        if how == Shrink::CutAndPurge {
+            round.add(self.wal.cut_early()?);
+        }
+        // Preallocating the next segment would take the space again.
+        round.new_segment = false;
+        // The caller may have left.
+        let _ = caller.send(self.wal.segment_starts());
+        Ok(())
     }
 
     /// Returns the job that preallocates the next segment, if one is due. Its outcome comes back as

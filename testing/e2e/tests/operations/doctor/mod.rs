@@ -3,6 +3,7 @@
 mod certificates;
 mod dangers;
 mod findings;
+mod full_disk;
 mod history;
 mod learners;
 mod outages;

@@ -15,7 +15,7 @@ use crate::input::Input;
 use crate::targets::raft_message;
 
 const COPIES: &str = "/members/copies";
-const PATHS: [&str; 12] = [
+const PATHS: [&str; 13] = [
     "/members",
     "/members/promote/5",
     "/members/promote/",
@@ -28,6 +28,7 @@ const PATHS: [&str; 12] = [
     "/members/copies/",
     "/members/entries/",
     "/nothing",
+    "/members/space",
 ];
 
 /// Requests to the peer API: members, versions, leases, hashes and repair.

@@ -1,0 +1,238 @@
+//! Keeps a member from filling its disks.
+//!
+//! This module measures the free space and sets the limits of [`DiskSpace`]. As space runs out,
+//! puts wait (`admit`), the WAL is trimmed (`trim`), and then the member either raises NOSPACE or
+//! leaves the writes to the members that have room (`verdict`). `volume` has the thresholds, and
+//! `peers` the other members' free space.
+//!
+//! Invariant: the alarm is raised only if so many voters report a nearly full disk that the others
+//! are no quorum. A member whose free space is unknown counts as having room.
+
+mod admit;
+mod in_place;
+mod peers;
+mod trim;
+mod verdict;
+mod volume;
+
+use std::path::Path;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use env::Disk;
+use proto::oxetcd::v1::event::Kind as EventKind;
+use tokio::sync::Notify;
+
+use self::trim::Trims;
+use self::volume::{Volume, tombstone_bytes};
+use super::MaintenanceService;
+use crate::data_dir::Paths;
+use crate::options::Options;
+use crate::pipeline::apply::ApplyEvent;
+use crate::runtime::blocking;
+use crate::state::{Allowance, DiskSpace, Standing};
+use crate::sync::locked;
+
+/// The time between measurements, which notice other programs' files.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The same while less than `NEAR_BYTES` of entries fit.
+const NEAR_INTERVAL: Duration = Duration::from_millis(100);
+const NEAR_BYTES: u64 = 256 << 20;
+/// The least time between measurements.
+const PAUSE: Duration = Duration::from_millis(5);
+/// Bounds on the bytes of entries between measurements.
+const MEASURE_BYTES_MIN: u64 = 256 << 10;
+const MEASURE_BYTES_MAX: u64 = 32 << 20;
+
+/// The state that the tasks of this module share.
+pub(super) struct DiskGuard {
+    paths: Paths,
+    segment_bytes: u64,
+    /// Held during a measurement, so that an older one never replaces a newer one.
+    measuring: tokio::sync::Mutex<()>,
+    /// The last measurement: the database's volume, and then the WAL's if that is another.
+    volumes: Mutex<Vec<Volume>>,
+    measured: Notify,
+    /// The largest request that can fit without an operator's help.
+    request_max: AtomicU64,
+    /// Orders the requests that wait for space.
+    waiting: tokio::sync::Mutex<()>,
+    /// A put has been held back since the last verdict.
+    has_demand: AtomicBool,
+    trims: Mutex<Trims>,
+    trim_due: Notify,
+    /// Held by the running trim.
+    trimming: tokio::sync::Mutex<()>,
+}
+
+impl DiskGuard {
+    pub(super) fn new(options: &Options) -> Self {
+        Self {
+            paths: options.paths.clone(),
+            segment_bytes: options.segment_bytes,
+            measuring: tokio::sync::Mutex::default(),
+            volumes: Mutex::default(),
+            measured: Notify::new(),
+            request_max: AtomicU64::new(u64::MAX),
+            waiting: tokio::sync::Mutex::default(),
+            has_demand: AtomicBool::new(false),
+            trims: Mutex::new(Trims::new(options.keep.wals.is_some())),
+            trim_due: Notify::new(),
+            trimming: tokio::sync::Mutex::default(),
+        }
+    }
+}
+
+/// A file system's ID, size and available bytes. A failed query does not mean that it is full.
+fn query(disk: &dyn Disk, directory: &Path) -> (u64, (u64, u64)) {
+    let (id, size) = disk.volume(directory).map_or((0, u64::MAX), |it| (it.id, it.size));
+    (id, (size, disk.available(directory).unwrap_or(u64::MAX)))
+}
+
+/// What all volumes allow.
+fn allowance_of(volumes: impl Iterator<Item = Volume>) -> Allowance {
+    let unlimited = Allowance { clients: u64::MAX, peers: u64::MAX, essential: u64::MAX };
+    volumes.map(|volume| volume.allowance()).fold(unlimited, |least, next| Allowance {
+        clients: least.clients.min(next.clients),
+        peers: least.peers.min(next.peers),
+        essential: least.essential.min(next.essential),
+    })
+}
+
+impl MaintenanceService {
+    /// Why the member is short of disk space, if it is. `etcdctl` matches the words before the colon.
+    #[must_use]
+    pub fn disk_problem(&self) -> Option<&'static str> {
+        match self.space().standing() {
+            Standing::Room => None,
+            Standing::Paused => Some(DiskSpace::PAUSED),
+            _ => Some("disk nearly full: this member is using its reserve"),
+        }
+    }
+
+    /// Whether the member guards its free space at all.
+    pub(crate) fn guards_disk(&self) -> bool {
+        self.context.limits().disk_reserve_bytes > 0
+    }
+
+    fn space(&self) -> &DiskSpace {
+        self.context.disk_space()
+    }
+
+    /// Measures the disks periodically, and whenever enough entries have been appended.
+    pub(crate) async fn watch_disk(self) {
+        loop {
+            self.measure().await;
+            let is_near = self.disk.request_max.load(Ordering::Relaxed) < NEAR_BYTES;
+            let interval = if is_near { NEAR_INTERVAL } else { INTERVAL };
+            if self.context.timeout(interval, self.space().measurement_due()).await.is_ok() {
+                self.context.sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Updates the limits and the standing.
+    pub(super) async fn measure(&self) {
+        let _measuring = self.disk.measuring.lock().await;
+        let service = self.clone();
+        blocking(self.context.tasks(), move || service.measure_now()).await;
+    }
+
+    /// Like [`measure`](Self::measure), but blocks.
+    pub(super) fn measure_now(&self) {
+        let (space, view) = (self.space(), self.state.view());
+        // Both precede the query, or it could miss bytes that count as written or as freed.
+        let settled = space.settle(view.read.committed().position().index);
+        let trims = *locked(&self.disk.trims);
+        let tombstones = tombstone_bytes(view.read.live_keys() as u64, view.read.live_key_bytes());
+        let members = view.cluster.members().count().max(1) as u64;
+        drop(view);
+        let has_alarm = self.is_alarm_active();
+        let volumes = self.query_volumes(tombstones);
+        let appended = space.appended();
+        let unsettled = appended - settled;
+
+        let wants_trim = volumes.iter().any(|volume| trims.is_due(volume, appended));
+        let trimmed = || volumes.iter().map(|it| it.after_trim(trims.expected_gain(appended)));
+        let allowance = allowance_of(volumes.iter().copied());
+        let soon = if wants_trim { allowance_of(trimmed()) } else { allowance };
+        if wants_trim {
+            self.disk.trim_due.notify_one();
+        }
+        let changed = space.change_standing(|before| {
+            let refused = space.refused();
+            let is_stuck = unsettled == 0 && refused > soon.peers;
+            let is_low =
+                trimmed().any(|it| it.is_low(unsettled, has_alarm || before != Standing::Room));
+            match before {
+                _ if is_stuck => Standing::Paused,
+                Standing::Paused if refused > 0 => Standing::Paused,
+                _ if !is_low => Standing::Room,
+                Standing::Room | Standing::Paused => Standing::Deciding,
+                decided => decided,
+            }
+        });
+        let (clients, request_max) = match space.standing() {
+            Standing::Room => (allowance.clients, soon.clients),
+            Standing::Minority => (allowance.peers, soon.peers),
+            Standing::Deciding | Standing::Majority | Standing::Paused => (0, soon.peers),
+        };
+        let step = allowance.clients.min(space.window()) / 4;
+        let measure_after = step.clamp(MEASURE_BYTES_MIN, MEASURE_BYTES_MAX);
+        space.allow(settled, Allowance { clients, ..allowance }, members, measure_after);
+        self.disk.request_max.store(request_max, Ordering::Relaxed);
+        if unsettled > clients / 2 {
+            // Only a commit settles entries, and the batch interval may be long.
+            self.queues.apply().push(ApplyEvent::Tick);
+        }
+        self.note_wal_volume(&volumes);
+        *locked(&self.disk.volumes) = volumes;
+        self.disk.measured.notify_one();
+        self.report(changed);
+    }
+
+    fn query_volumes(&self, tombstones: u64) -> Vec<Volume> {
+        let (disk, reserve_max) = (self.context.disk(), self.context.limits().disk_reserve_bytes);
+        let (id, bytes) = query(disk, &self.disk.paths.snap);
+        let (wal_id, wal_bytes) = query(disk, &self.disk.paths.wal);
+        if id == wal_id {
+            return vec![Volume::new(bytes.min(wal_bytes), reserve_max, Some(tombstones), true)];
+        }
+        vec![
+            Volume::new(bytes, reserve_max, Some(tombstones), false),
+            Volume::new(wal_bytes, reserve_max, None, true),
+        ]
+    }
+
+    /// The volume that was closest to its threshold at the last measurement.
+    fn fullest(&self) -> Option<Volume> {
+        let spare = |volume: &Volume| i128::from(volume.available) - i128::from(volume.threshold);
+        locked(&self.disk.volumes).iter().copied().min_by_key(spare)
+    }
+
+    /// Logs a new standing, and records it for the console.
+    fn report(&self, changed: Option<Standing>) {
+        let (Some(standing), Some(volume)) = (changed, self.fullest()) else { return };
+        let text = match standing {
+            Standing::Deciding => return,
+            Standing::Room => "the disk has room again",
+            Standing::Minority => {
+                "the disk is nearly full; not raising NOSPACE, because the voters that have room \
+                 or whose free space is unknown are a quorum"
+            }
+            Standing::Majority => {
+                "the disk is nearly full, and no quorum of voters has room; rejecting puts"
+            }
+            Standing::Paused => {
+                "the disk is full; this member stores no entries and sends clients away until it \
+                 has room"
+            }
+        };
+        let paths = &self.disk.paths;
+        let path = if volume.has_database { &paths.snap } else { &paths.wal }.display();
+        tracing::warn!(%path, "available-bytes" = volume.available,
+            "reserve-bytes" = volume.threshold, "{text}");
+        self.state.events().record(self.context.clock(), EventKind::Alarm, text);
+    }
+}

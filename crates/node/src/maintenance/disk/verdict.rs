@@ -1,0 +1,170 @@
+//! What a member does once its disk is nearly full. It asks the other voters about theirs.
+//!
+//! If no quorum has room, it raises NOSPACE. Otherwise it gives up the leadership, and follows
+//! until its reserve is used. If all members fill together, the first that finds too few others
+//! with room raises the alarm, while all still have most of their reserves.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use env::Monotonic;
+use futures_util::StreamExt;
+use membership::Member;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
+use types::MemberId;
+
+use super::peers::Report;
+use crate::maintenance::MaintenanceService;
+use crate::state::Standing;
+use crate::sync::locked;
+
+/// The time between two rounds of requests while entries arrive or puts wait, and otherwise.
+const BUSY_INTERVAL: Duration = Duration::from_millis(50);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The election timeouts between two attempts to transfer the leadership.
+const TRANSFER_PAUSE: u32 = 3;
+/// The free space that storing the alarm needs.
+const ALARM_BYTES: u64 = 256 << 10;
+
+/// Whether the voters that remain without `nearly_full` ones are a quorum.
+const fn has_quorum(voters: usize, nearly_full: usize) -> bool {
+    voters - nearly_full > voters / 2
+}
+
+impl MaintenanceService {
+    /// Acts on a nearly full disk for as long as there is one.
+    pub(crate) async fn respond_to_full_disk(self) {
+        let (mut released_at, mut transferred) = (None, None);
+        loop {
+            self.space().wait_for(|standing| *standing != Standing::Room).await;
+            let compacted = Some(*self.state.watch_compacted().borrow());
+            if std::mem::replace(&mut released_at, compacted) != compacted {
+                self.release_compacted_pages().await;
+            }
+            let (start, appended) = (self.context.now(), self.space().appended());
+            if !matches!(self.space().standing(), Standing::Room | Standing::Paused) {
+                self.decide(&mut transferred).await;
+            }
+            loop {
+                self.context.sleep(BUSY_INTERVAL).await;
+                if self.space().appended() != appended
+                    || self.space().standing() == Standing::Deciding
+                    || self.disk.has_demand.load(Ordering::Relaxed)
+                    || self.context.now().since(start) >= IDLE_INTERVAL
+                {
+                    break;
+                }
+            }
+        }
+    }
+
+    pub(super) fn is_alarm_active(&self) -> bool {
+        self.state.view().alarms.is_active(AlarmType::Nospace)
+    }
+
+    /// `transferred` is the time of the last leadership transfer.
+    async fn decide(&self, transferred: &mut Option<Monotonic>) {
+        let has_demand = self.disk.has_demand.swap(false, Ordering::Relaxed);
+        // Reports from before a disarm must not raise the alarm again.
+        let was_active = self.is_alarm_active();
+        let voters: Vec<Member> = self.state.view().cluster.voters().cloned().collect();
+        if voters.is_empty() {
+            return;
+        }
+        let is_voter = voters.iter().any(|voter| voter.id == self.context.member_id());
+        let reports = self.reports_unless_full(&voters, is_voter).await;
+        let verdict = if reports.is_some() { Standing::Minority } else { Standing::Majority };
+        self.report(self.space().change_standing(|now| match now {
+            Standing::Room | Standing::Paused => now,
+            _ => verdict,
+        }));
+        if self.space().standing() != verdict {
+            return;
+        }
+        self.space().measure_soon();
+        match reports {
+            Some(reports) => self.hand_over(reports, transferred).await,
+            // Without other members, nothing grows until a client tries to write.
+            None if is_voter && !was_active && (has_demand || voters.len() > 1) => {
+                self.raise_alarm().await;
+            }
+            None => {}
+        }
+    }
+
+    /// The other voters' reports; `None` as soon as they show that no quorum has room.
+    async fn reports_unless_full(
+        &self,
+        voters: &[Member],
+        is_voter: bool,
+    ) -> Option<Vec<(MemberId, Report)>> {
+        let mut pending = self.reports(voters);
+        let (mut reports, mut nearly_full) = (Vec::new(), usize::from(is_voter));
+        while has_quorum(voters.len(), nearly_full) {
+            let Some(report) = pending.next().await else { return Some(reports) };
+            nearly_full += usize::from(matches!(report.1, Report::Known(it) if !it.has_room));
+            reports.push(report);
+        }
+        None
+    }
+
+    /// A leader must store every entry, so it leaves that to a member that has room.
+    async fn hand_over(&self, reports: Vec<(MemberId, Report)>, last: &mut Option<Monotonic>) {
+        let (now, pause) = (self.context.now(), TRANSFER_PAUSE * self.context.settings().election);
+        if !self.state.raft_status().is_leader || last.is_some_and(|last| now.since(last) < pause) {
+            return;
+        }
+        let Ok(Some(progress)) = self.raft.progress().await else { return };
+        let matched = |id| progress.iter().find(|(other, _)| *other == id).map(|(_, index)| *index);
+        // A member that is known to have room is preferred, and then the most up-to-date one.
+        let able = reports.into_iter().filter_map(|(id, report)| match report {
+            Report::Known(report) => report.has_room.then(|| (true, matched(id), id)),
+            Report::Unknown => Some((false, matched(id), id)),
+            Report::Unreachable => None,
+        });
+        let Some((_, _, to)) = able.max() else { return };
+        tracing::warn!("transferee-member-id" = %to,
+            "transferring the leadership, because this member's disk is nearly full");
+        self.raft.start_transfer(to);
+        *last = Some(now);
+    }
+
+    async fn raise_alarm(&self) {
+        if self.is_alarm_active()
+            || locked(&self.disk.volumes).iter().any(|volume| volume.available < ALARM_BYTES)
+        {
+            return;
+        }
+        tracing::warn!("raising the NOSPACE alarm, because no quorum of voters has disk space");
+        self.raise_no_space().await;
+    }
+
+    /// Raises the NOSPACE alarm for this member, and waits until it is applied or has failed.
+    pub async fn raise_no_space(&self) {
+        let member = self.context.member_id();
+        if self.state.view().alarms.is_raised_by(member, AlarmType::Nospace) {
+            return;
+        }
+        let alarm = AlarmRequest {
+            action: AlarmAction::Activate.into(),
+            member_id: member.get(),
+            alarm: AlarmType::Nospace.into(),
+        };
+        let request = InternalRaftRequest { alarm: Some(alarm), ..InternalRaftRequest::default() };
+        if let Err(error) = self.raft.propose_as_root(request).await {
+            tracing::warn!(%error, "failed to raise the NOSPACE alarm");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alarm_needs_so_many_full_voters_that_the_others_are_no_quorum() {
+        let needed = |voters| (1..=voters).find(|full| !has_quorum(voters, *full));
+        assert_eq!([1, 2, 3, 4, 5].map(needed), [1, 1, 2, 2, 3].map(Some));
+    }
+}

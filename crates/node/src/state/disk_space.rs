@@ -1,0 +1,305 @@
+//! How many more bytes of entries the member's disks can take, for checks without a system call.
+//!
+//! The raft thread counts the bytes that it appends. `maintenance::disk` measures the disks, and
+//! turns their free space into limits on that count. An entry counts as unsettled until the
+//! database has committed it, because a measurement does not show its full cost before then.
+//!
+//! Invariant: `settled <= appended`, and neither decreases.
+
+use std::collections::VecDeque;
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use proto::error::{Code, Status};
+use proto::raftpb::Entry;
+use tokio::sync::{Notify, watch};
+use types::Index;
+
+use crate::sync::locked;
+
+/// The bytes that are counted for an entry in addition to its data.
+const ENTRY_OVERHEAD: u64 = 48;
+/// The most unsettled batches that are told apart. Further ones join the last.
+const BATCHES_MAX: usize = 1024;
+
+/// What a member does about its free disk space.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Standing {
+    /// The disks have room.
+    #[default]
+    Room,
+    /// A disk is nearly full, and the other members have not reported yet. Puts wait.
+    Deciding,
+    /// A disk is nearly full, but a quorum has room. The member uses up its reserve.
+    Minority,
+    /// A disk is nearly full, and no quorum has room. Puts are rejected.
+    Majority,
+    /// The member cannot store the leader's next entries.
+    Paused,
+}
+
+/// Bytes of entries that may follow the settled ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Allowance {
+    /// For this member's clients.
+    pub(crate) clients: u64,
+    /// For entries from other members.
+    pub(crate) peers: u64,
+    /// For entries that a full member needs in order to recover.
+    pub(crate) essential: u64,
+}
+
+/// The count of appended bytes, and its limits.
+pub(crate) struct DiskSpace {
+    appended: AtomicU64,
+    /// The cost of the client requests that are admitted and not finished.
+    reserved: AtomicU64,
+    /// The bound on `reserved` that the other members' free space sets.
+    window: AtomicU64,
+    /// The bytes of the last append that did not fit; 0 once another is stored.
+    refused: AtomicU64,
+    /// A trim of the WAL waits for an entry, so the next append is essential.
+    wants_entry: AtomicBool,
+    client_limit: AtomicU64,
+    peer_limit: AtomicU64,
+    essential_limit: AtomicU64,
+    /// The value of `appended` at which the next measurement is due.
+    measure_at: AtomicU64,
+    /// The number of members, all of which admit requests against the same free space.
+    members: AtomicU64,
+    ledger: Mutex<Ledger>,
+    measurement_due: Notify,
+    standing: watch::Sender<Standing>,
+}
+
+#[derive(Default)]
+struct Ledger {
+    settled: u64,
+    /// For each unsettled batch, its last index and the value of `appended` after it.
+    batches: VecDeque<(Index, u64)>,
+}
+
+/// Disk space for a client's request. Hold it until the request is applied.
+#[must_use]
+pub struct Reservation<'a> {
+    space: &'a DiskSpace,
+    cost: u64,
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.space.reserved.fetch_sub(self.cost, Relaxed);
+    }
+}
+
+impl Default for DiskSpace {
+    /// There is no limit until the first measurement.
+    fn default() -> Self {
+        let unlimited = || AtomicU64::new(u64::MAX);
+        Self {
+            appended: AtomicU64::new(0),
+            reserved: AtomicU64::new(0),
+            window: unlimited(),
+            refused: AtomicU64::new(0),
+            wants_entry: AtomicBool::new(false),
+            client_limit: unlimited(),
+            peer_limit: unlimited(),
+            essential_limit: unlimited(),
+            measure_at: unlimited(),
+            members: AtomicU64::new(1),
+            ledger: Mutex::default(),
+            measurement_due: Notify::new(),
+            standing: watch::Sender::default(),
+        }
+    }
+}
+
+impl DiskSpace {
+    /// The bound on the requests in flight until the other members have reported.
+    pub(crate) const FIRST_WINDOW_BYTES: u64 = 8 << 20;
+
+    /// What a paused member tells its clients.
+    pub(crate) const PAUSED: &str =
+        "disk full: this member stores no more entries; use another one";
+
+    /// `Unavailable`, so that clients try another member.
+    pub(crate) fn paused_error() -> Status {
+        Status::new(Code::Unavailable, Self::PAUSED)
+    }
+
+    /// Fails while the member stores no entries: it would never see a request's result.
+    pub(crate) fn check_not_paused(&self) -> Result<(), Status> {
+        let is_paused = self.refused() > 0 && self.standing() == Standing::Paused;
+        if is_paused { Err(Self::paused_error()) } else { Ok(()) }
+    }
+
+    /// The bytes that are counted for these entries.
+    pub(crate) fn cost_of(entries: &[Entry]) -> u64 {
+        entries.iter().map(|entry| ENTRY_OVERHEAD + entry.data.len() as u64).sum()
+    }
+
+    /// Reserves space for a client's request, if it fits.
+    pub(crate) fn try_reserve(&self, cost: u64) -> Option<Reservation<'_>> {
+        let others = self.reserved.fetch_add(cost, Relaxed);
+        let reservation = Reservation { space: self, cost };
+        let end = self.appended() + others * self.members.load(Relaxed) + cost;
+        let is_in_window = others == 0 || others + cost <= self.window();
+        (cost == 0 || is_in_window && end <= self.client_limit.load(Relaxed)).then_some(reservation)
+    }
+
+    pub(crate) fn window(&self) -> u64 {
+        self.window.load(Relaxed)
+    }
+
+    pub(crate) fn set_window(&self, bytes: u64) {
+        self.window.store(bytes, Relaxed);
+    }
+
+    /// Whether `bytes` more of other members' entries fit.
+    pub(crate) fn fits(&self, bytes: u64, is_essential: impl FnOnce() -> bool) -> bool {
+        let end = self.appended() + bytes;
+        end <= self.peer_limit.load(Relaxed)
+            || end <= self.essential_limit.load(Relaxed) && is_essential()
+    }
+
+    /// Makes the next append essential.
+    pub(crate) fn want_entry(&self) {
+        self.wants_entry.store(true, Relaxed);
+    }
+
+    pub(crate) fn wants_entry(&self) -> bool {
+        self.wants_entry.load(Relaxed)
+    }
+
+    /// Counts entries that go to the WAL. Call it without entries for a received snapshot.
+    pub(crate) fn on_append(&self, entries: &[Entry]) {
+        self.refused.store(0, Relaxed);
+        self.wants_entry.store(false, Relaxed);
+        let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
+        let cost = Self::cost_of(entries);
+        let appended = self.appended.fetch_add(cost, Relaxed) + cost;
+        let batches = &mut locked(&self.ledger).batches;
+        // Overwritten entries settle with their replacements.
+        while batches.len() >= BATCHES_MAX
+            || batches.back().is_some_and(|(index, _)| index.get() >= first.index)
+        {
+            batches.pop_back();
+        }
+        batches.push_back((Index(last.index), appended));
+        if appended >= self.measure_at.load(Relaxed) {
+            self.measure_soon();
+        }
+    }
+
+    /// Records that an append of `bytes` from the leader did not fit.
+    pub(crate) fn on_refusal(&self, bytes: u64) {
+        if self.refused.swap(bytes, Relaxed) == 0 {
+            self.measure_soon();
+        }
+    }
+
+    /// The bytes appended since the member started.
+    pub(crate) fn appended(&self) -> u64 {
+        self.appended.load(Relaxed)
+    }
+
+    /// The bytes of the append that the member is waiting to store, or 0.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused.load(Relaxed)
+    }
+
+    /// Settles the entries up to `committed`, and returns the bytes settled so far.
+    pub(crate) fn settle(&self, committed: Index) -> u64 {
+        let ledger = &mut *locked(&self.ledger);
+        while let Some((_, appended)) = ledger.batches.pop_front_if(|(last, _)| *last <= committed)
+        {
+            ledger.settled = appended;
+        }
+        ledger.settled
+    }
+
+    /// Sets the limits from a measurement that began after `settled` was returned. The next one is
+    /// due after `measure_after` more bytes.
+    pub(crate) fn allow(
+        &self,
+        settled: u64,
+        allowance: Allowance,
+        members: u64,
+        measure_after: u64,
+    ) {
+        self.client_limit.store(settled.saturating_add(allowance.clients), Relaxed);
+        self.peer_limit.store(settled.saturating_add(allowance.peers), Relaxed);
+        self.essential_limit.store(settled.saturating_add(allowance.essential), Relaxed);
+        self.members.store(members, Relaxed);
+        self.measure_at.store(self.appended() + measure_after, Relaxed);
+    }
+
+    pub(crate) fn measure_soon(&self) {
+        self.measurement_due.notify_one();
+    }
+
+    pub(crate) async fn measurement_due(&self) {
+        self.measurement_due.notified().await;
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        *self.standing.borrow()
+    }
+
+    /// Changes the standing. Returns the new one if it differs.
+    pub(crate) fn change_standing(
+        &self,
+        to: impl FnOnce(Standing) -> Standing,
+    ) -> Option<Standing> {
+        let mut changed = None;
+        self.standing.send_if_modified(|standing| {
+            changed = Some(to(*standing)).filter(|new| new != standing);
+            *standing = changed.unwrap_or(*standing);
+            changed.is_some()
+        });
+        changed
+    }
+
+    /// Resolves once the standing is one that `is_wanted` accepts.
+    pub(crate) async fn wait_for(&self, is_wanted: fn(&Standing) -> bool) {
+        // Cannot fail: `self` owns the sender.
+        let _ = self.standing.subscribe().wait_for(is_wanted).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An entry that costs 100 bytes.
+    fn entry(index: u64) -> Entry {
+        Entry { index, data: vec![0; 52].into(), ..Entry::default() }
+    }
+
+    #[test]
+    fn requests_in_flight_and_unsettled_entries_count_against_the_allowance() {
+        let space = DiskSpace::default();
+        let allowance = Allowance { clients: 300, peers: 400, essential: 500 };
+        space.allow(0, allowance, 1, 1000);
+        let first = space.try_reserve(200).unwrap();
+        assert!(space.try_reserve(101).is_none() && space.try_reserve(100).is_some());
+        space.on_append(&[entry(1), entry(2)]);
+        drop(first);
+        space.allow(space.settle(Index(1)), allowance, 1, 1000);
+        assert!(space.try_reserve(101).is_none());
+        assert!(space.fits(200, || false) && !space.fits(201, || false));
+        assert!(space.fits(300, || true) && !space.fits(301, || true));
+        space.allow(space.settle(Index(2)), allowance, 1, 1000);
+        assert!(space.try_reserve(300).is_some());
+    }
+
+    #[test]
+    fn overwritten_entries_settle_with_their_replacements() {
+        let space = DiskSpace::default();
+        space.on_append(&[entry(1)]);
+        space.on_append(&[entry(2), entry(3), entry(4)]);
+        space.on_append(&[entry(2)]);
+        assert_eq!([1, 2].map(|index| space.settle(Index(index))), [100, 500]);
+    }
+}
