@@ -32,8 +32,8 @@ pub struct Deferred {
     pub(super) request: RangeRequest,
     /// The revision that is read.
     pub(super) at: i64,
-    /// The range sees only a part of revision `at`, because it was inside the transaction that made
-    /// it. No later index shows that state.
+    /// The range sees only a part of revision `at`, because it was between two writes of the
+    /// transaction that made it. No later index shows that state.
     is_partial: bool,
 }
 
@@ -93,17 +93,25 @@ pub(crate) struct Deferral {
     /// The store's revision before the request.
     revision: i64,
     op: usize,
+    /// The number of deferred ranges that a write has followed.
+    overtaken: usize,
     pub(crate) deferred: Vec<Deferred>,
 }
 
 impl Deferral {
     pub(crate) const fn new(bytes_max: Option<usize>, revision: i64) -> Self {
-        Self { bytes_left: bytes_max, revision, op: 0, deferred: Vec::new() }
+        Self { bytes_left: bytes_max, revision, op: 0, overtaken: 0, deferred: Vec::new() }
     }
 
     /// Call after each range, put and delete.
-    pub(crate) const fn finish_op(&mut self) {
+    pub(crate) fn finish_op(&mut self, is_write: bool) {
         self.op += 1;
+        if is_write {
+            for deferred in &mut self.deferred[self.overtaken..] {
+                deferred.is_partial = deferred.at > self.revision;
+            }
+            self.overtaken = self.deferred.len();
+        }
     }
 
     /// Executes a range, or defers it and returns only its header.
@@ -151,8 +159,8 @@ impl Deferral {
         let [key, range_end] =
             [&request.key, &request.range_end].map(|bytes| Bytes::copy_from_slice(bytes));
         let request = RangeRequest { key, range_end, ..request };
-        let is_partial = at > self.revision;
-        self.deferred.push(Deferred { op: self.op, view: view.clone(), request, at, is_partial });
+        let (op, is_partial) = (self.op, false);
+        self.deferred.push(Deferred { op, view: view.clone(), request, at, is_partial });
         let header = Some(ResponseHeader { revision: view.revision, ..ResponseHeader::default() });
         Ok(RangeResponse { header, ..RangeResponse::default() })
     }

@@ -86,7 +86,7 @@ impl<'w> Execution<'_, 'w> {
             }
             None => return Ok(None),
         };
-        self.deferral.finish_op();
+        self.deferral.finish_op(!matches!(response, Response::ResponseRange(_)));
         Ok(Some(response))
     }
 

@@ -292,3 +292,25 @@ fn read_limit_applies_to_the_total_bytes_read() {
         Err(Error::TooMuch)
     ));
 }
+
+#[test]
+fn only_a_range_between_two_writes_needs_its_own_view() {
+    let put = |key: &'static str| {
+        Request::RequestPut(PutRequest { key: key.into(), ..PutRequest::default() })
+    };
+    let get = || Request::RequestRange(range("a"));
+    for (ops, can_follow) in [
+        (vec![get(), put("b")], true),
+        (vec![put("b"), get()], true),
+        (vec![put("b"), get(), put("a")], false),
+    ] {
+        let mut fixture = with_keys(&["a"]);
+        fixture.store.defer_above(0);
+        let applied =
+            fixture.store.txn(&mut fixture.backend, &txn(ops), &|_| true, Ranges::Execute);
+        let mvcc::Applied { response, deferred, .. } = applied.unwrap();
+        let mut draft =
+            mvcc::Draft { response: proto::raw::Response::ResponseTxn(response), deferred };
+        assert_eq!(draft.follow(&fixture.view()), can_follow);
+    }
+}
