@@ -1,5 +1,6 @@
 //! What a member's clients do: requests, bytes and latency by client, user and key prefix over the
-//! last seconds, the latest slow requests, and where each of those waited.
+//! last seconds, the latest slow requests and where each of those waited, and the clients that are
+//! held back.
 //!
 //! A member has one [`Activity`]. A transport creates a [`Source`] for each connection, and counts
 //! its calls and streams there. The member's threads mark their batches on the [`Timeline`].
@@ -9,6 +10,7 @@
 //! shard; no value, password or token is kept.
 
 mod counts;
+mod held;
 mod message;
 mod prefix;
 mod report;
@@ -20,6 +22,7 @@ mod timeline;
 mod window;
 
 pub use counts::Totals;
+pub use held::{Cause, HeldBack, Outcome};
 pub use source::{Call, Source};
 pub use stream::StreamMeter;
 pub use timeline::{Role, Stage, Timeline};

@@ -15,7 +15,7 @@ use crate::message::{self, Kind};
 use crate::sketch::{Label, Name};
 use crate::tables::Sender;
 use crate::timeline::Span;
-use crate::{Activity, shortened};
+use crate::{Activity, Cause, Outcome, shortened};
 
 /// The length at which a user's name is cut.
 const USER_BYTES_MAX: usize = 96;
@@ -91,6 +91,11 @@ impl Source {
     #[inline]
     pub fn applied(&self, index: u64) {
         self.applied.store(index, Ordering::Relaxed);
+    }
+
+    /// Counts a request for which there was no room.
+    pub fn hold_back(&self, cause: Cause, outcome: Outcome) {
+        self.activity.hold_back(&self.address, cause, outcome);
     }
 
     /// Starts timing a unary call, whose `request` has `bytes` in protobuf.

@@ -13,6 +13,7 @@ use env::{Clock, Monotonic};
 use proto::oxetcd::v1::{ActivityResponse, SlowRequest};
 
 use crate::counts::{self, Counts, Totals};
+use crate::held::{Cause, HeldBack, HeldBackTable, Outcome};
 use crate::report::Report;
 use crate::tables::{Sender, Tables};
 use crate::{ROWS_MAX, Timeline, locked, row_limit};
@@ -45,6 +46,7 @@ pub struct Activity {
     ring: Mutex<Vec<Tables>>,
     /// Newest first.
     slow: Mutex<VecDeque<SlowRequest>>,
+    held: Mutex<HeldBackTable>,
     timeline: Timeline,
 }
 
@@ -58,6 +60,7 @@ impl Activity {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             ring: Mutex::new((0..=WINDOW_SECONDS).map(|_| Tables::default()).collect()),
             slow: Mutex::default(),
+            held: Mutex::default(),
             timeline: Timeline::default(),
         }
     }
@@ -104,6 +107,18 @@ impl Activity {
             slow_requests: locked(&self.slow).iter().take(limit).cloned().collect(),
             ..report.finish(limit)
         }
+    }
+
+    /// Counts a request for which there was no room, under its client's address.
+    pub fn hold_back(&self, client: &Arc<str>, cause: Cause, outcome: Outcome) {
+        let now = self.clock.now();
+        locked(&self.held).count(now, client, cause, outcome);
+    }
+
+    /// The clients that were held back in the last minute, most requests first.
+    #[must_use]
+    pub fn held_back(&self) -> Vec<HeldBack> {
+        locked(&self.held).rows(self.clock.now())
     }
 
     /// Counts one call, or some messages of a stream.

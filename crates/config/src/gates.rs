@@ -16,7 +16,8 @@ pub enum Gate {
     LeaseCheckpoint,
     /// Lease checkpoints are persisted; requires [`Gate::LeaseCheckpoint`].
     LeaseCheckpointPersist,
-    /// Lease revocations are accepted under twice the usual apply lag.
+    /// Lease revocations are accepted under twice the usual apply lag. Irrelevant in oxetcd, which
+    /// always accepts them.
     PriorityRequest,
     /// Peers are dialled from the first advertised address that is not loopback.
     SetMemberLocalAddr,
@@ -56,7 +57,7 @@ const GATES: [Row; 9] = [
     (Gate::InitialCorruptCheck, "InitialCorruptCheck", Stage::Alpha, false, "Compare hashes with peers before serving"),
     (Gate::LeaseCheckpoint, "LeaseCheckpoint", Stage::Alpha, false, "Keep the remaining TTL of leases across leader changes"),
     (Gate::LeaseCheckpointPersist, "LeaseCheckpointPersist", Stage::Alpha, false, "Keep it across restarts too; requires LeaseCheckpoint"),
-    (Gate::PriorityRequest, "PriorityRequest", Stage::Alpha, false, "Accept lease revocations under twice the usual apply lag"),
+    (Gate::PriorityRequest, "PriorityRequest", Stage::Alpha, false, "Go accepts lease revocations under twice the usual apply lag"),
     (Gate::SetMemberLocalAddr, "SetMemberLocalAddr", Stage::Alpha, false, "Dial peers from the first advertised peer address that is not loopback"),
     (Gate::StopGRPCServiceOnDefrag, "StopGRPCServiceOnDefrag", Stage::Alpha, false, "The gRPC health service reports NOT_SERVING during defragmentation"),
     (Gate::TxnModeWriteWithSharedBuffer, "TxnModeWriteWithSharedBuffer", Stage::Beta, true, "Go's write transactions read without copying the buffer"),
@@ -96,7 +97,10 @@ impl Gate {
 
     /// Whether the gate selects between two of Go's implementations, and has no effect in oxetcd.
     pub(crate) const fn is_go_only(self) -> bool {
-        matches!(self, Self::FastLeaseKeepAlive | Self::TxnModeWriteWithSharedBuffer)
+        matches!(
+            self,
+            Self::FastLeaseKeepAlive | Self::PriorityRequest | Self::TxnModeWriteWithSharedBuffer
+        )
     }
 }
 

@@ -6,7 +6,36 @@ use proto::oxetcd::v1::Latency;
 #[derive(Clone, Debug)]
 pub struct Metrics(pub String);
 
+/// The requests of one client that a member has held back for one cause.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HeldBack {
+    /// The connection's remote address.
+    pub client: String,
+    /// What the requests waited for.
+    pub cause: String,
+    /// The requests that waited for their turn.
+    pub delayed: u64,
+    /// The requests that got "too many requests".
+    pub refused: u64,
+}
+
 impl Metrics {
+    /// The clients that were held back in the last minute, most requests first.
+    #[must_use]
+    pub fn held_back(&self) -> Vec<HeldBack> {
+        let series = self.series("etcd_server_client_held_back_total", "cause");
+        let rows = series.iter().filter_map(|(labels, delayed)| {
+            let row = labels.strip_suffix("delayed")?;
+            let refused = series.iter().find(|(it, _)| it.strip_suffix("refused") == Some(row))?.1;
+            let (cause, client) = row.strip_suffix("\",outcome=\"")?.split_once("\",client=\"")?;
+            let (client, cause) = (client.to_owned(), cause.to_owned());
+            Some(HeldBack { client, cause, delayed: *delayed as u64, refused: refused as u64 })
+        });
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort_by_key(|row| std::cmp::Reverse(row.delayed.saturating_add(row.refused)));
+        rows
+    }
+
     /// The value of a metric without labels.
     #[must_use]
     pub fn value(&self, name: &str) -> Option<f64> {

@@ -22,8 +22,11 @@ pub(crate) const SHUTDOWN_PING_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Config {
     /// Further streams are refused. `u32::MAX` is not advertised to the client.
     pub max_concurrent_streams: u32,
-    /// The unreleased request bytes of one stream. Values below 65,535 are raised to that.
+    /// The unreleased request bytes of one stream. A client may use 65,535 in any case, because it
+    /// may not have seen the setting yet.
     pub stream_window: u32,
+    /// The window of a stream after [`Connection::widen`](crate::Connection::widen).
+    pub wide_stream_window: u32,
     /// The unreleased request bytes of all streams. Values below 65,535 are raised to that.
     pub connection_window: u32,
     /// The size of a request's headers, as `SETTINGS_MAX_HEADER_LIST_SIZE` counts it. A larger
@@ -42,6 +45,7 @@ impl Default for Config {
         Self {
             max_concurrent_streams: u32::MAX,
             stream_window: 1 << 20,
+            wide_stream_window: 1 << 20,
             connection_window: 128 << 20,
             header_bytes_max: 1 << 20,
             send_buffer_bytes: 256 << 10,

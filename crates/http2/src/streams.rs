@@ -38,6 +38,8 @@ pub(crate) struct State {
     /// 0 in a free slot.
     id: u32,
     pub(crate) window: Window,
+    /// The held bytes of `window` that no longer occupy the connection's window.
+    pub(crate) set_aside: usize,
     /// The send window minus the client's initial window size, so that a change of that setting
     /// need not touch the streams.
     pub(crate) send_credit: i64,

@@ -8,14 +8,18 @@ pub(crate) const WINDOW_BYTES_MAX: u32 = u32::MAX >> 1;
 /// but not yet announced.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Window {
-    available: u32,
+    /// Negative if the client has used the default size of a window that is smaller.
+    available: i32,
+    /// How far `available` may fall below zero.
+    overdraft: u16,
     held: u32,
     released: u32,
 }
 
 impl Window {
     pub(crate) const fn new(size: u32) -> Self {
-        Self { available: size, held: 0, released: 0 }
+        let overdraft = WINDOW_BYTES_DEFAULT.saturating_sub(size) as u16;
+        Self { available: size.cast_signed(), overdraft, held: 0, released: 0 }
     }
 
     pub(crate) const fn held(self) -> usize {
@@ -24,9 +28,9 @@ impl Window {
 
     /// Accounts for a frame. Returns false, and changes nothing, if it exceeds the window.
     pub(crate) const fn consume(&mut self, bytes: usize) -> bool {
-        let fits = bytes <= self.available as usize;
+        let fits = bytes as i64 <= self.available as i64 + self.overdraft as i64;
         if fits {
-            self.available -= bytes as u32;
+            self.available -= bytes as i32;
             self.held += bytes as u32;
         }
         fits
@@ -40,14 +44,22 @@ impl Window {
         bytes
     }
 
+    /// Raises the size, if it is smaller. The next update announces it.
+    pub(crate) const fn grow_to(&mut self, size: u32) {
+        self.released += size.saturating_sub(self.size());
+    }
+
+    const fn size(self) -> u32 {
+        (self.held + self.released).wrapping_add_signed(self.available)
+    }
+
     /// The increment of a WINDOW_UPDATE, if one is due: once it is a quarter of the window, or at
     /// least doubles what the client may send.
     pub(crate) fn take_update(&mut self) -> Option<u32> {
-        let size = self.available + self.held + self.released;
-        if self.released < (size / 4).min(self.available).max(1) {
+        if self.released < (self.size() / 4).min(self.available.max(0).cast_unsigned()).max(1) {
             return None;
         }
-        self.available += self.released;
+        self.available += self.released.cast_signed();
         Some(std::mem::take(&mut self.released))
     }
 }

@@ -15,9 +15,13 @@ pub const BACKLOG: u32 = 65_535;
 pub const HEADER_BYTES_MAX: u32 = 1 << 20;
 /// The number of headers in one HTTP/1 request. hyper reserves room for them at each request.
 pub const HTTP1_HEADERS_MAX: usize = 1024;
-/// HTTP/2 flow control: a stream's window, in bytes.
+/// HTTP/2 flow control: a stream's default and largest window, in bytes.
 pub const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-/// HTTP/2 flow control: a connection's window, in bytes. grpc-go does not limit this at all.
+/// A stream's window grows by this factor once there is memory for its request.
+pub const WIDENING: u32 = 16;
+/// A connection's window has room for this many stream windows.
+pub const CONNECTION_WINDOW_STREAMS: u32 = 512;
+/// HTTP/2 flow control: a connection's largest window, in bytes. grpc-go does not limit this at all.
 pub const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
 /// What one stream may buffer for a slow reader, in bytes.
 pub const SEND_BUFFER_BYTES_MAX: usize = 256 << 10;

@@ -1,10 +1,13 @@
 //! Tells HTTP/2 from HTTP/1 by a connection's first bytes.
 
 use std::io::{self, Cursor};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use http2::PREFACE;
 use tokio::io::{
-    AsyncRead, AsyncReadExt, AsyncWrite, Chain, Join, ReadHalf, WriteHalf, join, split,
+    AsyncRead, AsyncReadExt, AsyncWrite, Chain, Join, ReadBuf, ReadHalf, Take, WriteHalf, join,
+    split,
 };
 
 /// A longer first line is left to the HTTP/1 parser.
@@ -57,14 +60,39 @@ async fn read_more(
     Ok(stream.take(limit as u64).read_buf(bytes).await? > 0)
 }
 
-/// A stream that yields `first`, which was already read from `stream`, and then the rest.
-pub(crate) fn rewind<S: AsyncRead + AsyncWrite>(first: Vec<u8>, stream: S) -> Rewound<S> {
+/// A stream that yields `first`, which was already read from `stream`, and then the rest in reads of
+/// less than `buffer_bytes`.
+pub(crate) fn rewind<S: AsyncRead + AsyncWrite>(
+    first: Vec<u8>,
+    stream: S,
+    buffer_bytes: usize,
+) -> Rewound<S> {
     let (reader, writer) = split(stream);
+    let reader = ShortReads { reader: reader.take(0), bytes_max: buffer_bytes.max(2) - 1 };
     join(Cursor::new(first).chain(reader), writer)
 }
 
 /// The result of [`rewind`].
-pub(crate) type Rewound<S> = Join<Chain<Cursor<Vec<u8>>, ReadHalf<S>>, WriteHalf<S>>;
+pub(crate) type Rewound<S> = Join<Chain<Cursor<Vec<u8>>, ShortReads<S>>, WriteHalf<S>>;
+
+/// Limits each read. hyper doubles a connection's buffer whenever a read fills it, up to the limit
+/// on headers, and keeps that memory.
+pub(crate) struct ShortReads<S> {
+    reader: Take<ReadHalf<S>>,
+    bytes_max: usize,
+}
+
+impl<S: AsyncRead> AsyncRead for ShortReads<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let Self { reader, bytes_max } = self.get_mut();
+        reader.set_limit(*bytes_max as u64);
+        Pin::new(reader).poll_read(context, buffer)
+    }
+}
 
 #[cfg(test)]
 mod tests {

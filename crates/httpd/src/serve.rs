@@ -46,6 +46,8 @@ pub struct PingPolicy {
 pub struct Limits {
     /// Streams that one connection may have open.
     pub concurrent_streams_max: u32,
+    /// The bytes of a request body that a client may send ahead of the server's reading.
+    pub stream_window: u32,
     /// How long an HTTP/2 connection may be idle before the client is pinged.
     pub ping_interval: Duration,
     /// How long the client has to acknowledge a ping before the connection is closed.
@@ -67,6 +69,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             concurrent_streams_max: u32::MAX,
+            stream_window: limits::STREAM_WINDOW_BYTES,
             ping_interval: Duration::from_secs(7200),
             ping_timeout: Duration::from_secs(20),
             ping_policy: None,
@@ -80,10 +83,13 @@ impl Default for Limits {
 impl Limits {
     fn http2(&self, is_tls: bool) -> http2::Config {
         let ping_policy = self.ping_policy.filter(|policy| policy.includes_tls || !is_tls);
+        let times = |factor| self.stream_window.saturating_mul(factor);
         http2::Config {
             max_concurrent_streams: self.concurrent_streams_max,
-            stream_window: limits::STREAM_WINDOW_BYTES,
-            connection_window: limits::CONNECTION_WINDOW_BYTES,
+            stream_window: self.stream_window,
+            wide_stream_window: times(limits::WIDENING).min(limits::STREAM_WINDOW_BYTES),
+            connection_window: times(limits::CONNECTION_WINDOW_STREAMS)
+                .min(limits::CONNECTION_WINDOW_BYTES),
             header_bytes_max: limits::HEADER_BYTES_MAX,
             send_buffer_bytes: limits::SEND_BUFFER_BYTES_MAX,
             ping_min_time: ping_policy.map(|policy| policy.min_time),
@@ -257,7 +263,7 @@ async fn connection(
     };
     match protocol {
         Protocol::Http1(first) => {
-            let stream = preface::rewind(first, stream);
+            let stream = preface::rewind(first, stream, config.stream_window as usize);
             let served = Box::pin(serve_http1(stream, service, deadline, stop));
             served.await.map_err(io::Error::other)
         }

@@ -60,11 +60,13 @@ pub(crate) async fn run(
 ) -> Result<Output, Error> {
     let method = route.descriptor();
     let deadline = metadata.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+    let input = Input::new(chunks, transport, method.input(), gateway.message_bytes_max)
+        .charged_to(metadata.remote.claim(route.method), metadata.body_bytes);
     let metrics = gateway.metrics.start(route, metadata.remote, &mut metadata.caller).into();
     let mut call = Call {
         service: gateway.service,
         caller: metadata.caller,
-        input: Some(Input::new(chunks, transport, method.input(), gateway.message_bytes_max)),
+        input: Some(input),
         response: method.output(),
         is_endless: route.method.is_endless(),
         deadline,
@@ -89,7 +91,16 @@ impl Call {
 
     /// Serves a method that takes one request.
     async fn single(&mut self, method: Method) -> Result<Output, Error> {
-        let request = self.take_input().single(method).await?;
+        let (request, mut claim) = self.take_input().single(method).await?;
+        let mut served = pin!(self.serve(method, request));
+        std::future::poll_fn(|context| {
+            claim.watch_service(context);
+            served.as_mut().poll(context)
+        })
+        .await
+    }
+
+    async fn serve(&mut self, method: Method, request: AnyRequest) -> Result<Output, Error> {
         self.metrics.received(request.message().as_any(), encode(request.message()).into());
         match request {
             AnyRequest::Unary(request) => {

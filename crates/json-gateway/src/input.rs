@@ -1,6 +1,9 @@
-//! Reads request messages from an HTTP body or a WebSocket, under the size limits of gRPC.
+//! Reads request messages from an HTTP body or a WebSocket, under the size limits of gRPC and the
+//! budget for requests.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
@@ -9,6 +12,7 @@ use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::TxnRequest;
+use service::admission::{CALL_BYTES, Claim};
 use service::dispatch::AnyRequest;
 use service::{Error, Method};
 
@@ -41,6 +45,11 @@ pub(crate) struct Input {
     splitter: Splitter,
     message: MessageDescriptor,
     message_bytes_max: usize,
+    claim: Claim,
+    /// The most text of a single request, for which memory is reserved. `None` for a stream, which
+    /// may not be polled and so must not keep a reservation.
+    expected_bytes: Option<usize>,
+    body_bytes: Option<usize>,
 }
 
 /// The limit on the JSON text of one message.
@@ -57,20 +66,41 @@ impl Input {
     ) -> Self {
         let splitter = Splitter::new(json_bytes_max(message_bytes_max));
         let (chunks, unread) = (chunks.fuse(), Bytes::new());
-        Self { chunks, transport, unread, splitter, message, message_bytes_max }
+        Self {
+            chunks,
+            transport,
+            unread,
+            splitter,
+            message,
+            message_bytes_max,
+            claim: Claim::default(),
+            expected_bytes: None,
+            body_bytes: None,
+        }
+    }
+
+    /// Accounts for the memory of the requests, in a body of this length.
+    pub(crate) fn charged_to(self, claim: Claim, body_bytes: Option<usize>) -> Self {
+        Self { claim, body_bytes, ..self }
     }
 
     /// The request of a method that takes one. As in Go, an empty body is an empty message and
-    /// whatever follows the first JSON value is ignored.
-    pub(crate) async fn single(mut self, method: Method) -> Result<AnyRequest, Error> {
+    /// whatever follows the first JSON value is ignored. The claim covers the call.
+    pub(crate) async fn single(mut self, method: Method) -> Result<(AnyRequest, Claim), Error> {
+        let bytes_max = json_bytes_max(self.message_bytes_max);
+        self.expected_bytes = Some(self.body_bytes.unwrap_or(bytes_max).min(bytes_max));
         let encoded = self.next_encoded().await;
+        (self.splitter, self.unread) = (Splitter::new(0), Bytes::new());
+        if encoded.is_err() {
+            self.claim.release();
+        }
         if self.transport == Transport::Http {
-            self.discard_rest().await?;
+            self.discard_rest(encoded.is_ok()).await?;
         }
         let encoded = encoded?.unwrap_or_default();
         let request = AnyRequest::decode(method, encoded.into()).map_err(undecodable)?;
         self.check_size(request.message().size())?;
-        Ok(request)
+        Ok((request, self.claim))
     }
 
     /// The requests of a client stream. An error is the last item.
@@ -98,14 +128,33 @@ impl Input {
                 Ok(None) => {}
                 value => break value,
             }
-            match self.chunks.next().await {
+            match poll_fn(|context| self.poll_chunk(context)).await {
                 Some(chunk) => self.unread = chunk?,
                 None => break self.splitter.finish(),
             }
         };
+        if let (Ok(Some(value)), Some(_)) = (&value, self.expected_bytes) {
+            let bytes = value.as_bytes().len();
+            poll_fn(|context| self.claim.poll_text((bytes, bytes), context)).await?;
+            self.claim.settle_text(bytes)?;
+        }
         let transcode = |value| json::to_protobuf(&self.message, &value);
         let encoded = value.and_then(|value| value.map(transcode).transpose());
         encoded.map_err(|error| self.status(&error))
+    }
+
+    /// Reads on once there is memory for it.
+    fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
+        let buffered = self.splitter.buffered();
+        match self.expected_bytes {
+            Some(expected) => ready!(self.claim.poll_text((buffered, expected), context))?,
+            None => self.claim.hold(CALL_BYTES + buffered)?,
+        }
+        let chunk = self.chunks.poll_next_unpin(context);
+        if chunk.is_pending() && buffered > 0 {
+            self.claim.watch_upload(context)?;
+        }
+        chunk
     }
 
     fn decode<M: Message + Name + Default>(&self, encoded: Vec<u8>) -> Result<M, Error> {
@@ -123,10 +172,17 @@ impl Input {
         Ok(())
     }
 
-    async fn discard_rest(&mut self) -> Result<(), Error> {
+    async fn discard_rest(&mut self, is_charged: bool) -> Result<(), Error> {
         let mut discarded = 0;
         while discarded <= DISCARDED_BYTES_MAX {
-            let Some(chunk) = self.chunks.next().await else { break };
+            let next = poll_fn(|context| {
+                let chunk = self.chunks.poll_next_unpin(context);
+                if chunk.is_pending() && is_charged {
+                    self.claim.watch_upload(context)?;
+                }
+                chunk
+            });
+            let Some(chunk) = next.await else { break };
             discarded += chunk?.len();
         }
         Ok(())

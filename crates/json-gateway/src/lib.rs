@@ -13,6 +13,7 @@ mod error;
 mod input;
 pub mod json;
 mod metadata;
+mod metered;
 mod metrics;
 mod response;
 mod routes;

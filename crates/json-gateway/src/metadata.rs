@@ -19,6 +19,8 @@ pub(crate) struct Metadata {
     pub(crate) caller: Caller,
     /// From `Grpc-Timeout`.
     pub(crate) timeout: Option<Duration>,
+    /// From `Content-Length`.
+    pub(crate) body_bytes: Option<usize>,
 }
 
 impl Metadata {
@@ -35,7 +37,8 @@ impl Metadata {
                 Error::new(Code::InvalidArgument, format!("invalid grpc-timeout: {text}"))
             })
         });
-        Ok(Self { remote, caller, timeout: timeout.transpose()?.flatten() })
+        let body_bytes = text("content-length").and_then(|text| text.parse().ok());
+        Ok(Self { remote, caller, timeout: timeout.transpose()?.flatten(), body_bytes })
     }
 }
 

@@ -29,6 +29,7 @@ use tokio_tungstenite::tungstenite::{self, Message};
 
 use crate::input::{self, Transport};
 use crate::metadata::Metadata;
+use crate::metered::Metered;
 use crate::response::{self, Body, Part};
 use crate::{Gateway, Route, call};
 
@@ -36,7 +37,7 @@ use crate::{Gateway, Route, call};
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_BUFFER_BYTES: usize = 8 << 10;
 
-type Socket = WebSocketStream<TokioIo<Upgraded>>;
+type Socket = WebSocketStream<Metered<TokioIo<Upgraded>>>;
 
 /// Whether the request asks for a WebSocket upgrade.
 pub(crate) fn is_upgrade(headers: &HeaderMap) -> bool {
@@ -84,8 +85,8 @@ async fn serve(gateway: Gateway, route: &'static Route, metadata: Metadata, upgr
         .read_buffer_size(READ_BUFFER_BYTES)
         .max_message_size(bytes_max)
         .max_frame_size(bytes_max);
-    let socket =
-        Socket::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config)).await;
+    let connection = Metered::new(TokioIo::new(connection), metadata.remote.claim(route.method));
+    let socket = Socket::from_raw_socket(connection, Role::Server, Some(config)).await;
 
     let service = std::sync::Arc::clone(&gateway.service);
     let (sender, mut receiver) = mpsc::channel(1);
@@ -160,13 +161,18 @@ async fn relay(
                 if let (Some(message), Ok(permit)) = (pending.take(), permit) {
                     permit.send(message);
                 }
+                socket.get_mut().release();
             }
             message = socket.next(), if pending.is_none() => match message.transpose()? {
                 Some(Message::Text(text)) => pending = Some(text.into()),
                 Some(Message::Binary(bytes)) => pending = Some(bytes),
                 // Waits for the pong to be written, so that pongs cannot pile up in memory.
-                Some(Message::Ping(_)) => socket.flush().await?,
-                Some(Message::Pong(_) | Message::Frame(_)) => {}
+                Some(Message::Ping(payload)) => {
+                    socket.get_mut().discount(payload.len());
+                    socket.flush().await?;
+                }
+                Some(Message::Pong(payload)) => socket.get_mut().discount(payload.len()),
+                Some(Message::Frame(_)) => {}
                 Some(Message::Close(_)) | None => return Ok(CloseCode::Normal),
             },
         }

@@ -41,6 +41,7 @@ mod cluster;
 mod inspection;
 mod leases;
 mod maintenance;
+mod passwords;
 mod tokens;
 mod v2;
 
@@ -66,6 +67,7 @@ pub use options::{
     Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
     SCRUB_INTERVAL, Settings, WatchLimits,
 };
+pub use passwords::PasswordService;
 pub use pipeline::ApplyResult;
 pub use pipeline::THREAD_STACK_BYTES;
 pub use pipeline::watch::{WatchRequests, WatchStream};

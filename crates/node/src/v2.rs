@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use apply::{Response, V2};
 use proto::error::Status;
+use service::Caller;
 use v2store::{CLUSTER_PREFIX, Code, Error, Event, Method, Request, Stats, Watcher};
 
 use crate::pipeline::Owners;
-use crate::raft_client::RaftClient;
+use crate::raft_client::{MEMBER, RaftClient};
 use crate::state::{Context, PublishedState};
 
 /// How often the leader checks for expired keys while any key has a TTL.
@@ -51,11 +52,19 @@ impl V2Service {
     /// # Errors
     /// If the request is rejected or times out.
     pub async fn request(&self, request: Request) -> Result<Event, V2Error> {
+        self.request_for(&MEMBER, request).await
+    }
+
+    /// Like [`request`](Self::request), in turn with the other proposals of the caller's connection.
+    ///
+    /// # Errors
+    /// If the request is rejected or times out.
+    pub async fn request_for(&self, caller: &Caller, request: Request) -> Result<Event, V2Error> {
         if request.method == Method::Get {
             return Ok(self.get(&request.path, request.recursive)?);
         }
         self.check(&request)?;
-        match self.raft.propose_v2(request).await.map_err(V2Error::Server)?.response {
+        match self.raft.propose_v2(caller, request).await.map_err(V2Error::Server)?.response {
             Response::V2(result) => Ok((*result)?),
             _ => Err(Error::new(Code::RaftInternal, "the request has no result", 0).into()),
         }
@@ -127,7 +136,7 @@ impl V2Service {
                 && V2::is_supported(self.state.cluster_version())
             {
                 let request = Request { method: Method::Sync, time, ..Request::default() };
-                if let Err(error) = self.raft.propose_v2(request).await {
+                if let Err(error) = self.raft.propose_v2(&MEMBER, request).await {
                     tracing::warn!(%error, "failed to expire v2 keys");
                 }
             }

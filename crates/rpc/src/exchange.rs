@@ -73,7 +73,7 @@ impl GrpcExchange {
                 State::Receiving(method, message) => {
                     let has_request = method.kind() != Kind::BidiStream;
                     if has_request {
-                        ready!(receive_request(&mut self.inbox, message))?;
+                        ready!(receive_request(&mut self.inbox, message, context))?;
                     }
                     let message = message.take().unwrap_or_default();
                     traffic.received.add(message.len() as u64);
@@ -144,12 +144,16 @@ impl GrpcExchange {
 }
 
 /// Reads the only message of a request. Ready once the body has ended; further messages are ignored.
-fn receive_request(inbox: &mut Inbox, message: &mut Option<Bytes>) -> Poll<Result<(), Status>> {
+fn receive_request(
+    inbox: &mut Inbox,
+    message: &mut Option<Bytes>,
+    context: &mut Context<'_>,
+) -> Poll<Result<(), Status>> {
     if message.is_none() {
         let missing = || Err(Status::new(Code::Internal, "Missing request message."));
-        *message = Some(ready!(inbox.next()).unwrap_or_else(missing)?);
+        *message = Some(ready!(inbox.single(context)).unwrap_or_else(missing)?);
     }
-    if inbox.discard() { Poll::Ready(Ok(())) } else { Poll::Pending }
+    inbox.discard()
 }
 
 impl Exchange for GrpcExchange {
@@ -167,12 +171,15 @@ impl Exchange for GrpcExchange {
     ) {
         match self.advance(connection, stream, context) {
             Poll::Ready(outcome) => self.finish(connection, stream, outcome),
-            Poll::Pending => connection.release(stream, self.inbox.take_credit()),
+            Poll::Pending => match self.inbox.watch(context) {
+                Ok(()) => self.inbox.give_credit(connection, stream),
+                Err(refusal) => self.finish(connection, stream, Err(refusal)),
+            },
         }
     }
 
     fn has_started(&self) -> bool {
-        self.call.is_some()
+        self.call.is_some() || self.inbox.is_reserving()
     }
 
     fn timeout(&self) -> Option<Duration> {

@@ -80,7 +80,10 @@ impl Session {
         let head = CallHead::new(request.meanings())?;
         let method = self.admit(&head, request.path());
         let bytes_max = self.scope.shared.settings.request_bytes_max.saturating_add(OVERHEAD_BYTES);
-        let inbox = Inbox::new(bytes_max, head.is_gzip());
+        let mut inbox = Inbox::new(bytes_max, head.is_gzip());
+        if let Ok(method) = method {
+            inbox.charge_to(self.scope.remote.claim(method), method.kind());
+        }
         Some(GrpcExchange::new(self.scope_of(&head), method, inbox, head.timeout))
     }
 

@@ -94,7 +94,7 @@ impl Instance {
         let console = crate::console_source::console(config, &node, &api);
         let optional = OptionalHandlers { v2, console, tracer: tracer.clone() };
         let cert_auth = security.common_names_are_users();
-        let routes = Routes::new(config, environment, api.clone(), optional, cert_auth, &registry);
+        let routes = Routes::new(config, environment, &node, &api, optional, cert_auth, &registry);
         let (close_others, others_closed) = watch::channel(false);
         let limits = listeners::limits(config);
 

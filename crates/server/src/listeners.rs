@@ -175,7 +175,9 @@ impl ClientListeners {
     pub async fn serve(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
         let permits = u32::try_from(self.connections_max).unwrap_or(u32::MAX);
         let connections = Arc::new(Semaphore::new(permits as usize));
-        let limits = Limits { connections: Some(Arc::clone(&connections)), ..limits };
+        let stream_window = routes.stream_window();
+        let limits =
+            Limits { connections: Some(Arc::clone(&connections)), stream_window, ..limits };
         // A WebSocket outlives the task of its connection, but keeps its permit.
         let (mut stopped, drain_timeout) = (stop.clone(), limits.drain_timeout);
         let websockets_closed = async move {

@@ -162,7 +162,7 @@ fn options(config: &Config) -> Options {
         batch_interval: config.batching.commit_interval,
         batch_limit: usize::try_from(config.batching.commit_limit).unwrap_or(usize::MAX),
         segment_bytes: node::SEGMENT_BYTES,
-        limits: node::Limits::default(),
+        limits: limits(),
         unsafe_no_fsync: config.unsafe_no_fsync,
         retention: match config.auto_compaction {
             None => Retention::Off,
@@ -191,6 +191,13 @@ fn options(config: &Config) -> Options {
     }
 }
 
+/// Logins get at most half of the cores, so that a flood of them leaves the rest to other calls.
+fn limits() -> node::Limits {
+    let limits = node::Limits::default();
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    node::Limits { password_threads: (cores / 2).clamp(1, limits.password_threads), ..limits }
+}
+
 fn settings(config: &Config) -> Settings {
     Settings {
         request_timeout: config.request_timeout(),
@@ -214,7 +221,6 @@ fn settings(config: &Config) -> Settings {
         },
         warning_apply: config.warning_apply_duration,
         gates: node::Gates {
-            priority_request: config.feature_gates.is_on(config::Gate::PriorityRequest),
             stop_grpc_on_defrag: config.feature_gates.is_on(config::Gate::StopGRPCServiceOnDefrag),
         },
     }

@@ -17,8 +17,10 @@ use http_body_util::{BodyExt, Empty};
 use http2::Head;
 use httpd::{Connection, Endpoints, Reply, RequestBody};
 use json_gateway::Gateway;
+use node::Node;
 use rpc::{Grpc, GrpcExchange, Metadata, Session};
 use service::Remote;
+use service::admission::RequestBudget;
 use telemetry::Registry;
 use v2http::V2Api;
 
@@ -62,6 +64,7 @@ pub struct Routes(Arc<Handlers>);
 struct Handlers {
     api: Arc<api::Server>,
     grpc: Grpc,
+    budget: Arc<RequestBudget>,
     /// `None` with `--enable-grpc-gateway=false`.
     gateway: Option<Gateway>,
     /// `None` without `--enable-v2`.
@@ -91,11 +94,15 @@ impl Routes {
     pub fn new(
         config: &Config,
         environment: &Environment,
-        api: Arc<api::Server>,
+        node: &Node,
+        api: &Arc<api::Server>,
         optional: OptionalHandlers,
         common_names_are_users: bool,
         registry: &Registry,
     ) -> Self {
+        let api = Arc::clone(api);
+        let sleep = |duration| Box::pin(tokio::time::sleep(duration)) as BoxFuture<'static, ()>;
+        let budget = RequestBudget::new(node.memory_bytes(), api.counters(), sleep);
         let command_line = environment.command_line.clone();
         let variables = move || metrics::debug_variables(&command_line);
         let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);
@@ -112,6 +119,7 @@ impl Routes {
         Self(Arc::new(Handlers {
             api,
             grpc,
+            budget,
             gateway,
             v2: optional.v2.map(Arc::new),
             console: optional.console.map(Arc::new),
@@ -125,6 +133,11 @@ impl Routes {
         }))
     }
 
+    /// How much of a request a client may send before there is memory for it.
+    pub fn stream_window(&self) -> u32 {
+        self.0.budget.stream_window()
+    }
+
     /// The handlers of one connection: its HTTP service, and the function that opens its gRPC calls.
     ///
     /// Only HTTP/2 is gRPC, as in Go: a browser must not get past the host whitelist by setting the
@@ -134,7 +147,7 @@ impl Routes {
         traffic: Traffic,
         connection: Connection,
     ) -> (Router, impl FnMut(Head<'_, Metadata>) -> Option<GrpcExchange> + use<>) {
-        let mut remote = Remote::new(&connection.remote_text());
+        let mut remote = Remote::new(&connection.remote_text()).with_budget(&self.0.budget);
         if self.0.common_names_are_users
             && let Some(certificate) = &connection.certificate
         {

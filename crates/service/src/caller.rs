@@ -3,6 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use activity::{Cause, Outcome};
+
+use crate::Method;
+use crate::admission::{Account, Claim, RequestBudget};
+
 /// Identifies a client connection. Its address does not: the clients of a unix socket share one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConnectionId(u64);
@@ -17,18 +22,33 @@ impl ConnectionId {
 }
 
 /// The remote end of a connection. A transport attaches it to each request.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone)]
 pub struct Remote {
     address: Arc<str>,
     connection: ConnectionId,
     common_name: Option<Arc<str>>,
+    account: Option<Arc<Account>>,
 }
 
 impl Remote {
     /// A new connection of a client at this address.
     #[must_use]
     pub fn new(address: &str) -> Self {
-        Self { address: address.into(), connection: ConnectionId::unique(), common_name: None }
+        let connection = ConnectionId::unique();
+        Self { address: address.into(), connection, common_name: None, account: None }
+    }
+
+    /// Charges the memory of the connection's requests to `budget`. Without one it is not limited.
+    #[must_use]
+    pub fn with_budget(self, budget: &Arc<RequestBudget>) -> Self {
+        let account = Account::new(budget, self.connection, Arc::clone(&self.address));
+        Self { account: Some(Arc::new(account)), ..self }
+    }
+
+    /// An empty claim for a call of `method`.
+    #[must_use]
+    pub fn claim(&self, method: Method) -> Claim {
+        Claim::new(self.account.clone(), method.has_priority())
     }
 
     /// Adds the common name, possibly empty, of the client's verified certificate. The name is a
@@ -44,7 +64,7 @@ impl Remote {
     pub fn for_request<'a>(&self, mut headers: impl Iterator<Item = &'a str>) -> Self {
         let is_direct = |_: &Arc<str>| !headers.any(|name| is_proxy_header(name.as_bytes()));
         let common_name = self.common_name.clone().filter(is_direct);
-        Self { address: Arc::clone(&self.address), connection: self.connection, common_name }
+        Self { common_name, ..self.clone() }
     }
 
     /// The address, as logs show it.
@@ -106,6 +126,13 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Counts a request of this caller for which there was no room.
+    pub fn hold_back(&self, cause: Cause, outcome: Outcome) {
+        if let Some(source) = &self.source {
+            source.hold_back(cause, outcome);
+        }
+    }
+
     /// The caller for all requests of one stream or waiting call, which cannot replace its token.
     #[must_use]
     pub fn for_stream(&self) -> Self {

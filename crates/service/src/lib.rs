@@ -3,10 +3,11 @@
 //! `rpc`, `json-gateway` and `httpd` serve a [`Service`]; `api` implements it for a member, and
 //! `grpc-proxy` for a proxy. This crate also has what implementations share: the [`check`]s of
 //! requests, and the Lock and Election services as [`recipes`]. Each RPC is declared once, in the
-//! [`table`].
+//! [`table`]. [`admission`] shares a member between its connections.
 //!
 //! Invariant: streams buffer at most [`stream::STREAM_MESSAGES_MAX`] messages.
 
+pub mod admission;
 mod caller;
 pub mod check;
 mod chunked;

@@ -130,6 +130,19 @@ impl Method {
         matches!(self, Self::Watch | Self::LeaseKeepAlive | Self::Observe | Self::HealthWatch)
     }
 
+    /// Whether calls get through while the connection's other calls are refused for lack of memory.
+    /// They keep leases, locks, watches and the cluster working.
+    #[must_use]
+    pub const fn has_priority(self) -> bool {
+        use Method::{
+            Alarm, HealthCheck, HealthList, HealthWatch, LeaseKeepAlive, LeaseRevoke, MemberAdd,
+            MemberList, MemberPromote, MemberRemove, MemberUpdate, Resign, Status, Unlock, Watch,
+        };
+        matches!(self, LeaseKeepAlive | LeaseRevoke | Unlock | Resign | Watch)
+            || matches!(self, HealthCheck | HealthList | HealthWatch | Status | Alarm)
+            || matches!(self, MemberList | MemberAdd | MemberRemove | MemberUpdate | MemberPromote)
+    }
+
     /// What a member requires of the caller.
     #[must_use]
     #[inline]

@@ -6,12 +6,12 @@ use ::auth::password::Cost;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use node::Node;
-use service::{Remote, Service};
+use service::{Method, Remote, Service};
 use telemetry::Registry;
 
 use crate::auth::{self, Access, AuthStore};
-use crate::body::RequestBody;
-use crate::keys::Keys;
+use crate::body::{Metered, RequestBody};
+use crate::keys::{FORM_BYTES_MAX, Keys};
 use crate::members::Members;
 use crate::reply::{self, Failure, Reply};
 use crate::route::Route;
@@ -57,6 +57,12 @@ impl<S: Service> V2Api<S> {
 
     /// Handles a request. The body of the response to a wait streams.
     pub async fn call(&self, head: &Parts, body: impl RequestBody, remote: &Remote) -> Reply {
+        let mut claim = remote.claim(Method::Put);
+        let reply = self.serve(head, Metered::new(body, FORM_BYTES_MAX, &mut claim), remote).await;
+        claim.check().map_or_else(|refusal| Failure::refused(refusal).into_reply(), |()| reply)
+    }
+
+    async fn serve(&self, head: &Parts, body: impl RequestBody, remote: &Remote) -> Reply {
         let route = Route::parse(head.uri.path());
         if let Some(refusal) = route.refuse_method(&head.method) {
             return refusal;

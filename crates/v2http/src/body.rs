@@ -1,14 +1,17 @@
-//! Reads request bodies, up to a limit, and parses JSON as leniently as Go does.
+//! Reads request bodies, within a limit and the memory budget, and parses JSON as leniently as Go does.
 
 use std::error::Error;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
-use http_body::Body;
+use http_body::{Body, Frame};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use serde_json::{Deserializer, Value};
+use service::admission::Claim;
 
 use crate::reply::Failure;
 
@@ -22,6 +25,43 @@ pub trait RequestBody:
 }
 
 impl<B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send> RequestBody for B {}
+
+/// A body that is read only as far as the budget for requests has room.
+pub(crate) struct Metered<'a, B> {
+    body: Pin<Box<B>>,
+    claim: &'a mut Claim,
+    received: usize,
+    /// The most bytes that will be read.
+    expected: usize,
+}
+
+impl<'a, B: RequestBody> Metered<'a, B> {
+    pub(crate) fn new(body: B, bytes_max: usize, claim: &'a mut Claim) -> Self {
+        let length = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
+        let expected = length.unwrap_or(bytes_max).min(bytes_max);
+        Self { body: Box::pin(body), claim, received: 0, expected }
+    }
+}
+
+impl<B: RequestBody> Body for Metered<'_, B> {
+    type Data = Bytes;
+    type Error = Box<dyn Error + Send + Sync>;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let Self { body, claim, received, expected } = self.get_mut();
+        ready!(claim.poll_text((*received, *expected), context))?;
+        let frame = body.as_mut().poll_frame(context).map_err(Into::into);
+        match &frame {
+            Poll::Pending => claim.watch_upload(context)?,
+            Poll::Ready(Some(Ok(frame))) => *received += frame.data_ref().map_or(0, Bytes::len),
+            Poll::Ready(_) => claim.settle_text(*received)?,
+        }
+        frame
+    }
+}
 
 /// The request's content type in lower case, without parameters.
 pub(crate) fn media_type(head: &Parts) -> String {

@@ -46,6 +46,11 @@ impl Failure {
         Self::Http(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error".to_owned())
     }
 
+    /// The member has no room for the request.
+    pub(crate) fn refused(status: proto::error::Status) -> Self {
+        Self::Store(v2store::Error::new(v2store::Code::RaftInternal, status.message, 0))
+    }
+
     pub(crate) fn into_reply(self) -> Reply {
         match self {
             Self::Http(status, message) => {

@@ -197,6 +197,7 @@ fn random_limits(rng: &mut SeededRng) -> Limits {
         lease_checkpoint_interval: Duration::from_secs(one_of(1, 300)),
         lease_revoke_batch: one_of(1, all.lease_revoke_batch as u64) as usize,
         disk_reserve_bytes: all.disk_reserve_bytes,
+        password_threads: all.password_threads,
         watch,
     }
 }

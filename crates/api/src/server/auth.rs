@@ -9,14 +9,9 @@ use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 
 use crate::server::Server;
 use crate::server::authorize::Principal;
-use crate::server::read::blocking;
 use node::ApplyResult;
 use service::Error;
 
-/// The most bcrypt operations that run concurrently. Each occupies a core.
-pub(crate) const RUNNING_LOGINS_MAX: usize = 2;
-/// The most bcrypt operations that are queued or running. More could not finish in time.
-pub(crate) const LOGINS_MAX: usize = 1024;
 /// How often a login is retried because the auth revision changed during it.
 const LOGIN_ATTEMPTS: usize = 10;
 
@@ -121,7 +116,7 @@ pub(crate) async fn user_add(
     let no_password = request.options.as_ref().is_some_and(|options| options.no_password);
     if !no_password {
         request.hashed_password =
-            hash_password(server, std::mem::take(&mut request.password)).await?;
+            hash_password(server, principal, std::mem::take(&mut request.password)).await?;
     }
     request.password = String::new();
     let request =
@@ -138,7 +133,7 @@ pub(crate) async fn user_change_password(
     // As in Go, an empty password leaves the user without one.
     if !request.password.is_empty() {
         request.hashed_password =
-            hash_password(server, std::mem::take(&mut request.password)).await?;
+            hash_password(server, principal, std::mem::take(&mut request.password)).await?;
     }
     let request = InternalRaftRequest {
         auth_user_change_password: Some(request),
@@ -149,11 +144,17 @@ pub(crate) async fn user_change_password(
 }
 
 /// Hashes a password for a proposal, so that the plain text never enters the raft log.
-async fn hash_password(server: &Server, password: String) -> Result<String, Error> {
+async fn hash_password(
+    server: &Server,
+    principal: &Principal,
+    password: String,
+) -> Result<String, Error> {
     let cost = server.settings.bcrypt_cost;
     let hashing = move || password::for_request(&password, cost, &mut RealRng);
     server
-        .run_bcrypt(hashing)
+        .node
+        .passwords()
+        .run(&principal.caller, hashing)
         .await?
         .map_err(|error| Error::new(proto::error::Code::Unknown, error.to_string()))
 }
@@ -170,7 +171,8 @@ pub(crate) async fn authenticate(
             .password_check(&request.name, server.settings.bcrypt_cost)
             .map_err(EtcdError::from)?;
         let password = request.password.clone();
-        let checked = server.run_bcrypt(move || check.run(&password)).await?;
+        let checked =
+            server.node.passwords().run(&principal.caller, move || check.run(&password)).await?;
         let revision = checked.map_err(|error| {
             tracing::warn!(user = %request.name, %error, "invalid authentication was requested");
             EtcdError::from(error)
@@ -194,25 +196,13 @@ pub(crate) async fn authenticate(
 }
 
 impl Server {
-    /// Runs a bcrypt operation off the network threads, with bounded concurrency and a bounded
-    /// queue.
-    async fn run_bcrypt<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Error> {
-        let Ok(_permit) = self.login_queue.try_acquire() else {
-            return Err(EtcdError::TooManyRequests.into());
-        };
-        blocking(&self.node, &self.logins, work).await
-    }
-
     /// Proposes a request on behalf of the principal and waits for the result of applying it.
-    pub(crate) fn propose(
-        &self,
-        principal: &Principal,
+    pub(crate) fn propose<'a>(
+        &'a self,
+        principal: &'a Principal,
         request: InternalRaftRequest,
-    ) -> impl Future<Output = Result<ApplyResult, Error>> + Send + '_ {
-        self.node.propose(principal.identity.clone(), request)
+    ) -> impl Future<Output = Result<ApplyResult, Error>> + Send + 'a {
+        self.node.propose_for(&principal.caller, principal.identity.clone(), request)
     }
 }
 

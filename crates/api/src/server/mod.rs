@@ -56,10 +56,6 @@ pub struct Settings {
 pub struct Server {
     node: Node,
     settings: Settings,
-    /// Limits the bcrypt operations that are running, since each occupies a core.
-    logins: Arc<tokio::sync::Semaphore>,
-    /// Limits the bcrypt operations that are running or queued.
-    login_queue: Arc<tokio::sync::Semaphore>,
     /// Limits the reads that are too large for the network threads.
     large_reads: Arc<tokio::sync::Semaphore>,
     /// Each connection's share of the large reads.
@@ -92,16 +88,12 @@ impl Server {
     /// Creates the API of a member.
     #[must_use]
     pub fn new(node: Node, settings: Settings) -> Self {
-        let logins = Arc::new(tokio::sync::Semaphore::new(auth::RUNNING_LOGINS_MAX));
-        let login_queue = Arc::new(tokio::sync::Semaphore::new(auth::LOGINS_MAX));
         let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_MAX));
         let responses = Arc::new(ResponseBudget::new(node.memory_bytes()));
         let is_draining = tokio::sync::watch::Sender::new(false);
         Self {
             node,
             settings,
-            logins,
-            login_queue,
             large_reads,
             connection_reads: Arc::new(ConnectionLimit::new(read::CONNECTION_READS_MAX)),
             responses,

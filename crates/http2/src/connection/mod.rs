@@ -110,9 +110,11 @@ impl<M: Meaning> Connection<M> {
     /// A connection that expects the client's preface, and has its own settings in the output.
     #[must_use]
     pub fn new(mut config: Config, now: Instant) -> Self {
-        for window in [&mut config.stream_window, &mut config.connection_window] {
-            *window = (*window).clamp(WINDOW_BYTES_DEFAULT, WINDOW_BYTES_MAX);
+        for window in [&mut config.stream_window, &mut config.wide_stream_window] {
+            *window = (*window).clamp(1, WINDOW_BYTES_MAX);
         }
+        config.connection_window =
+            config.connection_window.clamp(WINDOW_BYTES_DEFAULT, WINDOW_BYTES_MAX);
         Self {
             phase: Phase::Serving,
             client: ClientSettings {
@@ -223,7 +225,7 @@ impl<M: Meaning> Connection<M> {
     fn remove(&mut self, stream: Stream) -> Option<State> {
         let state = self.streams.remove(stream)?;
         self.queued -= state.queued();
-        self.release_connection(state.window.held());
+        self.release_connection(state.window.held() - state.set_aside);
         Some(state)
     }
 

@@ -93,12 +93,32 @@ impl<M: Meaning> Connection<M> {
             return;
         };
         let bytes = state.window.release(bytes);
+        let set_aside = bytes.min(state.set_aside);
+        state.set_aside -= set_aside;
         if !state.has_request_ended
             && let Some(increment) = state.window.take_update()
         {
             self.output.window_update(stream.id(), increment);
         }
-        self.release_connection(bytes);
+        self.release_connection(bytes - set_aside);
+    }
+
+    /// Releases a stream's data in the connection's window only, so that a stream that waits blocks
+    /// no other. The caller must bound such data itself.
+    pub fn set_aside(&mut self, stream: Stream) {
+        if let Some(state) = self.streams.get_mut(stream) {
+            let held = state.window.held();
+            let bytes = held - std::mem::replace(&mut state.set_aside, held);
+            self.release_connection(bytes);
+        }
+    }
+
+    /// Enlarges a stream's window to [`Config::wide_stream_window`](crate::Config).
+    pub fn widen(&mut self, stream: Stream) {
+        if let Some(state) = self.streams.get_mut(stream) {
+            state.window.grow_to(self.config.wide_stream_window);
+            self.release(stream, 0);
+        }
     }
 
     fn read_frames<'a>(&mut self, input: &mut &'a [u8], now: Instant) -> Handled<'a> {

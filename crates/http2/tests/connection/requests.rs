@@ -165,6 +165,31 @@ fn windows_reopen_only_for_released_data() {
 }
 
 #[test]
+fn small_stream_window_allows_the_default_size_and_can_be_widened() {
+    let config = Config { stream_window: 16_384, wide_stream_window: 100_000, ..Config::default() };
+    let mut peer = Peer::with(config);
+    let stream = peer.start(&post(1));
+    assert_eq!(peer.send(&frame(DATA, 0, 1, &[0; 13_107]).repeat(5)).len(), 5);
+    assert_eq!(peer.read(), []);
+    peer.server.widen(stream);
+    peer.server.widen(stream);
+    assert_eq!(peer.read(), window_update(1, 100_000 - 16_384));
+}
+
+#[test]
+fn data_that_is_set_aside_returns_to_the_connection_window_once() {
+    let mut peer = small_windows();
+    let stream = peer.start(&post(1));
+    peer.send(&full_window(1));
+    peer.server.set_aside(stream);
+    assert_eq!(peer.read(), window_update(0, 65_536));
+    peer.send(&[post(3), full_window(3)].concat());
+    peer.server.release(stream, 40_000);
+    peer.server.reset(stream, ErrorCode::CANCEL);
+    assert_eq!(peer.read(), [window_update(1, 40_000), reset(1, ErrorCode::CANCEL)].concat());
+}
+
+#[test]
 fn exceeding_the_connection_window_closes_the_connection() {
     let mut peer = small_windows();
     peer.send(&[post(1), post(3), post(5), full_window(1), full_window(3)].concat());

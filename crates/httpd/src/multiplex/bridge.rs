@@ -15,6 +15,7 @@ use http_body::Body;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use http2::{Connection, ErrorCode, Exchange, Head, Meaning, Stream, block};
+use service::admission::SMALL_REQUEST_BYTES;
 
 use super::body::{BodySender, RequestBody};
 use crate::reply;
@@ -34,6 +35,8 @@ pub(crate) type HttpService = Box<dyn Fn(Request<RequestBody>) -> ResponseFuture
 /// One request to the HTTP service.
 pub(super) struct Bridge<M> {
     request_body: BodySender,
+    /// The bytes of the body that the service has read.
+    consumed: usize,
     state: State,
     has_started: bool,
     /// The request's method is HEAD.
@@ -60,7 +63,14 @@ impl<M: Meaning> Bridge<M> {
             }
         };
         let (state, omits_body) = (State::Waiting(response), head.method() == b"HEAD");
-        Self { request_body, state, has_started: false, omits_body, meaning: PhantomData }
+        Self {
+            request_body,
+            consumed: 0,
+            state,
+            has_started: false,
+            omits_body,
+            meaning: PhantomData,
+        }
     }
 }
 
@@ -83,7 +93,16 @@ impl<M: Meaning + Send + 'static> Exchange for Bridge<M> {
         if let State::Sending(body) = &mut self.state {
             send_body(body, connection, stream, context);
         }
-        connection.release(stream, self.request_body.take_consumed(context));
+        let consumed = self.request_body.take_consumed(context);
+        // A service reads on after a small request only once it has the memory.
+        if consumed > 0 && self.consumed > SMALL_REQUEST_BYTES {
+            connection.widen(stream);
+        }
+        self.consumed += consumed;
+        connection.release(stream, consumed);
+        if self.consumed > SMALL_REQUEST_BYTES {
+            connection.set_aside(stream);
+        }
     }
 
     fn has_started(&self) -> bool {

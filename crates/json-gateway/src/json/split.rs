@@ -107,6 +107,12 @@ impl Splitter {
         }
     }
 
+    /// The bytes of the incomplete value.
+    #[must_use]
+    pub const fn buffered(&self) -> usize {
+        self.buffer.len()
+    }
+
     fn is_idle(&self) -> bool {
         self.state == State::Value && self.open.is_empty()
     }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use activity::Activity;
+use activity::{Activity, Source};
 use proto::oxetcd::v1::ActivityResponse;
+use service::{Caller, Remote};
 
 use super::Node;
 
@@ -16,6 +17,13 @@ impl Node {
     #[must_use]
     pub fn activity(&self) -> &Arc<Activity> {
         self.0.context.activity()
+    }
+
+    /// A caller without credentials on this connection, for a request outside the v3 API.
+    #[must_use]
+    pub fn caller_at(&self, remote: &Remote) -> Caller {
+        let source = Arc::new(Source::new(self.activity(), remote.as_str()));
+        Caller { connection: Some(remote.connection()), source: Some(source), ..Caller::default() }
     }
 
     /// The recent traffic, the slow requests and the lagging watchers, without a header. `limit` is

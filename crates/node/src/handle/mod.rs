@@ -11,6 +11,7 @@ use auth::Identity;
 use env::Monotonic;
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
+use service::Caller;
 use types::{ClusterId, Index, MemberId, Term};
 
 use crate::cluster::ClusterService;
@@ -19,10 +20,11 @@ use crate::leases::LeaseService;
 use crate::maintenance::MaintenanceService;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::passwords::PasswordService;
 use crate::peer_api::{Incoming, PeerRequest, PeerResponse, serve};
 use crate::pipeline::watch::{WatchRequests, WatchStream, WatchStreams};
 use crate::pipeline::{ApplyResult, Lifecycle, Owners};
-use crate::raft_client::RaftClient;
+use crate::raft_client::{MEMBER, RaftClient};
 use crate::repair::RepairSource;
 use crate::state::{Context, Leadership, PublishedState, RaftStatus, Standing};
 use crate::tokens::TokenService;
@@ -49,6 +51,7 @@ struct Inner {
     maintenance: MaintenanceService,
     inspection: InspectionService,
     tokens: TokenService,
+    passwords: PasswordService,
     v2: V2Service,
     repair: RepairSource,
     /// No later entry of the recovered raft log restricts access.
@@ -69,6 +72,7 @@ impl Node {
             cluster: ClusterService::new(owners, &raft),
             inspection: InspectionService::new(owners, &raft, options),
             tokens: TokenService::new(owners, &raft),
+            passwords: PasswordService::new(&owners.context),
             v2: V2Service::new(owners, &raft),
             repair: RepairSource::new(owners, &raft, &maintenance),
             maintenance,
@@ -105,6 +109,12 @@ impl Node {
     #[must_use]
     pub fn tokens(&self) -> &TokenService {
         &self.0.tokens
+    }
+
+    /// Hashing and checking passwords.
+    #[must_use]
+    pub fn passwords(&self) -> &PasswordService {
+        &self.0.passwords
     }
 
     /// Reads, writes and waits on the v2 store.
@@ -221,7 +231,20 @@ impl Node {
         identity: Identity,
         request: InternalRaftRequest,
     ) -> impl Future<Output = Result<ApplyResult, Status>> + Send + '_ {
-        self.0.raft.propose(identity, request)
+        self.propose_for(&MEMBER, identity, request)
+    }
+
+    /// Like [`propose`](Self::propose), in turn with the other proposals of the caller's connection.
+    ///
+    /// # Errors
+    /// See [`propose`](Self::propose).
+    pub fn propose_for<'a>(
+        &'a self,
+        caller: &'a Caller,
+        identity: Identity,
+        request: InternalRaftRequest,
+    ) -> impl Future<Output = Result<ApplyResult, Status>> + Send + 'a {
+        self.0.raft.propose(caller, identity, request)
     }
 
     /// Like [`propose`](Self::propose), on behalf of the member itself.

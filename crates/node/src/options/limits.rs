@@ -1,6 +1,7 @@
 //! Bounds on memory, message sizes and batch sizes that no flag sets.
 //!
-//! Every server uses the [defaults](Limits::default). Tests lower them to reach a bound sooner.
+//! Every server uses the [defaults](Limits::default), except for the password threads. Tests lower
+//! them to reach a bound sooner.
 
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ pub struct Limits {
     /// The most disk space that is kept free for reads, compactions and restarts. With 0, the
     /// member writes until a write fails.
     pub disk_reserve_bytes: u64,
+    /// Password hashes that run at a time. Each occupies a core.
+    pub password_threads: usize,
     /// Bounds for watches.
     pub watch: WatchLimits,
 }
@@ -72,6 +75,7 @@ impl Default for Limits {
             lease_checkpoint_interval: lease::CHECKPOINT_INTERVAL,
             lease_revoke_batch: 500,
             disk_reserve_bytes: 64 << 20,
+            password_threads: 2,
             watch: WatchLimits::default(),
         }
     }

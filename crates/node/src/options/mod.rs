@@ -175,8 +175,6 @@ impl Default for Settings {
 /// The feature gates that a member consults while it runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Gates {
-    /// `PriorityRequest`: lease revocations are accepted under twice the usual apply lag.
-    pub priority_request: bool,
     /// `StopGRPCServiceOnDefrag`: a defragmentation is reported to the health service.
     pub stop_grpc_on_defrag: bool,
 }

@@ -3,17 +3,21 @@
 //! The services (`leases`, `cluster`, `maintenance`, `tokens`, `repair`) reach raft only through
 //! [`RaftClient`].
 
+mod admission;
 mod control;
 mod inbound;
 mod propose;
 mod read_index;
+mod window;
 
+pub(crate) use self::propose::MEMBER;
 pub(crate) use self::read_index::APPLY_TIMEOUT;
 
 use std::sync::Arc;
 
 use proto::error::{Error as EtcdError, Status};
 
+use self::admission::Admission;
 use crate::pipeline::{Lifecycle, Owners, PendingRequests, Queues};
 use crate::state::{Context, PublishedState};
 
@@ -24,6 +28,7 @@ pub(crate) struct RaftClient {
     queues: Arc<Queues>,
     pending: Arc<PendingRequests>,
     lifecycle: Arc<Lifecycle>,
+    admission: Admission,
 }
 
 impl RaftClient {
@@ -34,6 +39,7 @@ impl RaftClient {
             queues: Arc::clone(&owners.queues),
             pending: Arc::clone(&owners.pending),
             lifecycle: Arc::clone(&owners.lifecycle),
+            admission: Admission::new(owners.context.settings().memory_bytes),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Members and clusters in one process, on simulated disks and an in-memory network.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod admission;
 mod bootstrap;
 mod cluster;
 mod expiry;

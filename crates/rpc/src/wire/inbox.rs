@@ -3,16 +3,24 @@
 //! Invariants: the client gets no credit for a whole message until it is taken, so unread messages
 //! are bounded by the stream's window; it gets credit for an incomplete message that is waited for,
 //! which may be larger than the window; memory grows with the bytes that have arrived, never with
-//! an announced length; an empty inbox holds none.
+//! an announced length; an empty inbox holds none; a large request is neither waited for nor
+//! decompressed until memory is reserved for it.
 
 use std::io::Read;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::bufread::GzDecoder;
+use http2::{Connection, Stream};
 use proto::error::{Code, Status};
+use service::Kind;
+use service::admission::{CALL_BYTES, Claim, SMALL_REQUEST_BYTES};
 
 use super::codec::PREFIX_BYTES;
+use super::metadata::Metadata;
+
+/// A request that is served is in memory as a message and as a proposal.
+const COPIES: usize = 2;
 
 /// The unread part of a request body.
 pub(crate) struct Inbox {
@@ -25,12 +33,30 @@ pub(crate) struct Inbox {
     is_starved: bool,
     is_gzip: bool,
     has_ended: bool,
+    claim: Claim,
+    /// The memory of the call besides `unread`. Zero for a stream of requests.
+    call_bytes: usize,
 }
 
 impl Inbox {
     pub(crate) fn new(bytes_max: usize, is_gzip: bool) -> Self {
-        let unread = BytesMut::new();
-        Self { unread, bytes_max, withheld: 0, is_starved: false, is_gzip, has_ended: false }
+        Self {
+            unread: BytesMut::new(),
+            bytes_max,
+            withheld: 0,
+            is_starved: false,
+            is_gzip,
+            has_ended: false,
+            claim: Claim::default(),
+            call_bytes: 0,
+        }
+    }
+
+    /// Accounts for the memory of a call of this kind.
+    pub(crate) fn charge_to(&mut self, claim: Claim, kind: Kind) {
+        self.claim = claim;
+        self.call_bytes = if kind == Kind::BidiStream { 0 } else { CALL_BYTES };
+        self.charge();
     }
 
     pub(crate) fn push(&mut self, data: &[u8], end: bool) {
@@ -38,10 +64,40 @@ impl Inbox {
         self.withheld += data.len();
         self.is_starved = false;
         self.has_ended |= end;
+        self.charge();
     }
 
-    /// Takes the next message; `None` at the end of the body. An error is final.
+    /// The next poll reports a refusal.
+    fn charge(&mut self) {
+        if self.claim.hold(self.call_bytes + self.unread.len()).is_err() {
+            self.unread = BytesMut::new();
+        }
+    }
+
+    /// Takes the next message of a stream; `None` at the end of the body. An error is final.
     pub(crate) fn next(&mut self) -> Poll<Option<Result<Bytes, Status>>> {
+        let message = self.take()?;
+        self.charge();
+        message.map(|message| message.map(Ok))
+    }
+
+    /// Like [`next`](Self::next) for the only message of a call, which stays charged to the call.
+    pub(crate) fn single(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Bytes, Status>>> {
+        if let Some(bytes) = self.expected_bytes()?.filter(|bytes| *bytes > SMALL_REQUEST_BYTES) {
+            self.is_starved = false;
+            ready!(self.claim.poll_reserve(served_bytes(bytes), context));
+        }
+        let Some(message) = ready!(self.take()?) else { return Poll::Ready(None) };
+        self.call_bytes = served_bytes(message.len());
+        self.claim.settle(self.call_bytes)?;
+        Poll::Ready(Some(Ok(message)))
+    }
+
+    fn take(&mut self) -> Poll<Option<Result<Bytes, Status>>> {
+        self.claim.check()?;
         match self.split().transpose() {
             Some(message) => Poll::Ready(Some(message)),
             None if !self.has_ended => {
@@ -53,26 +109,79 @@ impl Inbox {
         }
     }
 
-    /// Drops what has arrived. Returns whether the body has ended.
-    pub(crate) fn discard(&mut self) -> bool {
+    /// Drops what has arrived. Ready once the body has ended.
+    pub(crate) fn discard(&mut self) -> Poll<Result<(), Status>> {
         self.unread = BytesMut::new();
-        self.has_ended
+        self.is_starved = !self.has_ended;
+        if self.has_ended {
+            return Poll::Ready(self.claim.settle(self.call_bytes));
+        }
+        self.claim.hold(self.call_bytes)?;
+        Poll::Pending
+    }
+
+    /// Keeps a call that waits, for its client or its result, from blocking the memory of others.
+    pub(crate) fn watch(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
+        let is_idle_stream = self.call_bytes == 0 && self.unread.is_empty();
+        if self.is_starved && !is_idle_stream {
+            return self.claim.watch_upload(context);
+        }
+        self.claim.watch_service(context);
+        self.claim.check()
+    }
+
+    /// See [`Claim::is_reserving`].
+    pub(crate) fn is_reserving(&self) -> bool {
+        self.claim.is_reserving()
+    }
+
+    /// Lets the client send more, as far as messages are taken or waited for.
+    pub(crate) fn give_credit(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
+        connection.release(stream, self.take_credit());
+        if self.is_reserving() {
+            match self.is_starved {
+                true => connection.widen(stream),
+                false => connection.set_aside(stream),
+            }
+        }
     }
 
     /// The flow-control credit that the client has earned since the last call.
-    pub(crate) fn take_credit(&mut self) -> usize {
+    fn take_credit(&mut self) -> usize {
         let kept = if self.is_starved { 0 } else { self.withheld.min(self.unread.len()) };
         std::mem::replace(&mut self.withheld, kept) - kept
     }
 
-    /// Removes the first message, if it is complete.
-    fn split(&mut self) -> Result<Option<Bytes>, Status> {
+    /// Whether the first message is compressed, and its length; `None` until its prefix is complete.
+    fn prefix(&self) -> Result<Option<(bool, usize)>, Status> {
         let Some(mut prefix) = self.unread.get(..PREFIX_BYTES) else { return Ok(None) };
         let is_compressed = self.is_compressed(prefix.get_u8())?;
         let len = prefix.get_u32() as usize;
         if len > self.bytes_max {
             return Err(Status::message_too_large(len, self.bytes_max));
         }
+        Ok(Some((is_compressed, len)))
+    }
+
+    /// The size of the first message after decompression, if that is known or may be large. It is
+    /// the client's word, so the real size is charged afterwards.
+    fn expected_bytes(&self) -> Result<Option<usize>, Status> {
+        Ok(match self.prefix()? {
+            None => None,
+            Some((false, len)) => Some(len),
+            Some((true, len)) if len > SMALL_REQUEST_BYTES => Some(self.bytes_max),
+            // gzip ends with the size.
+            Some((true, len)) => {
+                let message = self.unread.get(PREFIX_BYTES..PREFIX_BYTES + len);
+                let size = message.and_then(<[u8]>::last_chunk).copied().map(u32::from_le_bytes);
+                size.map(|size| self.bytes_max.min(size as usize))
+            }
+        })
+    }
+
+    /// Removes the first message, if it is complete.
+    fn split(&mut self) -> Result<Option<Bytes>, Status> {
+        let Some((is_compressed, len)) = self.prefix()? else { return Ok(None) };
         let mut message = match (PREFIX_BYTES + len).checked_sub(self.unread.len()) {
             Some(0) => std::mem::take(&mut self.unread),
             Some(_) => return Ok(None),
@@ -107,8 +216,13 @@ impl Inbox {
             );
             return Err(Status::new(Code::ResourceExhausted, text));
         }
+        message.shrink_to_fit();
         Ok(message.into())
     }
+}
+
+const fn served_bytes(message: usize) -> usize {
+    message.saturating_mul(COPIES).saturating_add(CALL_BYTES)
 }
 
 fn internal(text: String) -> Status {
@@ -118,6 +232,11 @@ fn internal(text: String) -> Status {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
+    use std::sync::Arc;
+    use std::task::Waker;
+
+    use service::admission::RequestBudget;
+    use service::{Method, Remote};
 
     use super::*;
 
@@ -160,6 +279,29 @@ mod tests {
             credits.push(inbox.take_credit());
         }
         assert_eq!(credits, [0, 7, 7, 6]);
+    }
+
+    #[test]
+    fn large_request_gets_no_credit_and_is_not_decompressed_until_memory_is_reserved() {
+        let activity = activity::Activity::new(Arc::new(env::RealClock::new()));
+        let budget = RequestBudget::new(0, activity.into(), |_| Box::pin(std::future::pending()));
+        let remote = Remote::new("@").with_budget(&budget);
+        let mut context = Context::from_waker(Waker::noop());
+        let mut start = |body: &[u8]| {
+            let mut inbox = Inbox::new(2 << 20, true);
+            inbox.charge_to(remote.claim(Method::Put), Kind::Unary);
+            inbox.push(body, false);
+            let outcome = (inbox.single(&mut context).is_ready(), inbox.take_credit() > 0);
+            (inbox, outcome)
+        };
+        let (large, compressed) = (framed(0, &[0; 1_500_000]), gzip(&[0; 1_000_000]));
+        let (first, outcome) = start(&large[..1000]);
+        assert_eq!(outcome, (false, true));
+        assert_eq!(start(&large[..1000]).1, (false, false));
+        assert_eq!(start(&compressed).1, (false, false));
+        assert_eq!(start(&gzip(b"small")).1, (true, true));
+        drop(first);
+        assert_eq!(start(&compressed).1, (true, true));
     }
 
     #[test]

@@ -19,8 +19,7 @@ const INSUFFICIENT: &str = "Insufficient credentials";
 pub(crate) struct Access<'a> {
     store: &'a AuthStore,
     authorization: Option<&'a HeaderValue>,
-    /// Of the client's verified certificate, with `--client-cert-auth`.
-    common_name: Option<&'a str>,
+    pub(crate) remote: &'a Remote,
 }
 
 enum Client {
@@ -33,7 +32,7 @@ enum Client {
 impl<'a> Access<'a> {
     pub(crate) fn new(store: &'a AuthStore, head: &'a Parts, remote: &'a Remote) -> Self {
         let authorization = head.headers.get(AUTHORIZATION).filter(|value| !value.is_empty());
-        Self { store, authorization, common_name: remote.common_name().map(|name| &**name) }
+        Self { store, authorization, remote }
     }
 
     /// Passes if auth is disabled or the client has the root role.
@@ -65,14 +64,14 @@ impl<'a> Access<'a> {
     /// The header takes precedence over the certificate.
     async fn client(&self) -> Result<Client, Status> {
         let Some(header) = self.authorization else {
-            let user = self.common_name.and_then(|name| self.store.user(name).ok());
+            let user = self.remote.common_name().and_then(|name| self.store.user(name).ok());
             return Ok(user.map_or(Client::Guest, Client::User));
         };
         let Some((name, password)) = basic_credentials(header) else {
             tracing::warn!("malformed basic auth encoding");
             return Ok(Client::Refused);
         };
-        let user = self.store.login(&name, password).await?;
+        let user = self.store.login(self.remote, &name, password).await?;
         if user.is_none() {
             tracing::warn!("user-name" = name, "incorrect password");
         }

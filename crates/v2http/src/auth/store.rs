@@ -1,16 +1,14 @@
 //! Keeps users, roles and the switch of v2 auth in the v2 store, in Go's layout: JSON documents at
 //! `/2/users/NAME`, `/2/roles/NAME` and `/2/enabled`.
 
-use std::sync::Arc;
-
 use ::auth::password::{self, Cost};
 use env::{RealRng, Rng};
 use http::StatusCode;
 use node::{Node, V2Error};
-use proto::error::{Error as EtcdError, Status};
+use proto::error::Status;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
+use service::{Caller, Remote};
 use v2store::{Code, Method, Request};
 
 use super::model::{GUEST, ROOT, Role, User, refusal};
@@ -19,11 +17,6 @@ use crate::reply::{Failure, to_json};
 
 const DIRECTORY: &str = "/2";
 const ENABLED: &str = "/2/enabled";
-
-/// The most bcrypt operations that run concurrently. Each occupies a core.
-const RUNNING_HASHES_MAX: usize = 2;
-/// The most bcrypt operations that are queued or running.
-const HASHES_MAX: usize = 1024;
 
 /// Users or roles.
 #[derive(Clone, Copy)]
@@ -54,14 +47,11 @@ impl Kind {
 pub(crate) struct AuthStore {
     node: Node,
     cost: Cost,
-    running_hashes: Arc<Semaphore>,
-    queued_hashes: Semaphore,
 }
 
 impl AuthStore {
     pub(crate) fn new(node: Node, cost: Cost) -> Self {
-        let running_hashes = Arc::new(Semaphore::new(RUNNING_HASHES_MAX));
-        Self { node, cost, running_hashes, queued_hashes: Semaphore::new(HASHES_MAX) }
+        Self { node, cost }
     }
 
     pub(super) fn is_enabled(&self) -> bool {
@@ -88,10 +78,16 @@ impl AuthStore {
     }
 
     /// The user, if the password is correct. Takes as long for a user that does not exist.
-    pub(super) async fn login(&self, name: &str, password: String) -> Result<Option<User>, Status> {
+    pub(super) async fn login(
+        &self,
+        remote: &Remote,
+        name: &str,
+        password: String,
+    ) -> Result<Option<User>, Status> {
         let (user, cost) = (self.user(name).ok(), self.cost);
         let hash = user.as_ref().map(|user| user.password.clone()).unwrap_or_default();
-        let is_correct = self.run_bcrypt(move || password::verify(hash, &password, cost)).await?;
+        let verify = move || password::verify(hash, &password, cost);
+        let is_correct = self.node.passwords().run(&self.node.caller_at(remote), verify).await?;
         Ok(user.filter(|_| is_correct))
     }
 
@@ -254,23 +250,10 @@ impl AuthStore {
     async fn hash(&self, password: String) -> Result<String, Failure> {
         let (mut salt, cost) = ([0; 16], self.cost);
         RealRng.fill(&mut salt);
-        let hashed = self.run_bcrypt(move || password::hash(&password, cost, salt)).await;
+        let hash = move || password::hash(&password, cost, salt);
+        let hashed = self.node.passwords().run(&Caller::default(), hash).await;
         let hashed = hashed.map_err(Failure::internal)?;
         hashed.map_err(|error| refusal(StatusCode::BAD_REQUEST, error.to_string()))
-    }
-
-    /// Runs `work` off the network threads. It keeps its permit even if the client disconnects.
-    async fn run_bcrypt<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Status> {
-        let _queued = self.queued_hashes.try_acquire().map_err(|_| EtcdError::TooManyRequests)?;
-        let running = Arc::clone(&self.running_hashes).acquire_owned().await;
-        let done = self.node.blocking(move || {
-            let _running = running;
-            work()
-        });
-        done.await.ok_or_else(|| EtcdError::Stopped.into())
     }
 }
 

@@ -25,7 +25,7 @@ use crate::body::{self, RequestBody};
 use crate::reply::{self, Failure, Reply};
 
 /// The largest form, as in Go.
-const FORM_BYTES_MAX: usize = 10 << 20;
+pub(crate) const FORM_BYTES_MAX: usize = 10 << 20;
 
 /// The handler of `/v2/keys`.
 pub(crate) struct Keys<S> {
@@ -61,7 +61,7 @@ impl<S: Service> Keys<S> {
         } else {
             self.metrics.received.with(&[method]).inc();
             let abandoned = OnAbandon::new(|| count_failure(Code::RaftInternal));
-            let result = self.execute(parsed).await;
+            let result = self.execute(parsed, &self.node.caller_at(access.remote)).await;
             abandoned.disarm();
             result.inspect(|_| {
                 let elapsed = self.node.now().since(started);
@@ -96,8 +96,9 @@ impl<S: Service> Keys<S> {
         Ok(parsed)
     }
 
-    async fn execute(&self, parsed: KeyRequest) -> Result<Reply, Error> {
-        let event = self.node.v2().request(parsed.request).await.map_err(store_error)?;
+    async fn execute(&self, parsed: KeyRequest, caller: &Caller) -> Result<Reply, Error> {
+        let event =
+            self.node.v2().request_for(caller, parsed.request).await.map_err(store_error)?;
         let status = if event.is_created() { StatusCode::CREATED } else { StatusCode::OK };
         let index = event.etcd_index;
         let writes_value = matches!(

@@ -20,7 +20,7 @@ const NOT_TRIGGERED: &[(EtcdError, &str)] = &[
     (EtcdError::WatchCanceled, "responses that pile up"),
     (EtcdError::MemberExist, "two members with the same id"),
     (EtcdError::ClusterIdMismatch, "peer listener only"),
-    (EtcdError::TooManyRequests, "5000 entries that wait to be applied"),
+    (EtcdError::TooManyRequests, "an overload"),
     (EtcdError::AuthOldRevision, "users changed in the middle of a call"),
     (EtcdError::NoLeader, "no leader"),
     (EtcdError::NotLeader, "another leader"),

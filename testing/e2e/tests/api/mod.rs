@@ -8,5 +8,6 @@ mod etcdctl;
 mod everyday;
 mod gateway;
 mod http2_debug;
+mod overload;
 mod sequences;
 mod v2;

@@ -117,6 +117,29 @@ async fn gateway_clients_are_counted_and_a_stalled_watcher_is_named() {
     assert!(lagging["key"] == "/w/k" && lagging["revisions_behind"].as_u64() > Some(0));
 }
 
+#[tokio::test]
+async fn top_names_the_client_that_is_held_back() {
+    let cluster = started(vec![oxetcd()], &["--bcrypt-cost=8"]);
+    let heavy = e2e::connect(cluster.endpoints()).await;
+    let mut users = 0..;
+    let member = poll::until_async("a password waits for a thread", async || {
+        let add = |number: u32| {
+            let heavy = heavy.clone();
+            tokio::spawn(async move { heavy.user_add(&format!("user-{number}"), "secret").await })
+        };
+        for added in users.by_ref().take(4).map(add).collect::<Vec<_>>() {
+            added.await.unwrap().unwrap();
+        }
+        let member = snapshot(&cluster, &[])[0].take();
+        if member["held_back"][0]["cause"] == "logins" { Ok(member) } else { Err(member) }
+    })
+    .await;
+    let row = &member["held_back"][0];
+    assert!(row["delayed"].as_u64() > Some(0) && row["refused"] == 0, "{member}");
+    assert!(member["clients"].as_array().unwrap().iter().any(|it| it["client"] == row["client"]));
+    assert!(top(&cluster, &[]).out().contains("HELD BACK"));
+}
+
 #[test]
 fn top_says_what_it_cannot_see_of_a_go_member() {
     let cluster = started(vec![oxetcd(), go()], &[]);

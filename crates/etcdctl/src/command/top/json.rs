@@ -2,6 +2,7 @@
 //! protobuf messages. Keys and prefixes are printable text, in which `\xff` stands for a byte.
 
 use display::json_string;
+use doctor::HeldBack;
 use proto::oxetcd::v1::{
     ActivityCounts, ActivityResponse, ActivityRow, LaggingWatcher, SlowRequest,
 };
@@ -16,7 +17,9 @@ pub fn render(snapshots: &[Snapshot]) -> String {
     let objects = snapshots.iter().map(|Snapshot { endpoint, seen }| {
         let object = Object::new().always("endpoint", json_string(endpoint));
         let object = match seen {
-            Seen::Activity(response) => activity(object, response),
+            Seen::Activity(response, held) => {
+                activity(object, response).always("held_back", array(held.iter().map(held_back)))
+            }
             Seen::Go(metrics) => {
                 let object = object.always("not_seen", json_string(NOT_SEEN));
                 metrics.iter().fold(object, |object, (name, value)| object.always(name, value))
@@ -81,6 +84,15 @@ fn slow_request(request: &SlowRequest) -> String {
         .always("peers_nanos", waits.peers_nanos)
         .always("apply_nanos", waits.apply_nanos)
         .always("send_nanos", waits.send_nanos)
+        .finish()
+}
+
+fn held_back(row: &HeldBack) -> String {
+    Object::new()
+        .always("client", json_string(&row.client))
+        .always("cause", json_string(&row.cause))
+        .always("delayed", row.delayed)
+        .always("refused", row.refused)
         .finish()
 }
 

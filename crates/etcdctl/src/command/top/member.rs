@@ -1,6 +1,7 @@
 //! Fetches the activity of one endpoint, or the little that a Go member's metrics have.
 
 use client::{Client, Safety};
+use doctor::HeldBack;
 use proto::oxetcd::v1::{ActivityRequest, ActivityResponse};
 
 use crate::context::{Context, Dialer};
@@ -28,7 +29,8 @@ pub struct Snapshot {
 
 /// What an endpoint has shown.
 pub enum Seen {
-    Activity(Box<ActivityResponse>),
+    /// The second part is from the metrics, and empty if they cannot be read.
+    Activity(Box<ActivityResponse>, Vec<HeldBack>),
     /// A Go member, with those of its metrics that could be read.
     Go(Vec<(&'static str, u64)>),
     /// The printable reason for a failure.
@@ -52,7 +54,11 @@ impl Member {
 
     pub async fn snapshot(&mut self, context: &Context) -> Snapshot {
         let seen = match self.activity(context).await {
-            Ok(activity) => Seen::Activity(Box::new(activity)),
+            Ok(activity) => {
+                let metrics = members::metrics(context, &self.endpoint).await;
+                let held_back = metrics.map(|metrics| metrics.held_back()).unwrap_or_default();
+                Seen::Activity(Box::new(activity), held_back)
+            }
             Err(error) if error.is_unimplemented() => {
                 let metrics = members::metrics(context, &self.endpoint).await.ok();
                 let value = |(name, metric)| Some((name, metrics.as_ref()?.value(metric)? as u64));

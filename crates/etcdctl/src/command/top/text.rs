@@ -1,5 +1,6 @@
 //! A snapshot as lines of text. Every string from a member passes through `display`.
 
+use doctor::HeldBack;
 use proto::oxetcd::v1::{ActivityResponse, ActivityRow, LaggingWatcher, SlowRequest};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,7 +10,7 @@ use super::screen::Size;
 
 /// The width at which a name is cut, in characters.
 const NAME_CHARS_MAX: usize = 48;
-/// The most lagging watchers, and the most slow requests, of each member.
+/// The most clients that are held back, lagging watchers and slow requests of each member.
 const DETAILS_MAX: usize = 10;
 
 /// What the rows are grouped by.
@@ -39,7 +40,7 @@ pub fn render(snapshots: &[Snapshot], by: By, size: Option<Size>) -> Vec<String>
     let sections = snapshots.iter().map(|Snapshot { endpoint, seen }| {
         let endpoint = display::name(endpoint);
         match seen {
-            Seen::Activity(response) => section(&endpoint, response, by, share),
+            Seen::Activity(response, held) => section(&endpoint, response, held, by, share),
             Seen::Go(metrics) => {
                 let show = |(name, value): &(&str, u64)| {
                     format!("  {}: {}", name.replace('_', " "), display::count(*value))
@@ -54,7 +55,13 @@ pub fn render(snapshots: &[Snapshot], by: By, size: Option<Size>) -> Vec<String>
     sections.collect::<Vec<_>>().join(&String::new())
 }
 
-fn section(endpoint: &str, response: &ActivityResponse, by: By, size: Size) -> Vec<String> {
+fn section(
+    endpoint: &str,
+    response: &ActivityResponse,
+    held: &[HeldBack],
+    by: By,
+    size: Size,
+) -> Vec<String> {
     let Size { width, height } = size;
     let seconds = Duration::from_nanos(response.window_nanos).as_secs_f64().max(0.001);
     let (watchers, lagging) = (response.watcher_count, response.lagging_watcher_count);
@@ -63,9 +70,11 @@ fn section(endpoint: &str, response: &ActivityResponse, by: By, size: Size) -> V
     let mut lines = wrap(&title, width);
 
     let limit = (height / 6).clamp(1, DETAILS_MAX);
+    let head = ["HELD BACK", "WAITS FOR", "DELAYED", "REFUSED"];
+    let mut details = table(&head, 2, held.iter().take(limit).map(held_back).collect(), width);
     let head = ["LAGGING WATCHER", "USER", "KEYS", "REVISIONS BEHIND", "QUEUED"];
-    let mut details =
-        table(&head, 3, response.lagging_watchers.iter().take(limit).map(watcher).collect(), width);
+    let watchers = response.lagging_watchers.iter().take(limit).map(watcher);
+    details.extend(table(&head, 3, watchers.collect(), width));
     let head = [
         "SLOW REQUEST",
         "CLIENT",
@@ -130,6 +139,11 @@ fn row(row: &ActivityRow, by: By, seconds: f64) -> Vec<String> {
     cells
 }
 
+fn held_back(row: &HeldBack) -> Vec<String> {
+    let [delayed, refused] = [row.delayed, row.refused].map(display::count);
+    vec![name(&row.client), name(&row.cause), delayed, refused]
+}
+
 fn watcher(watcher: &LaggingWatcher) -> Vec<String> {
     let keys = match (&watcher.key[..], &watcher.range_end[..]) {
         (key, []) => name(key),
@@ -177,7 +191,8 @@ mod tests {
             lagging_watchers: vec![watcher; 99],
             ..ActivityResponse::default()
         };
-        Snapshot { endpoint: name(), seen: Seen::Activity(Box::new(response)) }
+        let held = vec![HeldBack { client: name(), cause: name(), delayed: 1, refused: 0 }; 99];
+        Snapshot { endpoint: name(), seen: Seen::Activity(Box::new(response), held) }
     }
 
     #[test]

@@ -49,6 +49,7 @@ impl Tasks for SimTasks {
 pub struct SteppedMember {
     member: SteppedNode,
     clock: SimClock,
+    registry: telemetry::Registry,
 }
 
 impl SteppedMember {
@@ -60,7 +61,7 @@ impl SteppedMember {
         env.tasks = Arc::new(SimTasks(clock.clone()));
         let (registry, options) = (telemetry::Registry::new(), options(Path::new("/data")));
         let member = Box::pin(SteppedNode::start(&env, &registry, &options)).await.unwrap();
-        let mut member = Self { member, clock };
+        let mut member = Self { member, clock, registry };
         while member.node().view().cluster.version().is_none() {
             member.work(&Worker::ALL).await;
         }
@@ -69,6 +70,11 @@ impl SteppedMember {
 
     pub fn node(&self) -> Node {
         self.member.node()
+    }
+
+    /// The metrics as Prometheus text.
+    pub fn metrics(&self) -> String {
+        self.registry.render()
     }
 
     pub fn now(&self) -> Monotonic {

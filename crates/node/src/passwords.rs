@@ -1,0 +1,53 @@
+//! Runs password hashes off the network threads, a few at a time and fairly between connections.
+
+use std::sync::Arc;
+
+use activity::{Cause, Outcome};
+use proto::error::{Error as EtcdError, Status};
+use service::Caller;
+use service::admission::FairQueue;
+
+use crate::state::Context;
+
+/// With this many hashes queued, only connections that have none queued may add one. More could not
+/// finish in time.
+const QUEUED_MAX: usize = 1024;
+
+/// Shares the threads that hash and check passwords, for both APIs.
+pub struct PasswordService {
+    context: Arc<Context>,
+    threads: Arc<FairQueue>,
+}
+
+impl PasswordService {
+    pub(crate) fn new(context: &Arc<Context>) -> Self {
+        let threads = FairQueue::new(context.limits().password_threads);
+        Self { context: Arc::clone(context), threads }
+    }
+
+    /// Runs a bcrypt operation. Once started, it keeps its thread even if the caller leaves.
+    ///
+    /// # Errors
+    /// If the caller's connection has too many queued, or the member has stopped.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        let (threads, connection) = (&self.threads, caller.connection);
+        let permit = if let Some(permit) = threads.try_acquire(connection, 1) {
+            permit
+        } else if threads.waiters() >= QUEUED_MAX && threads.has_backlog(connection) {
+            caller.hold_back(Cause::Logins, Outcome::Refused);
+            return Err(EtcdError::TooManyRequests.into());
+        } else {
+            caller.hold_back(Cause::Logins, Outcome::Delayed);
+            threads.enqueue(connection, 1).await
+        };
+        let done = self.context.blocking(move || {
+            let _permit = permit;
+            work()
+        });
+        done.await.ok_or_else(|| EtcdError::Stopped.into())
+    }
+}

@@ -1,0 +1,133 @@
+//! Sizes the window of proposals in flight.
+//!
+//! A proposal waits behind the whole window, so the window is small. That would limit the throughput
+//! where the time goes to a slow disk or to distant peers, which take no longer for a larger batch.
+//! So, as in TCP Vegas, the window of a member with a backlog doubles for as long as that adds little
+//! latency. It returns to its minimum periodically, to measure the base latency again.
+//!
+//! The caller supplies the time.
+
+use std::time::Duration;
+
+use env::Monotonic;
+
+/// What a proposal costs besides its bytes, for the CPU time that it takes.
+pub(super) const ENTRY_BYTES: usize = 12 << 10;
+/// The window of a backlog: about 370 small proposals, which still makes large batches.
+pub(super) const WINDOW_BYTES_MIN: usize = 4608 << 10;
+/// No backlog begins below this: about 1,100 small proposals.
+pub(super) const BURST_BYTES: usize = 3 * WINDOW_BYTES_MIN;
+const WINDOW_BYTES_MAX: usize = 16 * WINDOW_BYTES_MIN;
+/// The member's memory divided by the largest window.
+const MEMORY_DIVISOR: u64 = 16;
+/// With a lower base latency, the smallest window is no limit on the throughput.
+const SLOW: Duration = Duration::from_millis(15);
+/// A round has at least this many proposals, so that one pause does not decide it.
+const ROUND_PROPOSALS_MIN: u32 = 32;
+/// The window returns to its minimum after this many base latencies, and at least this long.
+const PROBE_LATENCIES: u32 = 50;
+const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(10);
+
+/// The size of the window, and the measurements of the current round.
+#[derive(Debug)]
+pub(super) struct Window {
+    bytes: usize,
+    bytes_max: usize,
+    /// The lowest mean latency of a round since the window was last at its minimum.
+    base: Duration,
+    /// When a larger window returns to the minimum.
+    probe_at: Monotonic,
+    round: Round,
+}
+
+/// The proposals that were admitted and applied since the last decision.
+#[derive(Debug, Default)]
+struct Round {
+    start: Monotonic,
+    cost: usize,
+    proposals: u32,
+    latency: Duration,
+}
+
+impl Window {
+    pub(super) fn new(memory_bytes: u64) -> Self {
+        let bytes_max = usize::try_from(memory_bytes / MEMORY_DIVISOR).unwrap_or(usize::MAX);
+        Self {
+            bytes: WINDOW_BYTES_MIN,
+            bytes_max: bytes_max.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX),
+            base: Duration::ZERO,
+            probe_at: Monotonic::default(),
+            round: Round::default(),
+        }
+    }
+
+    /// The size at `now`.
+    pub(super) fn bytes(&mut self, now: Monotonic) -> usize {
+        if self.bytes > WINDOW_BYTES_MIN && now >= self.probe_at {
+            self.resize(now, WINDOW_BYTES_MIN);
+        }
+        self.bytes
+    }
+
+    /// Records a proposal that had to wait for the window, and has now been applied.
+    pub(super) fn record(&mut self, admitted: Monotonic, now: Monotonic, cost: usize) {
+        let round = &mut self.round;
+        if admitted < round.start {
+            return;
+        }
+        round.cost += cost;
+        round.proposals += 1;
+        round.latency += now.since(admitted);
+        if round.cost < self.bytes || round.proposals < ROUND_PROPOSALS_MIN {
+            return;
+        }
+        let mean = round.latency / round.proposals;
+        if self.bytes == WINDOW_BYTES_MIN {
+            self.base = mean;
+            self.probe_at = now + (mean * PROBE_LATENCIES).max(PROBE_INTERVAL_MIN);
+        }
+        self.base = self.base.min(mean);
+        let has_room = self.base >= SLOW && mean < self.base * 3 / 2;
+        self.resize(now, if has_room { self.bytes * 2 } else { self.bytes / 2 });
+    }
+
+    fn resize(&mut self, now: Monotonic, bytes: usize) {
+        self.bytes = bytes.clamp(WINDOW_BYTES_MIN, self.bytes_max);
+        self.round = Round { start: now, ..Round::default() };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The window's size in multiples of the minimum, after each of `rounds` rounds. `latency_ms`
+    /// maps such a size to the latency.
+    fn sizes(memory_bytes: u64, rounds: usize, latency_ms: fn(u64) -> u64) -> Vec<usize> {
+        let (mut window, mut now) = (Window::new(memory_bytes), Monotonic::default());
+        let round = |_| {
+            let (admitted, bytes) = (now, window.bytes(now));
+            now = now + Duration::from_millis(latency_ms((bytes / WINDOW_BYTES_MIN) as u64));
+            (0..bytes / ENTRY_BYTES).for_each(|_| window.record(admitted, now, ENTRY_BYTES));
+            window.bytes(now) / WINDOW_BYTES_MIN
+        };
+        (0..rounds).map(round).collect()
+    }
+
+    #[test]
+    fn window_stays_small_if_the_latency_is_low_or_grows_with_it() {
+        assert_eq!(sizes(u64::MAX, 4, |_| 10), [1; 4]);
+        assert_eq!(sizes(u64::MAX, 6, |size| 100 * size), [2, 1, 2, 1, 2, 1]);
+    }
+
+    #[test]
+    fn window_grows_on_a_slow_disk_as_far_as_the_memory_allows() {
+        assert_eq!(sizes(u64::MAX, 5, |size| 600 + 15 * size), [2, 4, 8, 16, 16]);
+        assert_eq!(sizes(512 << 20, 5, |_| 600), [2, 4, 7, 7, 7]);
+    }
+
+    #[test]
+    fn large_window_returns_to_the_minimum_periodically() {
+        assert_eq!(sizes(u64::MAX, 53, |_| 200)[49..], [16, 1, 2, 4]);
+    }
+}

@@ -1,0 +1,183 @@
+//! The memory for requests, in two halves.
+//!
+//! A large request needs a *reservation* in the first half before the rest of it is received or
+//! decompressed. Until then, flow control holds its client back.
+//!
+//! The second half is for *held* bytes, which flow control cannot prevent: small requests, the
+//! start of large ones, and uploads that have stalled. Once it is full, the connections that hold
+//! more than an equal share get "too many requests".
+//!
+//! Invariant: a small request touches only its connection's counter, except at a multiple of
+//! [`STEP_BYTES`].
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicIsize, AtomicUsize};
+use std::time::Duration;
+
+use activity::{Activity, Cause, Outcome};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::{FairQueue, Permit};
+use crate::ConnectionId;
+use crate::stream::Boxed;
+
+/// The largest request that needs no reservation.
+pub const SMALL_REQUEST_BYTES: usize = 16 << 10;
+
+/// The member's memory divided by each half.
+const HALF_DIVISOR: u64 = 16;
+const HALF_BYTES_MIN: usize = 16 << 20;
+/// The reservations of one connection take at most a quarter of their half, and at most this. It
+/// also bounds what a connection decompresses in one turn.
+const CONNECTION_RESERVED_BYTES_MAX: usize = 32 << 20;
+/// A connection may always hold this much.
+const CONNECTION_HELD_BYTES_MIN: usize = 64 << 10;
+/// The granularity of the total of held bytes.
+const STEP_BYTES: usize = 16 << 10;
+/// This many large requests can wait for a reservation, each with a full stream window.
+const WAITING_REQUESTS: usize = 2048;
+const STREAM_WINDOW_BYTES_MAX: usize = 256 << 10;
+
+type Sleep = Box<dyn Fn(Duration) -> Boxed<'static, ()> + Send + Sync>;
+
+/// Bounds the memory of the requests that a member receives or serves.
+pub struct RequestBudget {
+    half_bytes: usize,
+    reservations: Arc<FairQueue>,
+    /// The held bytes in steps. Signed, because two threads may update it out of order.
+    steps: AtomicIsize,
+    /// The counters that have at least one step.
+    holders: AtomicIsize,
+    activity: Arc<Activity>,
+    sleep: Sleep,
+}
+
+/// One connection's use of the budget.
+pub(crate) struct Account {
+    budget: Arc<RequestBudget>,
+    connection: ConnectionId,
+    address: Arc<str>,
+    /// Indexed by whether the calls have priority, so that other calls do not get those refused.
+    held: [AtomicUsize; 2],
+    reservable: Arc<Semaphore>,
+}
+
+/// Memory that is set aside for one large request.
+pub(super) struct Reservation {
+    pub(super) bytes: usize,
+    of_budget: Permit,
+    of_connection: Option<OwnedSemaphorePermit>,
+}
+
+impl RequestBudget {
+    /// An eighth of `memory_bytes`. Clients that are held back are counted in `activity`.
+    #[must_use]
+    pub fn new(
+        memory_bytes: u64,
+        activity: Arc<Activity>,
+        sleep: impl Fn(Duration) -> Boxed<'static, ()> + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let half_bytes = usize::try_from(memory_bytes / HALF_DIVISOR).unwrap_or(usize::MAX / 2);
+        let half_bytes = half_bytes.max(HALF_BYTES_MIN);
+        Arc::new(Self {
+            half_bytes,
+            reservations: FairQueue::new(half_bytes),
+            steps: AtomicIsize::new(0),
+            holders: AtomicIsize::new(0),
+            activity,
+            sleep: Box::new(sleep),
+        })
+    }
+
+    /// How much of a request a client may send before it has a reservation.
+    #[must_use]
+    pub fn stream_window(&self) -> u32 {
+        let bytes = self.half_bytes / WAITING_REQUESTS;
+        bytes.clamp(SMALL_REQUEST_BYTES, STREAM_WINDOW_BYTES_MAX) as u32
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.steps.load(Relaxed).max(0).cast_unsigned() * STEP_BYTES
+    }
+
+    fn connection_reserved_bytes(&self) -> usize {
+        (self.half_bytes / 4).min(CONNECTION_RESERVED_BYTES_MAX)
+    }
+}
+
+impl Account {
+    pub(crate) fn new(
+        budget: &Arc<RequestBudget>,
+        connection: ConnectionId,
+        address: Arc<str>,
+    ) -> Self {
+        let reservable = Arc::new(Semaphore::new(budget.connection_reserved_bytes()));
+        let (budget, held) = (Arc::clone(budget), Default::default());
+        Self { budget, connection, address, held, reservable }
+    }
+
+    /// Changes the held bytes of one request. Returns the connection's total.
+    #[inline]
+    pub(super) fn change(&self, has_priority: bool, from: usize, to: usize) -> usize {
+        let change = to.wrapping_sub(from);
+        let before = self.held[usize::from(has_priority)].fetch_add(change, Relaxed);
+        let after = before.wrapping_add(change);
+        let [old, new] = [before, after].map(|bytes| (bytes / STEP_BYTES).cast_signed());
+        if old != new {
+            self.budget.steps.fetch_add(new - old, Relaxed);
+            self.budget.holders.fetch_add(new.signum() - old.signum(), Relaxed);
+        }
+        after
+    }
+
+    /// Whether a connection that holds `bytes` has too much. A newcomer gets its share even if
+    /// earlier connections hold the whole half, so the total can exceed it by 50%.
+    #[inline]
+    pub(super) fn is_too_much(&self, bytes: usize) -> bool {
+        if bytes <= CONNECTION_HELD_BYTES_MIN {
+            return false;
+        }
+        let (total, limit) = (self.budget.held_bytes(), self.budget.half_bytes);
+        let share = || limit / self.budget.holders.load(Relaxed).max(1).cast_unsigned();
+        total > limit && (bytes > share() || total > limit + limit / 2)
+    }
+
+    /// Whether stalled uploads must make room.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.budget.held_bytes() > self.budget.half_bytes / 4 * 3
+    }
+
+    /// Waits for the connection's earlier large requests, and then for its turn.
+    pub(super) async fn reserve(self: Arc<Self>, bytes: usize) -> Reservation {
+        let (queue, connection) = (&self.budget.reservations, Some(self.connection));
+        let permits = bytes.min(self.budget.connection_reserved_bytes()) as u32;
+        let acquire = Arc::clone(&self.reservable).acquire_many_owned(permits);
+        // tokio's budget would make a free permit look like a wait. The semaphore is never closed.
+        let of_connection = tokio::task::coop::unconstrained(acquire).await.ok();
+        let cost = bytes.min(queue.limit());
+        let of_budget = match queue.try_acquire(connection, cost) {
+            Some(permit) => permit,
+            None => queue.enqueue(connection, cost).await,
+        };
+        Reservation { bytes, of_budget, of_connection }
+    }
+
+    pub(super) fn sleep(&self, duration: Duration) -> Boxed<'static, ()> {
+        (self.budget.sleep)(duration)
+    }
+
+    pub(super) fn count(&self, outcome: Outcome) {
+        self.budget.activity.hold_back(&self.address, Cause::Memory, outcome);
+    }
+}
+
+impl Reservation {
+    pub(super) fn shrink_to(&mut self, bytes: usize) {
+        self.bytes = self.bytes.min(bytes);
+        self.of_budget.shrink_to(bytes);
+        if let Some(permit) = &mut self.of_connection {
+            drop(permit.split(permit.num_permits().saturating_sub(bytes)));
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Claims of several connections on a budget of twice 16 MiB, with timers that the test expires.
+
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::Waker;
+
+use activity::{Activity, Cause};
+
+use super::*;
+use crate::admission::RequestBudget;
+use crate::{Method, Remote};
+
+const MIB: usize = 1 << 20;
+
+struct Fixture {
+    budget: Arc<RequestBudget>,
+    activity: Arc<Activity>,
+    /// Each increment expires all timers.
+    ticks: Arc<AtomicU32>,
+}
+
+fn context() -> Context<'static> {
+    Context::from_waker(Waker::noop())
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let activity = Arc::new(Activity::new(Arc::new(env::RealClock::new())));
+        let ticks = Arc::new(AtomicU32::new(0));
+        let clock = Arc::clone(&ticks);
+        let budget = RequestBudget::new(256 << 20, Arc::clone(&activity), move |_| {
+            let (clock, start) = (Arc::clone(&clock), clock.load(Ordering::Relaxed));
+            Box::pin(poll_fn(move |_| match clock.load(Ordering::Relaxed) > start {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }))
+        });
+        Self { budget, activity, ticks }
+    }
+
+    fn connect(&self, address: &str) -> Remote {
+        Remote::new(address).with_budget(&self.budget)
+    }
+
+    fn tick(&self) {
+        self.ticks.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Uploads on four connections that have reserved everything, and have received `bytes` each.
+    fn reserve_all(&self, bytes: usize) -> Vec<Claim> {
+        let upload = |_| {
+            let mut claim = self.connect("uploader").claim(Method::Put);
+            assert!(claim.poll_reserve(4 * MIB, &mut context()).is_ready());
+            claim.hold(bytes).unwrap();
+            claim.watch_upload(&mut context()).unwrap();
+            claim
+        };
+        (0..4).map(upload).collect()
+    }
+}
+
+/// Starts small calls until one is refused.
+fn flood(remote: &Remote) -> Vec<Claim> {
+    let start = || {
+        let mut claim = remote.claim(Method::Put);
+        claim.hold(MIB / 64).is_ok().then_some(claim)
+    };
+    std::iter::from_fn(start).collect()
+}
+
+#[test]
+fn only_the_connection_that_fills_the_budget_is_refused() {
+    let fixture = Fixture::new();
+    let (heavy, light) = (fixture.connect("heavy"), fixture.connect("light"));
+    let calls = flood(&heavy);
+    assert_eq!(calls.len(), 16 * 64);
+    light.claim(Method::Put).hold(MIB).unwrap();
+    heavy.claim(Method::LeaseRevoke).hold(CALL_BYTES).unwrap();
+    let rows = fixture.activity.held_back();
+    let rows: Vec<_> = rows.iter().map(|it| (&*it.client, it.cause, it.refused)).collect();
+    assert_eq!(rows, [("heavy", Cause::Memory, 1)]);
+    drop(calls);
+    assert_eq!(flood(&heavy).len(), 16 * 64);
+}
+
+#[test]
+fn many_connections_hold_a_bounded_total() {
+    let fixture = Fixture::new();
+    let calls: Vec<_> = (0..20).flat_map(|_| flood(&fixture.connect("heavy"))).collect();
+    assert_eq!(calls.len(), 24 * 64 + 18 * 4);
+}
+
+#[test]
+fn one_connection_reserves_only_a_quarter() {
+    let fixture = Fixture::new();
+    let heavy = fixture.connect("heavy");
+    let [mut first, mut second] = [(); 2].map(|()| heavy.claim(Method::Put));
+    assert!(first.poll_reserve(4 * MIB, &mut context()).is_ready());
+    assert!(second.poll_reserve(MIB, &mut context()).is_pending());
+    let mut other = fixture.connect("other").claim(Method::Put);
+    assert!(other.poll_reserve(4 * MIB, &mut context()).is_ready());
+    first.settle(3 * MIB).unwrap();
+    assert!(second.poll_reserve(MIB, &mut context()).is_ready());
+}
+
+#[test]
+fn stalled_upload_loses_its_reservation_and_waits_when_it_continues() {
+    let fixture = Fixture::new();
+    let mut uploads = fixture.reserve_all(MIB);
+    let mut next = fixture.connect("next").claim(Method::Put);
+    assert!(next.poll_reserve(4 * MIB, &mut context()).is_pending());
+    uploads[1..].iter_mut().for_each(|claim| claim.hold(2 * MIB).unwrap());
+    fixture.tick();
+    uploads.iter_mut().for_each(|claim| claim.watch_upload(&mut context()).unwrap());
+    assert!(!uploads[0].is_reserving() && uploads[1].is_reserving());
+    assert!(next.poll_reserve(4 * MIB, &mut context()).is_ready());
+    uploads[0].hold(MIB + 1).unwrap();
+    assert!(uploads[0].poll_reserve(4 * MIB, &mut context()).is_pending());
+}
+
+#[test]
+fn stalled_uploads_fail_only_while_memory_is_short() {
+    let fixture = Fixture::new();
+    let mut uploads = fixture.reserve_all(4 * MIB);
+    for interval in 1..=2 * STALLED_INTERVALS {
+        fixture.tick();
+        let results = uploads.iter_mut().map(|claim| claim.watch_upload(&mut context()));
+        let failed = results.filter(Result::is_err).count();
+        assert_eq!(failed, usize::from(interval >= STALLED_INTERVALS), "{interval}");
+    }
+}
+
+#[test]
+fn call_that_is_served_for_long_loses_its_reservation() {
+    let fixture = Fixture::new();
+    let mut claim = fixture.connect("locker").claim(Method::Lock);
+    assert!(claim.poll_reserve(MIB, &mut context()).is_ready());
+    claim.settle(MIB).unwrap();
+    claim.watch_service(&mut context());
+    assert_eq!((claim.is_reserving(), claim.held), (true, 0));
+    fixture.tick();
+    claim.watch_service(&mut context());
+    assert_eq!((claim.is_reserving(), claim.held), (false, MIB));
+}
