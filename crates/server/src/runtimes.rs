@@ -8,6 +8,10 @@ use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
+/// A busy client thread looks for input after this many task polls. A poll is a whole turn of a
+/// connection, so with tokio's 61 a new request would wait for thousands of others to be served.
+const EVENT_INTERVAL: u32 = 5;
+
 /// The two runtimes of an instance.
 pub struct Runtimes {
     /// Serves clients and runs the member's background tasks.
@@ -25,6 +29,7 @@ impl Runtimes {
         Ok(Self {
             clients: Builder::new_multi_thread()
                 .thread_stack_size(node::THREAD_STACK_BYTES)
+                .event_interval(EVENT_INTERVAL)
                 .enable_all()
                 .build()?,
             peers: Builder::new_multi_thread()
