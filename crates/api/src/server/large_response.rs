@@ -20,9 +20,12 @@ use crate::server::Server;
 use crate::server::read::read_error;
 use crate::server::response_budget::{MEDIUM_BYTES_MAX, PLACE_BYTES};
 
-const CHUNK_BYTES: usize = PLACE_BYTES / 4;
-/// How often a response moves to the newest view, and the pause after which it returns its cache.
-const FOLLOW_INTERVAL: Duration = Duration::from_secs(2);
+const CHUNK_BYTES: usize = PLACE_BYTES / 8;
+/// How often a response moves to the newest view. Together, the responses may pin the write buffers
+/// of this long a time.
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause after which a response returns its cache.
+const CACHED_IDLE_MAX: Duration = Duration::from_secs(2);
 /// How long a response without progress may pin a view, which keeps the database from reusing
 /// pages.
 const PINNED_IDLE_MAX: Duration = Duration::from_secs(60);
@@ -85,7 +88,7 @@ impl Server {
                 outcome => return outcome.map_err(|error| read_error(&self.node, error)),
             }
             let waiting = self.responses.places(connection, PLACE_BYTES);
-            let waited = wait(waiting, || draft.follow(&self.node.view().read)).await;
+            let waited = wait(waiting, |_| draft.follow(&self.node.view().read)).await;
             place = Some(waited.ok_or_else(|| Origin::Write.abandoned())?);
         }
     }
@@ -137,8 +140,10 @@ impl Server {
     ) -> Result<(), Error> {
         let mut followed = Instant::now();
         while !response.is_finished() {
-            let paused = || {
-                response.release();
+            let paused = |idle| {
+                if idle == CACHED_IDLE_MAX {
+                    response.release();
+                }
                 response.follow(&self.node.view().read)
             };
             let slot = wait(slots.reserve(), paused).await.ok_or_else(|| origin.abandoned())?;
@@ -166,16 +171,19 @@ impl Server {
     }
 }
 
-/// Waits for `event`, and calls `follow` at intervals meanwhile. Returns `None` if `follow` returns
-/// false after [`PINNED_IDLE_MAX`].
-async fn wait<T>(event: impl Future<Output = T>, mut follow: impl FnMut() -> bool) -> Option<T> {
+/// Waits for `event`, and meanwhile calls `follow` with each multiple of [`FOLLOW_INTERVAL`] that
+/// has passed. Returns `None` if `follow` returns false after [`PINNED_IDLE_MAX`].
+async fn wait<T>(
+    event: impl Future<Output = T>,
+    mut follow: impl FnMut(Duration) -> bool,
+) -> Option<T> {
     let (mut event, mut idle) = (pin!(event), Duration::ZERO);
     loop {
         if let Ok(value) = timeout(FOLLOW_INTERVAL, &mut event).await {
             return Some(value);
         }
         idle += FOLLOW_INTERVAL;
-        if !follow() && idle >= PINNED_IDLE_MAX {
+        if !follow(idle) && idle >= PINNED_IDLE_MAX {
             return None;
         }
     }
