@@ -6,6 +6,7 @@ mod console;
 mod doctor;
 mod inspect;
 mod live_top;
+mod memory;
 
 use std::path::PathBuf;
 
