@@ -19,7 +19,7 @@ pub type Reached = [u64; MARKS.len()];
 pub const ARE_COUNTED: bool = cfg!(feature = "planted-bugs");
 
 /// All coverage marks, sorted.
-pub const MARKS: [&str; 20] = [
+pub const MARKS: [&str; 23] = [
     "apply: the write buffer is full",
     "compaction: found unfinished at a start",
     "compaction: the index is done in slices",
@@ -32,7 +32,10 @@ pub const MARKS: [&str; 20] = [
     "quota: no room for a proposal",
     "quota: refused under the alarm",
     "raft: a follower's window is full",
+    "raft: a leader change loses a proposal",
+    "raft: a slow leader hands over",
     "raft: entries are read from the log",
+    "raft: the leader's exit is noticed",
     "raft: too many bytes are not stored",
     "snapshot: installed during a compaction",
     "watch: a response is split",

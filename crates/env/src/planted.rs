@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 54] = [
+pub const BUGS: [Bug; 55] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -129,6 +129,7 @@ pub const BUGS: [Bug; 54] = [
     bug("progress-before-events", "#15220", "progress notifications are sent to unsynced watchers"),
     bug("promotion-not-stored", "#19557", "a promoted learner is a learner again after a restart"),
     bug("promotion-unchecked", "#11640", "a promotion may cost the quorum"),
+    bug("proposed-again", "oxetcd", "a write that went to the old leader is proposed again"),
     bug("quota-ignores-nested", "#22139", "puts in nested txns do not count against the quota"),
     bug("range-decides-txn", "#18667", "a txn fails only on the member that awaits its response"),
     bug(

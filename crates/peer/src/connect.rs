@@ -25,7 +25,7 @@ use crate::lookup::LOOKUPS;
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The delay before the next address is dialed in parallel.
+/// How long a dial may be pending before the next address is dialed in parallel.
 const DIAL_STAGGER: Duration = Duration::from_millis(250);
 
 /// The byte stream of a connection.
@@ -133,21 +133,21 @@ async fn dial(addresses: Vec<SocketAddr>, source: Option<IpAddr>) -> io::Result<
     if let [address] = addresses[..] {
         return connect_from(source, address).await;
     }
-    let mut attempts = JoinSet::new();
-    for (position, address) in (0..).zip(addresses) {
-        attempts.spawn(async move {
-            tokio::time::sleep(DIAL_STAGGER * position).await;
-            connect_from(source, address).await
-        });
-    }
+    let (mut addresses, mut attempts) = (addresses.into_iter(), JoinSet::new());
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "no such host");
-    while let Some(attempt) = attempts.join_next().await {
-        match attempt.map_err(io::Error::other) {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) | Err(error) => failure = error,
+    loop {
+        if let Some(address) = addresses.next() {
+            attempts.spawn(connect_from(source, address));
+        }
+        let Ok(attempt) = tokio::time::timeout(DIAL_STAGGER, attempts.join_next()).await else {
+            continue;
+        };
+        match attempt.map(|attempt| attempt.map_err(io::Error::other).flatten()) {
+            Some(Ok(stream)) => return Ok(stream),
+            Some(Err(error)) => failure = error,
+            None => return Err(failure),
         }
     }
-    Err(failure)
 }
 
 async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {

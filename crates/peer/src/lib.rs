@@ -18,6 +18,7 @@ mod chunks;
 pub mod client;
 mod client_pool;
 mod connect;
+mod exits;
 mod frame;
 mod headers;
 mod http_pool;

@@ -10,6 +10,11 @@ pub const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval between attempts to open a stream.
 pub const REDIAL_INTERVAL: Duration = Duration::from_millis(100);
+/// The first interval between attempts to reopen a lost stream. It doubles up to
+/// [`REDIAL_INTERVAL`].
+pub const FIRST_REDIAL_INTERVAL: Duration = Duration::from_millis(5);
+/// For how long after the loss of a stream a refused dial is reported as the peer's exit.
+pub const EXIT_REPORT_PERIOD: Duration = Duration::from_secs(1);
 /// The interval between probes of a peer. Shorter than [`STREAM_TIMEOUT`], after which Go closes
 /// idle connections.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(4);

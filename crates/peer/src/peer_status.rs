@@ -1,6 +1,7 @@
 //! The state that all connections to one member share: its URLs, whether it is active, and its
 //! credits.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ pub(crate) struct PeerStatus {
     activity: Mutex<Activity>,
     /// The time that the last probe of each route took; `None` if it failed.
     round_trips: Mutex<[Option<Duration>; 2]>,
+    /// The number of open streams that the member has dialed.
+    pub(crate) outgoing_streams: AtomicUsize,
     pub(crate) credits: Credits,
     pub(crate) sent_bytes: Counter,
     pub(crate) received_bytes: Counter,
@@ -65,6 +68,7 @@ impl PeerStatus {
             urls: Mutex::new(Urls { list: urls, picked: 0 }),
             activity: Mutex::new(Activity::Inactive),
             round_trips: Mutex::default(),
+            outgoing_streams: AtomicUsize::new(0),
             credits: Credits::new(),
             sent_bytes,
             received_bytes,
@@ -105,6 +109,10 @@ impl PeerStatus {
 
     pub(crate) fn round_trips(&self) -> MutexGuard<'_, [Option<Duration>; 2]> {
         self.round_trips.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn has_outgoing_stream(&self) -> bool {
+        self.outgoing_streams.load(Ordering::Relaxed) > 0
     }
 
     pub(crate) fn is_active(&self) -> bool {

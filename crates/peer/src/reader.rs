@@ -1,7 +1,9 @@
 //! The receiving side of a stream. This member opens the stream, and reopens it whenever it breaks.
 
+use std::io::ErrorKind;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
@@ -19,7 +21,9 @@ use crate::frame;
 use crate::headers::{self, Incompatible};
 use crate::http_pool::full_body;
 use crate::inbound::Refused;
-use crate::limits::{REDIAL_INTERVAL, RESPONSE_BYTES_MAX};
+use crate::limits::{
+    EXIT_REPORT_PERIOD, FIRST_REDIAL_INTERVAL, REDIAL_INTERVAL, RESPONSE_BYTES_MAX,
+};
 use crate::message_stream::{self, is_link_heartbeat};
 use crate::peer_status::{Failure, PeerStatus};
 use crate::stream_kind::StreamKind;
@@ -55,6 +59,14 @@ enum DialError {
     Status(u16),
 }
 
+impl DialError {
+    /// Whether nothing listens at the peer's address.
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Exchange(connect::Error::Connect { source, .. })
+            if source.kind() == ErrorKind::ConnectionRefused)
+    }
+}
+
 /// Why reading a stream stopped.
 #[derive(Debug, thiserror::Error)]
 enum ReadError {
@@ -73,11 +85,14 @@ enum ReadError {
 /// Keeps a stream open. Returns when the inbound queue is stopped, or when the peer reports that
 /// this member was removed.
 pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
-    let mut attempts = tokio::time::interval(REDIAL_INTERVAL);
-    attempts.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let failure = |action| Failure { source: kind.name(), action };
+    let shared = &peer_status.shared;
+    let (mut next_dial, mut interval) = (tokio::time::sleep(Duration::ZERO), REDIAL_INTERVAL);
+    let mut lost_at = None;
     loop {
-        attempts.tick().await;
+        next_dial.await;
+        let dialed_at = shared.now();
+        (next_dial, interval) = (tokio::time::sleep(interval), REDIAL_INTERVAL.min(2 * interval));
         let stream = match dial(&peer_status, kind).await {
             Ok(stream) => stream,
             Err(DialError::Unsupported) => continue,
@@ -86,6 +101,11 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
                 // Removal is permanent, so no retry can succeed.
                 if matches!(error, DialError::Removed) {
                     return;
+                }
+                let is_recent =
+                    lost_at.is_some_and(|at| shared.now().since(at) < EXIT_REPORT_PERIOD);
+                if is_recent && error.is_refusal() && !peer_status.has_outgoing_stream() {
+                    shared.exits.report(peer_status.id);
                 }
                 continue;
             }
@@ -98,6 +118,11 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
             "established TCP streaming connection with remote peer"
         );
         let error = read(&peer_status, kind, stream).await;
+        lost_at = Some(shared.now());
+        // An exiting process may close its listener last, so the first dial can be inconclusive.
+        if shared.now().since(dialed_at) >= REDIAL_INTERVAL {
+            interval = FIRST_REDIAL_INTERVAL;
+        }
         tracing::warn!(
             "stream-reader-type" = %kind,
             "local-member-id" = %peer_status.shared.local,

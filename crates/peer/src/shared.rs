@@ -17,6 +17,7 @@ use types::{ClusterId, MemberId};
 
 use crate::address::PeerUrl;
 use crate::connect::Connector;
+use crate::exits::Exits;
 use crate::headers;
 use crate::inbound::{Credits, Inbox};
 use crate::limits;
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     pub(crate) statistics: OnceLock<Arc<Statistics>>,
     pub(crate) inbox: Arc<Inbox>,
+    pub(crate) exits: Exits,
     pub(crate) runtime: Handle,
     /// The credits that all senders other than peers share.
     pub(crate) unknown_senders: Credits,
@@ -74,6 +76,7 @@ impl Shared {
             metrics: Metrics::new(&options.registry),
             statistics: OnceLock::new(),
             inbox,
+            exits: Exits::default(),
             runtime: Handle::current(),
             unknown_senders: Credits::new(),
             snapshots_sent: Arc::new(Semaphore::new(limits::SNAPSHOTS_SENT_MAX)),

@@ -198,6 +198,7 @@ impl StreamBody {
         let mut heartbeat = tokio::time::interval(writer.heartbeat_interval());
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         heartbeat.reset();
+        writer.peer_status.outgoing_streams.fetch_add(1, Ordering::Relaxed);
         Self { writer, attachment, encoder, out: Chunks::default(), heartbeat }
     }
 
@@ -253,6 +254,7 @@ impl Body for StreamBody {
 
 impl Drop for StreamBody {
     fn drop(&mut self) {
+        self.writer.peer_status.outgoing_streams.fetch_sub(1, Ordering::Relaxed);
         self.writer.fail(&self.attachment, "connection closed");
     }
 }

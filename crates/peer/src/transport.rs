@@ -22,7 +22,7 @@ use crate::statistics::Statistics;
 
 /// Exchanges raft messages with peers. Clones share the same transport.
 ///
-/// No method waits for a peer. All but [`serve`](Self::serve) may be called from any thread.
+/// No method blocks on a peer. All but [`serve`](Self::serve) may be called from any thread.
 #[derive(Clone)]
 pub struct Transport {
     shared: Arc<Shared>,
@@ -76,6 +76,13 @@ impl Transport {
     #[must_use]
     pub fn active_since(&self, id: MemberId) -> Option<Monotonic> {
         self.members.peer(id)?.active_since()
+    }
+
+    /// Waits for a peer whose process seems to have exited: its streams in both directions have
+    /// closed, and its address refuses connections. A firewall can look the same. A peer is
+    /// reported repeatedly for up to a second. Cancel safe.
+    pub async fn next_exit(&self) -> MemberId {
+        self.shared.exits.next().await
     }
 
     /// The shorter round-trip time of a peer's last two probes; `None` if both failed.

@@ -18,7 +18,7 @@
 //! - Messages from the network are validated and never cause a panic.
 //! - Entry payloads may be evicted from memory and read back on demand ([`LogRead`]).
 //! - A follower's unpersisted entries are bounded in size.
-//! - A leader can step down when its WAL writer hangs.
+//! - A leader can step down when its WAL writer hangs. It then names a successor.
 //! - A sole voter confirms reads only after the first commit of its term, and a leader that was
 //!   removed confirms none on its own.
 //! - Vote requests wait for the log. A `MsgVote` is sent only after the candidate's new term, its

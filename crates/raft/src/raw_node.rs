@@ -431,6 +431,14 @@ impl<S: Storage> RawNode<S> {
         self.raft.log.last_index()
     }
 
+    /// The highest index that member `id` is known to have persisted. `None` for an unknown member,
+    /// and unless this member leads.
+    #[must_use]
+    pub fn match_index(&self, id: MemberId) -> Option<Index> {
+        let progress = self.raft.tracker.get(id).filter(|_| self.raft.role == Role::Leader)?;
+        Some(progress.matched)
+    }
+
     /// The first index after the last compaction or snapshot.
     #[must_use]
     pub fn first_index(&self) -> Index {

@@ -19,6 +19,9 @@ const PIECE: usize = 64 << 10;
 /// A snapshot's sender learns within this time that the receiving process has exited.
 const RESET_MAX: Duration = Duration::from_secs(1);
 
+/// The time between two refused dials.
+const REDIAL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// A snapshot whose bytes have arrived.
 struct Transfer {
     from: Owner,
@@ -40,6 +43,25 @@ impl Sim {
     pub(crate) fn notify(&self, owner: Owner, incoming: Incoming) {
         if let Some(node) = self.node_of(owner) {
             node.receive(incoming);
+        }
+    }
+
+    /// Lets the other members notice that a process has exited, if its host can still reach them.
+    pub(crate) fn close_sockets(&self, number: usize) {
+        let is_linked = |other| !self.net.is_cut(number, other) && !self.net.is_cut(other, number);
+        for other in (0..self.machines.len()).filter(|other| is_linked(*other)) {
+            self.refuse_dial(other, number);
+        }
+    }
+
+    /// Reports to a member that its streams with `peer` have closed and its dials are refused. Like
+    /// the real transport, repeats the report.
+    pub(crate) fn refuse_dial(&self, number: usize, peer: usize) {
+        let Some(id) = self.machines[peer].id.filter(|_| number != peer) else { return };
+        let owner = self.machines[number].owner();
+        for redial in [Duration::ZERO, REDIAL_INTERVAL] {
+            let wait = redial + self.net.latency();
+            self.kernel.after(wait, move |sim| sim.notify(owner, Incoming::Exited(id)));
         }
     }
 

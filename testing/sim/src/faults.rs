@@ -35,7 +35,7 @@ pub struct Faults {
     pub error: u64,
     /// A member is defragmented, or leadership is transferred.
     pub maintenance: u64,
-    /// The current leader is killed or muted.
+    /// The current leader is killed, muted or frozen, or seems to have exited.
     pub leader: u64,
     /// The membership changes.
     pub members: u64,
@@ -86,6 +86,10 @@ pub struct FaultCounts {
     pub leader_kills: u64,
     /// Leaders whose outgoing links were cut while responses to them were in flight.
     pub muted_leaders: u64,
+    /// Leaders that were frozen for several election timeouts.
+    pub frozen_leaders: u64,
+    /// Running leaders that seemed to some members to have exited.
+    pub refused_dials: u64,
     /// Requested membership changes.
     pub changes: u64,
     /// Requested downgrades.

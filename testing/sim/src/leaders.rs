@@ -24,14 +24,33 @@ const READ_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Injects a fault into the current leader, and possibly its successors.
 pub(crate) fn inject(sim: &mut Sim, rng: &mut SeededRng) {
-    if rng.below(2) == 0 {
-        kill_leaders(sim, 1 + rng.below(KILLS_MAX), rng)
-    } else {
-        mute_leader(sim, rng)
+    match rng.below(6) {
+        0 | 1 => kill_leaders(sim, 1 + rng.below(KILLS_MAX), rng),
+        2 | 3 => mute_leader(sim, rng),
+        4 => freeze_leader(sim, rng),
+        _ => refuse_dials(sim, rng),
     }
 }
 
-fn leader(sim: &Sim) -> Option<usize> {
+/// Freezes the leader for long enough that it is replaced while proposals to it are queued.
+fn freeze_leader(sim: &mut Sim, rng: &mut SeededRng) {
+    let Some(number) = leader(sim) else { return };
+    sim.injected.frozen_leaders += 1;
+    sim.pause(number, Duration::from_millis(2000 + rng.below(4000)));
+}
+
+/// Makes some members take a running leader for exited, as a firewall that rejects them would.
+fn refuse_dials(sim: &mut Sim, rng: &mut SeededRng) {
+    let Some(number) = leader(sim) else { return };
+    sim.injected.refused_dials += 1;
+    let refused = rng.next_u64();
+    for other in (0..sim.machines.len()).filter(|other| refused >> other & 1 == 1) {
+        sim.refuse_dial(other, number);
+    }
+}
+
+/// The machine of a member that considers itself the leader.
+pub(crate) fn leader(sim: &Sim) -> Option<usize> {
     let all = sim.servers.all();
     Some(all.iter().find(|handle| handle.node.raft().is_leader)?.number)
 }

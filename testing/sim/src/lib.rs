@@ -18,6 +18,7 @@ mod delivery;
 mod disks;
 mod env_vars;
 mod executor;
+mod failover;
 mod faults;
 mod forced_cluster;
 #[cfg(feature = "planted-bugs")]
@@ -25,6 +26,7 @@ mod hunt;
 mod images;
 mod kernel;
 mod leaders;
+mod load;
 mod machine;
 mod majority;
 mod members;
@@ -48,6 +50,8 @@ mod shared_faults;
 mod sim;
 mod summary;
 mod tasks;
+#[cfg(test)]
+mod testing;
 mod trace;
 mod versions;
 

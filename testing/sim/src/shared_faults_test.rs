@@ -1,35 +1,14 @@
 //! Clusters with the default timeouts and limits under faults of all members, in virtual time.
 
-use node::{Limits, Options};
+use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use simenv::Operation;
 
 use super::*;
-use crate::plan::QUOTA;
-use crate::trace::Lines;
+use crate::leaders::leader;
+use crate::load::LEASE_TTL;
+use crate::testing::{cluster, cluster_with};
 
 const SYNCS: [Duration; 2] = [SLOW_SYNC, Duration::from_secs(3)];
-
-fn cluster_with(members: usize, configure: impl Fn(&mut Options)) -> Sim {
-    let mut plan = Plan { members, spares: 0, ..Plan::of(1) };
-    let flags = &mut plan.flags;
-    (flags.pre_vote, flags.checks) = (true, Options::default().checks);
-    (flags.snapshot_count, flags.catchup_entries) = (10_000, 5000);
-    (flags.quota, flags.limits, flags.segment_bytes) = (QUOTA, Limits::default(), 1 << 20);
-    let mut options = plan.options();
-    options.iter_mut().for_each(configure);
-    let mut sim = Sim::new(crate::number("OXETCD_SEED", 1), options, Lines::Last(0));
-    (0..members).for_each(|number| sim.start(number, 0, 0));
-    wait_until_all_serve(&mut sim).unwrap();
-    sim
-}
-
-fn cluster(members: usize) -> Sim {
-    cluster_with(members, |_| {})
-}
-
-fn leader(sim: &Sim) -> Option<usize> {
-    nodes(sim).iter().position(|node| node.raft().is_leader)
-}
 
 #[test]
 fn slow_syncs_on_all_members_fail_no_request() {

@@ -417,7 +417,7 @@ impl Sim {
             self.oracles.report(format!("{name} {reason}"));
         }
         self.exits.failures += 1;
-        self.drop_process(number);
+        self.drop_process(number, Exit::Killed);
         let disk = self.machines[number].disk.killed_at(self.kernel.now());
         let now = self.kernel.now();
         self.machines[number].set_disk(disk, now);
@@ -460,7 +460,7 @@ impl Sim {
             Exit::Killed => self.exits.kills += 1,
             Exit::PowerCut => self.exits.power_cuts += 1,
         }
-        self.drop_process(number);
+        self.drop_process(number, how);
         let mut rng = self.kernel.rng();
         let disk = &self.machines[number].disk;
         let disk = match how {
@@ -513,7 +513,7 @@ impl Sim {
         self.exits.stops += 1;
         let name = self.machines[number].name();
         self.kernel.trace(&name, format_args!("stops, applied {applied}"));
-        self.drop_process(number);
+        self.drop_process(number, Exit::Killed);
         self.machines[number].set_disk(disk, now);
     }
 
@@ -524,7 +524,10 @@ impl Sim {
         self.machines[number].set_disk(disk, self.kernel.now());
     }
 
-    fn drop_process(&mut self, number: usize) {
+    fn drop_process(&mut self, number: usize, how: Exit) {
+        if how == Exit::Killed && self.servers.get(number).is_some() {
+            self.close_sockets(number);
+        }
         let owner = self.machines[number].owner();
         self.net.set_up(number, false);
         self.servers.unregister(number);

@@ -145,9 +145,9 @@ impl Counts {
 
     /// All counters with their names.
     #[must_use]
-    pub const fn named(&self) -> [(&'static str, u64); 65] {
-        let Self { exits, injected, traffic, compared, checked, tally, .. } = self;
-        [
+    pub fn named(&self) -> Vec<(&'static str, u64)> {
+        let Self { exits, traffic, compared, checked, tally, .. } = self;
+        let mut all = vec![
             ("steps", self.steps),
             ("calls completed", self.completed),
             ("responses lost", self.lost_responses),
@@ -174,27 +174,6 @@ impl Counts {
             ("crashes: in start-up", exits.in_start),
             ("crashes: disk failed", exits.failures),
             ("stops", exits.stops),
-            ("faults: all lose power", injected.power_all),
-            ("faults: pause", injected.stalls),
-            ("faults: cut", injected.cuts),
-            ("faults: bad network", injected.bad_networks),
-            ("faults: slow disk", injected.slow_disks),
-            ("faults: disk error", injected.disk_errors),
-            ("faults: full disk", injected.full_disks),
-            ("faults: partial write", injected.half_writes),
-            ("faults: unreadable disk", injected.read_errors),
-            ("faults: wall clock jump", injected.jumps),
-            ("faults: clock drift", injected.drifts),
-            ("faults: loss of all data", injected.wipes),
-            ("faults: corrupted file", injected.corruptions),
-            ("requested: defragmentation", injected.defragmentations),
-            ("requested: leadership transfer", injected.moves),
-            ("faults: leader killed", injected.leader_kills),
-            ("faults: leader muted", injected.muted_leaders),
-            ("requested: membership change", injected.changes),
-            ("requested: downgrade", injected.downgrades),
-            ("restarts at another version", injected.version_changes),
-            ("majorities restored alone", injected.majority_recoveries),
             ("messages sent", traffic.sent),
             ("messages dropped", traffic.dropped),
             ("messages over a cut", traffic.cut),
@@ -213,6 +192,37 @@ impl Counts {
             ("outcomes unknown", checked.unknown),
             ("outcomes unknown, found applied", checked.unknown_applied),
             ("compared: lease permissions", tally.lease_permissions_checked),
+        ];
+        all.extend(self.named_faults());
+        all
+    }
+
+    fn named_faults(&self) -> Vec<(&'static str, u64)> {
+        let injected = &self.injected;
+        vec![
+            ("faults: all lose power", injected.power_all),
+            ("faults: pause", injected.stalls),
+            ("faults: cut", injected.cuts),
+            ("faults: bad network", injected.bad_networks),
+            ("faults: slow disk", injected.slow_disks),
+            ("faults: disk error", injected.disk_errors),
+            ("faults: full disk", injected.full_disks),
+            ("faults: partial write", injected.half_writes),
+            ("faults: unreadable disk", injected.read_errors),
+            ("faults: wall clock jump", injected.jumps),
+            ("faults: clock drift", injected.drifts),
+            ("faults: loss of all data", injected.wipes),
+            ("faults: corrupted file", injected.corruptions),
+            ("requested: defragmentation", injected.defragmentations),
+            ("requested: leadership transfer", injected.moves),
+            ("faults: leader killed", injected.leader_kills),
+            ("faults: leader muted", injected.muted_leaders),
+            ("faults: leader frozen", injected.frozen_leaders),
+            ("faults: dials refused", injected.refused_dials),
+            ("requested: membership change", injected.changes),
+            ("requested: downgrade", injected.downgrades),
+            ("restarts at another version", injected.version_changes),
+            ("majorities restored alone", injected.majority_recoveries),
         ]
     }
 }

@@ -36,17 +36,22 @@ impl ClusterService {
                     return Err(EtcdError::NotLeader.into());
                 }
                 self.state.wait_for_leader().await;
+                let (leader, settings) = (self.state.raft_status().leader, self.context.settings());
                 for url in self.state.leader_urls() {
-                    let (token, timeout) = (token.clone(), self.context.settings().request_timeout);
-                    match peer_api::client::promote(
-                        self.context.network(),
-                        &url,
-                        id,
-                        token,
-                        timeout,
-                    )
-                    .await
-                    {
+                    let (network, timeout) = (self.context.network(), settings.request_timeout);
+                    let forwarded =
+                        peer_api::client::promote(network, &url, id, token.clone(), timeout);
+                    // A deposed leader responds soon, unless it is frozen.
+                    let deposed = async {
+                        self.state.leader_leaves(leader).await;
+                        self.context.sleep(2 * settings.election).await;
+                    };
+                    let response = tokio::select! {
+                        biased;
+                        response = forwarded => response,
+                        () = deposed => return Err(EtcdError::TimeoutDueToLeaderFail.into()),
+                    };
+                    match response {
                         Ok(members) => return Ok(members),
                         Err(failure) => {
                             if let Some(refusal) = failure.promotion_refusal() {

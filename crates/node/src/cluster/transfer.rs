@@ -1,11 +1,13 @@
 //! Leadership transfer.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use proto::error::{Error as EtcdError, Status};
 use types::MemberId;
 
 use super::ClusterService;
+use crate::options::Settings;
 
 impl ClusterService {
     /// Transfers leadership to `to` and waits until it has taken over.
@@ -40,25 +42,28 @@ impl ClusterService {
         }
     }
 
-    /// Transfers leadership to the longest-connected voter, if this member leads. Called before
-    /// shutdown, so that the cluster is not left without a leader.
+    /// Transfers leadership to the connected voter with the longest log, if this member leads.
+    /// Called before shutdown, so that the cluster is not left without a leader.
     pub async fn transfer_leadership(&self) {
-        if !self.state.raft_status().is_leader {
+        let Settings { tick, election, .. } = *self.context.settings();
+        let Ok(Ok(Some(progress))) = self.context.timeout(election, self.raft.progress()).await
+        else {
             return;
-        }
-        let view = self.state.view();
-        let me = self.context.member_id();
+        };
+        let (view, me) = (self.state.view(), self.context.member_id());
         let peers = self.peers.transport();
-        let connected = view
-            .cluster
-            .voters()
-            .filter(|voter| voter.id != me)
-            .filter_map(|voter| peers.active_since(voter.id).map(|since| (since, voter.id)));
-        let Some((_, to)) = connected.min() else { return };
+        let connected = progress.into_iter().filter_map(|(id, matched)| {
+            view.cluster.member(id).filter(|member| id != me && !member.is_learner)?;
+            Some((Reverse(matched), peers.active_since(id)?, id))
+        });
+        let Some((_, _, to)) = connected.min() else { return };
         // Raft aborts a transfer after one election timeout.
-        if let Err(error) = self.move_leader_within(to, 2 * self.context.settings().election).await
-        {
-            tracing::warn!(%error, "failed to transfer leadership");
+        if let Err(error) = self.move_leader_within(to, 2 * election).await {
+            return tracing::warn!(%error, "failed to transfer leadership");
         }
+        // Followers may have sent proposals here just before they learned of the transfer. This
+        // member forwards them, and the read index request follows them on the same stream.
+        self.context.sleep(tick).await;
+        let _ = self.context.timeout(election, self.raft.confirm_leader()).await;
     }
 }

@@ -88,7 +88,7 @@ impl LeaseService {
                         Forwarded::Retry => {}
                     }
                 }
-                self.context.sleep(RETRY_INTERVAL).await;
+                self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
             }
         };
         self.raft.with_request_timeout(attempts).await
@@ -136,17 +136,12 @@ impl LeaseService {
         leader: MemberId,
         result: impl Future<Output = Result<T, PeerError>>,
     ) -> Forwarded<T> {
-        let mut leadership = self.state.watch_leadership();
         let result = async {
             // The semaphore is never closed.
             let _permit = self.renewals.acquire().await;
             Forwarded::of(result.await)
         };
-        tokio::select! {
-            biased;
-            result = result => result,
-            _ = leadership.wait_for(|now| now.leader != leader) => Forwarded::Retry,
-        }
+        self.state.while_led_by(leader, result).await.unwrap_or(Forwarded::Retry)
     }
 
     /// Renews a lease as the leader. The lease is renewed before leadership is confirmed, so that
@@ -231,13 +226,7 @@ impl LeaseService {
 
     /// Awaits `done` for as long as this member considers itself the leader.
     async fn while_leading<T>(&self, done: impl Future<Output = T>) -> Result<T, LeaseError> {
-        let mut leadership = self.state.watch_leadership();
-        let me = self.context.member_id();
-        tokio::select! {
-            biased;
-            done = done => Ok(done),
-            _ = leadership.wait_for(|now| now.leader != me) => Err(LeaseError::NotPrimary),
-        }
+        self.state.while_led_by(self.context.member_id(), done).await.ok_or(LeaseError::NotPrimary)
     }
 
     async fn clear_checkpoint(&self, id: LeaseId) -> Result<(), Status> {
@@ -288,6 +277,7 @@ impl LeaseService {
                 }
                 self.state.wait_for_leader().await;
                 check(&self.state.view())?;
+                let leader = self.state.raft_status().leader;
                 for url in self.state.leader_urls() {
                     let forwarded = peer_api::client::lease_time_to_live(
                         self.context.network(),
@@ -295,7 +285,8 @@ impl LeaseService {
                         request,
                         self.context.settings().request_timeout,
                     );
-                    match Forwarded::of(forwarded.await) {
+                    let forwarded = self.state.while_led_by(leader, forwarded).await;
+                    match forwarded.map_or(Forwarded::Retry, Forwarded::of) {
                         Forwarded::Response(result) => {
                             // The keys and their permissions may both have changed since the check,
                             // so catch up with the leader.
@@ -309,7 +300,7 @@ impl LeaseService {
                         Forwarded::Retry => {}
                     }
                 }
-                self.context.sleep(RETRY_INTERVAL).await;
+                self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
             }
         };
         self.raft.with_request_timeout(attempts).await

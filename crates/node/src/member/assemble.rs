@@ -22,7 +22,9 @@ use crate::options::Options;
 use crate::peer_api::Identity;
 use crate::pipeline::apply::{ApplyCore, ApplyDriver};
 use crate::pipeline::commit::{CommitCore, CommitDriver};
-use crate::pipeline::raft::{READ_RETRY_INTERVAL, RaftCore, RaftDriver, RaftLogger};
+use crate::pipeline::raft::{
+    Failover, Handover, READ_RETRY_INTERVAL, RaftCore, RaftDriver, RaftLogger,
+};
 use crate::pipeline::wal::{WalDriver, WalWriter};
 use crate::pipeline::watch::WatchDriver;
 use crate::pipeline::{Drivers, Intervals, Owners, ReadWaiter};
@@ -177,5 +179,9 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     let request_timeout = options.settings.request_timeout;
     let core = RaftCore::new(booted.member_id, raw, ids, is_abandoned, request_timeout);
     let read_retry = options.settings.scaled(READ_RETRY_INTERVAL);
+    let (tick, election) = (options.tick, options.settings.election);
+    let failover = options.pre_vote.then(|| Failover::new(tick, election));
+    let handover = options.slow_leader_handover.then(|| Handover::new(tick, election));
+    let core = core.replacing_leaders(failover, handover);
     Ok(core.bootstrapped_with(initial_members).retrying_reads_after(read_retry))
 }

@@ -35,6 +35,8 @@ pub struct Options {
     pub election_ticks: u32,
     /// `--pre-vote`.
     pub pre_vote: bool,
+    /// `--slow-leader-handover`.
+    pub slow_leader_handover: bool,
     /// `--snapshot-count`.
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`.
@@ -97,6 +99,7 @@ impl Default for Options {
             tick: Duration::from_millis(100),
             election_ticks: 10,
             pre_vote: true,
+            slow_leader_handover: true,
             snapshot_count: 10_000,
             catchup_entries: 5000,
             keep: Keep { wals: Some(5), snapshots: Some(5) },

@@ -139,6 +139,8 @@ pub enum Incoming {
     Snapshot(Box<Message>),
     /// Recent messages to this member were not delivered.
     Unreachable(MemberId),
+    /// This member's connections have closed, and its address refuses new ones.
+    Exited(MemberId),
     /// A snapshot transfer has finished or failed.
     SnapshotSent {
         /// The receiver.

@@ -25,6 +25,9 @@ pub(crate) enum ProposalOutcome {
     Applied(Result<ApplyResult, EtcdError>),
     /// Raft dropped it, so it may be proposed again.
     Dropped,
+    /// It went to an earlier leader and is not in the new leader's log. It may still be applied, so
+    /// it must not be proposed again.
+    Orphaned,
 }
 
 /// The waiting callers by request ID: proposals, and the three queries that raft serves.

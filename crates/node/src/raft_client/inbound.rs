@@ -24,6 +24,10 @@ impl RaftClient {
                 self.queues.raft().push(RaftEvent::Unreachable(member));
                 return;
             }
+            Incoming::Exited(member) => {
+                self.queues.raft().push(RaftEvent::Exited(member));
+                return;
+            }
             Incoming::SnapshotSent { to, arrived } => {
                 let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
                 self.queues.raft().push(RaftEvent::SnapshotSent(to, status));

@@ -102,7 +102,7 @@ impl RaftClient {
     }
 
     /// Submits a proposal to raft and waits for the result under `id`. A proposal dropped for lack
-    /// of a leader is resubmitted once there is one.
+    /// of a leader is resubmitted once there is one; one that raft has accepted never is.
     pub(crate) async fn submit(
         &self,
         id: u64,
@@ -122,6 +122,11 @@ impl RaftClient {
                 match waiter.wait().await {
                     Some(ProposalOutcome::Applied(result)) => return Ok(result?),
                     Some(ProposalOutcome::Dropped) => drop(waiter),
+                    Some(ProposalOutcome::Orphaned) => {
+                        env::planted!("proposed-again", { continue });
+                        self.context.metrics().requests.gave_up();
+                        return Err(EtcdError::TimeoutDueToLeaderFail.into());
+                    }
                     None => return Err(EtcdError::Stopped.into()),
                 }
                 // A leader also drops proposals, during a leadership transfer.

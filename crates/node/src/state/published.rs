@@ -151,6 +151,25 @@ impl PublishedState {
         let _ = leadership.wait_for(|now| now.leader != MemberId(0)).await;
     }
 
+    /// Awaits `done` for as long as `leader` leads. A frozen leader would never respond.
+    pub(crate) async fn while_led_by<T>(
+        &self,
+        leader: MemberId,
+        done: impl Future<Output = T>,
+    ) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = done => Some(done),
+            () = self.leader_leaves(leader) => None,
+        }
+    }
+
+    /// Resolves once `leader` is not the leader.
+    pub(crate) async fn leader_leaves(&self, leader: MemberId) {
+        // Cannot fail: `self` owns the sender.
+        let _ = self.leadership.subscribe().wait_for(|now| now.leader != leader).await;
+    }
+
     /// Resolves once there has been no leader for `duration`.
     pub(crate) async fn leaderless_for(&self, duration: Duration) {
         let mut leadership = self.leadership.subscribe();

@@ -407,3 +407,17 @@ async fn stop_closes_the_inbound_queue_and_all_connections() {
     one.transport.add_peer(MemberId(5), &two.urls());
     one.transport.send(vec![message(MessageType::Vote, one.id, two.id)]);
 }
+
+#[tokio::test]
+async fn exit_is_reported_only_for_a_peer_that_has_no_stream_left() {
+    let (one, mut two, mut three) =
+        (Member::start(1).await, Member::start(2).await, Member::start(3).await);
+    connect(&[&one, &two, &three]).await;
+    // Member 2 refuses connections, but keeps the streams that it has dialed.
+    two.stop_listening().await;
+    until_async("member 2 is lost", async || one.transport.active_since(two.id).is_none()).await;
+    three.transport.stop();
+    three.stop_listening().await;
+    let exit = tokio::time::timeout(harness::poll::DEADLINE, one.transport.next_exit()).await;
+    assert_eq!(exit, Ok(three.id));
+}

@@ -159,6 +159,15 @@ impl<S: Storage> Raft<S> {
         false
     }
 
+    /// Makes the voter with the longest log campaign now, so that the cluster does not wait for an
+    /// election timeout after this leader steps down.
+    pub(super) fn name_successor(&mut self) {
+        let voters = self.tracker.config().voters.ids().into_iter().filter(|id| *id != self.id);
+        if let Some(best) = voters.max_by_key(|id| self.tracker.get(*id).map(|it| it.matched)) {
+            self.send_timeout_now(best);
+        }
+    }
+
     /// The highest index that a quorum has stored without the leader. A follower that waits for the
     /// leader's storage, for a snapshot or evicted entries, counts like the best follower, which
     /// could supply it instead.

@@ -51,6 +51,15 @@ fn leader_steps_down_only_for_a_quorum_of_the_others() {
 }
 
 #[test]
+fn stalled_leader_names_its_successor() {
+    let mut node = stalled_leader(&[1, 2, 3, 4, 5], false);
+    assert!(steps_down_at(&mut node, &[2, 3, 4], 1).is_some());
+    let mut messages = node.ready().messages;
+    messages.retain(|message| message.message_type == MessageType::TimeoutNow);
+    assert_eq!(messages.iter().map(|message| message.to).collect::<Vec<_>>(), [4]);
+}
+
+#[test]
 fn leader_stays_if_the_others_stall_just_after_its_last_entry() {
     let mut node = stalled_leader(&[1, 2, 3], false);
     [2, 3].into_iter().for_each(|id| acknowledge(&mut node, id, START + 1));

@@ -45,6 +45,7 @@ impl<S: Storage> Raft<S> {
                 self.id,
                 self.stall.stalled_ticks()
             );
+            self.name_successor();
             self.become_follower(self.term, NONE);
             return;
         }

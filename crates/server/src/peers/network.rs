@@ -74,6 +74,7 @@ impl PeerNetwork {
         let entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner).take();
         let (transport, inbound) = entered.expect("the node starts the transport during startup");
         self.runtime.spawn(deliver_inbound(node.clone(), inbound));
+        self.runtime.spawn(deliver_exits(node.clone(), transport.clone()));
         transport
     }
 }
@@ -92,6 +93,16 @@ async fn deliver_inbound(node: Node, mut inbound: Inbound) {
         };
         let Some(event) = event else { return };
         node.receive(incoming(event));
+    }
+}
+
+/// Reports the exits of peers to the node, until it stops.
+async fn deliver_exits(node: Node, transport: Transport) {
+    loop {
+        tokio::select! {
+            peer = transport.next_exit() => node.receive(Incoming::Exited(peer)),
+            () = node.stopped() => return,
+        }
     }
 }
 

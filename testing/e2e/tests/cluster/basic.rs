@@ -275,3 +275,26 @@ fn one_oxetcd_member_interoperates_with_two_go_members() {
 fn two_oxetcd_members_interoperate_with_one_go_member() {
     mixed(&[oxetcd_server(), oxetcd_server(), go_etcd()]);
 }
+
+#[test]
+fn followers_notice_a_killed_leader_by_its_closed_port() {
+    for programs in [vec![oxetcd_server(); 3], vec![go_etcd(), oxetcd_server(), oxetcd_server()]] {
+        let mut cluster = started(&programs);
+        let endpoints = cluster.endpoints();
+        let first = format!(
+            "{:x}",
+            status(&endpoints, "/Status/header/member_id")[0].parse::<u64>().unwrap()
+        );
+        // On a busy machine, the leadership may move again before the kill.
+        poll::until("a follower starts an early pre-vote", || {
+            let from = &endpoints[leader(&endpoints)];
+            try_etcdctl(from, &["move-leader", &first]).ok()?;
+            cluster.member(0).kill().unwrap();
+            etcdctl(&endpoints[1], &["put", "after", "kill"]);
+            cluster.member(0).start().unwrap();
+            let mut lines = cluster.members()[1..].iter().flat_map(harness::Member::log);
+            lines.any(|line| line.message.contains("starting an early pre-vote")).then_some(())
+        });
+        assert_members_agree(&endpoints);
+    }
+}

@@ -10,8 +10,8 @@ use sim::{Lines, Scenario, run_with};
 const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watches-on,\
     compare-needs-no-right,compare-of-records-holds,defrag-keeps-old-index,\
     forced-cluster-drops-tail,index-ahead-of-entry,\
-    lease-needs-no-right,log-repair-missing,progress-before-events,range-decides-txn,\
-    read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
+    lease-needs-no-right,log-repair-missing,progress-before-events,proposed-again,\
+    range-decides-txn,read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
     watch-skips-compacted";
 /// The most seeds and image rounds that a bug may take to find.
 const TRIES_MAX: u64 = 100;

@@ -14,11 +14,13 @@ use bytes::Bytes;
 use env::Monotonic;
 use proto::raftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use raft::confchange::ConfChangeEntry;
-use raft::{MemoryStorage, RawNode, Role, SnapshotStatus, SoftState, Storage};
+use raft::{MemoryStorage, RawNode, Role, SoftState, Storage};
 use types::{Index, MemberId, Term};
 
+use super::events::{RaftAction, RaftEvent};
 use super::forwarded::ForwardedProposals;
 use super::in_flight::InFlight;
+use super::leader_change::{Failover, Handover, Orphans};
 use super::read_index::Reads;
 use crate::pipeline::wal::Append;
 use crate::state::{RaftStatus, RequestIds};
@@ -30,128 +32,6 @@ const LISTEN_TICKS: u32 = 3;
 /// message that finds the leader's queue full is dropped as a whole.
 const PROPOSED_BYTES_MAX: usize = 1 << 20;
 
-/// Input to the raft core. `R` is a waiting read.
-#[derive(Debug)]
-pub enum RaftEvent<R> {
-    /// A heartbeat interval has elapsed.
-    Tick,
-    /// A local proposal.
-    Propose {
-        /// The request ID.
-        id: u64,
-        /// The encoded request.
-        data: Bytes,
-    },
-    /// A proposal that is valid only while this member leads a given term.
-    ProposeIfLeader {
-        /// The term that this member must be leading.
-        term: Term,
-        /// The encoded request.
-        data: Bytes,
-    },
-    /// A local proposal of a configuration change.
-    ProposeConfChange {
-        /// The request ID.
-        id: u64,
-        /// The change to propose.
-        change: ConfChangeEntry,
-    },
-    /// A message from a peer. A snapshot message arrives only after its database is on disk.
-    Message(Box<Message>),
-    /// Recent messages to this member were not delivered.
-    Unreachable(MemberId),
-    /// A snapshot transfer to this member has finished or failed.
-    SnapshotSent(MemberId, SnapshotStatus),
-    /// An append is durable in the WAL.
-    Appended(Append),
-    /// Entries are applied. Holds the messages that waited for that.
-    Applied(Vec<Message>),
-    /// Apply has processed a configuration change.
-    ConfChange {
-        /// The index of its entry.
-        index: Index,
-        /// The change, or `None` if apply rejected it.
-        change: Option<ConfChangeEntry>,
-        /// Apply's configuration after the entry.
-        conf_state: ConfState,
-    },
-    /// A linearizable read needs a read index.
-    Read(R),
-    /// A local snapshot is durable, so the in-memory log may be compacted.
-    SnapshotSaved {
-        /// The saved snapshot.
-        snapshot: Box<Snapshot>,
-        /// Entries up to this index are no longer needed.
-        compact_to: Index,
-    },
-    /// Discard the entries up to this index as soon as a snapshot covers them, to free disk space.
-    TrimLog(Index),
-    /// Transfer leadership to this member.
-    Transfer(MemberId),
-    /// A query for each member's match index.
-    Progress {
-        /// The request ID.
-        id: u64,
-    },
-    /// A query for raft's status as JSON.
-    GetStatusJson {
-        /// The request ID.
-        id: u64,
-    },
-    /// A query for a committed entry, for a peer's repair.
-    GetEntry {
-        /// The request ID.
-        id: u64,
-        /// The entry's index.
-        index: Index,
-    },
-    /// Entries that raft requested from the WAL, starting at this index.
-    Fetched(Index, Vec<Entry>),
-}
-
-/// Output of the raft core. The driver must perform actions in order.
-#[derive(Debug)]
-pub enum RaftAction<R> {
-    /// Persist this, then report [`RaftEvent::Appended`].
-    Append(Append),
-    /// Apply these entries, then report [`RaftEvent::Applied`].
-    Apply {
-        /// In log order, each handed out once.
-        entries: Vec<Entry>,
-        /// To be returned in [`RaftEvent::Applied`].
-        responses: Vec<Message>,
-    },
-    /// Install the database that arrived with this persisted snapshot.
-    Install(Box<Snapshot>),
-    /// Send these messages to peers.
-    Send(Vec<Message>),
-    /// Send this message with a snapshot of the applied state, then report
-    /// [`RaftEvent::SnapshotSent`].
-    SendSnapshot(Box<Message>),
-    /// WAL entries before this index are no longer needed.
-    Release(Index),
-    /// These reads may be served from a view at or after the index.
-    Reads(Index, Vec<R>),
-    /// A read index request timed out and is being retried.
-    LateRead,
-    /// Raft dropped the proposal with this request ID.
-    Dropped(u64),
-    /// The response to [`RaftEvent::Progress`]; `None` if this member is not the leader.
-    Progress(u64, Option<Vec<(MemberId, Index)>>),
-    /// The response to [`RaftEvent::GetStatusJson`].
-    StatusJson(u64, String),
-    /// The response to [`RaftEvent::GetEntry`]; `None` if the entry is not in memory.
-    Entry(u64, Option<Entry>),
-    /// Read entries back from the WAL.
-    Fetch(raft::LogRead),
-    /// The leader has this member's acknowledgement of entries that its log lacks.
-    LogLost,
-    /// This member is the sole voter, and an unknown member claims to be its leader.
-    UnknownLeader(MemberId),
-    /// The leader has changed. Holds the log line in the wording of etcd's raft.
-    Leader(String),
-}
-
 /// The raft node and the reads that wait for a read index.
 pub struct RaftCore<R> {
     pub(super) me: MemberId,
@@ -162,6 +42,12 @@ pub struct RaftCore<R> {
     batch: Vec<(u64, Bytes)>,
     /// Forwarded proposals that raft cannot accept yet.
     pub(super) proposals: ForwardedProposals,
+    /// Local proposals that raft has accepted, for as long as their callers wait.
+    pub(super) orphans: Orphans,
+    /// `None` without pre-vote.
+    failover: Option<Failover>,
+    /// `None` if a slow leader stays.
+    handover: Option<Handover>,
     /// The leader as of the last `Ready`.
     lead: MemberId,
     /// The leader has changed since the last read index request.
@@ -199,6 +85,9 @@ impl<R> RaftCore<R> {
             ids,
             batch: Vec::new(),
             proposals: ForwardedProposals::new(request_timeout),
+            orphans: Orphans::default(),
+            failover: None,
+            handover: None,
             lead: MemberId(0),
             leader_changed: false,
             may_campaign_alone: true,
@@ -223,6 +112,18 @@ impl<R> RaftCore<R> {
     pub fn retrying_reads_after(mut self, interval: Duration) -> Self {
         self.reads.retry_interval = interval;
         self
+    }
+
+    /// Sets how the member reacts to a leader that exits, and to its own slow disk while it leads.
+    #[must_use]
+    pub fn replacing_leaders(self, failover: Option<Failover>, handover: Option<Handover>) -> Self {
+        Self { failover, handover, ..self }
+    }
+
+    /// When a round is due, apart from ticks.
+    #[must_use]
+    pub fn due(&self) -> Option<Monotonic> {
+        self.failover.as_ref()?.due()
     }
 
     /// A sole voter campaigns immediately at start-up, since it has no peer to wait for. It first
@@ -308,8 +209,12 @@ impl<R> RaftCore<R> {
             self.take(now, event, &mut actions);
         }
         self.campaign_alone();
+        if let Some(failover) = &mut self.failover {
+            failover.campaign_if_due(now, &mut self.raw);
+        }
         self.propose_waiting(now, &mut actions);
         self.propose_batch(&mut actions);
+        self.hand_over_if_slow(now, &mut actions);
         self.read(now, &mut actions);
         while self.raw.has_ready() {
             self.ready(&mut actions);
@@ -329,18 +234,30 @@ impl<R> RaftCore<R> {
             RaftEvent::Tick => {
                 self.listen_ticks = self.listen_ticks.saturating_sub(1);
                 self.raw.tick();
+                let orphaned = self.orphans.tick(&self.raw);
+                actions.extend((!orphaned.is_empty()).then_some(RaftAction::Orphaned(orphaned)));
             }
             RaftEvent::Propose { id, data } => self.batch.push((id, data)),
             RaftEvent::ProposeIfLeader { term, data } => self.propose_if_leader(term, data),
             RaftEvent::ProposeConfChange { id, change } => {
-                if self.raw.propose_conf_change(&change).is_err() {
-                    actions.push(RaftAction::Dropped(id));
-                }
+                let outcome = self.raw.propose_conf_change(&change);
+                self.proposed([id].into_iter(), outcome.is_ok(), actions);
             }
             RaftEvent::Message(message) if self.is_outsider(MemberId(message.from)) => {
                 self.on_outsider(&message, actions);
             }
-            RaftEvent::Message(message) => self.message(now, *message, actions),
+            RaftEvent::Message(message) => {
+                self.orphans.observe(&message);
+                if let Some(failover) = &mut self.failover {
+                    failover.observe(&message, &self.raw);
+                }
+                self.message(now, *message, actions);
+            }
+            RaftEvent::Exited(member) => {
+                if let Some(failover) = &mut self.failover {
+                    failover.on_exit(now, member, &mut self.raw);
+                }
+            }
             RaftEvent::Unreachable(member) => self.raw.report_unreachable(member),
             RaftEvent::SnapshotSent(member, status) => {
                 self.in_flight.finished(now, member, status);
@@ -398,10 +315,31 @@ impl<R> RaftCore<R> {
         while !batch.is_empty() {
             let later = batch.split_off(proposed_at_once(&batch));
             let contents = batch.iter().map(|(_, data)| data.clone()).collect();
-            if self.raw.propose_batch(contents).is_err() {
-                actions.extend(batch.into_iter().map(|(id, _)| RaftAction::Dropped(id)));
-            }
+            let outcome = self.raw.propose_batch(contents);
+            self.proposed(batch.into_iter().map(|(id, _)| id), outcome.is_ok(), actions);
             batch = later;
+        }
+    }
+
+    /// Tracks local proposals that raft has accepted, and reports those that it has dropped.
+    fn proposed(
+        &mut self,
+        ids: impl Iterator<Item = u64>,
+        is_accepted: bool,
+        actions: &mut Vec<RaftAction<R>>,
+    ) {
+        if is_accepted {
+            self.orphans.accepted(self.raw.term(), ids);
+        } else {
+            actions.extend(ids.map(RaftAction::Dropped));
+        }
+    }
+
+    fn hand_over_if_slow(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
+        let Some(handover) = &mut self.handover else { return };
+        if let Some(slow) = handover.update(now, self.me, &self.raw) {
+            self.raw.transfer_leader(slow.transferee);
+            actions.push(RaftAction::HandOver(slow));
         }
     }
 

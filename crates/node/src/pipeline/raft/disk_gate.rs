@@ -8,7 +8,8 @@ use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, MessageType};
 use raft::Storage as _;
 
-use super::core::{RaftAction, RaftCore, RaftEvent};
+use super::core::RaftCore;
+use super::events::{RaftAction, RaftEvent};
 use crate::state::{DiskSpace, RaftStatus};
 
 /// The largest entry that may be essential, in bytes.

@@ -1,25 +1,33 @@
 //! Drives the raft core: drains the raft queue, runs a round and performs its actions.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use activity::{Role, Stage};
 use env::Monotonic;
 use go_format::GoDuration;
+use proto::oxetcd::v1::event::Kind as EventKind;
 use proto::raftpb::{Entry, Message};
 use types::{Index, MemberId};
 
 use super::backpressure::ApplyBackpressure;
 use super::batching::ProposalBatching;
 use super::coalesce::coalesce;
-use super::core::{RaftAction, RaftCore, RaftEvent};
+use super::core::RaftCore;
 use super::data_loss::{DataLossGuard, LostMarker};
 use super::disk_gate::drop_unfit;
+use super::events::{RaftAction, RaftEvent};
+use super::leader_change::SlowDisk;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::wal::{Append, WalTask};
 use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queues, ReadWaiter};
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
 use crate::sync::WakeOn;
+
+/// How long work and acknowledgements wait for a leader's own sync, to batch. The followers can
+/// commit without a leader whose disk is slower.
+const SYNC_WAIT_MAX: Duration = Duration::from_millis(5);
 
 /// Connects the raft core to the queues, the transport and the published state.
 pub(crate) struct RaftDriver {
@@ -27,8 +35,8 @@ pub(crate) struct RaftDriver {
     tick: Duration,
     next_tick: Monotonic,
     events: Vec<RaftEvent<ReadWaiter>>,
-    /// Appends sent to the WAL thread that are not durable yet.
-    appending: usize,
+    /// When each append that is not durable yet was sent to the WAL thread, oldest first.
+    appending: VecDeque<Monotonic>,
     /// The last term and vote sent to the WAL thread.
     last_vote: Option<(u64, u64)>,
     /// The last entry sent to the apply thread.
@@ -62,7 +70,7 @@ impl RaftDriver {
             tick: intervals.tick,
             next_tick,
             events: Vec::new(),
-            appending: 0,
+            appending: VecDeque::new(),
             last_vote: None,
             applying: Index(0),
             batching: ProposalBatching::default(),
@@ -80,8 +88,10 @@ impl RaftDriver {
 
     /// When the next step is due if no event arrives.
     pub(crate) fn due(&self) -> Monotonic {
-        self.batching_until(self.context.now())
-            .map_or(self.next_tick, |end| end.min(self.next_tick))
+        let now = self.context.now();
+        let sync_wait = self.sync_wait_end().filter(|end| *end > now);
+        let ends = [self.batching_until(now), sync_wait, self.core.due()];
+        ends.into_iter().flatten().fold(self.next_tick, Monotonic::min)
     }
 
     /// Whether the queue has events that a step would take.
@@ -110,7 +120,7 @@ impl RaftDriver {
         let now = self.context.now();
         for event in &self.events {
             if let RaftEvent::Appended(append) = event {
-                self.appending -= 1;
+                self.appending.pop_front();
                 self.mark(Stage::Synced, now, &append.entries);
             }
         }
@@ -118,6 +128,7 @@ impl RaftDriver {
             if now.since(self.next_tick) > self.tick {
                 self.late_tick(now.since(self.next_tick));
             }
+            self.core.orphans.retain(|id| self.pending.proposals().is_registered(id));
             self.events.push(RaftEvent::Tick);
             self.next_tick = now + self.tick;
         }
@@ -192,6 +203,12 @@ impl RaftDriver {
             RaftAction::Dropped(id) => {
                 self.pending.proposals().complete(id, ProposalOutcome::Dropped)
             }
+            RaftAction::Orphaned(ids) => {
+                for id in ids {
+                    self.pending.proposals().complete(id, ProposalOutcome::Orphaned);
+                }
+            }
+            RaftAction::HandOver(slow) => self.report_handover(slow),
             RaftAction::Progress(id, progress) => self.pending.progress().complete(id, progress),
             RaftAction::Entry(id, entry) => self.pending.entries().complete(id, entry),
             RaftAction::StatusJson(id, state) => self.pending.status_json().complete(id, state),
@@ -211,7 +228,8 @@ impl RaftDriver {
     /// Chooses which events wake the raft thread. While a WAL append is in flight, proposals do
     /// not, so they batch into the next append. Followers could start on them slightly sooner, but
     /// each append costs every member a round (etcd also takes the next `Ready` only after
-    /// persisting the last). On a leader they also wait briefly for its commit.
+    /// persisting the last). On a leader they also wait briefly for its commit, and only briefly for
+    /// its sync.
     fn wake_on(&mut self) -> WakeOn {
         let now = self.context.now();
         // Before the update, which may start the next wait: work is admitted between two waits.
@@ -219,11 +237,20 @@ impl RaftDriver {
         self.backpressure.update(now, self.core.is_apply_lagging(), self.core.applied());
         if is_held {
             WakeOn::NonWork
-        } else if self.appending > 0 {
-            WakeOn::Urgent
-        } else {
+        } else if self.appending.is_empty() || self.sync_wait_end().is_some_and(|end| now >= end) {
             self.idle_wake_on()
+        } else {
+            WakeOn::Urgent
         }
+    }
+
+    /// When a leader of other voters stops waiting for the append in flight.
+    fn sync_wait_end(&self) -> Option<Monotonic> {
+        self.appending.front().filter(|_| self.leads_others()).map(|sent| *sent + SYNC_WAIT_MAX)
+    }
+
+    fn leads_others(&self) -> bool {
+        self.core.status().is_leader && self.core.local_read_index().is_none()
     }
 
     /// Apply's progress wakes raft only if an election or further committed entries may wait for
@@ -242,9 +269,7 @@ impl RaftDriver {
 
     /// The time until which proposals stay queued, while other members replicate the last append.
     fn batching_until(&self, now: Monotonic) -> Option<Monotonic> {
-        let status = self.core.status();
-        let leads_others = status.is_leader && self.core.local_read_index().is_none();
-        self.batching.held_until(now, leads_others, status.committed)
+        self.batching.held_until(now, self.leads_others(), self.core.status().committed)
     }
 
     /// Sends an append to the WAL thread. One that only advances the commit index completes
@@ -260,19 +285,32 @@ impl RaftDriver {
         // Go's v2 `backup` drops the entries after the WAL's commit index, so with the v2 API that
         // index is written at once, though not synced.
         let may_defer = !self.context.settings().enable_v2;
-        if is_commit && is_known && may_defer && self.appending == 0 {
+        if is_commit && is_known && may_defer && self.appending.is_empty() {
             if let Some(hard_state) = append.hard_state {
                 self.queues.wal().push_no_wake(WalTask::Commit(hard_state));
             }
             self.events.push(RaftEvent::Appended(append));
         } else {
+            let now = self.context.now();
             if let Some(last) = append.entries.last() {
-                let count = append.entries.len();
-                self.batching.on_append(self.context.now(), Index(last.index), count);
+                self.batching.on_append(now, Index(last.index), append.entries.len());
             }
-            self.appending += 1;
+            self.appending.push_back(now);
             self.queues.wal().push(WalTask::Append(append));
         }
+    }
+
+    fn report_handover(&self, SlowDisk { transferee, own, others }: SlowDisk) {
+        tracing::warn!("transferee-member-id" = %transferee, took = %GoDuration::from(own),
+            "followers-took" = %GoDuration::from(others),
+            "transferring leadership, since this member's disk is much slower than its followers'");
+        let text = format!(
+            "handed the leadership to member {transferee}: this member takes {} ms to store an \
+             entry, and its followers take {} ms",
+            own.as_millis(),
+            others.as_millis().max(1)
+        );
+        self.state.events().record(self.context.clock(), EventKind::Election, &text);
     }
 
     /// Reports a late heartbeat if this member leads other members. Called when a tick is more than

@@ -15,7 +15,8 @@ use proto::raftpb::{Message, MessageType};
 use types::{MemberId, Term};
 
 use super::BOOTSTRAP_TERM;
-use super::core::{RaftAction, RaftCore};
+use super::core::RaftCore;
+use super::events::RaftAction;
 
 /// The limit on buffered proposal bytes. An empty buffer accepts a proposal of any size.
 const WAITING_BYTES_MAX: usize = 16 << 20;

@@ -4,7 +4,8 @@
 use proto::raftpb::{Message, MessageType};
 use types::MemberId;
 
-use super::core::{RaftAction, RaftCore};
+use super::core::RaftCore;
+use super::events::RaftAction;
 
 impl<R> RaftCore<R> {
     /// Whether this member is the sole voter and the sender is not one of its learners.

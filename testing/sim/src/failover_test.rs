@@ -1,0 +1,120 @@
+//! What a follower's clients notice of a failing leader, with default settings, in virtual time.
+
+use proto::oxetcd::v1::event::Kind;
+
+use super::*;
+use crate::testing::{cluster, cluster_with};
+
+/// Asserts that only writes failed, and each with the error for a leader failure.
+fn assert_only_orphans_fail(observed: &Observed, longest: Duration) {
+    assert_eq!(observed.other_errors, []);
+    let expected = Status::from(EtcdError::TimeoutDueToLeaderFail);
+    assert!(observed.failed_writes.iter().all(|error| *error == expected), "{observed:?}");
+    assert!(observed.longest <= longest, "{observed:?}");
+}
+
+#[test]
+fn killed_leader_is_replaced_before_the_election_timeout() {
+    for members in [3, 5] {
+        let observed = survives(&mut cluster(members), Fault::Kill).unwrap();
+        assert_only_orphans_fail(&observed, ELECTION / 2);
+        assert_eq!(observed.failed_writes.len(), 1, "only one write had left the follower");
+    }
+}
+
+#[test]
+fn without_pre_vote_followers_wait_for_the_election_timeout() {
+    let sim = &mut cluster_with(3, |options| options.pre_vote = false);
+    let (old, term) = (leader(sim).unwrap(), nodes(sim)[0].term());
+    sim.terminate(old, Exit::Killed);
+    sim.run_until(sim.kernel.now() + ELECTION * 8 / 10, |_| false);
+    assert!(nodes(sim).iter().all(|node| node.term() == term && node.has_leader()));
+}
+
+#[test]
+fn killed_leader_is_replaced_in_one_term_on_slow_disks() {
+    let sim = &mut cluster(3);
+    let (old, term) = (leader(sim).unwrap(), nodes(sim)[0].term());
+    (0..3).for_each(|number| disks::delay_syncs(sim, number, SLOW_SYNC));
+    let clients = Clients { node: sim.node(old).unwrap(), observed: Arc::default() };
+    clients.run(sim, ELECTION);
+    sim.terminate(old, Exit::Killed);
+    assert!(sim.run_until(sim.kernel.now() + SERVE_TIMEOUT, |sim| leader(sim).is_some()));
+    assert!(nodes(sim).iter().all(|node| node.term().get() == term.get() + 1));
+}
+
+#[test]
+fn requests_to_a_frozen_leader_do_not_wait_for_their_timeout() {
+    let observed = survives(&mut cluster(3), Fault::Freeze).unwrap();
+    assert_only_orphans_fail(&observed, ELECTION * 5 / 2);
+    assert!(!observed.failed_writes.is_empty());
+}
+
+#[test]
+fn transfer_fails_no_request() {
+    let observed = survives(&mut cluster(3), Fault::Transfer).unwrap();
+    assert_only_orphans_fail(&observed, ELECTION / 10);
+    assert_eq!(observed.failed_writes, []);
+}
+
+#[test]
+fn follower_that_loses_only_its_own_link_causes_no_election() {
+    survives(&mut cluster(3), Fault::Resets(100)).unwrap();
+    survives(&mut cluster(5), Fault::Resets(10)).unwrap();
+}
+
+#[test]
+fn slow_or_stalled_leader_hands_over_without_a_failed_request() {
+    for time in [SLOW_SYNC, 4 * ELECTION] {
+        let sim = &mut cluster(3);
+        let old = sim.node(leader(sim).unwrap()).unwrap();
+        let observed = survives(sim, Fault::SlowSyncs(time)).unwrap();
+        assert_only_orphans_fail(&observed, 2 * ELECTION);
+        assert_eq!(observed.failed_writes, []);
+        let (sender, mut report) = tokio::sync::oneshot::channel();
+        sim.spawn(Box::pin(async move { _ = sender.send(old.inspection().report().await) }));
+        sim.run_until(sim.kernel.now() + ELECTION, |_| false);
+        let events = report.try_recv().unwrap().events;
+        let mut elections = events.iter().filter(|event| event.kind() == Kind::Election);
+        assert_eq!(elections.any(|event| event.text.starts_with("handed")), time == SLOW_SYNC);
+    }
+}
+
+#[test]
+fn slow_leader_that_must_stay_delays_no_write_of_a_follower() {
+    let sim = &mut cluster_with(3, |options| options.slow_leader_handover = false);
+    let old = leader(sim).unwrap();
+    let node = sim.node((old + 1) % 3).unwrap();
+    let clients = Clients { node, observed: Arc::default() };
+    disks::delay_syncs(sim, old, SLOW_SYNC);
+    for _ in 0..250 {
+        clients.run(sim, REQUEST_INTERVAL);
+        let writes = clients.observed().writes;
+        assert!(clients.applied() >= writes - 1, "write {writes}");
+    }
+    assert_eq!(leader(sim), Some(old));
+}
+
+#[test]
+fn slowness_that_follows_the_leadership_moves_it_once_per_member() {
+    let sim = &mut cluster(3);
+    let clients = Clients { node: nodes(sim).swap_remove(0), observed: Arc::default() };
+    let term = clients.node.term();
+    for _ in 0..30 {
+        sim.machines.iter().for_each(|machine| machine.disk.clear_fault());
+        leader(sim).into_iter().for_each(|number| disks::delay_syncs(sim, number, SLOW_SYNC));
+        clients.run(sim, ELECTION);
+    }
+    assert!((2..=3).contains(&(clients.node.term().get() - term.get())));
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn write_that_is_proposed_again_is_detected() {
+    if harness::ran_in_child() {
+        return;
+    }
+    env::planted::plant(Some("proposed-again"));
+    let violation = survives(&mut cluster(3), Fault::Freeze).err();
+    assert_eq!(violation.as_deref(), Some("a write is repeated"));
+}
