@@ -34,6 +34,9 @@ pub enum Problem {
     /// The server speaks another protocol, such as TLS or HTTP/1.
     #[error("no valid HTTP/2 response")]
     NotHttp2,
+    /// The server speaks HTTP/2 without etcd's gRPC API, as a member's peer port does.
+    #[error("no gRPC response; this may be a peer URL or another server")]
+    NotGrpc,
     /// The server hangs, or the network drops the packets.
     #[error("no response before the deadline")]
     NoResponse,
@@ -86,7 +89,10 @@ pub async fn diagnose(
         let result = tokio::time::timeout(timeout, probe(dialer, endpoint)).await;
         let error = result.unwrap_or(Err(Error::Deadline)).err()?;
         let tls_failure = dialer.tls_for(endpoint).and_then(|tls| tls.failures().remove(endpoint));
-        Some((endpoint.clone(), tls_failure.map(Problem::Dial).or_else(|| Problem::of(&error))?))
+        // Every member and proxy serves the probe, or refuses it with one of etcd's errors.
+        let not_grpc = || error.is_unexplained().then_some(Problem::NotGrpc);
+        let problem = tls_failure.map(Problem::Dial).or_else(|| Problem::of(&error));
+        Some((endpoint.clone(), problem.or_else(not_grpc)?))
     });
     join_all(probes).await.into_iter().flatten().collect()
 }

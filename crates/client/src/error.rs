@@ -106,7 +106,7 @@ impl Error {
 
     /// Whether the status has neither a specific code nor an entry in etcd's table. That is all
     /// that shows of a stream that a proxy reset, or of a proposal that a Go leader dropped.
-    fn is_unexplained(&self) -> bool {
+    pub(crate) fn is_unexplained(&self) -> bool {
         let Self::Status(status) = self else { return false };
         matches!(status.code(), Code::Unknown | Code::Internal) && self.known().is_none()
     }

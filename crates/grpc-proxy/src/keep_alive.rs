@@ -1,4 +1,4 @@
-//! Coalesces the keep-alives of one lease.
+//! Coalesces the keep-alives of one lease, except those with a JWT.
 //!
 //! Invariant: a request shares only a renewal that is sent after it arrived, with the same token.
 //! Its response is therefore as current, and as well authorized, as one of its own.
@@ -13,6 +13,7 @@ use service::{Caller, Error, Method};
 use tokio::sync::oneshot;
 
 use crate::lock;
+use crate::stream_renewals::{StreamRenewals, jwt_stream};
 use crate::upstream::Upstream;
 
 /// The pause between two renewals of a lease, during which requests gather.
@@ -33,14 +34,19 @@ pub struct KeepAlives {
     upstream: Arc<Upstream>,
     /// The requests that wait for the next renewal. A key is present while its task runs.
     waiting: Mutex<HashMap<Key, Vec<oneshot::Sender<Renewed>>>>,
+    streams: StreamRenewals,
 }
 
 impl KeepAlives {
     pub fn new(upstream: Arc<Upstream>) -> Arc<Self> {
-        Arc::new(Self { upstream, waiting: Mutex::default() })
+        Arc::new(Self { upstream, waiting: Mutex::default(), streams: StreamRenewals::default() })
     }
 
     pub async fn renew(self: &Arc<Self>, caller: &Caller, lease: i64) -> Renewed {
+        if let Some(login) = jwt_stream(caller) {
+            let request = LeaseKeepAliveRequest { id: lease };
+            return in_time(self.streams.renew(&self.upstream, (caller, login), request)).await;
+        }
         let key =
             Key { lease, token: caller.token.clone(), requires_leader: caller.requires_leader };
         let (sender, response) = oneshot::channel();
@@ -59,8 +65,7 @@ impl KeepAlives {
         while let Some(batch) = self.take_batch(&key) {
             let request = LeaseKeepAliveRequest { id: key.lease };
             let renewal = self.upstream.call(Method::LeaseKeepAlive, &caller, &request);
-            let renewed = tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await;
-            let renewed: Renewed = renewed.unwrap_or_else(|_| Err(EtcdError::Timeout.into()));
+            let renewed = in_time(renewal).await;
             for sender in batch {
                 // The caller may have disconnected.
                 let _ = sender.send(renewed.clone());
@@ -80,4 +85,9 @@ impl KeepAlives {
         }
         Some(batch)
     }
+}
+
+async fn in_time(renewal: impl Future<Output = Renewed>) -> Renewed {
+    let renewed = tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await;
+    renewed.unwrap_or_else(|_| Err(EtcdError::Timeout.into()))
 }

@@ -22,6 +22,7 @@ mod metrics;
 mod program;
 mod proxy;
 mod session;
+mod stream_renewals;
 mod upstream;
 mod watches;
 

@@ -119,7 +119,7 @@ impl Session {
 
 /// The caller of a call, unless it is the same as the connection's `latest`.
 fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Option<Caller> {
-    let common_name = remote.common_name().filter(|_| !head.is_forwarded);
+    let common_name = remote.user(head.is_forwarded);
     let (token, requires_leader) = (head.token(), head.requires_leader());
     let known = (latest.token.as_deref(), latest.requires_leader, latest.common_name.as_ref());
     (known != (token, requires_leader, common_name)).then(|| Caller {

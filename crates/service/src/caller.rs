@@ -1,7 +1,7 @@
 //! The caller of a request, as the transport identified it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 
 use activity::{Cause, Outcome};
 
@@ -62,9 +62,29 @@ impl Remote {
     /// certificate is the proxy's and names no user.
     #[must_use]
     pub fn for_request<'a>(&self, mut headers: impl Iterator<Item = &'a str>) -> Self {
-        let is_direct = |_: &Arc<str>| !headers.any(|name| is_proxy_header(name.as_bytes()));
-        let common_name = self.common_name.clone().filter(is_direct);
+        let is_forwarded =
+            self.common_name.is_some() && headers.any(|name| is_proxy_header(name.as_bytes()));
+        let common_name = self.user(is_forwarded).cloned();
         Self { common_name, ..self.clone() }
+    }
+
+    /// The user that the certificate names for a request, which is none for a forwarded one. The
+    /// first such case is logged, since Go etcd would accept the name.
+    #[must_use]
+    pub fn user(&self, is_forwarded: bool) -> Option<&Arc<str>> {
+        static WARNING: Once = Once::new();
+        let name = self.common_name.as_ref()?;
+        if is_forwarded && !name.is_empty() {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "remote-addr" = self.as_str(),
+                    "common-name" = &**name,
+                    "a request with a Forwarded, Via, X-Real-IP or X-Forwarded-* header gets no \
+                     user from its certificate, which is the proxy's; its client needs a token"
+                );
+            });
+        }
+        (!is_forwarded).then_some(name)
     }
 
     /// The address, as logs show it.

@@ -58,6 +58,18 @@ async fn failed_dial_of_the_library_names_its_cause() {
 }
 
 #[test]
+fn peer_port_is_named_as_no_grpc_server() {
+    let (programs, arguments) = (vec![program("etcd")], Vec::new());
+    let options = ClusterOptions { programs, arguments, network: Network::Loopback };
+    let cluster = Cluster::started(&options).unwrap();
+    let line = format!("--endpoints={} get k", cluster.members()[0].peer_url());
+    until(&line, || {
+        let error = run(command(&program("etcdctl"), &line)).err();
+        if error.contains("this may be a peer URL") { Ok(()) } else { Err(error) }
+    });
+}
+
+#[test]
 fn lost_quorum_is_no_leader() {
     for server in [program("etcd"), go("etcd")] {
         let (programs, arguments) = (vec![server; 2], vec!["--election-timeout=500".to_owned()]);

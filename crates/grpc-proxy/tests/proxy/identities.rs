@@ -4,9 +4,9 @@ use std::path::Path;
 
 use client::messages::PermissionType;
 use client::{Client, EtcdError, Options};
-use harness::Cluster;
 use harness::poll::until_async;
-use proto::etcdserverpb::{AuthenticateRequest, WatchCreateRequest};
+use harness::{Cluster, Folder};
+use proto::etcdserverpb::{AuthenticateRequest, LeaseKeepAliveRequest, WatchCreateRequest};
 
 use crate::caching::cached;
 use crate::process::{Proxy, wait_for_watchers};
@@ -16,6 +16,7 @@ use crate::watches::{RawStream, key};
 scenarios!(
     user_without_rights_gets_nothing_from_cache_or_watch,
     watch_with_an_invalid_token_is_not_joined_or_resumed,
+    keep_alive_stream_outlives_its_jwt,
 );
 go_scenarios!(user_without_rights_gets_nothing_from_cache_or_watch);
 
@@ -39,9 +40,13 @@ async fn with_token(proxy: &Proxy, token: &str) -> Client {
 
 /// A client that never renews its token.
 async fn login(proxy: &Proxy, user: &str) -> Client {
+    with_token(proxy, &token_of(proxy, user).await).await
+}
+
+async fn token_of(proxy: &Proxy, user: &str) -> String {
     let request = AuthenticateRequest { name: user.to_owned(), password: "secret".to_owned() };
     let mut auth = client::grpc::etcdserverpb::auth_client::AuthClient::new(proxy.channel().await);
-    with_token(proxy, &auth.authenticate(request).await.unwrap().into_inner().token).await
+    auth.authenticate(request).await.unwrap().into_inner().token
 }
 
 async fn assert_gets_nothing(client: &Client, refusal: EtcdError) {
@@ -102,4 +107,40 @@ async fn watch_with_an_invalid_token_is_not_joined_or_resumed(program: &Path) {
     write(&connect(cluster.endpoints()).user("root", "secret").await.unwrap(), "k=1").await;
     assert_eq!(stream.responses.message().await.unwrap_err().code(), tonic::Code::Unavailable);
     assert_eq!(events(&mut resumed, 1).await, "+k=1");
+}
+
+async fn keep_alive_stream_outlives_its_jwt(program: &Path) {
+    let folder = Folder::new("jwt").unwrap();
+    let secret = folder.path().join("secret");
+    std::fs::write(&secret, [7; 32]).unwrap();
+    let flag = format!("--auth-token=jwt,sign-method=HS256,priv-key={},ttl=1h", secret.display());
+    let (cluster, direct) = start(program, 1, &[&flag]).await;
+    let id = direct.lease_grant(3600).await.unwrap().id;
+    direct.put("k", "leased").lease(id).await.unwrap();
+    let root = enable_auth(&cluster, &direct).await;
+    root.role_grant_permission("ann", "k", PermissionType::Write).await.unwrap();
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let token = token_of(&proxy, "ann").await;
+    let open = async || {
+        let (requests, queued) = tokio::sync::mpsc::channel(1);
+        requests.try_send(LeaseKeepAliveRequest { id }).unwrap();
+        let queued = tokio_stream::wrappers::ReceiverStream::new(queued);
+        let mut request = tonic::Request::new(queued);
+        request.metadata_mut().insert("token", token.parse().unwrap());
+        let channel = proxy.channel().await;
+        let mut leases = client::grpc::etcdserverpb::lease_client::LeaseClient::new(channel);
+        let mut responses = leases.lease_keep_alive(request).await?.into_inner();
+        responses.message().await.map(|_| (requests, responses))
+    };
+    let (requests, mut responses) = open().await.unwrap();
+
+    root.user_add("carol", "secret").await.unwrap();
+    requests.try_send(LeaseKeepAliveRequest { id }).unwrap();
+    assert_eq!(responses.message().await.unwrap().unwrap().ttl, 3600);
+    assert_eq!(open().await.err().unwrap().message(), EtcdError::AuthOldRevision.text());
+
+    root.role_revoke_permission("ann", "k").await.unwrap();
+    requests.try_send(LeaseKeepAliveRequest { id }).unwrap();
+    let refusal = responses.message().await.unwrap_err();
+    assert_eq!(refusal.message(), EtcdError::PermissionDenied.text());
 }
