@@ -171,7 +171,8 @@ pub(crate) fn health(server: &Server) -> Health {
     };
     Health {
         alarms: alarms.iter().map(name).collect(),
-        has_leader: server.node.has_leader(),
+        // With a full disk, the check of a read names the cause.
+        has_leader: server.node.raft().leader.get() != 0,
         is_starting: server.is_starting(),
         is_learner: server.node.is_learner(),
         is_defragmenting: *server.node.maintenance().reported_defrag().borrow(),

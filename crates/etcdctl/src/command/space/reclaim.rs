@@ -179,8 +179,8 @@ impl<'a> Reclaim<'a> {
                     let (took, from) = (duration(start.elapsed()), human_size(before.file));
                     self.say(match after.is_sparse() {
                         true => format!(
-                            "Released the free pages of {label} in {took}: {} of {}. Its disk has \
-                             no room for a copy, so the file keeps its size.",
+                            "Released the free pages of {label} in {took}: up to {} of {}. Its disk \
+                             has no room for a copy, so the file keeps its size.",
                             human_size(after.free),
                             after.text()
                         ),
@@ -250,7 +250,8 @@ impl<'a> Reclaim<'a> {
                 .say(format!("Warning: {state}. Enlarge the volume, or replace the member."));
         }
         let advice = "delete keys (etcdctl space shows the largest prefixes) or enlarge the \
-                      volumes, and run this command again";
+                      volumes, and run this command again. A list or snapshot that is still being \
+                      sent keeps its pages until it finishes, or is unread for a minute";
         Err(Failure::new(ERROR, format!("{state}; {advice}. No alarm was disarmed.")))
     }
 

@@ -248,6 +248,10 @@ fn leader_on_a_small_volume_leaves_the_writes_to_the_others() {
     let refused =
         runtime().block_on(async { Api::connect(small, None).await.put(b"a", b"1").await });
     assert_eq!(refused.unwrap_err().code(), Code::Unavailable);
+    poll::until("/health names the cause", || {
+        let health = harness::http_get_at(small.parse().unwrap(), "/health").ok()?;
+        health.body.contains("disk full").then_some(())
+    });
     succeed(small, "get /a/000001 --consistency=s --keys-only");
     let (_, report) = diagnose(&large[0], "", &["disk-nearly-full"]);
     assert!(finding(&report, "disk-nearly-full").contains("stores no more entries"), "{report}");
