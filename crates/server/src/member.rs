@@ -40,6 +40,7 @@ pub async fn start(
     startup_log::log(config, &**disk);
     let mut options = options(config);
     options.settings.memory_bytes = memory::resolve(config.max_memory_bytes);
+    options.limits.password_threads = password_threads(options.limits.password_threads);
     if config.discovery.is_some() {
         options.initial_cluster = discover(config, &**disk).await?.to_string();
     }
@@ -163,7 +164,7 @@ fn options(config: &Config) -> Options {
         batch_interval: config.batching.commit_interval,
         batch_limit: usize::try_from(config.batching.commit_limit).unwrap_or(usize::MAX),
         segment_bytes: node::SEGMENT_BYTES,
-        limits: limits(),
+        limits: node::Limits::default(),
         unsafe_no_fsync: config.unsafe_no_fsync,
         retention: match config.auto_compaction {
             None => Retention::Off,
@@ -193,10 +194,9 @@ fn options(config: &Config) -> Options {
 }
 
 /// Logins get at most half of the cores, so that a flood of them leaves the rest to other calls.
-fn limits() -> node::Limits {
-    let limits = node::Limits::default();
+fn password_threads(max: usize) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    node::Limits { password_threads: (cores / 2).clamp(1, limits.password_threads), ..limits }
+    (cores / 2).clamp(1, max)
 }
 
 fn settings(config: &Config) -> Settings {

@@ -69,7 +69,9 @@ fn section(
         format!("{endpoint}: last {seconds:.0} s; watchers: {watchers}, lagging: {lagging}");
     let mut lines = wrap(&title, width);
 
-    let limit = (height / 6).clamp(1, DETAILS_MAX);
+    // The main table takes at least four lines, and each other one two more than its rows.
+    let room = (height.saturating_sub(lines.len() + 4) / 3).saturating_sub(2);
+    let limit = room.clamp(1, DETAILS_MAX);
     let head = ["HELD BACK", "WAITS FOR", "DELAYED", "REFUSED"];
     let mut details = table(&head, 2, held.iter().take(limit).map(held_back).collect(), width);
     let head = ["LAGGING WATCHER", "USER", "KEYS", "REVISIONS BEHIND", "QUEUED"];
