@@ -13,11 +13,11 @@ use env::Monotonic;
 
 /// What a proposal costs besides its bytes, for the CPU time that it takes.
 pub(super) const ENTRY_BYTES: usize = 12 << 10;
-/// The window of a backlog: about 370 small proposals, which still makes large batches.
-pub(super) const WINDOW_BYTES_MIN: usize = 4608 << 10;
+/// The window of a backlog: about 185 small proposals, which still makes large batches.
+pub(super) const WINDOW_BYTES_MIN: usize = 2304 << 10;
 /// No backlog begins below this: about 1,100 small proposals.
-pub(super) const BURST_BYTES: usize = 3 * WINDOW_BYTES_MIN;
-const WINDOW_BYTES_MAX: usize = 16 * WINDOW_BYTES_MIN;
+pub(super) const BURST_BYTES: usize = 6 * WINDOW_BYTES_MIN;
+const WINDOW_BYTES_MAX: usize = 32 * WINDOW_BYTES_MIN;
 /// The member's memory divided by the largest window.
 const MEMORY_DIVISOR: u64 = 16;
 /// With a lower base latency, the smallest window is no limit on the throughput.
@@ -122,12 +122,12 @@ mod tests {
 
     #[test]
     fn window_grows_on_a_slow_disk_as_far_as_the_memory_allows() {
-        assert_eq!(sizes(u64::MAX, 5, |size| 600 + 15 * size), [2, 4, 8, 16, 16]);
-        assert_eq!(sizes(512 << 20, 5, |_| 600), [2, 4, 7, 7, 7]);
+        assert_eq!(sizes(u64::MAX, 6, |size| 600 + 8 * size), [2, 4, 8, 16, 32, 32]);
+        assert_eq!(sizes(512 << 20, 5, |_| 600), [2, 4, 8, 14, 14]);
     }
 
     #[test]
     fn large_window_returns_to_the_minimum_periodically() {
-        assert_eq!(sizes(u64::MAX, 53, |_| 200)[49..], [16, 1, 2, 4]);
+        assert_eq!(sizes(u64::MAX, 53, |_| 200)[49..], [32, 1, 2, 4]);
     }
 }
