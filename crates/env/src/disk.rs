@@ -237,6 +237,22 @@ pub trait File: Send + Sync + 'static {
     /// Advises the OS to drop a range from its page cache.
     fn forget_cached(&self, _offset: u64, _len: u64) {}
 
+    /// Advises the OS to start reading a range into its page cache, without waiting for it.
+    fn read_ahead(&self, _offset: u64, _len: u64) {}
+
+    /// Like [`read_at`](Self::read_at), but does not wait for the device if the OS can tell.
+    ///
+    /// # Errors
+    /// As `read_at`; `WouldBlock` if a part of the range is not in the OS page cache.
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.read_at(buffer, offset)
+    }
+
+    /// Declares that the content is not needed once this handle is closed. If the file is large and
+    /// has no name by then, its space is freed in small steps in the background: freeing gigabytes
+    /// at once blocks the closing thread, and the syncs of other files.
+    fn free_gradually(&self) {}
+
     /// Writes all bytes at an offset.
     ///
     /// # Errors

@@ -1,17 +1,27 @@
 //! [`Disk`] implemented on the operating system's file system.
 
 use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
-use rustix::fs::{FallocateFlags, FlockOperation};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation};
 
 use crate::disk::{DirEntry, Disk, File, Lock, Metadata, OpenMode, Volume};
 
 /// The maximum number of buffers per system call (`IOV_MAX` is 1024 on Linux).
 const BUFFERS_PER_CALL_MAX: usize = 1024;
+/// The most bytes in one request to read ahead. Linux ignores what exceeds the device's limit, which
+/// is at least this by default.
+const READ_AHEAD_BYTES_MAX: u64 = 128 << 10;
+/// The size up to which a file is freed at once.
+const FREE_AT_ONCE_BYTES_MAX: u64 = 128 << 20;
+/// The bytes of a larger file that are freed in one step.
+const FREE_STEP_BYTES: u64 = 8 << 20;
 
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,7 +38,7 @@ impl Disk for RealDisk {
             OpenMode::CreateNew => options.write(true).create_new(true),
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
         };
-        Ok(Arc::new(RealFile(options.open(path)?)))
+        Ok(Arc::new(RealFile(options.open(path)?, AtomicBool::new(false))))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -87,7 +97,36 @@ impl Disk for RealDisk {
     }
 }
 
-struct RealFile(fs::File);
+/// A file, and whether it is [freed gradually](File::free_gradually).
+struct RealFile(fs::File, AtomicBool);
+
+impl Drop for RealFile {
+    fn drop(&mut self) {
+        // A hard link, such as an operator's backup, keeps the content.
+        let is_due = |stat: fs::Metadata| stat.nlink() == 0 && stat.len() > FREE_AT_ONCE_BYTES_MAX;
+        if *self.1.get_mut()
+            && self.0.metadata().is_ok_and(is_due)
+            && let Ok(file) = self.0.try_clone()
+        {
+            // After any failure, closing the file frees the rest.
+            let _ = std::thread::Builder::new().name("free".into()).spawn(move || shrink(&file));
+        }
+    }
+}
+
+/// Truncates a file to nothing in steps, and leaves the device idle for half of the time.
+fn shrink(file: &fs::File) -> io::Result<()> {
+    let mut len = file.metadata()?.len();
+    while len > 0 {
+        let start = Instant::now();
+        len = len.saturating_sub(FREE_STEP_BYTES);
+        file.set_len(len)?;
+        // Otherwise the file system would free the blocks of many steps in one journal commit.
+        file.sync_all()?;
+        std::thread::sleep(start.elapsed());
+    }
+    Ok(())
+}
 
 impl File for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -162,9 +201,31 @@ impl File for RealFile {
     }
 
     fn forget_cached(&self, offset: u64, len: u64) {
-        let Some(len) = std::num::NonZeroU64::new(len) else { return };
+        let Some(len) = NonZeroU64::new(len) else { return };
         // This is only advice, so a failure is harmless.
-        let _ = rustix::fs::fadvise(&self.0, offset, Some(len), rustix::fs::Advice::DontNeed);
+        let _ = rustix::fs::fadvise(&self.0, offset, Some(len), Advice::DontNeed);
+    }
+
+    fn read_ahead(&self, offset: u64, len: u64) {
+        for done in (0..len).step_by(READ_AHEAD_BYTES_MAX as usize) {
+            let part = NonZeroU64::new((len - done).min(READ_AHEAD_BYTES_MAX));
+            let _ = rustix::fs::fadvise(&self.0, offset + done, part, Advice::WillNeed);
+        }
+    }
+
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        use rustix::io::{Errno, ReadWriteFlags, preadv2};
+        let len = buffer.len();
+        match preadv2(&self.0, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
+            Ok(count) if count == len || offset + count as u64 >= self.len()? => Ok(count),
+            Ok(_) | Err(Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+            // Not every file system has the flag. Any other error occurs again.
+            Err(_) => self.read_at(buffer, offset),
+        }
+    }
+
+    fn free_gradually(&self) {
+        self.1.store(true, Ordering::Relaxed);
     }
 }
 
@@ -243,6 +304,41 @@ mod tests {
             drop(first);
             assert!(second.try_lock(lock).expect("lock after release"));
         }
+        fs::remove_dir_all(dir).expect("clean up");
+    }
+
+    #[test]
+    fn cached_read_returns_written_bytes_and_is_short_at_the_end() {
+        let dir = scratch("cached");
+        let file = RealDisk.open(&dir.join("file"), OpenMode::CreateNew).expect("open");
+        file.write_at(b"abcdef", 0).expect("write");
+        let mut back = [0; 4];
+        assert_eq!((file.read_cached_at(&mut back, 1).expect("read"), &back), (4, b"bcde"));
+        assert_eq!(file.read_cached_at(&mut back, 4).expect("read the tail"), 2);
+        fs::remove_dir_all(dir).expect("clean up");
+    }
+
+    #[test]
+    fn only_a_marked_file_without_a_name_is_shrunk() {
+        const LEN: u64 = FREE_AT_ONCE_BYTES_MAX + 1;
+        let dir = scratch("free");
+        let close = |name: &str, is_marked, is_removed| {
+            let path = dir.join(name);
+            let file = RealDisk.open(&path, OpenMode::CreateNew).expect("open");
+            let observer = fs::File::open(&path).expect("open again");
+            file.set_len(LEN).expect("extend");
+            if is_marked {
+                file.free_gradually();
+            }
+            if is_removed {
+                fs::remove_file(&path).expect("remove");
+            }
+            move || observer.metadata().expect("stat").len()
+        };
+        let (named, unmarked) = (close("named", true, false), close("unmarked", false, true));
+        let freed = close("freed", true, true);
+        harness::poll::until("the file is empty", || freed() == 0);
+        assert_eq!((named(), unmarked()), (LEN, LEN));
         fs::remove_dir_all(dir).expect("clean up");
     }
 
