@@ -63,7 +63,11 @@ struct Arguments {
 impl Arguments {
     /// The endpoint of each connection, assigned round-robin.
     fn endpoints_of_connections(&self) -> impl Iterator<Item = &str> {
-        self.endpoints.iter().map(String::as_str).cycle().take(self.conns.max(1))
+        self.endpoints.iter().map(String::as_str).cycle().take(self.connections())
+    }
+
+    fn connections(&self) -> usize {
+        self.conns.max(1)
     }
 
     fn clients(&self) -> usize {

@@ -1,5 +1,6 @@
 //! The results of a run, as text and as JSON.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub struct Tally {
     pub latencies: Latencies,
     /// The number of failed requests, in the workloads that tolerate them.
     pub failures: u64,
+    /// Figures that only this workload has. Their names include their units.
+    pub details: BTreeMap<&'static str, f64>,
     /// The highest revision in any response header.
     newest_revision: i64,
     /// The total size of the response messages.
@@ -81,6 +84,8 @@ pub struct Figures {
     newest_revision: i64,
     response_bytes: u64,
     servers: Vec<ServerCost>,
+    #[serde(flatten)]
+    details: BTreeMap<&'static str, f64>,
 }
 
 impl Report {
@@ -99,6 +104,7 @@ impl Report {
             newest_revision: self.tally.newest_revision,
             response_bytes: self.tally.response_bytes,
             servers: self.cost.servers.clone(),
+            details: self.tally.details.clone(),
         }
     }
 
@@ -131,6 +137,9 @@ impl fmt::Display for Report {
             let per_100k = per_100k(server.cpu_seconds);
             let mib = server.resident_bytes as f64 / f64::from(1 << 20);
             write!(f, ", server {per_100k:.3} CPU s per 100k, {mib:.0} MiB resident")?;
+        }
+        for (name, value) in &self.tally.details {
+            write!(f, ", {name} {}", (value * 100.0).round() / 100.0)?;
         }
         Ok(())
     }

@@ -116,6 +116,37 @@ fn incident_workloads_report_successes_and_failures() -> Result<()> {
 }
 
 #[test]
+fn kubernetes_runs_share_a_store() -> Result<()> {
+    let (etcd, folder) = (Reference::start(|_| Vec::new(), &[])?, Folder::new("revisions")?);
+    let store = ["--objects=100".to_owned(), "--val-size=1000,3000".to_owned()];
+    let file = [format!("--revisions={}", folder.path().join("file").display())];
+    let with_file = [store.as_slice(), &file].concat();
+    let fill = etcd.run_with("--clients=3 kubernetes-fill", &with_file)?;
+    assert_eq!((&fill["requests"], &fill["newest_revision"]), (&100.into(), &8.into()));
+    let bytes = fill["key_and_value_bytes"].as_f64().unwrap_or(0.0);
+    assert!((170_000.0..240_000.0).contains(&bytes), "{bytes}");
+
+    let list = etcd.run("kubernetes-list --limit=30 --seconds=600")?;
+    assert_eq!(list["requests"], 100);
+    assert!(list["response_bytes"].as_f64() > Some(bytes));
+    assert_eq!(etcd.run("kubernetes-list --limit=30 --seconds=0")?["requests"], 30);
+
+    // A single update conflicts only if the object's revision is unknown.
+    let single = "kubernetes-updates --rate=1000 --seconds=0.001";
+    assert_eq!(etcd.run_with(single, &with_file)?["conflicts"], 0.0);
+    assert_eq!(etcd.run_with(single, &store)?["conflicts"], 1.0);
+
+    let updates = etcd.run_with("--conns=2 kubernetes-updates --seconds=0.125", &with_file)?;
+    assert_eq!((&updates["requests"], &updates["newest_revision"]), (&250.into(), &260.into()));
+    assert_eq!(updates["events"], 500.0);
+    assert!(updates["watch_p99_ms"].as_f64() > Some(0.0));
+
+    let refused = etcd.run("kubernetes-updates --rate=1000 --seconds=0.002 --val-size=1800000")?;
+    assert_eq!((&refused["requests"], &refused["failures"]), (&0.into(), &2.into()));
+    Ok(())
+}
+
+#[test]
 fn mutual_tls_carries_messages_larger_than_the_windows() -> Result<()> {
     let (folder, metrics) = (Folder::new("benchmark-pki")?, Port::take()?);
     let ca = Ca::new(folder.path(), "ca")?;

@@ -6,6 +6,7 @@
 //! throughput and latency are unreliable, so most floors use CPU seconds and ratios.
 
 mod incidents;
+mod kubernetes;
 mod layout;
 mod loads;
 mod memory;
@@ -31,6 +32,7 @@ use subject::{Run, Subjects};
 /// Runs the benchmarks, prints the tables and writes them with their plots.
 pub fn run(arguments: &[&str]) -> Result<()> {
     match arguments {
+        ["kubernetes", arguments @ ..] => return kubernetes::run(arguments),
         _ if arguments.iter().any(|argument| ["-h", "--help"].contains(argument)) => {
             print!("{}", plan::usage());
             return Ok(());

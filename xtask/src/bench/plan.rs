@@ -93,6 +93,7 @@ pub fn usage() -> String {
     let mut usage = format!(
         "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]] [--skip-go]
        cargo xtask bench --render
+       cargo xtask bench kubernetes --help    (large stores under the Kubernetes load)
 
   --quick      use a tenth of the requests and keys (a smoke test, not a measurement)
   --rounds N   number of runs from which medians are taken (default {ROUNDS})

@@ -55,7 +55,7 @@ impl Run<'_> {
 pub struct Subjects {
     reference: PathBuf,
     /// The reference's `etcdctl`.
-    etcdctl: PathBuf,
+    pub etcdctl: PathBuf,
     oxetcd: PathBuf,
     benchmark: PathBuf,
     /// The version of the reference etcd.
@@ -66,8 +66,12 @@ impl Subjects {
     /// Finds the reference and builds oxetcd with the `dist` profile, unless `OXETCD_BIN` names a
     /// directory with the binaries.
     pub fn prepare() -> Result<Self> {
+        Self::with_binaries(&release::binaries(&["etcd", "benchmark"])?)
+    }
+
+    /// Finds the reference, and takes oxetcd and the load generator from the directory `built`.
+    pub fn with_binaries(built: &Path) -> Result<Self> {
         let reference = harness::reference()?;
-        let built = release::binaries(&["etcd", "benchmark"])?;
         let [oxetcd, benchmark] = ["etcd", "benchmark"].map(|name| built.join(name));
         for program in [&oxetcd, &benchmark] {
             ensure!(program.is_file(), "{} does not exist", program.display());
@@ -135,14 +139,27 @@ impl Subjects {
         position.context("the leader has an unknown endpoint")
     }
 
-    fn stopped(&self, side: Side, members: usize) -> Result<Subject> {
-        let program = match side {
+    /// The server of `side`.
+    pub fn program(&self, side: Side) -> &Path {
+        match side {
             Side::Reference => &self.reference,
             Side::Oxetcd => &self.oxetcd,
-        };
+        }
+    }
+
+    /// Starts a cluster of any server `program`, with the additional `flags`.
+    pub fn start_program(&self, program: &Path, members: usize, flags: &[&str]) -> Result<Subject> {
+        self.cluster_of(program, members, flags)?.started()
+    }
+
+    fn stopped(&self, side: Side, members: usize) -> Result<Subject> {
+        self.cluster_of(self.program(side), members, &[])
+    }
+
+    fn cluster_of(&self, program: &Path, members: usize, flags: &[&str]) -> Result<Subject> {
         let cluster = Cluster::new(&ClusterOptions {
-            programs: vec![program.clone(); members],
-            arguments: Vec::new(),
+            programs: vec![program.to_owned(); members],
+            arguments: flags.iter().map(ToString::to_string).collect(),
             network: Network::Loopback,
         })?;
         let benchmark = self.benchmark.clone();
@@ -192,7 +209,8 @@ impl Subject {
         self.client(&self.cluster.members()[position].endpoint())
     }
 
-    fn client(&self, endpoints: &str) -> Command {
+    /// The `benchmark` program as a client of the comma-separated `endpoints`.
+    pub fn client(&self, endpoints: &str) -> Command {
         let mut command = Command::new(&self.benchmark);
         command.arg(format!("--endpoints={endpoints}")).args(&self.client_flags);
         command.stdin(Stdio::null()).stderr(Stdio::inherit());
@@ -250,7 +268,7 @@ impl Subject {
 }
 
 /// The last lines of a log.
-fn log_tail(log: &str) -> String {
+pub fn log_tail(log: &str) -> String {
     const LINES: usize = 20;
     let lines: Vec<&str> = log.lines().collect();
     lines[lines.len().saturating_sub(LINES)..].join("\n")

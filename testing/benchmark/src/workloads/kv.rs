@@ -1,6 +1,6 @@
 //! The write workloads: puts and compare-and-swap transactions.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use prost::Message;
@@ -63,7 +63,39 @@ pub struct SwapOptions {
     val_size: usize,
 }
 
-/// Updates as Kubernetes sends them: put if the key's `mod_revision` is as expected, else get.
+/// An update as Kubernetes sends it: put if the key's `mod_revision` is `revision`, else get.
+pub fn swap(key: Bytes, revision: i64, value: Bytes) -> TxnRequest {
+    let compare = Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Compare::default()
+    };
+    let put = PutRequest { key: key.clone(), value, ..PutRequest::default() };
+    let get = RangeRequest { key, ..RangeRequest::default() };
+    TxnRequest {
+        compare: vec![compare],
+        success: vec![RequestOp { request: Some(Request::RequestPut(put)) }],
+        failure: vec![RequestOp { request: Some(Request::RequestRange(get)) }],
+    }
+}
+
+/// The key's `mod_revision` if the compare of a [`swap`] has failed; 0 for a missing key.
+pub fn conflicting_revision(response: &[u8]) -> Result<Option<i64>> {
+    const SUCCEEDED: u64 = 2;
+    if fields::number(response, SUCCEEDED) != 0 {
+        return Ok(None);
+    }
+    match TxnResponse::decode(response)?.responses.pop().and_then(|op| op.response) {
+        Some(Response::ResponseRange(get)) => {
+            Ok(Some(get.kvs.first().map_or(0, |kv| kv.mod_revision)))
+        }
+        _ => bail!("the response to a failed compare has no range"),
+    }
+}
+
+/// Repeated swaps of one key per client.
 pub struct Swaps {
     value: Bytes,
     /// Each client's key, and its `mod_revision` once a response has shown it.
@@ -80,37 +112,18 @@ impl Swaps {
 impl Operations for Swaps {
     fn start(&mut self, sender: &mut Sender, client: usize, _: u64) {
         let (key, revision) = &self.keys[client];
-        let compare = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            key: key.clone(),
-            target_union: Some(TargetUnion::ModRevision(revision.unwrap_or(0))),
-            ..Compare::default()
-        };
-        let put = PutRequest { key: key.clone(), value: self.value.clone(), ..Default::default() };
-        let get = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-        let request = TxnRequest {
-            compare: vec![compare],
-            success: vec![RequestOp { request: Some(Request::RequestPut(put)) }],
-            failure: vec![RequestOp { request: Some(Request::RequestRange(get)) }],
-        };
+        let request = swap(key.clone(), revision.unwrap_or(0), self.value.clone());
         sender.call(Method::Txn, client, &request);
     }
 
     fn read(&mut self, client: usize, response: &[u8]) -> Result<i64> {
-        const SUCCEEDED: u64 = 2;
         let revision = fields::revision(response);
         let (key, known) = &mut self.keys[client];
-        if fields::number(response, SUCCEEDED) != 0 {
-            *known = Some(revision);
-            return Ok(revision);
-        }
+        let conflict = conflicting_revision(response)?;
         // Only the first compare may fail, on a key from an earlier run. Failures cost less.
-        ensure!(known.is_none(), "another client wrote the key {}", key.escape_ascii());
-        let get = TxnResponse::decode(response)?.responses.pop().and_then(|op| op.response);
-        if let Some(Response::ResponseRange(range)) = get {
-            *known = Some(range.kvs.first().map_or(0, |kv| kv.mod_revision));
-        }
+        let is_expected = conflict.is_none() || known.is_none();
+        ensure!(is_expected, "another client wrote the key {}", key.escape_ascii());
+        *known = Some(conflict.unwrap_or(revision));
         Ok(revision)
     }
 }

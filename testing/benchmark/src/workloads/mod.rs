@@ -1,9 +1,11 @@
 //! The workloads: each sends its warm-up, then its measured requests. A failed request aborts the
-//! run. The workloads for incidents have no warm-up, and [`flood`] and [`probe`] count failures.
+//! run. The workloads for incidents and of [`kubernetes`] have no warm-up. [`flood`], [`probe`] and
+//! the Kubernetes updates count failures.
 
 mod clients;
 mod fields;
 mod flood;
+mod kubernetes;
 mod kv;
 mod lease;
 mod pages;
@@ -40,6 +42,13 @@ pub enum Workload {
     Flood(flood::Options),
     /// Starts one list per client, and then reads pages of one key on the first connection.
     PagesAfterLists(pages::Options),
+    /// Creates the objects of the Kubernetes load, in random key order and 16 to a transaction.
+    KubernetesFill(kubernetes::fill::Options),
+    /// Updates random objects at a fixed rate, with one watch per connection. No other client may
+    /// write meanwhile.
+    KubernetesUpdates(kubernetes::updates::Options),
+    /// Lists the objects in pages, until the end or a time limit. Counts objects.
+    KubernetesList(kubernetes::list::Options),
 }
 
 /// Connects and runs the workload of `arguments`.
@@ -60,5 +69,10 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         Workload::Probe(options) => probe::measure(arguments, pool, options),
         Workload::Flood(options) => flood::measure(arguments, pool, options),
         Workload::PagesAfterLists(options) => pages::measure(arguments, pool, options),
+        Workload::KubernetesFill(options) => kubernetes::fill::measure(arguments, pool, options),
+        Workload::KubernetesUpdates(options) => {
+            kubernetes::updates::measure(arguments, pool, options)
+        }
+        Workload::KubernetesList(options) => kubernetes::list::measure(arguments, pool, options),
     }
 }

@@ -14,7 +14,7 @@ pub const HEADER_BYTES_MAX: usize = 64;
 
 // The tags of `RangeStreamResponse`, `RangeResponse` and `KeyValue`.
 const RANGE_RESPONSE: u64 = 1;
-const KVS: u64 = 2;
+pub const KVS: u64 = 2;
 const MORE: u64 = 3;
 const KEY: u64 = 1;
 
@@ -43,6 +43,13 @@ pub struct Options {
     /// Call RangeStream, which needs etcd 3.7.
     #[arg(long, conflicts_with = "paginate")]
     stream: bool,
+}
+
+/// The first key of the page after `response`; `None` after the last page.
+pub fn next_key(response: &[u8]) -> Option<Bytes> {
+    let last = fields::repeated(response, KVS).last();
+    let last = last.filter(|_| fields::number(response, MORE) != 0)?;
+    Some([fields::bytes(last, KEY), b"\0".as_slice()].concat().into())
 }
 
 /// Reads of one range.
@@ -85,13 +92,12 @@ impl Operations for Ranges<'_> {
             return Ok(fields::revision(fields::bytes(response, RANGE_RESPONSE)));
         }
         let revision = fields::revision(response);
-        if self.options.paginate && fields::number(response, MORE) != 0 {
-            let (pinned, next_key) = &mut self.pages[client];
+        if self.options.paginate {
+            let (pinned, next) = &mut self.pages[client];
             if *pinned == 0 {
                 *pinned = revision;
             }
-            let last = fields::repeated(response, KVS).last();
-            *next_key = last.map(|kv| [fields::bytes(kv, KEY), b"\0".as_slice()].concat().into());
+            *next = next_key(response);
         }
         Ok(revision)
     }

@@ -25,9 +25,16 @@ const KEY: &[u8] = b"watched";
 const CREATED: u64 = 3;
 const CANCELED: u64 = 4;
 const CANCEL_REASON: u64 = 6;
-const EVENTS: u64 = 11;
-const KV: u64 = 2;
-const VALUE: u64 = 5;
+pub const EVENTS: u64 = 11;
+pub const KV: u64 = 2;
+pub const VALUE: u64 = 5;
+
+/// Whether `response` confirms a new watcher. Fails if it cancels one.
+pub fn is_created(response: &[u8]) -> Result<bool> {
+    let reason = fields::bytes(response, CANCEL_REASON).escape_ascii();
+    ensure!(fields::number(response, CANCELED) == 0, "a watch was cancelled: {reason}");
+    Ok(fields::number(response, CREATED) != 0)
+}
 
 /// The parameters of the watch workload.
 #[derive(Args, Clone, Debug)]
@@ -81,9 +88,7 @@ impl Watches {
     fn on_watch_response(&mut self, response: &[u8]) -> Result<()> {
         let count = fields::repeated(response, EVENTS).count();
         if count == 0 {
-            let reason = fields::bytes(response, CANCEL_REASON).escape_ascii();
-            ensure!(fields::number(response, CANCELED) == 0, "a watch was cancelled: {reason}");
-            let created = u64::from(fields::number(response, CREATED) != 0);
+            let created = u64::from(is_created(response)?);
             self.missing_creates = self.missing_creates.saturating_sub(created);
             return Ok(());
         }

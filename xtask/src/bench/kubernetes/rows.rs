@@ -1,0 +1,315 @@
+//! Measures the rows of one subject.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use super::cache::{self, each_file};
+use super::figures::{Column, Figure};
+use super::options::{MIX, Options, Row, joined};
+use super::store::{Report, Store, remove, with_peak_memory};
+use crate::bench::subject::Subjects;
+use crate::process;
+
+const MB: f64 = 1e6;
+const PAGE_OBJECTS: u32 = 500;
+/// The most objects on three members.
+const MEMBERS_OBJECTS_MAX: u64 = 200_000;
+/// The value sizes of the row `sizes`, and the most bytes of values in each of its stores.
+const SIZES: [&[u64]; 4] = [&[1000], &[3000], &[5000], MIX];
+const SIZES_BYTES_MAX: u64 = 1_000_000_000;
+/// The wait for the last writes of a fill to reach the database: several commit intervals.
+const COMMIT_WAIT: Duration = Duration::from_millis(500);
+/// The longest wait for a step that has no time limit of its own.
+const WAIT_MAX: Duration = Duration::from_secs(3600);
+/// A new member has caught up when it has the revision that the leader had this long ago.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(250);
+/// A lag grows if it more than doubles, and by more than this many milliseconds.
+const LAG_GROWTH_MIN_MS: f64 = 100.0;
+
+const TIME: &str = "time, s";
+const MEMORY: &str = "peak anonymous memory, MiB";
+/// The latencies of updates and events: each label, and its name in the generator's report.
+const LATENCIES: [(&str, &str); 6] = [
+    ("update p99, ms", "typical_p99_ms"),
+    ("update p99 overall, ms", "p99_ms"),
+    ("worst update, ms", "max_ms"),
+    ("watch delay p99, ms", "watch_typical_p99_ms"),
+    ("watch delay p99 overall, ms", "watch_p99_ms"),
+    ("worst watch delay, ms", "watch_max_ms"),
+];
+
+/// The measurements of one subject.
+pub struct Run<'a> {
+    options: &'a Options,
+    subjects: &'a Subjects,
+    program: PathBuf,
+    column: &'a mut Column,
+    /// The row that is being measured.
+    row: Row,
+    /// The store of the row `fill`, for as long as later rows need it.
+    store: Option<Store>,
+}
+
+impl<'a> Run<'a> {
+    pub fn new(
+        options: &'a Options,
+        subjects: &'a Subjects,
+        program: PathBuf,
+        column: &'a mut Column,
+    ) -> Self {
+        Self { options, subjects, program, column, row: Row::Fill, store: None }
+    }
+
+    /// Measures `row`. The caller keeps the order of [`Row::ALL`].
+    pub fn measure(&mut self, row: Row) -> Result<()> {
+        self.row = row;
+        if row > Row::Defrag {
+            self.store = None;
+        }
+        let on_store = match row {
+            Row::Fill => return self.fill(),
+            Row::Members => return self.members(),
+            Row::Sizes => return self.sizes(),
+            Row::Updates => Self::updates,
+            Row::Compaction => Self::compaction,
+            Row::List => Self::list,
+            Row::Save => Self::save,
+            Row::Killed => Self::killed,
+            Row::Restart => Self::restart,
+            Row::CatchUp => Self::catch_up,
+            Row::Defrag => Self::defrag,
+        };
+        let mut store = self.store.take().context("the fill has failed")?;
+        let result = on_store(self, &mut store).with_context(|| store.log());
+        self.store = Some(store);
+        result
+    }
+
+    fn record(&mut self, label: &str, figure: impl Into<Figure>) {
+        self.column.add(self.row, label, figure.into());
+    }
+
+    fn filled(&self, voters: usize, objects: u64, values: &[u64]) -> Result<(Store, Report)> {
+        let filled = Store::filled(self.subjects, &self.program, voters, objects, values)?;
+        std::thread::sleep(COMMIT_WAIT);
+        Ok(filled)
+    }
+
+    fn fill(&mut self) -> Result<()> {
+        let (store, fill) = self.filled(1, self.options.objects, &self.options.values)?;
+        let (file, contents) = (store.database_bytes()?, fill.get("key_and_value_bytes"));
+        let mut directory = 0;
+        each_file(&store.member().options.data_dir, &mut |file| {
+            directory += file.metadata()?.len();
+            Ok(())
+        })?;
+        self.record(TIME, fill.get("seconds"));
+        self.record("keys and values, MB", contents / MB);
+        self.record("file, MB", file / MB);
+        self.record("file / keys and values", file / contents);
+        self.record("data directory, MB", directory as f64 / MB);
+        self.store = Some(store);
+        Ok(())
+    }
+
+    fn sizes(&mut self) -> Result<()> {
+        let mean = |values: &[u64]| values.iter().sum::<u64>() / values.len() as u64;
+        let bytes = SIZES_BYTES_MAX.min(self.options.objects * mean(&self.options.values));
+        for values in SIZES {
+            let (store, fill) = self.filled(1, bytes.div_ceil(mean(values)), values)?;
+            let label = format!("file / keys and values, for {} bytes", joined(values));
+            self.record(&label, store.database_bytes()? / fill.get("key_and_value_bytes"));
+        }
+        Ok(())
+    }
+
+    /// Brings the OS cache into the chosen state, and records the result.
+    fn prepare_cache(&mut self, store: &Store) -> Result<()> {
+        for member in store.subject.cluster.members() {
+            self.options.cache.prepare(&member.options.data_dir)?;
+        }
+        let share = cache::cached_percent(&store.database());
+        self.record("file cached at the start, %", share.map_or(Figure::text("?"), Figure::count));
+        Ok(())
+    }
+
+    /// Records what the updates saw. A disturbed row also shows ratios to the undisturbed figures.
+    fn record_updates(&mut self, updates: &Report) {
+        self.record("failed updates", Figure::count(updates.get("failures")));
+        let is_disturbed = !matches!(self.row, Row::Updates | Row::Members);
+        for (label, name) in LATENCIES {
+            let undisturbed = self.column.get(Row::Updates, label).filter(|_| is_disturbed);
+            self.record(label, Figure::relative(updates.get(name), undisturbed.map(|it| it.value)));
+        }
+    }
+
+    /// Runs updates alone.
+    fn undisturbed(&mut self, store: &Store, rate: u32, seconds: f64) -> Result<Report> {
+        self.prepare_cache(store)?;
+        let run = || store.updates(rate, Some(seconds))?.finish();
+        let (updates, memory) = with_peak_memory(store.member().server()?.pid(), run);
+        let updates = updates?;
+        self.record("updates per second", updates.per_second());
+        self.record("CPU per update, µs", updates.cpu_micros());
+        self.record_updates(&updates);
+        self.record(MEMORY, memory);
+        Ok(updates)
+    }
+
+    fn updates(&mut self, store: &mut Store) -> Result<()> {
+        let Options { rate, updates, .. } = *self.options;
+        self.undisturbed(store, rate, f64::from(updates) / f64::from(rate))?;
+        let share = cache::cached_percent(&store.database());
+        self.record("file cached at the end, %", share.map_or(Figure::text("?"), Figure::count));
+        Ok(())
+    }
+
+    fn members(&mut self) -> Result<()> {
+        let Options { objects, members_rate, period, .. } = *self.options;
+        let (store, _) = self.filled(3, objects.min(MEMBERS_OBJECTS_MAX), &self.options.values)?;
+        let updates = self.undisturbed(&store, members_rate, period.as_secs_f64())?;
+        let (first, last) = (updates.get("watch_first_lag_ms"), updates.get("watch_last_lag_ms"));
+        self.record("watch lag in the first quarter, ms", first);
+        self.record("watch lag in the last quarter, ms", last);
+        let grows = last - first > first.max(LAG_GROWTH_MIN_MS);
+        self.record("watch lag grows", Figure::text(if grows { "yes" } else { "no" }));
+        Ok(())
+    }
+
+    /// Runs `work` beside updates, and records its time and their latencies. `work` returns `None`
+    /// if it was abandoned at the time limit. Returns its result and its seconds.
+    fn disturbed<T>(
+        &mut self,
+        store: &mut Store,
+        work: impl FnOnce(&mut Store) -> Result<Option<T>>,
+    ) -> Result<Option<(T, f64)>> {
+        self.prepare_cache(store)?;
+        let updates = store.updates(self.options.rate, None)?;
+        let (start, pid) = (Instant::now(), store.member().server()?.pid());
+        let (result, memory) = with_peak_memory(pid, || work(store));
+        let (result, seconds) = (result?, start.elapsed().as_secs_f64());
+        self.record(TIME, if result.is_some() { seconds.into() } else { Figure::above(seconds) });
+        self.record_updates(&updates.finish()?);
+        self.record(MEMORY, memory);
+        Ok(result.map(|result| (result, seconds)))
+    }
+
+    fn compaction(&mut self, store: &mut Store) -> Result<()> {
+        let arguments = ["compaction", "--physical", &store.revision(0)?.to_string()];
+        self.disturbed(store, |store| store.etcdctl(&arguments, WAIT_MAX)).map(drop)
+    }
+
+    fn list(&mut self, store: &mut Store) -> Result<()> {
+        let period = self.options.period;
+        let listed = self.disturbed(store, |store| store.list(PAGE_OBJECTS, period).map(Some))?;
+        self.record("objects per second", listed.map_or(f64::NAN, |(list, _)| list.per_second()));
+        Ok(())
+    }
+
+    fn save(&mut self, store: &mut Store) -> Result<()> {
+        let folder = store.subject.cluster.folder().join("backup");
+        let file = folder.join("db").display().to_string();
+        fs::create_dir(&folder)?;
+        self.options.cache.prepare(&store.database())?;
+        let (start, mut copy) = (Instant::now(), Command::new("cp"));
+        copy.args(["--reflink=never", "--sparse=never"]).arg(store.database()).arg(&file);
+        process::succeed(copy)?;
+        fs::File::open(&file)?.sync_all()?;
+        let copy_seconds = start.elapsed().as_secs_f64();
+        self.record("cp and sync, s", copy_seconds);
+        remove(&folder)?;
+
+        fs::create_dir(&folder)?;
+        let limit = self.options.time_limit;
+        let saved = self.disturbed(store, |it| it.etcdctl(&["snapshot", "save", &file], limit));
+        remove(&folder)?;
+        let ratio = match saved? {
+            Some((_, seconds)) => (seconds / copy_seconds).into(),
+            None => Figure::above(limit.as_secs_f64() / copy_seconds),
+        };
+        self.record("time / cp and sync", ratio);
+        Ok(())
+    }
+
+    fn defrag(&mut self, store: &mut Store) -> Result<()> {
+        let limit = self.options.time_limit;
+        if self.disturbed(store, |store| store.etcdctl(&["defrag"], limit))?.is_some() {
+            self.record("file afterwards, MB", store.database_bytes()? / MB);
+        }
+        Ok(())
+    }
+
+    /// Adds a learner, waits until it has caught up, and removes it.
+    fn catch_up(&mut self, store: &mut Store) -> Result<()> {
+        let position = store.subject.cluster.add(self.program.clone())?;
+        let learner = store.subject.cluster.member(position);
+        let (name, data_dir) = (learner.name().to_owned(), learner.options.data_dir.clone());
+        let url = format!("--peer-urls={}", learner.peer_url());
+        let add = ["member", "add", &name, "--learner", &url, "--write-out=json"];
+        let added = store.etcdctl(&add, WAIT_MAX)?.unwrap_or_default();
+        let id = serde_json::from_str::<Value>(&added)?["member"]["ID"].as_u64();
+        let id = format!("{:x}", id.context("the new member has no ID")?);
+
+        let limit = self.options.time_limit;
+        let caught_up = self.disturbed(store, |store| {
+            let start = Instant::now();
+            store.subject.cluster.member(position).spawn()?;
+            while start.elapsed() < limit {
+                let target = store.revision(0)?;
+                std::thread::sleep(CATCH_UP_INTERVAL);
+                if store.revision(position).is_ok_and(|revision| revision >= target) {
+                    return Ok(Some(()));
+                }
+            }
+            let last = store.subject.cluster.member(position).log().pop();
+            eprintln!("    the learner's last log line: {:?}", last.map(|line| line.message));
+            Ok(None)
+        });
+        let log = store.member().log();
+        let sent = log.iter().filter(|line| line.message == "sending database snapshot").count();
+        self.record("transfers of the database", Figure::count(sent as f64));
+        store.subject.cluster.remove(position)?;
+        store.etcdctl(&["member", "remove", &id], WAIT_MAX)?;
+        remove(&data_dir)?;
+        caught_up.map(drop)
+    }
+
+    fn killed(&mut self, store: &mut Store) -> Result<()> {
+        let updates = store.updates(self.options.rate, None)?;
+        std::thread::sleep(self.options.period / 4);
+        // The generator would report the closed connection as an error. A stopped member does no
+        // more work, so it is still killed under load.
+        store.member().pause()?;
+        drop(updates);
+        store.subject.cluster.member(0).kill()?;
+        self.start(store)
+    }
+
+    fn restart(&mut self, store: &mut Store) -> Result<()> {
+        let start = Instant::now();
+        store.subject.cluster.member(0).terminate()?;
+        self.record("exit after SIGTERM, s", start.elapsed().as_secs_f64());
+        self.start(store)
+    }
+
+    /// Starts the stopped member, and measures it until it has served a linearizable read.
+    fn start(&mut self, store: &mut Store) -> Result<()> {
+        self.prepare_cache(store)?;
+        let start = Instant::now();
+        store.subject.cluster.member(0).spawn()?;
+        let (read, memory) = with_peak_memory(store.member().server()?.pid(), || {
+            store.subject.cluster.member(0).wait_ready_within(WAIT_MAX)?;
+            store.list(1, Duration::ZERO)
+        });
+        let seconds = start.elapsed().as_secs_f64();
+        ensure!(read?.get("requests") == 1.0, "the first read found no object");
+        self.record("start to the first read, s", seconds);
+        self.record(MEMORY, memory);
+        Ok(())
+    }
+}
