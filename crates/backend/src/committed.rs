@@ -7,6 +7,7 @@ use bolt::PageId;
 use bytes::Bytes;
 use types::{RecordKey, Revision};
 
+use crate::index_file::Resumed;
 use crate::schema::{self, Bucket, Malformed};
 use crate::{Error, Generation, Position, Result};
 
@@ -25,8 +26,16 @@ pub struct Committed {
     info: Arc<StateInfo>,
 }
 
-/// The pages that a scan visited, which the writer needs before its first commit.
-type SharedFootprint = Arc<Mutex<Option<bolt::Footprint>>>;
+/// What loading the store has found out, which the committer needs before its first commit.
+#[derive(Default)]
+pub(crate) struct Handover {
+    /// The pages that a scan visited.
+    pub(crate) footprint: Option<bolt::Footprint>,
+    pub(crate) resumed: Option<Resumed>,
+}
+
+/// Equal for the states of one file between which no record was deleted.
+pub(crate) type Epoch = (Generation, u64);
 
 /// Metadata of a committed state.
 #[derive(Clone)]
@@ -36,7 +45,7 @@ struct StateInfo {
     generation: Generation,
     /// The number of commits that deleted records since the file was opened.
     deletions: u64,
-    footprint: SharedFootprint,
+    handover: Arc<Mutex<Handover>>,
 }
 
 impl Committed {
@@ -47,7 +56,7 @@ impl Committed {
             position: Position::default(),
             generation,
             deletions: 0,
-            footprint: SharedFootprint::default(),
+            handover: Arc::default(),
         };
         let unread = Self { view, info: Arc::new(info) };
         let position = unread.read_position()?;
@@ -77,8 +86,11 @@ impl Committed {
 
     /// Whether this state is in the same file as `earlier`, with no records deleted in between.
     pub(crate) fn is_append_only_since(&self, earlier: &Self) -> bool {
-        let (current, previous) = (&self.info, &earlier.info);
-        (current.generation, current.deletions) == (previous.generation, previous.deletions)
+        self.epoch() == earlier.epoch()
+    }
+
+    pub(crate) fn epoch(&self) -> Epoch {
+        (self.info.generation, self.info.deletions)
     }
 
     /// The last raft entry whose effects are in this state.
@@ -168,18 +180,13 @@ impl Committed {
     ) -> Result<()> {
         let bucket = Bucket::Key.as_bytes();
         let footprint = self.view.scan(bucket, |key, value| visit(self.record_key(key)?, value))?;
-        *self.footprint() = Some(footprint);
+        self.handover().footprint = Some(footprint);
         Ok(())
     }
 
-    /// Takes the footprint of the last scan.
-    pub(crate) fn take_footprint(&self) -> Option<bolt::Footprint> {
-        self.footprint().take()
-    }
-
-    fn footprint(&self) -> MutexGuard<'_, Option<bolt::Footprint>> {
-        // A panic cannot leave a partial footprint.
-        self.info.footprint.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn handover(&self) -> MutexGuard<'_, Handover> {
+        // A panic cannot leave a partial value.
+        self.info.handover.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Parses a key of the `key` bucket.

@@ -18,7 +18,8 @@ use env::Disk;
 use types::{Index, RecordKey, Term};
 
 use crate::backend::SnapshotRequestId;
-use crate::committed::Committed;
+use crate::committed::{Committed, Handover};
+use crate::index_file::Journal;
 use crate::records::Prefix;
 use crate::rows::Rows;
 use crate::schema::{self, Bucket};
@@ -90,6 +91,8 @@ pub struct Committer {
     /// The state after the last job.
     state: Committed,
     prepared: Option<Prepared>,
+    /// The index file, while it is kept up to date.
+    pub(crate) journal: Option<Journal>,
     /// Set when it is unknown which file a crash would leave at the path. All later writes fail.
     stopped: bool,
 }
@@ -110,7 +113,7 @@ impl Committer {
         writer: Writer,
         state: Committed,
     ) -> Self {
-        Self { disk, options, writer, state, prepared: None, stopped: false }
+        Self { disk, options, writer, state, prepared: None, journal: None, stopped: false }
     }
 
     pub(crate) const fn disk(&self) -> &Arc<dyn Disk> {
@@ -164,7 +167,14 @@ impl Committer {
         self.write_position(position)?;
         env::fail_point!("commitAfterPreCommitHook");
         env::fail_point!("beforeCommit");
-        Ok(self.writer.prepare()?)
+        self.prepare_pages()
+    }
+
+    /// Writes the pages of the writer's edits, and appends the commit to the index file.
+    fn prepare_pages(&mut self) -> Result<bolt::Prepared> {
+        let pages = self.writer.prepare()?;
+        self.journal = self.journal.take().and_then(|journal| journal.record(&self.writer, &pages));
+        Ok(pages)
     }
 
     /// Writes the position rows. As in Go, index 0, term 0 and an empty conf state are never
@@ -229,9 +239,13 @@ impl Committer {
         Ok(self.maintenance_done())
     }
 
-    /// Passes the footprint of the last scan to the writer.
+    /// Passes the pages in use to the writer, as the last scan or the index file has found them.
     pub(crate) fn pass_footprint(&mut self) {
-        if let Some(footprint) = self.state.take_footprint() {
+        let Handover { footprint, resumed } = std::mem::take(&mut *self.state.handover());
+        if let Some(resumed) = resumed.filter(|resumed| self.writer.learn_usage(&resumed.usage)) {
+            self.journal = Some(resumed.journal);
+        }
+        if let Some(footprint) = footprint {
             self.writer.learn(footprint);
         }
     }
@@ -255,7 +269,7 @@ impl Committer {
     pub(crate) fn commit_deletions(&mut self) -> Result<Done> {
         self.check_running()?;
         self.pass_footprint();
-        let view = self.writer.commit()?;
+        let view = self.prepare_pages()?.finish(&mut self.writer)?;
         self.state = self.state.compacted_to(view);
         Ok(self.maintenance_done())
     }
@@ -269,8 +283,9 @@ impl Committer {
         if self.stopped { Err(bolt::Error::Poisoned.into()) } else { Ok(()) }
     }
 
-    /// Switches to another file.
+    /// Switches to another file, which the index file does not describe.
     pub(crate) fn swap(&mut self, writer: Writer, state: Committed) {
+        self.discard_index();
         *self.writer() = writer;
         self.state = state;
     }

@@ -26,6 +26,7 @@ mod error;
 mod hash;
 mod image;
 mod in_place;
+pub mod index_file;
 mod open;
 mod position;
 mod records;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::index_file::{IndexFileSize, JournalStatus};
+
 /// A handle to the sizes, which the originating [`Backend`](crate::Backend) keeps up to date.
 ///
 /// The values are separate atomics, so a reader may see one of them a write ahead of another.
@@ -17,6 +19,7 @@ struct Numbers {
     in_use: AtomicU64,
     referenced: AtomicU64,
     buffered: AtomicU64,
+    journal: JournalStatus,
 }
 
 impl Sizes {
@@ -47,6 +50,16 @@ impl Sizes {
     #[must_use]
     pub fn referenced(&self) -> u64 {
         self.numbers.referenced.load(Ordering::Relaxed)
+    }
+
+    /// The size of the index file; `None` if there is none that is kept up to date.
+    #[must_use]
+    pub fn index_file(&self) -> Option<IndexFileSize> {
+        self.numbers.journal.size()
+    }
+
+    pub(crate) fn journal(&self) -> &JournalStatus {
+        &self.numbers.journal
     }
 
     pub(crate) fn set_buffered(&self, bytes: usize) {

@@ -37,6 +37,20 @@ impl Bitmap {
         Ok(())
     }
 
+    /// Removes `count` pages from `start`.
+    ///
+    /// # Errors
+    /// The first page that is not in the set.
+    pub(crate) fn remove(&mut self, start: PageId, count: u64) -> Result<(), PageId> {
+        for id in (start.0..start.0.saturating_add(count)).map(PageId) {
+            if !self.contains(id) {
+                return Err(id);
+            }
+            self.bits[(id.0 / 64) as usize] &= !(1 << (id.0 % 64));
+        }
+        Ok(())
+    }
+
     /// Adds all pages of another set with the same high-water mark.
     ///
     /// # Errors

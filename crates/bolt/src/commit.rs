@@ -17,7 +17,7 @@ use crate::error::Result;
 use crate::free_pages;
 use crate::meta::Meta;
 use crate::options::{Fill, Sync};
-use crate::page::{Page, PageId, Txid};
+use crate::page::{Page, Txid};
 use crate::page_checksums;
 use crate::scan::Run;
 use crate::transaction::{DirtyRun, Edit, Transaction};
@@ -34,17 +34,17 @@ pub(crate) const GROWTH_BYTES: u64 = 16 << 20;
 #[derive(Debug)]
 pub struct Prepared {
     /// `None` if the commit changes nothing.
-    state: Option<NewState>,
+    pub(crate) state: Option<NewState>,
 }
 
 #[derive(Debug)]
-struct NewState {
-    meta: Meta,
+pub(crate) struct NewState {
+    pub(crate) meta: Meta,
     buckets: Buckets,
     /// The new branch pages, which are inserted into the cache for the first readers.
     branches: Vec<Arc<Page>>,
-    allocated: Vec<PageId>,
-    freed: Vec<Run>,
+    pub(crate) allocated: Vec<Run>,
+    pub(crate) freed: Vec<Run>,
 }
 
 impl Prepared {
@@ -147,7 +147,7 @@ fn publish(writer: &mut Writer, state: NewState) -> Result<View> {
         let freed = freelist.freed(txid, state.freed, &file.live());
         freed.map_err(|page| free_pages::freed_twice(&writer.view, page))?;
         free_pages::forget_released(&file, freelist);
-        freelist.allocated(txid, state.allocated);
+        freelist.allocated(txid, state.allocated.iter().map(|run| run.start).collect());
         view.set_unused_pages(freelist.free_pages(), freelist.held_pages());
     }
     writer.view = view.clone();
@@ -185,7 +185,9 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     let Transaction { high_water, dirty, mut freed, .. } = transaction;
     freed.extend(free_pages::persisted_list(&base)?.map(|list| list.run));
     let meta = Meta { root, freelist: None, high_water, txid: next_txid(&base), ..*base.meta() };
-    let allocated = dirty.iter().map(|dirty| dirty.id).collect();
+    let pages = |dirty: &DirtyRun| (dirty.bytes.len() / base.page_size()) as u64;
+    let allocated =
+        dirty.iter().map(|dirty| Run { start: dirty.id, pages: pages(dirty) }).collect();
     Ok(Some((NewState { meta, buckets, branches: Vec::new(), allocated, freed }, dirty)))
 }
 

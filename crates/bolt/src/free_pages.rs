@@ -52,6 +52,11 @@ pub(crate) fn find(writer: &mut Writer) -> Result<()> {
         return Ok(());
     }
     let used = used_pages(&writer.view, &writer.footprints)?;
+    set_used(writer, &used)
+}
+
+/// Fills the writer's freelist with the pages that are not in `used`.
+pub(crate) fn set_used(writer: &mut Writer, used: &Bitmap) -> Result<()> {
     let mut free = Spans::default();
     for gap in used.gaps(2) {
         free.add(gap).map_err(|page| freed_twice(&writer.view, page))?;

@@ -217,7 +217,8 @@ impl PageChecksums {
         ChecksumState::Valid { missing, is_intact }
     }
 
-    fn known(&self) -> RwLockReadGuard<'_, Vec<u32>> {
+    /// The checksums by page ID.
+    pub(crate) fn known(&self) -> RwLockReadGuard<'_, Vec<u32>> {
         // A panic cannot leave the checksums half updated.
         self.known.read().unwrap_or_else(PoisonError::into_inner)
     }

@@ -186,6 +186,12 @@ impl Writer {
         }
     }
 
+    /// The uncommitted edits of a bucket, in key order. The value of a deleted key is `None`.
+    pub fn edits(&self, bucket: &[u8]) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
+        let edits = self.changes.get(bucket).into_iter().flat_map(|change| &change.edits);
+        edits.map(|(key, value)| (key, value.as_ref()))
+    }
+
     /// Whether there are uncommitted changes.
     #[must_use]
     pub fn has_changes(&self) -> bool {

@@ -22,6 +22,7 @@ mod error;
 mod events;
 mod hash;
 mod index;
+mod index_file;
 mod inspect;
 mod range;
 mod record;

@@ -15,6 +15,9 @@ use crate::record::Record;
 use crate::store::{NEVER_COMPACTED, NEVER_WRITTEN};
 use crate::{ScheduledCompaction, Store};
 
+/// The most bytes of records in one batch, so that a scan of large values shows progress too.
+const BATCH_BYTES_MAX: u64 = 256 << 20;
+
 /// The result of [`Store::restore`].
 pub struct Restored {
     /// The store, with its index rebuilt.
@@ -34,28 +37,30 @@ impl Store {
     /// If the backend cannot be read, or holds a malformed record.
     pub fn restore(state: &Committed) -> backend::Result<Restored> {
         let mut builder = IndexBuilder::default();
-        Ok(Self::scan(state, |batch| builder.add(&batch))?.into_store(builder))
+        Ok(Self::scan(state, |batch, _| builder.add(&batch))?.into_store(builder))
     }
 
     /// The reading half of [`restore`](Self::restore), for a caller that builds the index on another
-    /// thread. Each batch must go to one [`IndexBuilder`], in order.
+    /// thread. Each batch must go to one [`IndexBuilder`], in order. It comes with the bytes of its
+    /// records, as a measure of progress.
     ///
     /// # Errors
     /// As [`restore`](Self::restore).
-    pub fn scan(state: &Committed, mut emit: impl FnMut(IndexBatch)) -> backend::Result<Scanned> {
-        let finished = read_marker(state, FINISHED)?;
-        let scheduled = read_marker(state, SCHEDULED)?;
-        let mut scan = Scan::default();
+    pub fn scan(
+        state: &Committed,
+        mut emit: impl FnMut(IndexBatch, u64),
+    ) -> backend::Result<Scanned> {
+        let (mut scan, mut bytes) = (Scan::default(), 0);
         state.scan_records(|key, value| {
-            scan.record(state, key, value)?;
-            if scan.records.is_full() {
-                emit(scan.records.take_batch());
+            scan.record(key, value).map_err(|expected| corrupted(state, key, expected, value))?;
+            bytes += value.len() as u64;
+            if scan.records.is_full() || bytes >= BATCH_BYTES_MAX {
+                emit(scan.records.take_batch(), std::mem::take(&mut bytes));
             }
             Ok(())
         })?;
-        emit(scan.records.take_batch());
-        let newest = scan.last.map_or(NEVER_WRITTEN, |last| last.main.max(NEVER_WRITTEN));
-        Ok(Scanned { finished, scheduled, newest, leases: scan.leases })
+        emit(scan.records.take_batch(), bytes);
+        scan.finish(state)
     }
 }
 
@@ -89,49 +94,74 @@ impl Scanned {
 }
 
 /// Reads the scheduled or the finished compact revision from the `meta` bucket.
-fn read_marker(state: &Committed, key: &'static [u8]) -> backend::Result<Option<i64>> {
+pub(crate) fn read_marker(state: &Committed, key: &'static [u8]) -> backend::Result<Option<i64>> {
     let Some(value) = state.get(Bucket::Meta, key)? else { return Ok(None) };
     decode(key, &value).map(Some).map_err(|row| state.corrupted(row))
 }
 
-/// The state accumulated by a scan of the records.
+/// What the store keeps in memory of a record.
+pub(crate) struct Row<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) entry: Entry,
+    pub(crate) lease: LeaseId,
+}
+
+impl<'a> Row<'a> {
+    /// Parses a record. The error is what was expected instead.
+    pub(crate) fn of(key: RecordKey, value: &'a [u8]) -> Result<Self, &'static str> {
+        let record = Record::parse(value).ok_or("an encoded KeyValue")?;
+        let RecordKey { revision, tombstone } = key;
+        if revision.main < 0 || revision.sub < 0 {
+            return Err("a non-negative revision");
+        }
+        let Record { key, create_revision: create, version, lease, .. } = record;
+        if tombstone {
+            return Ok(Self { key, entry: Entry::tombstone(revision), lease: LeaseId::NONE });
+        }
+        if !(0..=revision.main).contains(&create) || version < 0 {
+            return Err("a valid create revision and version");
+        }
+        Ok(Self { key, entry: Entry { create, version, ..Entry::created(revision) }, lease })
+    }
+}
+
+/// The state accumulated from the rows of the records.
 #[derive(Default)]
-struct Scan {
-    last: Option<Revision>,
-    records: RecordBuffer,
+pub(crate) struct Scan {
+    /// The highest revision so far.
+    pub(crate) last: Option<Revision>,
+    pub(crate) records: RecordBuffer,
     leases: BTreeMap<Bytes, LeaseId>,
 }
 
 impl Scan {
-    fn record(&mut self, state: &Committed, key: RecordKey, value: &[u8]) -> backend::Result<()> {
-        let bad = |expected| corrupted(state, key, expected, value);
-        let record = Record::parse(value).ok_or_else(|| bad("an encoded KeyValue"))?;
-        let RecordKey { revision, tombstone } = key;
-        if revision.main < 0 || revision.sub < 0 {
-            return Err(bad("a non-negative revision"));
+    fn record(&mut self, key: RecordKey, value: &[u8]) -> Result<(), &'static str> {
+        let row = Row::of(key, value)?;
+        if self.last >= Some(key.revision) {
+            return Err("a revision above the previous record's");
         }
-        if self.last.replace(revision).is_some_and(|last| last >= revision) {
-            return Err(bad("a revision above the previous record's"));
-        }
-        if tombstone {
-            self.leases.remove(record.key);
-            self.records.push(record.key, Entry::tombstone(revision));
-            return Ok(());
-        }
-        if !(0..=revision.main).contains(&record.create_revision) || record.version < 0 {
-            return Err(bad("a valid create revision and version"));
-        }
-        if record.lease.is_some() {
-            self.leases.insert(Bytes::copy_from_slice(record.key), record.lease);
-        } else {
-            self.leases.remove(record.key);
-        }
-        let entry = Entry {
-            create: record.create_revision,
-            version: record.version,
-            ..Entry::created(revision)
-        };
-        self.records.push(record.key, entry);
+        self.set_lease(&row);
+        self.push(&row);
         Ok(())
+    }
+
+    /// Attaches the row's key to its lease, or detaches it.
+    pub(crate) fn set_lease(&mut self, row: &Row<'_>) {
+        if row.lease.is_some() {
+            self.leases.insert(Bytes::copy_from_slice(row.key), row.lease);
+        } else {
+            self.leases.remove(row.key);
+        }
+    }
+
+    pub(crate) fn push(&mut self, row: &Row<'_>) {
+        self.last = self.last.max(Some(row.entry.revision));
+        self.records.push(row.key, row.entry);
+    }
+
+    pub(crate) fn finish(self, state: &Committed) -> backend::Result<Scanned> {
+        let (finished, scheduled) = (read_marker(state, FINISHED)?, read_marker(state, SCHEDULED)?);
+        let newest = self.last.map_or(NEVER_WRITTEN, |last| last.main.max(NEVER_WRITTEN));
+        Ok(Scanned { finished, scheduled, newest, leases: self.leases })
     }
 }

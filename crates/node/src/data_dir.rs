@@ -45,6 +45,12 @@ impl Paths {
         self.snap.with_file_name("db.sums")
     }
 
+    /// The file from which a start loads the key index, the lease attachments and the free pages.
+    #[must_use]
+    pub fn index(&self) -> PathBuf {
+        self.snap.with_file_name("db.index")
+    }
+
     /// The database file.
     #[must_use]
     pub fn database(&self) -> PathBuf {

@@ -25,6 +25,7 @@ mod options;
 
 // Storage and metrics.
 mod database;
+mod index_saver;
 mod metrics;
 mod snapshot;
 mod store_loader;

@@ -19,7 +19,7 @@ use crate::handle::Node;
 use crate::member::{Assembled, assemble, start_background_tasks};
 use crate::options::Options;
 use crate::pipeline::apply::{ApplyEvent, Step};
-use crate::pipeline::commit::{Begun, Finished};
+use crate::pipeline::commit::{Begun, CommitTask, Finished};
 use crate::pipeline::wal::WalRound;
 use crate::pipeline::{Drivers, Lifecycle, Owners, Queues};
 use crate::state::{Context, KnownPeers};
@@ -72,6 +72,7 @@ pub struct SteppedNode {
     peers: Arc<KnownPeers>,
 
     drivers: Drivers,
+    last_commit_task: Option<CommitTask>,
 
     commit_phase: CommitPhase,
     wal_busy: bool,
@@ -90,6 +91,7 @@ impl SteppedNode {
         let Assembled { node, owners, mut drivers } = assembled;
         drivers.wal.prepare_segment();
         start_background_tasks(&node, &owners, options);
+        let last_commit_task = Some(owners.last_commit_task());
         let Owners { context, queues, lifecycle, peers, .. } = owners;
         Ok(Self {
             node,
@@ -98,6 +100,7 @@ impl SteppedNode {
             lifecycle,
             peers,
             drivers,
+            last_commit_task,
             commit_phase: CommitPhase::Idle,
             wal_busy: false,
             commit_busy: false,
@@ -236,6 +239,7 @@ impl SteppedNode {
         while self.drivers.apply.step(Duration::ZERO)? == Step::More {
             self.write_all()?;
         }
+        self.last_commit_task.take().into_iter().for_each(|task| self.queues.commit().push(task));
         self.queues.commit().close();
         self.write_all()?;
         self.queues.wal().close();

@@ -1,39 +1,51 @@
-//! Rebuilds the key-value store from a database, which is most of the time of a restart.
+//! Rebuilds the key-value store: from the index file if that is valid, and otherwise by a scan of
+//! the database.
 //!
-//! A large database loads in the background while the WAL is recovered: one thread reads the
-//! records, and another builds the key index.
+//! A large database loads in the background while the WAL is recovered: one thread reads, and
+//! another builds the key index.
 //!
 //! Invariant: the threads have released the database once the loader is finished or dropped.
 
 use std::panic::resume_unwind;
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::thread::{Builder, JoinHandle};
 
+use backend::index_file::{self, IndexFile};
 use backend::{Backend, Committed};
-use mvcc::{IndexBatch, IndexBuilder, Restored, Store};
+use env::Disk;
+use mvcc::{IndexBatch, IndexBuilder, Restored, Scanned, Store};
+
+use crate::data_dir::Paths;
 
 /// A smaller database is loaded by the caller. That keeps the simulator on one thread.
 const BACKGROUND_BYTES_MIN: u64 = 16 << 20;
+/// A scan logs its progress after this many bytes of records.
+const PROGRESS_BYTES: u64 = 1 << 30;
 
-/// A load of the store. The default one has not started.
+/// A load of the store. The default one has not started, and scans.
 #[derive(Default)]
 pub(crate) struct StoreLoader {
+    file: Option<IndexFile>,
     thread: Option<JoinHandle<backend::Result<Restored>>>,
 }
 
 impl StoreLoader {
     /// Starts on a backend that was just opened. Without a thread, `finish` does all the work.
-    pub(crate) fn start(backend: &Backend) -> Self {
+    pub(crate) fn start(backend: &Backend, disk: &Arc<dyn Disk>, paths: &Paths) -> Self {
         let state = backend.last_committed().clone();
-        if state.size() < BACKGROUND_BYTES_MIN {
-            return Self::default();
-        }
-        Self { thread: Builder::new().name("load".into()).spawn(move || restore(&state)).ok() }
+        let file = Some(IndexFile::new(Arc::clone(disk), paths.index(), backend.sizes()));
+        let thread = is_large(&state).then(|| {
+            let file = file.clone();
+            Builder::new().name("load".into()).spawn(move || restore(&state, file.as_ref())).ok()
+        });
+        Self { file, thread: thread.flatten() }
     }
 
     /// Waits for the store. `backend` must be the same as at the start, with no commit since.
     pub(crate) fn finish(mut self, backend: &Backend) -> backend::Result<Restored> {
-        self.thread.take().map_or_else(|| Store::restore(backend.last_committed()), join)
+        let thread = self.thread.take();
+        thread.map_or_else(|| restore(backend.last_committed(), self.file.as_ref()), join)
     }
 }
 
@@ -44,16 +56,62 @@ impl Drop for StoreLoader {
     }
 }
 
-fn restore(state: &Committed) -> backend::Result<Restored> {
+fn is_large(state: &Committed) -> bool {
+    state.size() >= BACKGROUND_BYTES_MIN
+}
+
+fn restore(state: &Committed, file: Option<&IndexFile>) -> backend::Result<Restored> {
+    if let Some(file) = file {
+        match build(state, |emit| Store::load(state, file, emit)) {
+            Ok(restored) => {
+                let revision = restored.store.revision();
+                tracing::info!(revision, "loaded the key index from the index file");
+                return Ok(restored);
+            }
+            Err(index_file::Error::Missing) if !is_large(state) => {}
+            Err(reason) => {
+                tracing::info!(%reason, "database-bytes" = state.size(),
+                    "cannot use the index file; scanning the database");
+                file.remove();
+            }
+        }
+    }
+    let mut scanned = 0;
+    build(state, |emit| {
+        Store::scan(state, |batch, bytes| {
+            if (scanned + bytes) / PROGRESS_BYTES > scanned / PROGRESS_BYTES {
+                tracing::info!(
+                    "scanned-bytes" = scanned + bytes,
+                    "database-bytes" = state.size(),
+                    "scanning the database"
+                );
+            }
+            scanned += bytes;
+            emit(batch);
+        })
+    })
+}
+
+/// Builds the store from the batches that `read` emits.
+fn build<E>(
+    state: &Committed,
+    read: impl FnOnce(&mut dyn FnMut(IndexBatch)) -> Result<Scanned, E>,
+) -> Result<Restored, E> {
     let (sender, batches) = sync_channel::<IndexBatch>(0);
-    let building = Builder::new().name("index".into()).spawn(|| {
-        let mut builder = IndexBuilder::default();
-        batches.into_iter().for_each(|batch| builder.add(&batch));
-        builder
+    let building = is_large(state).then(|| {
+        Builder::new().name("index".into()).spawn(|| {
+            let mut builder = IndexBuilder::default();
+            batches.into_iter().for_each(|batch| builder.add(&batch));
+            builder
+        })
     });
-    let Ok(building) = building else { return Store::restore(state) };
+    let Some(Ok(building)) = building else {
+        let mut builder = IndexBuilder::default();
+        return Ok(read(&mut |batch| builder.add(&batch))?.into_store(builder));
+    };
     // A send fails only if the thread has panicked, which the join reports.
-    let scanned = Store::scan(state, move |batch| _ = sender.send(batch));
+    let scanned = read(&mut |batch| _ = sender.send(batch));
+    drop(sender);
     let builder = join(building);
     Ok(scanned?.into_store(builder))
 }
@@ -74,7 +132,7 @@ mod tests {
     #[test]
     fn large_store_loads_in_the_background_with_its_history() {
         let (mut backend, mut committer) = empty_backend();
-        let mut store = StoreLoader::start(&backend).finish(&backend).unwrap().store;
+        let mut store = StoreLoader::default().finish(&backend).unwrap().store;
         // Long keys fill several batches, and later batches overwrite keys of earlier ones.
         for number in 0..1500 {
             let key = format!("{:04}", number * 7 % 1000).repeat(3000).into();
@@ -83,7 +141,8 @@ mod tests {
         }
         committer.prepare(backend.freeze(Position::default())).unwrap();
         backend.committed(committer.finish().unwrap());
-        let loader = StoreLoader::start(&backend);
+        let disk: Arc<dyn Disk> = Arc::new(simenv::SimDisk::new());
+        let loader = StoreLoader::start(&backend, &disk, &Paths::new("/data".as_ref(), None));
         assert!(loader.thread.is_some());
         let loaded = loader.finish(&backend).unwrap().store;
         for revision in [700, 1200, 1501] {

@@ -134,6 +134,16 @@ impl Snapshots {
         })
     }
 
+    /// The highest index up to `last` in the name of a `.snap` file. Reads no file.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn newest_index(&self, last: Index) -> Result<Option<Index>> {
+        let names = self.names(|_| true)?;
+        let indexes = names.iter().filter_map(|name| SnapName::parse(name)).map(|name| name.index);
+        Ok(indexes.filter(|index| *index <= last).max())
+    }
+
     /// Removes the oldest matching files until `keep_max` remain. Returns the removed paths.
     ///
     /// # Errors

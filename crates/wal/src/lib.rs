@@ -81,4 +81,4 @@ pub use record_repair::{Damaged, find_damaged};
 pub use repair::{Repaired, repair};
 pub use scan::{Contents, find_metadata, read_only, records, verify};
 pub use segment::{Fill, PREALLOCATION_SEGMENTS, PrepareJob, Prepared, SEGMENT_BYTES};
-pub use snapshots::{Standing, snapshot_entries, valid_snapshot_entries};
+pub use snapshots::{Standing, snapshot_entries, snapshot_entries_from, valid_snapshot_entries};

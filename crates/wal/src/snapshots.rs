@@ -13,10 +13,13 @@ use std::path::Path;
 use env::Disk;
 use proto::raftpb::{Entry, HardState};
 use proto::walpb::Snapshot;
+use types::Index;
 
 use crate::error::{Error, Result};
 use crate::kind::Kind;
-use crate::scan::{decode_error, records};
+use crate::name;
+use crate::record::{Records, TailState};
+use crate::scan::{decode_error, open_sources, records};
 
 /// The status of a snapshot, as derived from the records after its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,7 +58,24 @@ pub(crate) fn find(disk: &dyn Disk, dir: &Path, at: &Snapshot) -> Result<Option<
 /// # Errors
 /// As [`valid_snapshot_entries`].
 pub fn snapshot_entries(disk: &dyn Disk, dir: &Path) -> Result<Vec<(Snapshot, Standing)>> {
-    let mut records = records(disk, dir)?;
+    standings(records(disk, dir)?)
+}
+
+/// Like [`snapshot_entries`], but reads only the segments that an open at `index` reads. The earlier
+/// ones are released, and may be many until the next purge.
+///
+/// # Errors
+/// As [`valid_snapshot_entries`].
+pub fn snapshot_entries_from(
+    disk: &dyn Disk,
+    dir: &Path,
+    index: Index,
+) -> Result<Vec<(Snapshot, Standing)>> {
+    let sources = open_sources(disk, dir, &name::select(disk, dir, index)?)?;
+    standings(Records::new(sources, TailState::MayBeTorn))
+}
+
+fn standings(mut records: Records) -> Result<Vec<(Snapshot, Standing)>> {
     let mut snapshots: Vec<Snapshot> = Vec::new();
     // The status that each snapshot has if committed, keyed by index and position in `snapshots`.
     let mut standings = BTreeMap::new();

@@ -16,7 +16,7 @@ use node::{MaxClusterVersion, Node, Options};
 use simenv::{Crash, SimDisk};
 use types::RecordKey;
 
-use crate::images::{plan, put};
+use crate::images::{plan, put, wait_for_index_file};
 use crate::oracle::Oracles;
 use crate::persisted::Persisted;
 use crate::record::Record;
@@ -57,6 +57,7 @@ pub enum FileKind {
     Snapshot,
     Database,
     Checksums,
+    Index,
 }
 
 /// How the cluster handled a corruption.
@@ -122,7 +123,9 @@ impl DiskFixture {
         let record = Record::new(&sim.kernel, tasks, Arc::clone(&sim.servers));
         (0..options.len()).for_each(|number| sim.start(number, 0, 0));
         let mut rng = SeededRng::new(seed);
-        put(&mut sim, &record, 20 + rng.below(80));
+        put(&mut sim, &record, 10);
+        wait_for_index_file(&mut sim);
+        put(&mut sim, &record, 10 + rng.below(80));
         let mut disks: Vec<_> = sim.machines.iter().map(|machine| machine.disk.clone()).collect();
         let mut laggard = None;
         if !is_alone {
@@ -335,6 +338,7 @@ impl CorruptSector {
                 Some("snap" | "db") => FileKind::Snapshot,
                 _ if file == paths.database() => FileKind::Database,
                 _ if file == paths.checksums() => FileKind::Checksums,
+                _ if file == paths.index() => FileKind::Index,
                 _ => continue,
             };
             files.entry(file_kind).or_default().push(file);
@@ -343,6 +347,7 @@ impl CorruptSector {
             let file_kind = match rng.below(8) {
                 0..3 => FileKind::Wal,
                 3..6 => FileKind::Database,
+                _ if rng.below(3) == 0 => FileKind::Index,
                 6 => FileKind::Snapshot,
                 _ => FileKind::Checksums,
             };
@@ -404,8 +409,9 @@ impl CorruptSector {
                 persisted.is_none_or(|persisted| !persisted.is_kept_by(&corrupted, paths))
             }
             // Snapshots are needed only at start-up, and peers have them. Checksums are in memory
-            // while a member runs, and their file has a copy of its essential part.
-            FileKind::Snapshot | FileKind::Checksums => false,
+            // while a member runs, and their file has a copy of its essential part. The index file
+            // is a cache, and the oracles compare what is loaded from it with a scan.
+            FileKind::Snapshot | FileKind::Checksums | FileKind::Index => false,
         }
     }
 }
@@ -426,7 +432,7 @@ pub(crate) fn corrupt(
     let is_one_of_two = match file_kind {
         FileKind::Database => true,
         FileKind::Checksums => *sector > 0,
-        FileKind::Wal | FileKind::Snapshot => false,
+        FileKind::Wal | FileKind::Snapshot | FileKind::Index => false,
     };
     if is_one_of_two && first.get_or_insert(*file_kind) != file_kind {
         return None;

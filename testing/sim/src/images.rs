@@ -225,7 +225,9 @@ fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Opti
         Workload::FirstStart => put(sim, record, 5),
         Workload::Segments => put(sim, record, 150),
         Workload::Defragmentation => {
-            put(sim, record, 40);
+            put(sim, record, 20);
+            wait_for_index_file(sim);
+            put(sim, record, 20);
             let compaction = CompactionRequest { revision: 30, physical: true };
             serve(sim, move |server| async move {
                 server.compact(&Caller::default(), compaction).await.is_ok()
@@ -238,6 +240,7 @@ fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Opti
         }
         Workload::Snapshot => {
             put(sim, record, 5);
+            wait_for_index_file(sim);
             for other in [1, 2] {
                 sim.net.cut(other, 0);
                 sim.net.cut(0, other);
@@ -262,6 +265,16 @@ fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Opti
     let end = sim.kernel.now() + Duration::from_secs(1);
     sim.run_until(end, |_| false);
     laggard
+}
+
+/// Waits until the first member has an index file, if it keeps one for a small store.
+pub(crate) fn wait_for_index_file(sim: &mut Sim) {
+    wait(sim, "the index file is written", |sim| {
+        let machine = &sim.machines[0];
+        let has_file = |node: Node| node.maintenance().sizes().index_file().is_some();
+        machine.options.limits.index_file_bytes_min > 0
+            || machine.running().is_some_and(|running| has_file(running.node()))
+    });
 }
 
 /// Puts `count` values sequentially.

@@ -104,6 +104,8 @@ impl Plan {
         faults.corrupt = if is_steady { 6 } else { 0 };
         let spares = if faults.members > 0 { rng.below(4) as usize } else { 0 };
         flags.limits = random_limits(rng);
+        // In two of three runs, even a small store has an index file.
+        flags.limits.index_file_bytes_min = if seed.is_multiple_of(3) { u64::MAX } else { 0 };
         clients.keys = if rng.below(4) == 0 { MANY_KEYS } else { KEYS };
         let small = SMALL_QUOTA + clients.keys * SMALL_QUOTA_OF_KEY;
         flags.quota = if rng.below(4) == 0 { small } else { QUOTA };
@@ -197,6 +199,7 @@ fn random_limits(rng: &mut SeededRng) -> Limits {
         lease_checkpoint_interval: Duration::from_secs(one_of(1, 300)),
         lease_revoke_batch: one_of(1, all.lease_revoke_batch as u64) as usize,
         disk_reserve_bytes: all.disk_reserve_bytes,
+        index_file_bytes_min: all.index_file_bytes_min,
         password_threads: all.password_threads,
         watch,
     }

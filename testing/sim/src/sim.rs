@@ -418,9 +418,13 @@ impl Sim {
         }
         self.exits.failures += 1;
         self.drop_process(number, Exit::Killed);
-        let disk = self.machines[number].disk.killed_at(self.kernel.now());
-        let now = self.kernel.now();
-        self.machines[number].set_disk(disk, now);
+        let (machine, now) = (&mut self.machines[number], self.kernel.now());
+        let (disk, index) = (machine.disk.killed_at(now), machine.options.paths.index());
+        // The process removes its index file before it exits, however long that takes.
+        if machine.disk.content(&index).is_none() {
+            let _ = env::Disk::remove_file(&disk, &index);
+        }
+        machine.set_disk(disk, now);
     }
 }
 

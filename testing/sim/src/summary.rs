@@ -188,6 +188,7 @@ impl Counts {
             ("compared: changes at a revision", compared.revisions),
             ("compared: whole stores", compared.hashes),
             ("compared: acknowledged writes", compared.writes),
+            ("compared: loaded index files", compared.index_files),
             ("terms with a leader", compared.terms),
             ("outcomes unknown", checked.unknown),
             ("outcomes unknown, found applied", checked.unknown_applied),

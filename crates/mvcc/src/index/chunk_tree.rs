@@ -118,7 +118,6 @@ impl ChunkTree {
         super::ARC_BYTES + size_of::<Self>() + below
     }
 
-    #[cfg(test)]
     pub(super) fn chunks_newest_first<'a>(&'a self, visit: &mut dyn FnMut(&'a Chunk)) {
         match &self.children {
             Children::Chunks(chunks) => chunks.iter().rev().for_each(|chunk| visit(chunk)),

@@ -91,7 +91,6 @@ impl History {
     }
 
     /// All entries, newest first, each with the main revision that superseded it.
-    #[cfg(test)]
     pub(super) fn entries(&self) -> Vec<(Entry, i64)> {
         let mut entries: Vec<_> = self.newest.iter().collect();
         if let Some(older) = &self.older {

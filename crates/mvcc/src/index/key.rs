@@ -44,6 +44,6 @@ impl Key<'_> {
 }
 
 /// The length of the common prefix of two byte strings.
-pub(super) fn common_len(left: &[u8], right: &[u8]) -> usize {
+pub(crate) fn common_len(left: &[u8], right: &[u8]) -> usize {
     left.iter().zip(right).take_while(|(left, right)| left == right).count()
 }

@@ -22,7 +22,7 @@ const RANK_BYTES: usize = 12;
 const SORT_ROWS_MIN: usize = 16;
 const SORT_ROUNDS_MAX: u32 = 4;
 
-/// Buffered records, in revision order.
+/// Buffered records. Those of one key are in revision order.
 #[derive(Default)]
 pub(crate) struct RecordBuffer {
     keys: Vec<u8>,
@@ -44,8 +44,14 @@ impl RecordBuffer {
 
     /// Empties the buffer into a batch.
     pub(crate) fn take_batch(&mut self) -> IndexBatch {
-        let mut order: Vec<Ranked> = (0..self.rows.len() as u32).map(Ranked::from).collect();
-        sort(&mut order, &|row| self.change(row).key, SORT_ROUNDS_MAX);
+        let mut batch = self.take_sorted_batch();
+        sort(&mut batch.order, &|row| batch.records.change(row).key, SORT_ROUNDS_MAX);
+        batch
+    }
+
+    /// Like [`take_batch`](Self::take_batch), for records that were added in key order.
+    pub(crate) fn take_sorted_batch(&mut self) -> IndexBatch {
+        let order: Vec<Ranked> = (0..self.rows.len() as u32).map(Ranked::from).collect();
         let (keys, rows) = (Vec::with_capacity(self.keys.len()), Vec::with_capacity(order.len()));
         IndexBatch { records: std::mem::replace(self, Self { keys, rows }), order }
     }

@@ -38,7 +38,7 @@ use types::{KeyRange, Revision};
 
 use branch::{Bounds, Branch, Child, Others, Siblings};
 pub(crate) use entry::Entry;
-pub(crate) use key::Key;
+pub(crate) use key::{Key, common_len};
 pub(crate) use load::RecordBuffer;
 pub use load::{IndexBatch, IndexBuilder};
 use node::{Change, Effect, Node};
@@ -137,6 +137,11 @@ impl Index {
             if bytes < bytes_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         keys
+    }
+
+    /// Calls `visitor` with each key that has entries, in order, and with its entries, oldest first.
+    pub(crate) fn visit_entries<B>(&self, visitor: walk::VisitEntries<'_, B>) -> ControlFlow<B> {
+        walk::visit_entries(&self.root.node, &mut Default::default(), visitor)
     }
 
     /// Whether any key was live at a revision.

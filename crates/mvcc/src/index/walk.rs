@@ -100,6 +100,34 @@ pub(super) fn visit_stored(
     }
 }
 
+/// The callback of [`visit_entries`].
+pub(super) type VisitEntries<'v, B> = &'v mut dyn FnMut(&[u8], &[Entry]) -> ControlFlow<B>;
+
+/// Calls `visitor` with each key and its entries, oldest first, which it assembles in `buffers`.
+pub(super) fn visit_entries<B>(
+    node: &Node,
+    buffers: &mut (Vec<u8>, Vec<Entry>),
+    visitor: VisitEntries<'_, B>,
+) -> ControlFlow<B> {
+    match node {
+        Node::Branch(branch) => branch
+            .children
+            .iter()
+            .try_for_each(|child| visit_entries(&child.node, buffers, visitor)),
+        Node::Leaf(leaf) => (0..leaf.len()).try_for_each(|slot| {
+            let ((bytes, entries), key, row) = (&mut *buffers, leaf.key(slot), leaf.row(slot));
+            bytes.clear();
+            key.write_range(0..key.len(), bytes);
+            entries.clear();
+            if let Some(history) = row.history {
+                entries.extend(history.entries().into_iter().rev().map(|(entry, _)| entry));
+            }
+            entries.push(row.head);
+            visitor(bytes, entries)
+        }),
+    }
+}
+
 /// Whether any entry, including tombstones, has `main <= at`.
 pub(super) fn has_any(child: &Child, at: i64) -> bool {
     if child.summary.first_created > at {

@@ -3,6 +3,7 @@
 
 mod compaction;
 mod golden;
+mod index_file;
 mod inspect;
 mod model;
 mod restore;

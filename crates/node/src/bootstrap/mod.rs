@@ -29,7 +29,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use apply::V2;
-use backend::{Backend, Committer};
+use backend::index_file::IndexFile;
+use backend::{Backend, Committer, Sizes};
 use bytes::Bytes;
 use membership::{Member, Store as Members};
 use prost::Message;
@@ -103,6 +104,8 @@ impl BootContext<'_> {
         if !database::is_in_use(disk, self.options) {
             // Leftover temporary files may fill the disk. The directory may not exist yet.
             let _ = self.snapshots.clean();
+            IndexFile::new(Arc::clone(&self.env.disk), paths.index(), Sizes::default())
+                .remove_draft();
         }
         data_dir::create(disk, paths)?;
         let has_wal = wal::exists(disk, &paths.wal)?;

@@ -35,15 +35,16 @@ impl BootContext<'_> {
         has_database: bool,
     ) -> Result<Booted, Error> {
         check_schema(&backend)?;
-        let mut store_loader = StoreLoader::start(&backend);
+        let (disk, paths) = (&self.env.disk, &self.options.paths);
+        let mut store_loader = StoreLoader::start(&backend, disk, paths);
         let applied = backend.last_committed().position().index;
-        let base = self.base_snapshot(snapshot_data::is_authority(&backend)?, applied)?;
+        let base = self.base_snapshot_of(&backend)?;
         let index = Index(base.metadata.index);
         if applied < index {
             drop((store_loader, backend, committer));
             (backend, committer) = self.database_at_snapshot(applied, index).await?;
             check_schema(&backend)?;
-            store_loader = StoreLoader::start(&backend);
+            store_loader = StoreLoader::start(&backend, disk, paths);
         }
         if !has_database && base.metadata.index == 0 {
             tracing::warn!("the database is missing; rebuilding it from the WAL");
@@ -224,6 +225,25 @@ impl BootContext<'_> {
         Ok(())
     }
 
+    /// Like [`base_snapshot`](Self::base_snapshot). With a large database, the released segments are
+    /// read only if the newest snapshot file is unusable. The scrub verifies them later.
+    fn base_snapshot_of(&self, backend: &Backend) -> Result<BaseSnapshot, Error> {
+        let (needs_file, state) = (snapshot_data::is_authority(backend)?, backend.last_committed());
+        let applied = state.position().index;
+        if state.size() >= self.options.limits.index_file_bytes_min
+            && let Some(newest) = self.snapshots.newest_index(applied)?
+        {
+            self.sync_wal()?;
+            // The full search reports any error.
+            let records = wal::snapshot_entries_from(&*self.env.disk, &self.wal_dir(), newest);
+            let base = self.choose_snapshot(records.unwrap_or_default(), needs_file, applied)?;
+            if base.metadata.index >= newest.get() && !base.data.is_empty() {
+                return Ok(base);
+            }
+        }
+        self.base_snapshot(needs_file, applied)
+    }
+
     /// Finds the snapshot to restart from: the newest with a valid WAL record and, before etcd 3.6,
     /// a snapshot file. A snapshot that entries have overtaken has no database, so it counts only
     /// up to `applied`.
@@ -232,15 +252,30 @@ impl BootContext<'_> {
         needs_file: bool,
         applied: Index,
     ) -> Result<BaseSnapshot, Error> {
+        self.sync_wal()?;
+        let records = wal::snapshot_entries(&*self.env.disk, &self.wal_dir())?;
+        self.choose_snapshot(records, needs_file, applied)
+    }
+
+    /// Makes later reads of the WAL see only what is on disk.
+    fn sync_wal(&self) -> Result<(), Error> {
         if !self.options.unsafe_no_fsync {
             wal::sync_and_evict_tail(&*self.env.disk, &self.wal_dir())?;
         }
+        Ok(())
+    }
+
+    fn choose_snapshot(
+        &self,
+        records: Vec<(walpb::Snapshot, Standing)>,
+        needs_file: bool,
+        applied: Index,
+    ) -> Result<BaseSnapshot, Error> {
         let usable = |(record, standing): (walpb::Snapshot, Standing)| match standing {
             Standing::TakenUp => Some(record),
             Standing::Overtaken => (record.index <= applied.get()).then_some(record),
             Standing::Unused => None,
         };
-        let records = wal::snapshot_entries(&*self.env.disk, &self.wal_dir())?;
         let records: Vec<_> = records.into_iter().filter_map(usable).collect();
         let loaded = self.snapshots.load_newest_of(&records)?;
         for broken in &loaded.broken {

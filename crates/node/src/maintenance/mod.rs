@@ -6,6 +6,7 @@ mod compactor;
 mod defrag;
 mod disk;
 mod hash_check;
+mod index_file;
 mod purge;
 
 pub(crate) use self::hash_check::{HashClient, InitialError};

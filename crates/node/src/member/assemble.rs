@@ -17,6 +17,7 @@ use crate::database::{self, Loaded};
 use crate::environment::Env;
 use crate::error::Error;
 use crate::handle::Node;
+use crate::index_saver::IndexSaver;
 use crate::maintenance::{HashClient, InitialError};
 use crate::options::Options;
 use crate::peer_api::Identity;
@@ -85,8 +86,9 @@ async fn assemble_once(
     let context = Arc::new(Context::new((cluster_id, member_id), options, env, registry));
     let state =
         PublishedState::new(Arc::clone(&context), view, booted.v2, applier.sizes(), booted.joined);
-    let owners =
-        Owners::new(context, state, peers, LeaseDeadlines::new(options), TokenTable::new(tokens));
+    let (deadlines, saver) =
+        (LeaseDeadlines::new(options), IndexSaver::new(env, options, applier.sizes()));
+    let owners = Owners::new(context, state, peers, deadlines, TokenTable::new(tokens), saver);
     register_gauges(registry, &owners.state);
 
     let installer = Installer {

@@ -32,6 +32,9 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
         spawn(owners, maintenance().trim_wal_when_due());
         spawn(owners, maintenance().respond_to_full_disk());
     }
+    if owners.index_saver.is_enabled() {
+        spawn(owners, maintenance().save_index(Arc::clone(&owners.index_saver)));
+    }
     if options.auto_defrag {
         spawn(owners, maintenance().auto_defrag());
     }

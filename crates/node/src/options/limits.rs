@@ -31,6 +31,9 @@ pub struct Limits {
     /// The most disk space that is kept free for reads, compactions and restarts. With 0, the
     /// member writes until a write fails.
     pub disk_reserve_bytes: u64,
+    /// The size of the database from which a member keeps an index file, and starts without reading
+    /// its released WAL segments. A smaller one is scanned in about a tenth of a second.
+    pub index_file_bytes_min: u64,
     /// Password hashes that run at a time. Each occupies a core.
     pub password_threads: usize,
     /// Bounds for watches.
@@ -75,6 +78,7 @@ impl Default for Limits {
             lease_checkpoint_interval: lease::CHECKPOINT_INTERVAL,
             lease_revoke_batch: 500,
             disk_reserve_bytes: 64 << 20,
+            index_file_bytes_min: 64 << 20,
             password_threads: 2,
             watch: WatchLimits::default(),
         }

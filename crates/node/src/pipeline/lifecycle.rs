@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use backend::index_file::IndexFile;
 use tokio::sync::watch::Sender;
 
 use super::pending::PendingRequests;
@@ -21,6 +22,7 @@ pub(crate) struct Lifecycle {
     failure: Sender<Option<String>>,
     /// The WAL or a received database is corrupt.
     has_corrupt_file: Arc<AtomicBool>,
+    index_file: IndexFile,
 }
 
 impl Lifecycle {
@@ -28,6 +30,7 @@ impl Lifecycle {
         queues: &Arc<Queues>,
         pending: &Arc<PendingRequests>,
         is_removed: bool,
+        index_file: IndexFile,
     ) -> Self {
         Self {
             queues: Arc::clone(queues),
@@ -37,6 +40,7 @@ impl Lifecycle {
             stopping: Sender::new(false),
             failure: Sender::new(None),
             has_corrupt_file: Arc::default(),
+            index_file,
         }
     }
 
@@ -83,7 +87,11 @@ impl Lifecycle {
     }
 
     /// Records a fatal error and aborts. Nothing is acknowledged from now on.
+    ///
+    /// Also removes the index file. The next start then reads the whole database, which is how it
+    /// finds the corruption to repair.
     pub(crate) fn fail(&self, reason: String) {
+        self.index_file.remove();
         self.failure.send_if_modified(|failure| {
             if failure.is_none() {
                 *failure = Some(reason);

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use super::lifecycle::Lifecycle;
 use super::pending::PendingRequests;
 use super::queues::Queues;
+use crate::index_saver::IndexSaver;
+use crate::pipeline::commit::{CommitTask, Finished};
 use crate::pipeline::wal::WalScrub;
 use crate::pipeline::watch::WatchStreams;
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState, TokenTable};
@@ -22,6 +24,7 @@ pub(crate) struct Owners {
     pub(crate) tokens: Arc<TokenTable>,
     pub(crate) streams: Arc<WatchStreams>,
     pub(crate) wal_scrub: Arc<WalScrub>,
+    pub(crate) index_saver: Arc<IndexSaver>,
 }
 
 impl Owners {
@@ -32,10 +35,12 @@ impl Owners {
         peers: KnownPeers,
         deadlines: LeaseDeadlines,
         tokens: TokenTable,
+        index_saver: IndexSaver,
     ) -> Self {
         let (queues, pending) = (Arc::new(Queues::new()), Arc::default());
         let is_removed = state.view().cluster.is_removed(context.member_id());
-        let lifecycle = Arc::new(Lifecycle::new(&queues, &pending, is_removed));
+        let lifecycle =
+            Arc::new(Lifecycle::new(&queues, &pending, is_removed, index_saver.file().clone()));
         Self {
             streams: Arc::new(WatchStreams::new(&context, &queues)),
             wal_scrub: Arc::new(WalScrub::new(&context, &queues, &lifecycle)),
@@ -43,10 +48,24 @@ impl Owners {
             peers: Arc::new(peers),
             deadlines: Arc::new(deadlines),
             tokens: Arc::new(tokens),
+            index_saver: Arc::new(index_saver),
             context,
             queues,
             pending,
             lifecycle,
         }
+    }
+
+    /// The commit thread's last task at a graceful stop, for when everything applied is committed.
+    pub(crate) fn last_commit_task(&self) -> CommitTask {
+        let (saver, state) = (Arc::clone(&self.index_saver), Arc::clone(&self.state));
+        // The lifecycle owns the queue in which the task waits.
+        let lifecycle = Arc::downgrade(&self.lifecycle);
+        CommitTask::Maintain(Box::new(move |committer, _| {
+            if lifecycle.upgrade().is_some_and(|lifecycle| !lifecycle.has_failed()) {
+                saver.save_at_stop(state.view(), committer);
+            }
+            Ok(Finished::Nothing)
+        }))
     }
 }

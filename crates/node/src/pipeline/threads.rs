@@ -2,7 +2,7 @@
 //!
 //! An error or panic in a thread fails the member, and its work in progress is never acknowledged.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::lifecycle::Lifecycle;
 use super::owners::Owners;
 use super::queues::Queues;
 use crate::pipeline::apply::{ApplyDriver, ApplyEvent, Step};
-use crate::pipeline::commit::{Begun, CommitDriver};
+use crate::pipeline::commit::{Begun, CommitDriver, CommitTask};
 use crate::pipeline::raft::RaftDriver;
 use crate::pipeline::wal::WalDriver;
 use crate::pipeline::watch::WatchDriver;
@@ -28,6 +28,8 @@ pub(crate) struct Threads {
     commit: JoinHandle<()>,
     wal: JoinHandle<()>,
     watch: JoinHandle<()>,
+    /// In a mutex only to keep the member `Sync`.
+    last_commit_task: Mutex<CommitTask>,
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
 }
@@ -50,6 +52,7 @@ impl Threads {
             apply: runner().spawn("apply", |runner| runner.run_apply(apply))?,
             commit: runner().spawn("commit", |runner| runner.run_commit(commit))?,
             watch: runner().spawn("watch", |runner| runner.run_watch(watch))?,
+            last_commit_task: Mutex::new(owners.last_commit_task()),
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
         })
@@ -69,6 +72,7 @@ impl Threads {
         join(self.raft);
         self.queues.apply().push(ApplyEvent::Tick);
         join(self.apply);
+        self.queues.commit().push(self.last_commit_task.into_inner().expect("it is never locked"));
         self.queues.commit().close();
         join(self.commit);
         self.queues.wal().close();

@@ -82,7 +82,7 @@ impl Installer {
         let released = self.snapshots.release_databases(index);
         released.map_err(|error| wrong(format!("remove databases of before: {error}")))?;
         env::fail_point!("applyAfterOpenSnapshot");
-        let store_loader = StoreLoader::start(&backend);
+        let store_loader = StoreLoader::start(&backend, &self.disk, &self.options.paths);
         let mut members = Members::open(&backend)?;
         if snapshot_data::is_authority(&backend)? {
             let cluster = snapshot_data::cluster(&snapshot.data, members.cluster());

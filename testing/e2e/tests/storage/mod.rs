@@ -4,6 +4,7 @@ mod corruption;
 mod disk_faults;
 mod foreign_directories;
 mod golden;
+mod index_file;
 mod kill_rounds;
 mod operator_directories;
 mod recovery;

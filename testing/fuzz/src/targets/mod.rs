@@ -7,6 +7,7 @@ mod decode;
 mod files;
 mod gateway;
 mod http2;
+mod index_file;
 mod intervals;
 mod leases;
 mod peer_streams;
@@ -29,6 +30,7 @@ pub fn all() -> impl Iterator<Item = &'static Target> {
         decode::TARGETS,
         files::TARGETS,
         side_files::TARGETS,
+        index_file::TARGETS,
         peer_streams::TARGETS,
         text::TARGETS,
         tokens::TARGETS,

@@ -28,7 +28,7 @@ const DATABASE: &str = "/db";
 const SUMS: &str = "/db.sums";
 
 /// Corrupts up to three places in `files`. Returns whether any byte changed.
-fn corrupt(disk: &SimDisk, files: &[&Path], input: &mut Input<'_>) -> bool {
+pub(super) fn corrupt(disk: &SimDisk, files: &[&Path], input: &mut Input<'_>) -> bool {
     let mut is_changed = false;
     for _ in 0..=input.below(3) {
         let path = files[input.below(files.len())];

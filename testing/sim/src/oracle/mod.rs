@@ -1,6 +1,7 @@
 //! Oracles: each observes the members and reports violations of an invariant that must hold under
 //! any fault.
 
+mod index_file;
 mod ledger;
 mod raft;
 pub(crate) mod repair;
@@ -28,6 +29,8 @@ pub struct Compared {
     pub hashes: u64,
     /// Acknowledged writes looked up in a member's store.
     pub writes: u64,
+    /// Stores loaded from an index file, with scanned ones.
+    pub index_files: u64,
     /// Terms with a leader.
     pub terms: u64,
 }
@@ -131,7 +134,11 @@ impl Oracles {
             self.report(format!("m{} stopped at index {at} and starts at {index}", number + 1));
         }
         self.is_reading.store(true, Ordering::Relaxed);
-        let result = self.ledger.check(number, &view.read, &mut self.compared);
+        let mut result = self.ledger.check(number, &view.read, &mut self.compared);
+        if node.maintenance().sizes().index_file().is_some() {
+            self.compared.index_files += 1;
+            result = result.and_then(|()| index_file::check(number, &view));
+        }
         self.is_reading.store(false, Ordering::Relaxed);
         self.record_for_member(number, node, result);
         self.applied(kernel, number, node);

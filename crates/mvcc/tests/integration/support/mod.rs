@@ -48,8 +48,12 @@ impl Fixture {
     pub fn open(disk: SimDisk) -> Self {
         let (backend, committer) =
             backend::open(Arc::new(disk.clone()), Options::new(PATH)).unwrap();
-        let applied = backend.last_committed().position().index.get();
         let restored = Store::restore(backend.last_committed()).unwrap();
+        Self::of(disk, backend, committer, restored)
+    }
+
+    pub fn of(disk: SimDisk, backend: Backend, committer: Committer, restored: Restored) -> Self {
+        let applied = backend.last_committed().position().index.get();
         let Restored { mut store, leases, compaction } = restored;
         let compaction = compaction.map(|scheduled| begin(&mut store, scheduled));
         let compactions = compaction.into_iter().collect();

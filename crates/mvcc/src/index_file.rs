@@ -1,0 +1,216 @@
+//! Saves the key index and the lease attachments to the backend's index file, and loads them
+//! (`docs/formats/side-files.md`).
+//!
+//! ```text
+//! row   bytes shared with the previous key | length of the rest | the rest | main revision
+//!       | sub revision * 2, + 1 for a tombstone | main - create revision | version | lease
+//! ```
+//! Numbers are varints, and a row stands for one record. The saved index is in the order of keys and
+//! then revisions, and the journal in the order of revisions.
+//!
+//! Invariant: a load yields what a scan of the records yields, even during a compaction. So an index
+//! is saved only while it has exactly the database's records, and a load omits the removed ones.
+
+use std::ops::ControlFlow;
+
+use backend::Committed;
+use backend::index_file::{Draft, Error, IndexFile, Result, Saved};
+use backend::schema::compact_revision::FINISHED;
+use proto::varint;
+use types::{LeaseId, RecordKey, Revision};
+
+use crate::index::{Entry, Index, IndexBatch, common_len};
+use crate::restore::{Row, Scan, read_marker};
+use crate::store::NEVER_COMPACTED;
+use crate::{ReadView, Scanned, Store};
+
+/// The size at which rows make a frame.
+const FRAME_BYTES: usize = 256 << 10;
+/// Revisions and versions are below this, so that the index can pack and increment them.
+const NUMBER_END: u64 = 1 << 61;
+
+impl ReadView {
+    /// Writes the key index to a draft of `file`. The view's pages are released first.
+    ///
+    /// `leases` are the keys that have a lease in this view, in any order. `reserve` is the disk space
+    /// to leave. `is_cancelled` is polled between writes.
+    ///
+    /// # Errors
+    /// [`Error::Interrupted`] while a compaction is unfinished; [`Error::Cancelled`]; as
+    /// [`Draft::write_keys`].
+    pub fn save_index(
+        self,
+        file: &IndexFile,
+        mut leases: Vec<(&[u8], LeaseId)>,
+        reserve: u64,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<Draft> {
+        let finished = read_marker(self.committed(), FINISHED)?.unwrap_or(NEVER_COMPACTED);
+        if finished != self.compact_revision {
+            return Err(Error::Interrupted);
+        }
+        let mut draft = file.draft(&self.records, summarize, reserve)?;
+        drop(self.records);
+        leases.sort_unstable_by_key(|(key, _)| *key);
+        let mut leases = leases.into_iter().peekable();
+        let (mut frame, mut previous) = (Vec::new(), Vec::new());
+        let written = self.index.visit_entries(&mut |key, entries| {
+            while leases.next_if(|(leased, _)| *leased < key).is_some() {}
+            let lease = leases.next_if(|(leased, _)| *leased == key).map(|(_, lease)| lease);
+            let mut shared = common_len(&previous, key);
+            for (at, entry) in entries.iter().enumerate() {
+                let lease = lease.filter(|_| at + 1 == entries.len()).unwrap_or(LeaseId::NONE);
+                put_row(&mut frame, shared, &Row { key, entry: *entry, lease });
+                shared = key.len();
+            }
+            key.clone_into(&mut previous);
+            if frame.len() < FRAME_BYTES {
+                return ControlFlow::Continue(());
+            }
+            let done =
+                if is_cancelled() { Err(Error::Cancelled) } else { draft.write_keys(&frame) };
+            frame.clear();
+            done.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        });
+        written.break_value().map_or_else(|| draft.write_keys(&frame), Err)?;
+        Ok(draft)
+    }
+
+    /// Whether both views have the same keys, with the same revisions and versions. For tests: copies
+    /// both indexes.
+    #[must_use]
+    pub fn has_same_index(&self, other: &Self) -> bool {
+        let copy = |index: &Index| {
+            let mut keys = Vec::new();
+            let _ = index.visit_entries::<()>(&mut |key, entries| {
+                keys.push((key.to_vec(), entries.to_vec()));
+                ControlFlow::Continue(())
+            });
+            keys
+        };
+        self.index.live() == other.index.live() && copy(&self.index) == copy(&other.index)
+    }
+}
+
+impl Store {
+    /// Like [`scan`](Self::scan), but reads the index file instead of the records. The committer then
+    /// keeps the file up to date.
+    ///
+    /// # Errors
+    /// If the file cannot be used. The caller discards the batches, and scans.
+    pub fn load(
+        state: &Committed,
+        file: &IndexFile,
+        mut emit: impl FnMut(IndexBatch),
+    ) -> Result<Scanned> {
+        let saved = file.open(state)?;
+        let mut load = Load {
+            saved: &saved,
+            scan: Scan::default(),
+            key: Vec::new(),
+            previous: None,
+            newest: None,
+        };
+        saved.read_keys(|rows| load.rows(rows, Order::Key, &mut emit))?;
+        emit(load.scan.records.take_sorted_batch());
+        saved.read_records(|rows| load.rows(rows, Order::Revision, &mut emit))?;
+        emit(load.scan.records.take_batch());
+        if load.scan.last != saved.newest().map(|key| key.revision) {
+            return Err(Error::Stale);
+        }
+        let scanned = load.scan.finish(state)?;
+        saved.resume(summarize);
+        Ok(scanned)
+    }
+}
+
+/// The order of the rows in a part of the file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Key,
+    Revision,
+}
+
+/// A load in progress.
+struct Load<'a> {
+    saved: &'a Saved,
+    scan: Scan,
+    /// The key and the revision of the previous row.
+    key: Vec<u8>,
+    previous: Option<Revision>,
+    /// The highest revision so far, removed or not.
+    newest: Option<Revision>,
+}
+
+impl Load<'_> {
+    /// Takes the rows of a frame. `None` if one is malformed or out of order.
+    fn rows(
+        &mut self,
+        mut rest: &[u8],
+        order: Order,
+        emit: &mut impl FnMut(IndexBatch),
+    ) -> Option<()> {
+        while !rest.is_empty() {
+            let (shared, suffix, entry, lease) = take_row(&mut rest)?;
+            let (replaced, revision) = (self.key.get(shared..)?, Some(entry.revision));
+            let is_ordered = match order {
+                Order::Key => (replaced, self.previous) < (suffix, revision),
+                Order::Revision => self.newest < revision,
+            };
+            is_ordered.then_some(())?;
+            self.key.truncate(shared);
+            self.key.extend_from_slice(suffix);
+            (self.previous, self.newest) = (revision, self.newest.max(revision));
+            if self.saved.removed().binary_search(&entry.revision).is_ok() {
+                continue;
+            }
+            let (row, scan) = (Row { key: &self.key, entry, lease }, &mut self.scan);
+            // In the saved index, no earlier row of the key has a lease to be removed.
+            if order == Order::Revision || lease.is_some() {
+                scan.set_lease(&row);
+            }
+            scan.push(&row);
+            match order {
+                _ if !scan.records.is_full() => {}
+                Order::Key => emit(scan.records.take_sorted_batch()),
+                Order::Revision => emit(scan.records.take_batch()),
+            }
+        }
+        Some(())
+    }
+}
+
+/// Writes the row of a record for the journal.
+fn summarize(key: RecordKey, value: &[u8], out: &mut Vec<u8>) -> bool {
+    Row::of(key, value).map(|row| put_row(out, 0, &row)).is_ok()
+}
+
+fn put_row(out: &mut Vec<u8>, shared: usize, row: &Row<'_>) {
+    let Row { key, entry, lease } = row;
+    varint::put(out, shared as u64);
+    varint::put(out, (key.len() - shared) as u64);
+    out.extend_from_slice(&key[shared..]);
+    varint::put(out, entry.revision.main as u64);
+    varint::put(out, (entry.revision.sub as u64) << 1 | u64::from(!entry.is_live()));
+    varint::put(out, (entry.revision.main - entry.create) as u64);
+    varint::put(out, entry.version as u64);
+    varint::put(out, lease.get() as u64);
+}
+
+/// Consumes a row. Its key is returned as the number of shared bytes, and the rest.
+#[inline]
+fn take_row<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8], Entry, LeaseId)> {
+    let number = |rest: &mut &[u8]| {
+        varint::take(rest).ok().filter(|number| *number < NUMBER_END).map(u64::cast_signed)
+    };
+    let (shared, len) = (number(rest)? as usize, number(rest)? as usize);
+    let suffix = rest.split_off(..len)?;
+    let (main, sub, age, version) = (number(rest)?, number(rest)?, number(rest)?, number(rest)?);
+    let lease = LeaseId(varint::take(rest).ok()? as i64);
+    let revision = Revision::new(main, sub >> 1);
+    if sub & 1 == 1 {
+        return Some((shared, suffix, Entry::tombstone(revision), LeaseId::NONE));
+    }
+    let entry = Entry { create: main - age, version, ..Entry::created(revision) };
+    (age <= main).then_some((shared, suffix, entry, lease))
+}

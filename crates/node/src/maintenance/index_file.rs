@@ -1,0 +1,83 @@
+//! The background task that replaces the index file when it is due.
+//!
+//! Invariant: it works for a bounded share of the time, even if every attempt is interrupted.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use backend::index_file::Error;
+
+use super::MaintenanceService;
+use crate::index_saver::IndexSaver;
+use crate::runtime::blocking;
+
+/// The time between two checks.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after an attempt, as a multiple of its duration.
+const PAUSE_FACTOR: u32 = 4;
+/// The pause after a failure.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+impl MaintenanceService {
+    /// Keeps an index file while the database is large.
+    pub(crate) async fn save_index(self, saver: Arc<IndexSaver>) {
+        loop {
+            self.context.sleep(INTERVAL).await;
+            if let Some(error) = saver.file().take_error() {
+                tracing::warn!(%error, "failed to update the index file; removed it");
+                self.context.sleep(RETRY_INTERVAL).await;
+            }
+            if !saver.is_due() {
+                continue;
+            }
+            if !saver.is_store_large() {
+                self.discard_index().await;
+                continue;
+            }
+            let start = self.context.now();
+            let result = self.replace_index(&saver).await;
+            let took = self.context.now().since(start);
+            if matches!(result, Err(Error::NoSpace)) {
+                // The journal would keep growing, and the member has better uses for the space.
+                self.discard_index().await;
+            }
+            if self.lifecycle.is_stopping() {
+                return;
+            }
+            saver.conclude(&result);
+            let pause = match result {
+                Ok(()) | Err(Error::Interrupted) => took * PAUSE_FACTOR,
+                Err(_) => RETRY_INTERVAL,
+            };
+            self.context.sleep(pause).await;
+        }
+    }
+
+    async fn replace_index(&self, saver: &Arc<IndexSaver>) -> Result<(), Error> {
+        let (tasks, view, reserve) =
+            (self.context.tasks(), self.state.view(), self.defrag_reserve());
+        let (saver, lifecycle) = (Arc::clone(saver), Arc::clone(&self.lifecycle));
+        let write = move || saver.write(view, reserve, &|| lifecycle.is_stopping());
+        let mut draft = blocking(tasks, write).await.ok_or(Error::Cancelled)??;
+        let state = self.committed_snapshot().await.map_err(|_| Error::Cancelled)?.state;
+        let catch_up = move || draft.catch_up(&state).map(|()| draft);
+        let draft = blocking(tasks, catch_up).await.ok_or(Error::Cancelled)??;
+        // The lifecycle owns the queue in which the task waits.
+        let lifecycle = Arc::downgrade(&self.lifecycle);
+        let attached = self.on_committer(move |committer| {
+            // A failed member has removed its file on purpose, and a stop reuses the draft's path.
+            let is_late = lifecycle.upgrade().is_none_or(|lifecycle| lifecycle.is_stopping());
+            Ok(Ok(if is_late { Err(Error::Cancelled) } else { committer.attach_index(draft) }))
+        });
+        attached.await.map_err(|_| Error::Cancelled)??
+    }
+
+    async fn discard_index(&self) {
+        let discarded = self.on_committer(|committer| {
+            committer.discard_index();
+            Ok(Ok(()))
+        });
+        // It fails only if the member is stopping.
+        let _ = discarded.await;
+    }
+}
