@@ -217,7 +217,7 @@ impl<R> RaftCore<R> {
         self.hand_over_if_slow(now, &mut actions);
         self.read(now, &mut actions);
         while self.raw.has_ready() {
-            self.ready(&mut actions);
+            self.ready(now, &mut actions);
             self.read(now, &mut actions);
         }
         self.compact(now, &mut actions);
@@ -403,10 +403,11 @@ impl<R> RaftCore<R> {
         }
     }
 
-    /// Compacts the in-memory log, unless a peer that is receiving a snapshot will need those
-    /// entries next.
+    /// Compacts the in-memory log, unless a peer that is catching up from a snapshot will
+    /// need those entries next.
     fn compact(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
-        if self.compact_to < self.raw.storage().first_index() || self.in_flight.holds(now) {
+        let lacks = |id| self.raw.match_index(id).is_some_and(|index| index < self.compact_to);
+        if self.compact_to < self.raw.storage().first_index() || self.in_flight.holds(now, lacks) {
             return;
         }
         let compacted = self.raw.storage_mut().compact(self.compact_to);
@@ -435,7 +436,7 @@ impl<R> RaftCore<R> {
         self.raw.read_index(Bytes::copy_from_slice(&id.to_be_bytes()));
     }
 
-    fn ready(&mut self, actions: &mut Vec<RaftAction<R>>) {
+    fn ready(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
         let ready = self.raw.ready();
         if let Some(soft_state) = ready.soft_state {
             self.leader_changed |= soft_state.lead != MemberId(0);
@@ -456,7 +457,7 @@ impl<R> RaftCore<R> {
         if self.raw.soft_state().role == Role::Leader {
             env::fail_point!("raftBeforeLeaderSend");
         }
-        self.send(ready.messages, actions);
+        self.send(now, ready.messages, actions);
         if let Some(append) = ready.append {
             let raft::StorageAppend { hard_state, snapshot, entries, responses } = append;
             let snapshot = snapshot.map(Box::new);
@@ -469,7 +470,7 @@ impl<R> RaftCore<R> {
         actions.extend(ready.log_reads.into_iter().map(RaftAction::Fetch));
     }
 
-    fn send(&mut self, messages: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
+    fn send(&mut self, now: Monotonic, messages: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
         let is_snapshot = |message: &Message| message.message_type == MessageType::Snap;
         let (snapshots, messages): (Vec<_>, Vec<_>) =
             messages.into_iter().partition(|message| is_snapshot(message));
@@ -477,7 +478,7 @@ impl<R> RaftCore<R> {
             actions.push(RaftAction::Send(messages));
         }
         for snapshot in snapshots {
-            self.in_flight.started(MemberId(snapshot.to));
+            self.in_flight.started(now, MemberId(snapshot.to));
             actions.push(RaftAction::SendSnapshot(Box::new(snapshot)));
         }
     }
