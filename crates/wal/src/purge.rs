@@ -1,8 +1,9 @@
 //! Removes segments that are no longer locked.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use env::{Disk, Lock, OpenMode};
+use env::{Disk, File, Lock, OpenMode};
 
 use crate::error::{Context, Result};
 use crate::name;
@@ -13,6 +14,20 @@ use crate::name;
 /// # Errors
 /// [`Error::Io`](crate::Error::Io).
 pub fn purge(disk: &dyn Disk, dir: &Path, keep_max: usize) -> Result<Vec<PathBuf>> {
+    purge_with(disk, dir, keep_max, &mut drop)
+}
+
+/// Like [`purge`], but passes each removed segment to `close` while it is still open. The file
+/// system frees a segment when it is closed, which takes as long as many syncs.
+///
+/// # Errors
+/// [`Error::Io`](crate::Error::Io).
+pub fn purge_with(
+    disk: &dyn Disk,
+    dir: &Path,
+    keep_max: usize,
+    close: &mut dyn FnMut(Arc<dyn File>),
+) -> Result<Vec<PathBuf>> {
     let names = name::list(disk, dir)?;
     let mut removed = Vec::new();
     for name in &names[..names.len().saturating_sub(keep_max)] {
@@ -22,6 +37,7 @@ pub fn purge(disk: &dyn Disk, dir: &Path, keep_max: usize) -> Result<Vec<PathBuf
             break;
         }
         disk.remove_file(&path).context("remove", &path)?;
+        close(file);
         removed.push(path);
     }
     Ok(removed)

@@ -64,6 +64,12 @@ impl WalDriver {
         for done in round.done {
             self.deliver_one(done);
         }
+        if !round.purged.is_empty() {
+            self.context.tasks().spawn_blocking(Box::new(move || {
+                drop(round.purged);
+                Box::new(|| ())
+            }));
+        }
         if round.new_segment {
             self.prepare_segment();
         }

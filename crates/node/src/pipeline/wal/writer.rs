@@ -124,6 +124,8 @@ pub struct WalRound {
     pub saved: Vec<Saved>,
     /// A new segment was started, so the next one may be preallocated.
     pub new_segment: bool,
+    /// Purged segments, to be closed on another thread.
+    pub purged: Vec<Arc<dyn env::File>>,
 }
 
 impl WalRound {
@@ -208,7 +210,7 @@ impl WalWriter {
         // Purge last: a restart can use a received snapshot only once the commit index that covers
         // it is durable.
         for applied in purges {
-            round.done.push(WalDone::Purged(self.purge(applied)?));
+            round.done.push(WalDone::Purged(self.purge(applied, &mut round.purged)?));
         }
         shrinks.into_iter().try_for_each(|(how, caller)| self.shrink(how, caller, &mut round))?;
         corrupt.retain(|(segment, error)| !self.set_aside(*segment, error));
@@ -293,10 +295,14 @@ impl WalWriter {
         true
     }
 
-    fn purge(&self, applied: Index) -> Result<Vec<PathBuf>, WalWriterError> {
+    fn purge(
+        &self,
+        applied: Index,
+        open: &mut Vec<Arc<dyn env::File>>,
+    ) -> Result<Vec<PathBuf>, WalWriterError> {
         let mut removed = Vec::new();
         if let Some(keep) = self.keep.wals {
-            removed.extend(wal::purge(&*self.disk, self.wal.dir(), keep)?);
+            removed = wal::purge_with(&*self.disk, self.wal.dir(), keep, &mut |it| open.push(it))?;
         }
         if let Some(keep) = self.keep.snapshots {
             // A restart cannot use a snapshot file newer than the newest record. Until the first
