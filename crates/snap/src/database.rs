@@ -22,9 +22,8 @@ use crate::snapshots::Snapshots;
 /// The maximum number of unfinished databases in the directory at once.
 const UNFINISHED_MAX: u32 = 1000;
 
-/// Sync after this many bytes. One sync of a large database would stall other users of the disk for
-/// seconds.
-const SYNC_BYTES: u64 = 16 << 20;
+/// Sync after this many bytes. The syncs of other files wait while the device writes them.
+const SYNC_BYTES: u64 = 2 << 20;
 
 /// The disk space that a transfer leaves for the member's own writes, whose failure is fatal. It
 /// also leaves a 256th of the database's size, for the page checksums.

@@ -21,8 +21,8 @@ use service::{Error, Replies, stream};
 
 /// The size of a message's chunk (etcd's `snapshotSendBufferSize`).
 const CHUNK_BYTES: usize = 32 << 10;
-/// The size of one read from the file.
-const READ_BYTES: usize = 4 * CHUNK_BYTES;
+/// The size of one read from the file. Each is a trip to another thread, which is slow on busy cores.
+const READ_BYTES: usize = 16 * CHUNK_BYTES;
 /// The most messages buffered for the caller.
 const MESSAGES_MAX: usize = 4;
 /// How long a caller may take to read a message. Go has no limit; this one exists because the
@@ -69,17 +69,15 @@ impl Transfer {
         let total = self.image.len();
         tracing::info!("total-bytes" = total, "storage-version" = %version,
             "sending database snapshot to client");
-        let mut transfer = self;
-        let mut left = total;
-        while left > 0 {
-            let block;
-            (transfer, block) = transfer.read().await?;
-            for blob in chunks(block) {
-                left -= blob.len() as u64;
-                if send(sender, &version, left, blob).await? == Client::Disconnected {
-                    return Ok(());
-                }
+        let (mut transfer, mut block) = self.read().await?;
+        while !block.is_empty() {
+            let later = transfer.image.remaining();
+            let sending = send_block(sender, &version, block, later);
+            let (read, client) = tokio::join!(biased; transfer.read(), sending);
+            if client? == Client::Disconnected {
+                return Ok(());
             }
+            (transfer, block) = read?;
         }
         let digest = transfer.digest.finalize();
         send(sender, &version, 0, Bytes::copy_from_slice(&digest)).await?;
@@ -90,7 +88,7 @@ impl Transfer {
         Ok(())
     }
 
-    /// Reads the next block of the file, which is never empty.
+    /// Reads the next block of the file, which is empty at its end.
     async fn read(mut self) -> Result<(Self, Bytes), Error> {
         let server = self.server.clone();
         // Allocated on the thread that frees it: the allocator retains memory that is freed by
@@ -104,7 +102,7 @@ impl Transfer {
             Ok::<_, Error>((self, block.freeze()))
         };
         let (transfer, block) = server.spawn_large_read(reading).await??;
-        if block.is_empty() {
+        if block.is_empty() && transfer.image.remaining() > 0 {
             return Err(Error::new(Code::Internal, "the database file is shorter than expected"));
         }
         Ok((transfer, block))
@@ -135,10 +133,18 @@ async fn send(
     }
 }
 
-/// Splits a block into message-sized chunks.
-fn chunks(mut block: Bytes) -> impl Iterator<Item = Bytes> {
-    std::iter::from_fn(move || {
-        let size = block.len().min(CHUNK_BYTES);
-        (size > 0).then(|| block.split_to(size))
-    })
+/// Sends a block in message-sized chunks. `later` bytes of the file follow it.
+async fn send_block(
+    sender: &Sender,
+    version: &str,
+    mut block: Bytes,
+    later: u64,
+) -> Result<Client, Error> {
+    while !block.is_empty() {
+        let blob = block.split_to(block.len().min(CHUNK_BYTES));
+        if send(sender, version, later + block.len() as u64, blob).await? == Client::Disconnected {
+            return Ok(Client::Disconnected);
+        }
+    }
+    Ok(Client::Connected)
 }

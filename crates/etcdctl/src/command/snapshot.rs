@@ -11,6 +11,7 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 use tonic::Streaming;
 
 use super::{offline, signal};
@@ -21,6 +22,10 @@ const HASH_BYTES: usize = 32;
 
 /// The database's length is a multiple of this, which makes a missing hash detectable.
 const SECTOR_BYTES: usize = 512;
+
+/// The file is synced after this many bytes. A member on the same disk would otherwise wait for
+/// gigabytes to be written when it syncs its WAL.
+const SYNC_BYTES_MIN: usize = 2 << 20;
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
@@ -132,6 +137,9 @@ struct PartFile {
     /// written to the file but not fed to `hash`.
     tail: Vec<u8>,
     length: usize,
+    /// The length at the last sync, and the bytes from there to the next one.
+    synced: usize,
+    sync_bytes: usize,
     renamed: bool,
 }
 
@@ -148,7 +156,8 @@ impl PartFile {
             Failure::new(INTERRUPTED, message)
         })?;
         let hash = Sha256::new();
-        Ok(Self { path, file, hash, tail: Vec::new(), length: 0, renamed: false })
+        let (tail, sync_bytes) = (Vec::new(), SYNC_BYTES_MIN);
+        Ok(Self { path, file, hash, tail, length: 0, synced: 0, sync_bytes, renamed: false })
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -158,6 +167,12 @@ impl PartFile {
         let hashable = self.tail.len().saturating_sub(HASH_BYTES);
         self.hash.update(&self.tail[..hashable]);
         self.tail.drain(..hashable);
+        if self.length - self.synced >= self.sync_bytes {
+            let start = Instant::now();
+            self.file.sync_data()?;
+            self.synced = self.length;
+            self.sync_bytes = next_sync_bytes(self.sync_bytes, start.elapsed());
+        }
         Ok(())
     }
 
@@ -200,6 +215,12 @@ impl Drop for PartFile {
     }
 }
 
+/// Spaces out slow syncs: on a mounted object store, each one uploads the whole file.
+fn next_sync_bytes(bytes: usize, sync_took: Duration) -> usize {
+    const SLOW: Duration = Duration::from_millis(250);
+    if sync_took >= SLOW { bytes.saturating_mul(2) } else { (bytes / 2).max(SYNC_BYTES_MIN) }
+}
+
 /// Formats an OS error as Go does: `no such file or directory`.
 fn reason(error: &io::Error) -> String {
     let text = error.to_string();
@@ -233,6 +254,15 @@ mod tests {
         }
         assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 6);
         std::fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
+    fn syncs_are_frequent_unless_they_are_slow() {
+        let after = |millis: &[u64]| {
+            let took = millis.iter().copied().map(Duration::from_millis);
+            took.fold(SYNC_BYTES_MIN, next_sync_bytes) >> 20
+        };
+        assert_eq!([after(&[5, 5]), after(&[900; 10]), after(&[900, 5])], [2, 2048, 2]);
     }
 
     #[test]
