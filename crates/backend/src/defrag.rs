@@ -29,7 +29,10 @@ const LEFTOVER_PREFIX: &str = "db.tmp.";
 /// The maximum number of rows in a catch-up transaction.
 const TRANSACTION_ROWS: usize = 10_000;
 /// The maximum size of a catch-up transaction, not counting its last row.
-const TRANSACTION_BYTES: usize = 8 << 20;
+/// The WAL's syncs wait while the device writes it.
+const TRANSACTION_BYTES: usize = 2 << 20;
+/// The most disk space that a step of the copy takes, unless a single record is larger.
+const STEP_SPACE_BYTES: u64 = 8 << 20;
 /// The disk space that a copy leaves for the WAL and the live file, because the member exits if
 /// they run out. Small databases are copied quickly and reserve only a fraction of their size.
 const RESERVE_BYTES: u64 = 256 << 20;
@@ -122,7 +125,7 @@ impl Defrag {
         while self.step()? == DefragProgress::More {}
         let Stage::Copied(writer) = &mut self.stage else { return Ok(0) };
         let added = state.size_in_use().saturating_sub(self.source.size_in_use());
-        if added > TRANSACTION_BYTES as u64 {
+        if added > STEP_SPACE_BYTES {
             self.file.check_space(self.space_needed + added)?;
         }
         let transactions = copy_changes(writer, &self.source, state).map_err(failed)?;
@@ -186,6 +189,7 @@ impl Committer {
             }
             return Err(error);
         }
+        let replaced = self.state().pages().clone();
         let state = self.state().moved_to(writer.view().clone());
         self.swap(*writer, state);
         let dir = path.parent().unwrap_or(Path::new("."));
@@ -194,6 +198,7 @@ impl Committer {
             self.stop();
             return Err(Error::Io { doing: "sync the directory", path: dir.to_path_buf(), source });
         }
+        replaced.retire_file();
         if let Some(at) = &checksums {
             self.writer().promote_checksums(&*disk, at)?;
         }
@@ -205,7 +210,7 @@ impl Committer {
 /// `reserve` for other writers.
 #[must_use]
 pub fn space_to_leave(bytes: u64, reserve: u64) -> u64 {
-    bytes.min(TRANSACTION_BYTES as u64) + (bytes / RESERVE_PART).min(RESERVE_BYTES).max(reserve)
+    bytes.min(STEP_SPACE_BYTES) + (bytes / RESERVE_PART).min(RESERVE_BYTES).max(reserve)
 }
 
 /// Applies the changes between `earlier` and `state` to a copy of `earlier`; returns the number of

@@ -42,6 +42,14 @@ pub enum Error {
     Defrag(String),
 }
 
+impl Error {
+    /// Whether a [non-blocking view](crate::View::non_blocking) needed a page from the device.
+    #[must_use]
+    pub fn would_block(&self) -> bool {
+        matches!(self, Self::File(error) if error.would_block())
+    }
+}
+
 impl From<bolt::Error> for Error {
     fn from(error: bolt::Error) -> Self {
         match error {

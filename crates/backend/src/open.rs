@@ -27,7 +27,7 @@ pub const CACHE_BYTES: usize = 32 << 20;
 pub struct Options {
     /// The database file, `<data-dir>/member/snap/db`. Its directory must exist.
     pub path: PathBuf,
-    /// The capacity of the page cache in bytes.
+    /// The capacity of the page cache in bytes; see [`bolt::Options::cache_bytes`].
     pub cache_bytes: usize,
     /// The number of operations at which a commit is due. Twice as many pause apply.
     pub batch_operations: usize,

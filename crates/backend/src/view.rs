@@ -12,6 +12,10 @@ use crate::committed::Committed;
 use crate::records::Prefix;
 use crate::{Generation, Result};
 
+/// The number of records whose reads are started at once. It bounds how long they occupy the device,
+/// and what a reader that stops early has read in vain.
+const READ_AHEAD_RECORDS: usize = 128;
+
 /// An immutable view of the records. Cheap to clone and usable from any thread; reads may do I/O.
 ///
 /// A view prevents reuse of its pages (after a defragmentation, it pins the whole old file). Hold
@@ -21,6 +25,7 @@ pub struct View {
     committed: Committed,
     frozen: Prefix,
     active: Prefix,
+    is_blocking: bool,
 }
 
 impl From<Committed> for View {
@@ -32,7 +37,15 @@ impl From<Committed> for View {
 
 impl View {
     pub(crate) const fn new(committed: Committed, frozen: Prefix, active: Prefix) -> Self {
-        Self { committed, frozen, active }
+        Self { committed, frozen, active, is_blocking: true }
+    }
+
+    /// Makes [`fetch`](Self::fetch) and [`reader`](Self::reader) fail if they would wait for the
+    /// device, with an error for which [`would_block`](crate::Error::would_block) holds.
+    #[must_use]
+    pub const fn non_blocking(mut self) -> Self {
+        self.is_blocking = false;
+        self
     }
 
     /// The generation of the file that holds the committed part.
@@ -99,7 +112,20 @@ impl View {
     /// Like [`fetch`](Self::fetch), but the values are borrowed, which saves counting references.
     #[must_use]
     pub const fn reader(&self) -> RecordReader<'_> {
-        RecordReader { view: self, cursor: None }
+        RecordReader { view: self, cursor: None, announced: 0, misses: 0 }
+    }
+
+    /// Starts reading the values that were put at ascending revisions, in parallel.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn read_ahead(&self, revisions: impl Iterator<Item = Revision>) -> Result<()> {
+        let stored = revisions.filter(|revision| self.buffer_of(*revision).is_none());
+        let keys: Vec<_> = stored.map(RecordKey::revision_bytes).collect();
+        if keys.len() > 1 {
+            self.committed.pages().read_ahead(crate::Bucket::Key.as_bytes(), &keys)?;
+        }
+        Ok(())
     }
 
     /// The buffer that covers a revision; `None` if the file does.
@@ -198,6 +224,10 @@ pub struct Fetch<'a> {
 pub struct RecordReader<'a> {
     view: &'a View,
     cursor: Option<bolt::Cursor>,
+    /// How many of the upcoming revisions have been read ahead.
+    announced: usize,
+    /// The cursor's cache misses at the last read-ahead.
+    misses: u64,
 }
 
 /// Where a value was found.
@@ -207,6 +237,21 @@ enum Found<'a> {
 }
 
 impl RecordReader<'_> {
+    /// Call before each read, with its revision and the following ones. If recent reads have missed
+    /// the page cache, this starts the next reads in parallel; otherwise it costs nothing.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn expect(&mut self, upcoming: impl Iterator<Item = Revision>) -> Result<()> {
+        self.announced = self.announced.saturating_sub(1);
+        let misses = self.cursor.as_ref().map_or(0, bolt::Cursor::misses);
+        if self.announced > 0 || misses == self.misses || !self.view.is_blocking {
+            return Ok(());
+        }
+        (self.announced, self.misses) = (READ_AHEAD_RECORDS, misses);
+        self.view.read_ahead(upcoming.take(READ_AHEAD_RECORDS))
+    }
+
     /// The value that was put at a revision.
     ///
     /// # Errors
@@ -232,7 +277,10 @@ impl RecordReader<'_> {
         }
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
-            none => none.insert(self.view.committed.record_cursor()?),
+            none => {
+                let cursor = self.view.committed.record_cursor()?;
+                none.insert(if self.view.is_blocking { cursor } else { cursor.non_blocking() })
+            }
         };
         let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { return Ok(None) };
         Ok((self.view.committed.record_key(row.key())? == key).then_some(Found::File(row)))
@@ -243,8 +291,9 @@ impl Iterator for Fetch<'_> {
     type Item = Result<Option<Bytes>>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        let upcoming = self.revisions.clone().copied();
         let revision = *self.revisions.next()?;
-        Some(self.reader.get_shared(revision))
+        Some(self.reader.expect(upcoming).and_then(|()| self.reader.get_shared(revision)))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

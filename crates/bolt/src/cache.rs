@@ -4,13 +4,18 @@
 //! branch than for a leaf, and the hand takes one credit on each pass. The cache does no I/O;
 //! before a page ID is reused, the caller must invalidate it ([`Cache::forget`]).
 //!
+//! Beyond its default size the cache grows only with the file, so a small file needs little memory
+//! whatever the configured limit.
+//!
 //! Invariants: `bytes(shard) <= capacity(shard)`; a page is in at most one slot; the content cached
 //! for an ID is correct for every view that can reach that ID.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::options::CACHE_BYTES_DEFAULT;
 use crate::page::{Page, PageId};
 
 const SHARDS_MAX: usize = 16;
@@ -18,19 +23,31 @@ const SHARDS_MAX: usize = 16;
 const SHARD_BYTES_MIN: usize = 256 << 10;
 /// The memory overhead of a cached page: slot, map entry, page struct and reference counts.
 const OVERHEAD_BYTES: usize = 192;
+/// The cache may grow to this part of the file, which is a few times the size of all branches.
+const FILE_DIVISOR: u64 = 32;
 const LEAF_CREDITS: u8 = 1;
 const BRANCH_CREDITS: u8 = 6;
 
 /// A sharded cache of parsed pages.
 pub(crate) struct Cache {
     shards: Vec<Mutex<Shard>>,
+    bytes_max: usize,
+    /// The current capacity of each shard, which never shrinks.
+    shard_bytes: AtomicUsize,
 }
 
 impl Cache {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let shards = (bytes_max / SHARD_BYTES_MIN).clamp(1, SHARDS_MAX);
-        let shard = || Mutex::new(Shard { bytes_max: bytes_max / shards, ..Shard::default() });
-        Self { shards: std::iter::repeat_with(shard).take(shards).collect() }
+        let shard_bytes = AtomicUsize::new(bytes_max.min(CACHE_BYTES_DEFAULT) / shards);
+        let shards = std::iter::repeat_with(Mutex::default).take(shards).collect();
+        Self { shards, bytes_max, shard_bytes }
+    }
+
+    /// Raises the capacity to that for a file of this size.
+    pub(crate) fn fit(&self, file_bytes: u64) {
+        let bytes = (file_bytes / FILE_DIVISOR).min(self.bytes_max as u64) as usize;
+        self.shard_bytes.fetch_max(bytes / self.shards.len(), Ordering::Relaxed);
     }
 
     fn shard(&self, id: PageId) -> MutexGuard<'_, Shard> {
@@ -43,9 +60,13 @@ impl Cache {
         self.shard(id).get(id)
     }
 
+    pub(crate) fn contains(&self, id: PageId) -> bool {
+        self.shard(id).index.contains_key(&id)
+    }
+
     /// Caches a page, unless it is too large for its shard.
     pub(crate) fn insert(&self, page: &Arc<Page>) {
-        self.shard(page.id()).insert(page);
+        self.shard(page.id()).insert(page, self.shard_bytes.load(Ordering::Relaxed));
     }
 
     /// Invalidates a page whose ID is about to be reused.
@@ -67,7 +88,6 @@ struct Shard {
     index: HashMap<PageId, usize, BuildHasherDefault<IdHasher>>,
     hand: usize,
     bytes: usize,
-    bytes_max: usize,
 }
 
 struct Slot {
@@ -92,13 +112,13 @@ impl Shard {
         Some(Arc::clone(&slot.page))
     }
 
-    fn insert(&mut self, page: &Arc<Page>) {
+    fn insert(&mut self, page: &Arc<Page>, bytes_max: usize) {
         // One large value must not evict everything else.
-        if charge(page) > self.bytes_max / 4 {
+        if charge(page) > bytes_max / 4 {
             return;
         }
         self.remove(page.id());
-        while self.bytes + charge(page) > self.bytes_max {
+        while self.bytes + charge(page) > bytes_max {
             self.evict_one();
         }
         let slot = Some(Slot { page: Arc::clone(page), credits: Slot::credits_of(page) });
@@ -193,6 +213,20 @@ mod tests {
                 assert!(cache.bytes() <= bytes_max);
             }
         }
+    }
+
+    #[test]
+    fn cache_exceeds_the_default_size_only_for_a_large_file_and_up_to_its_limit() {
+        let mebibytes = |bytes_max, file_bytes| {
+            let cache = Cache::new(bytes_max);
+            cache.fit(file_bytes);
+            (2..20_000).for_each(|id| cache.insert(&page(id, Kind::Leaf)));
+            cache.bytes().div_ceil(1 << 20)
+        };
+        assert_eq!(mebibytes(64 << 20, 1 << 30), 32);
+        assert_eq!(mebibytes(64 << 20, 3 << 29), 48);
+        assert_eq!(mebibytes(64 << 20, 20 << 30), 64);
+        assert_eq!(mebibytes(8 << 20, 20 << 30), 8);
     }
 
     #[test]

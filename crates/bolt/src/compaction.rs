@@ -23,10 +23,9 @@ use crate::writer::Writer;
 /// The number of keys per transaction (etcd `defragLimit`).
 const KEYS_PER_STEP: usize = 10_000;
 /// The number of bytes per transaction, unless a single page run is larger.
-const BYTES_PER_STEP: usize = 8 << 20;
-/// Sync after this many bytes. One sync of a large copy would stall other users of the disk for
-/// seconds.
-const SYNC_BYTES: usize = 16 << 20;
+const BYTES_PER_STEP: usize = 2 << 20;
+/// Sync after this many bytes. The syncs of other files wait while the device writes them.
+const SYNC_BYTES: usize = 2 << 20;
 
 /// Whether there is more to copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use crate::bucket::Bucket;
 use crate::descent::{self, Frame};
 use crate::error::Result;
-use crate::file::PageFile;
+use crate::file::{PageFile, Wait};
 use crate::page::Page;
 use crate::view::View;
 
@@ -28,6 +28,8 @@ pub struct Cursor {
     root: Option<Arc<Page>>,
     frames: Vec<Frame<Arc<Page>>>,
     edge: Edge,
+    wait: Wait,
+    misses: u64,
 }
 
 /// The position of a cursor that has no frames.
@@ -92,8 +94,23 @@ impl<'a> Entry<'a> {
 }
 
 impl Cursor {
-    pub(crate) const fn new(view: View, root: Option<Arc<Page>>, over_buckets: bool) -> Self {
-        Self { view, over_buckets, root, frames: Vec::new(), edge: Edge::BeforeFirst }
+    pub(crate) fn new(view: View, root: Option<Arc<Page>>, over_buckets: bool) -> Self {
+        let (frames, edge) = (Vec::new(), Edge::BeforeFirst);
+        Self { view, over_buckets, root, frames, edge, wait: Wait::Allowed, misses: 0 }
+    }
+
+    /// Makes a move fail if it would wait for the device, with an error for which
+    /// [`would_block`](crate::Error::would_block) holds.
+    #[must_use]
+    pub const fn non_blocking(mut self) -> Self {
+        self.wait = Wait::Never;
+        self
+    }
+
+    /// The number of pages that the cursor has not found in the page cache.
+    #[must_use]
+    pub const fn misses(&self) -> u64 {
+        self.misses
     }
 
     /// Moves to the first key.
@@ -253,8 +270,15 @@ impl Cursor {
 
     fn push_child(&mut self, direction: Direction) -> Result<()> {
         let Some(parent) = self.frames.last() else { return Ok(()) };
-        let child = self.view.load(parent.page.child(parent.index))?;
-        descent::check(self.view.file(), &self.frames, &child)?;
+        let (file, id) = (self.view.file(), parent.page.child(parent.index));
+        let child = match file.cached(id)? {
+            Some(child) => child,
+            None => {
+                self.misses += 1;
+                file.read_into_cache(id, self.view.meta().high_water, self.wait)?
+            }
+        };
+        descent::check(file, &self.frames, &child)?;
         self.push(child, direction);
         Ok(())
     }

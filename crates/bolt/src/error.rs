@@ -73,6 +73,12 @@ impl Error {
         matches!(self, Self::Io { action, .. } if *action == "read")
     }
 
+    /// Whether a [non-blocking cursor](crate::Cursor::non_blocking) needed a page from the device.
+    #[must_use]
+    pub fn would_block(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::WouldBlock)
+    }
+
     /// Whether the disk is full.
     pub(crate) fn is_disk_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};

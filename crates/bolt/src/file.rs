@@ -19,6 +19,15 @@ use crate::error::{Error, Fault, Result};
 use crate::page::{Header, Page, PageId, Txid};
 use crate::page_checksums::PageChecksums;
 use crate::raw_file::RawFile;
+use crate::read_ahead::LeafPages;
+
+/// Whether a read may wait for the device.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Wait {
+    Allowed,
+    /// Fail instead, with an error for which [`Error::would_block`] holds.
+    Never,
+}
 
 /// An open file with its page cache, live views and checksums.
 pub(crate) struct PageFile {
@@ -26,6 +35,7 @@ pub(crate) struct PageFile {
     path: PathBuf,
     page_size: usize,
     cache: Cache,
+    leaf_pages: LeafPages,
     live: Mutex<BTreeSet<Txid>>,
     sums: Option<PageChecksums>,
     /// The first checksum mismatch. Once it is set, page loads fail.
@@ -49,7 +59,8 @@ impl PageFile {
         sums: Option<PageChecksums>,
     ) -> Self {
         let (cache, corruption) = (Cache::new(cache_bytes), OnceLock::new());
-        Self { file, path, page_size, cache, live: Mutex::default(), sums, corruption }
+        let (leaf_pages, live) = Default::default();
+        Self { file, path, page_size, cache, leaf_pages, live, sums, corruption }
     }
 
     pub(crate) const fn sums(&self) -> Option<&PageChecksums> {
@@ -88,13 +99,30 @@ impl PageFile {
         fault.at(&self.path, id.0.saturating_mul(self.page_size as u64))
     }
 
+    /// The number of pages to read when the size of a run is not known yet.
+    pub(crate) const fn leaf_pages(&self) -> &LeafPages {
+        &self.leaf_pages
+    }
+
     /// Loads a tree page through the cache.
     pub(crate) fn load(&self, id: PageId, high_water: u64) -> Result<Arc<Page>> {
+        self.cached(id)?.map_or_else(|| self.read_into_cache(id, high_water, Wait::Allowed), Ok)
+    }
+
+    /// The first half of [`load`](Self::load).
+    pub(crate) fn cached(&self, id: PageId) -> Result<Option<Arc<Page>>> {
         self.check_not_corrupt()?;
-        if let Some(page) = self.cache.get(id) {
-            return Ok(page);
-        }
-        let page = Arc::new(self.read(id, high_water)?);
+        Ok(self.cache.get(id))
+    }
+
+    /// The second half of [`load`](Self::load).
+    pub(crate) fn read_into_cache(
+        &self,
+        id: PageId,
+        high_water: u64,
+        wait: Wait,
+    ) -> Result<Arc<Page>> {
+        let page = Arc::new(self.parse(self.read_run_with(id, high_water, wait)?, id)?);
         self.cache.insert(&page);
         Ok(page)
     }
@@ -109,34 +137,85 @@ impl PageFile {
 
     /// Reads a tree page from the file.
     pub(crate) fn read(&self, id: PageId, high_water: u64) -> Result<Page> {
-        let bytes = self.read_run(id, high_water)?;
-        Page::parse(bytes, id).map_err(|fault| self.corrupted(id, fault))
+        self.parse(self.read_run(id, high_water)?, id)
+    }
+
+    /// Validates a run that was read as a tree page.
+    pub(crate) fn parse(&self, run: Bytes, id: PageId) -> Result<Page> {
+        let page = Page::parse(run, id).map_err(|fault| self.corrupted(id, fault))?;
+        if page.is_leaf() {
+            self.leaf_pages.observe(&page, self.page_size);
+        }
+        Ok(page)
     }
 
     /// Reads a page of any kind, with its overflow pages.
     pub(crate) fn read_run(&self, id: PageId, high_water: u64) -> Result<Bytes> {
-        self.check_inside(id, 1, high_water)?;
-        let mut first = vec![0; self.page_size];
-        self.read_bytes(id, self.offset(id), &mut first)?;
-        self.verify_checksums(id, &first)?;
-        self.complete_run(first.into(), id, high_water)
+        self.read_run_with(id, high_water, Wait::Allowed)
     }
 
-    /// Reads the overflow pages that follow the page `first` and returns the whole run.
-    pub(crate) fn complete_run(&self, first: Bytes, id: PageId, high_water: u64) -> Result<Bytes> {
-        let header = Header::parse(&first, id).map_err(|fault| self.corrupted(id, fault))?;
-        if header.overflow == 0 {
-            return Ok(first);
-        }
+    fn read_run_with(&self, id: PageId, high_water: u64, wait: Wait) -> Result<Bytes> {
+        self.check_inside(id, 1, high_water)?;
+        let len = self.leaf_pages.get().min(high_water - id.0) as usize * self.page_size;
+        let mut start = vec![0; len];
+        self.fill(id, self.offset(id), &mut start, wait)?;
+        let run = self.complete_run(start.into(), id, high_water, wait)?;
+        // A slice would keep the surplus pages in memory.
+        Ok(if run.len() < len { Bytes::copy_from_slice(&run) } else { run })
+    }
+
+    /// Returns the verified run of page `id`. `start` holds one or more pages from there on, of
+    /// which those after the run may have any content.
+    pub(crate) fn complete_run(
+        &self,
+        start: Bytes,
+        id: PageId,
+        high_water: u64,
+        wait: Wait,
+    ) -> Result<Bytes> {
+        self.verify_checksums(id, &start[..self.page_size])?;
+        let header = Header::parse(&start, id).map_err(|fault| self.corrupted(id, fault))?;
         let pages = u64::from(header.overflow) + 1;
         self.check_inside(id, pages, high_water)?;
-        let mut run = Vec::with_capacity(pages as usize * self.page_size);
-        run.extend_from_slice(&first);
-        run.resize(pages as usize * self.page_size, 0);
-        let rest = self.offset(id) + self.page_size as u64;
-        self.read_bytes(id, rest, &mut run[self.page_size..])?;
-        self.verify_checksums(PageId(id.0 + 1), &run[self.page_size..])?;
-        Ok(run.into())
+        let len = pages as usize * self.page_size;
+        let mut run = start;
+        if run.len() < len {
+            let mut whole = vec![0; len];
+            let (known, rest) = whole.split_at_mut(run.len());
+            known.copy_from_slice(&run);
+            self.fill(id, self.offset(id) + run.len() as u64, rest, wait)?;
+            run = whole.into();
+        }
+        run.truncate(len);
+        if pages > 1 {
+            self.verify_checksums(PageId(id.0 + 1), &run[self.page_size..])?;
+        }
+        Ok(run)
+    }
+
+    /// Has the OS start reading the runs at `ids`. Adjacent runs share a request.
+    pub(crate) fn read_ahead(&self, ids: impl Iterator<Item = PageId>, high_water: u64) {
+        let (pages, mut pending) = (self.leaf_pages.get(), 0..0);
+        for PageId(id) in ids.filter(|id| id.0 < high_water) {
+            if !(pending.start..=pending.end).contains(&id) {
+                self.read_pages_ahead(std::mem::replace(&mut pending, id..id));
+            }
+            pending.end = pending.end.max(high_water.min(id + pages));
+        }
+        self.read_pages_ahead(pending);
+    }
+
+    /// Has the OS start reading pages below the high-water mark.
+    pub(crate) fn read_pages_ahead(&self, pages: Range<u64>) {
+        let (start, end) = (self.offset(PageId(pages.start)), self.offset(PageId(pages.end)));
+        if start < end {
+            self.file.read_ahead(start, end - start);
+        }
+    }
+
+    /// See [`env::File::free_gradually`].
+    pub(crate) fn free_gradually(&self) {
+        self.file.free_gradually();
     }
 
     /// Whether a checksum mismatch was detected.
@@ -169,12 +248,18 @@ impl PageFile {
     /// Reads pages that may be free or concurrently written. Verifies their checksums once the free
     /// pages are known.
     pub(crate) fn read_any(&self, first: PageId, bytes: &mut [u8]) -> Result<()> {
-        let _guard = self.sums.as_ref().map(PageChecksums::block_writes);
         self.read_bytes(first, self.offset(first), bytes)?;
-        if self.sums.as_ref().is_some_and(PageChecksums::knows_free_pages) {
-            return self.verify_checksums(first, bytes);
+        let Some(sums) = self.sums.as_ref().filter(|sums| sums.knows_free_pages()) else {
+            return Ok(());
+        };
+        if sums.mismatch(first.0, bytes).is_none() {
+            return self.check_not_corrupt();
         }
-        Ok(())
+        // A commit may have reused a page meanwhile. Only the second read blocks commits, and it
+        // does not wait for the device.
+        let _guard = sums.block_writes();
+        self.read_bytes(first, self.offset(first), bytes)?;
+        self.verify_checksums(first, bytes)
     }
 
     /// Checks that a run lies below the high-water mark, which bounds every allocation by the file
@@ -190,10 +275,15 @@ impl PageFile {
 
     /// Fills the buffer from an offset. A short read is reported as corruption.
     pub(crate) fn read_bytes(&self, id: PageId, offset: u64, buffer: &mut [u8]) -> Result<()> {
-        let read = self
-            .file
-            .read_at(buffer, offset)
-            .map_err(|source| Error::io(&self.path, "read", source))?;
+        self.fill(id, offset, buffer, Wait::Allowed)
+    }
+
+    fn fill(&self, id: PageId, offset: u64, buffer: &mut [u8], wait: Wait) -> Result<()> {
+        let read = match wait {
+            Wait::Allowed => self.file.read_at(buffer, offset),
+            Wait::Never => self.file.read_cached_at(buffer, offset),
+        };
+        let read = read.map_err(|source| Error::io(&self.path, "read", source))?;
         if read < buffer.len() {
             let expected = format!("{} bytes of page {id}", buffer.len());
             return Err(Fault::new(0, expected, format!("{read}")).at(&self.path, offset));

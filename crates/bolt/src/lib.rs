@@ -54,6 +54,7 @@ mod page;
 mod page_checksums;
 mod page_usage;
 mod raw_file;
+mod read_ahead;
 mod rebalance;
 mod scan;
 mod spans;

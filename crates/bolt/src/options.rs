@@ -36,7 +36,8 @@ pub struct Options {
     /// The page size of a new file; an existing file keeps its own. A power of two from 1024 to 16
     /// MiB.
     pub page_size: usize,
-    /// The capacity of the page cache in bytes, shared by the file's views and writer.
+    /// The capacity of the page cache in bytes, shared by the file's views and writer. Beyond
+    /// [`CACHE_BYTES_DEFAULT`], it is used only up to 1/32 of the file's size.
     pub cache_bytes: usize,
     /// Whether commits are synced.
     pub sync: Sync,

@@ -17,8 +17,8 @@
 //! wins.
 //!
 //! Invariants: a known checksum of a page reachable from the newest state or a live view is
-//! correct, and free pages have no checksum; a page is never written between reading its bytes and
-//! reading its checksum ([`PageChecksums::block_writes`]).
+//! correct, and free pages have no checksum; a mismatch counts only if the page was not written
+//! between reading its bytes and reading its checksum ([`PageChecksums::block_writes`]).
 
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};

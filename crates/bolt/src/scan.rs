@@ -3,10 +3,11 @@
 //! The lowest branches list the upcoming leaves, and a window of them is read in file order. Only
 //! branch pages go through the cache. Keys are not interpreted.
 //!
-//! Invariants: all leaves are at the same depth; every page is validated against its ancestors; the
-//! window's buffers hold at most `WINDOW_BYTES` (or sixteen pages, if that is more).
+//! Invariants: all leaves are at the same depth; every page is validated against its ancestors; one
+//! read takes about `WINDOW_BYTES` at most (or sixteen leaves, if that is more).
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use bytes::Bytes;
 use crate::bitmap::Bitmap;
 use crate::descent::{self, DEPTH_MAX, Frame};
 use crate::error::{Error, Fault, Result};
+use crate::file::Wait;
 use crate::page::{Page, PageId};
 use crate::view::View;
 
@@ -21,6 +23,9 @@ use crate::view::View;
 const WINDOW_BYTES: usize = 2 << 20;
 /// The largest gap between two leaves that one read spans instead of starting a new read.
 const GAP_PAGES_MAX: u64 = 8;
+/// A window of more reads than this is scattered, and they are all started at once. For fewer, the
+/// OS's own detection of sequential reads is faster.
+const SEQUENTIAL_READS_MAX: usize = 4;
 
 /// Consecutive pages of the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,7 +59,7 @@ struct Ahead {
     id: PageId,
     lower: Bytes,
     upper: Option<Bytes>,
-    /// The leaf's first page.
+    /// The leaf's first page, and the pages that were read with it after that.
     bytes: Bytes,
 }
 
@@ -133,8 +138,9 @@ impl LeafScan {
         }
         let Some(next) = self.ahead.pop_front() else { return Ok(None) };
         let file = self.view.file();
-        let bytes = file.complete_run(next.bytes, next.id, self.view.meta().high_water)?;
-        let leaf = Page::parse(bytes, next.id).map_err(|fault| file.corrupted(next.id, fault))?;
+        let high_water = self.view.meta().high_water;
+        let run = file.complete_run(next.bytes, next.id, high_water, Wait::Allowed)?;
+        let leaf = file.parse(run, next.id)?;
         if !leaf.is_leaf() {
             return Err(self.uneven(next.id, "a leaf", "a branch"));
         }
@@ -142,53 +148,57 @@ impl LeafScan {
         Ok(Some(leaf))
     }
 
-    /// Collects the next window of leaves and reads their first pages.
+    /// Collects the next window of leaves and reads them, as far as their size is as estimated.
     fn look_ahead(&mut self) -> Result<()> {
-        let window = (WINDOW_BYTES / self.view.page_size()).max(16);
+        let leaf_pages = self.view.file().leaf_pages().get();
+        let window = (WINDOW_BYTES / self.view.page_size() / leaf_pages as usize).max(16);
         while self.ahead.len() < window && self.collect()? {}
         let mut order: Vec<usize> = (0..self.ahead.len()).collect();
         order.sort_by_key(|index| self.ahead[*index].id);
-        let mut from = 0;
-        while from < order.len() {
-            let first = self.ahead[order[from]].id;
-            let mut last = first;
-            let near = |index: &&usize| {
-                let id = self.ahead[**index].id;
-                let fits = id.0 - first.0 < window as u64;
-                let close = fits && id.0 - last.0 <= GAP_PAGES_MAX;
-                if close {
-                    last = id;
-                }
-                close
-            };
-            let count = order[from..].iter().take_while(near).count();
-            self.read_group(&order[from..from + count], first, last)?;
-            from += count;
+        let reads = self.plan_reads(&order, leaf_pages, window as u64 * leaf_pages)?;
+        let (file, page_size) = (self.view.file(), self.view.page_size());
+        if reads.len() > SEQUENTIAL_READS_MAX {
+            reads.iter().for_each(|(pages, _)| file.read_pages_ahead(pages.clone()));
+        }
+        for (pages, leaves) in reads {
+            let first = PageId(pages.start);
+            let mut buffer = vec![0; (pages.end - pages.start) as usize * page_size];
+            file.read_bytes(first, file.offset(first), &mut buffer)?;
+            let buffer = Bytes::from(buffer);
+            for index in &order[leaves] {
+                let leaf = &mut self.ahead[*index];
+                leaf.bytes = buffer.slice((leaf.id.0 - first.0) as usize * page_size..);
+            }
         }
         Ok(())
     }
 
-    /// Reads the pages from `first` to `last` in one call and assigns them to the leaves in
-    /// `group`.
-    fn read_group(&mut self, group: &[usize], first: PageId, last: PageId) -> Result<()> {
-        let page_size = self.view.page_size();
-        let file = self.view.file();
+    /// Groups nearby leaves into reads. Returns the pages of each read, and its part of `order`.
+    fn plan_reads(
+        &self,
+        order: &[usize],
+        leaf_pages: u64,
+        read_pages_max: u64,
+    ) -> Result<Vec<(Range<u64>, Range<usize>)>> {
         let high_water = self.view.meta().high_water;
-        if first.0 < 2 || last.0 >= high_water {
-            let wrong = if first.0 < 2 { first } else { last };
-            let expected = format!("a child page from 2 up to {high_water}");
-            return Err(file.corrupted(wrong, Fault::new(0, expected, wrong)));
+        let mut reads: Vec<(Range<u64>, Range<usize>)> = Vec::new();
+        for (at, index) in order.iter().enumerate() {
+            let id = self.ahead[*index].id;
+            if !(2..high_water).contains(&id.0) {
+                let expected = format!("a child page from 2 up to {high_water}");
+                return Err(self.view.file().corrupted(id, Fault::new(0, expected, id)));
+            }
+            let end = high_water.min(id.0 + leaf_pages);
+            match reads.last_mut() {
+                Some((pages, leaves))
+                    if id.0 < pages.end + GAP_PAGES_MAX && id.0 - pages.start < read_pages_max =>
+                {
+                    (pages.end, leaves.end) = (end, at + 1);
+                }
+                _ => reads.push((id.0..end, at..at + 1)),
+            }
         }
-        let mut buffer = vec![0; (last.0 - first.0 + 1) as usize * page_size];
-        file.read_bytes(first, file.offset(first), &mut buffer)?;
-        let buffer = Bytes::from(buffer);
-        for index in group {
-            let leaf = &mut self.ahead[*index];
-            let start = (leaf.id.0 - first.0) as usize * page_size;
-            leaf.bytes = buffer.slice(start..start + page_size);
-            file.verify_checksums(leaf.id, &leaf.bytes)?;
-        }
-        Ok(())
+        Ok(reads)
     }
 
     /// Adds the next leaf's page ID and key range to the window; returns `false` at the end.

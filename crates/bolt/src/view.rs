@@ -52,6 +52,7 @@ impl View {
     /// Creates the view of a state whose buckets are already known.
     pub(crate) fn new(file: Arc<PageFile>, meta: Meta, buckets: Buckets) -> Self {
         file.live().insert(meta.txid);
+        file.cache().fit(meta.high_water * file.page_size() as u64);
         let unused_pages = OnceLock::new();
         Self { state: Arc::new(Snapshot { file, meta, buckets, unused_pages }) }
     }
@@ -250,6 +251,12 @@ impl View {
             file.read_any(PageId(first), &mut bytes)?;
         }
         Ok((end < self.meta().high_water).then_some(PageId(end)))
+    }
+
+    /// Declares that another file has durably replaced this one. Once the writer and all views are
+    /// dropped, its space is [freed gradually](env::File::free_gradually).
+    pub fn retire_file(&self) {
+        self.file().free_gradually();
     }
 
     /// A consistent copy of the whole file, for a snapshot.

@@ -21,7 +21,8 @@ pub enum Error {
     #[error("lease not found")]
     LeaseNotFound,
     /// The read exceeds the limit set by
-    /// [`ReadView::with_read_limit`](crate::ReadView::with_read_limit).
+    /// [`ReadView::with_read_limit`](crate::ReadView::with_read_limit), or needs the device in a
+    /// [non-blocking](crate::ReadView::non_blocking) view.
     #[error("etcdserver: request is too large")]
     TooMuch,
     /// The backend cannot be read, or holds a malformed record.

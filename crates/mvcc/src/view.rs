@@ -44,6 +44,13 @@ impl ReadView {
         Self { read_limit: Some(Arc::new(AtomicUsize::new(bytes))), ..self.clone() }
     }
 
+    /// The same snapshot for a thread that other requests wait for: a range fails with
+    /// [`Error::TooMuch`] if it would wait for the device.
+    #[must_use]
+    pub fn non_blocking(self) -> Self {
+        Self { records: self.records.non_blocking(), ..self }
+    }
+
     /// The main revision of the last transaction; 1 in a store that was never written.
     #[must_use]
     pub const fn revision(&self) -> i64 {
@@ -141,6 +148,17 @@ impl ReadView {
         entry.map(|entry| self.record(key, entry.revision)).transpose()
     }
 
+    /// Starts reading the records that keys had at main revisions, in parallel.
+    ///
+    /// # Errors
+    /// If the backend cannot be read.
+    pub fn read_ahead<'a>(&self, keys: impl Iterator<Item = (&'a [u8], i64)>) -> Result<()> {
+        let entries = keys.filter_map(|(key, at)| self.index.get(key, at));
+        let mut revisions: Vec<Revision> = entries.map(|entry| entry.revision).collect();
+        revisions.sort_unstable();
+        Ok(self.records.read_ahead(revisions.into_iter())?)
+    }
+
     /// Reads the record of `key` at exactly `revision`.
     pub(crate) fn record(&self, key: &[u8], revision: Revision) -> Result<Bytes> {
         let bytes = self.records.record(revision)?;
@@ -169,7 +187,11 @@ impl ReadView {
         let revisions: Vec<Revision> = order.iter().map(revision).collect();
         for (at, bytes) in order.into_iter().zip(self.records.fetch(&revisions)) {
             let Found { key, entry } = found[at];
-            visit(at, self.checked(entry.revision, bytes?, |found| key.is(found))?);
+            let bytes = bytes.map_err(|error| match error {
+                error if error.would_block() => Error::TooMuch,
+                error => error.into(),
+            })?;
+            visit(at, self.checked(entry.revision, bytes, |found| key.is(found))?);
         }
         Ok(())
     }

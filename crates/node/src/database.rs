@@ -69,8 +69,14 @@ pub(crate) async fn open(env: &Env, options: &Options) -> Result<(Backend, Commi
     }
 }
 
+/// The limit of the page cache. A database reaches more than 32 MiB of it only from 1 GiB on.
+fn cache_bytes(memory_bytes: u64) -> usize {
+    (memory_bytes / 16).clamp(8 << 20, 256 << 20) as usize
+}
+
 pub(crate) fn backend_options(options: &Options) -> backend::Options {
     let mut config = backend::Options::new(options.paths.database());
+    config.cache_bytes = cache_bytes(options.settings.memory_bytes);
     config.batch_operations = options.batch_limit;
     config.buffer_bytes_max = options.limits.buffer_bytes;
     config.checksums = Some(options.paths.checksums());

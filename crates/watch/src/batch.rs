@@ -17,6 +17,7 @@ use crate::event::StreamId;
 use crate::hub::Limits;
 use crate::id_map::IdMap;
 use crate::index::Index;
+use crate::read_ahead::ReadAhead;
 use crate::response;
 use crate::watcher::Watcher;
 
@@ -24,17 +25,30 @@ use crate::watcher::Watcher;
 pub(crate) type ValueAt<H> = fn(&H, &[u8], i64) -> Result<Option<Bytes>, <H as History>::Error>;
 
 /// The watchers that changes are matched against, and the view that `prev_kv` is read from.
-pub(crate) struct Matcher<'a, H: History> {
+pub(crate) struct Matcher<'a, 'c, H: History> {
     pub(crate) view: &'a H,
     pub(crate) value_at: ValueAt<H>,
+    pub(crate) ahead: &'a ReadAhead<'c>,
     /// The watchers to serve.
     pub(crate) index: &'a Index,
     pub(crate) watchers: &'a IdMap<u64, Watcher>,
 }
 
-impl<H: History> Matcher<'_, H> {
+impl<H: History> Matcher<'_, '_, H> {
+    fn needs_prev_kv(&self, change: &Change) -> bool {
+        let wants =
+            |watcher: &Watcher| watcher.prev_kv && watcher.wants(change.revision, change.kind);
+        let mut is_needed = false;
+        if !change.creates {
+            self.index
+                .find(&change.key, &mut |id| is_needed = is_needed || wants(&self.watchers[&id]));
+        }
+        is_needed
+    }
+
     fn encode(&self, change: &Change, with_prev_kv: bool) -> Result<Bytes, H::Error> {
         let prev_kv = if with_prev_kv && !change.creates {
+            self.ahead.before_read(self.view, |change| self.needs_prev_kv(change))?;
             (self.value_at)(self.view, &change.key, change.revision - 1)?
         } else {
             None
@@ -106,7 +120,7 @@ impl Batch {
     pub(crate) fn add<H: History>(
         &mut self,
         changes: &[Change],
-        matcher: &Matcher<'_, H>,
+        matcher: &Matcher<'_, '_, H>,
         mut charge: impl FnMut(StreamId, usize),
     ) -> Result<bool, H::Error> {
         let is_merging = !self.events.is_empty();
@@ -142,7 +156,7 @@ impl Batch {
     fn add_change<H: History>(
         &mut self,
         change: &Change,
-        matcher: &Matcher<'_, H>,
+        matcher: &Matcher<'_, '_, H>,
         charge: &mut impl FnMut(StreamId, usize),
     ) -> Result<(), H::Error> {
         let mut found = Vec::new();

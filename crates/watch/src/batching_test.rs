@@ -1,6 +1,6 @@
 //! How events are batched: the size and header revision of responses, and the work of catching up.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use super::*;
@@ -104,6 +104,8 @@ fn resuming_after_a_header_revision_skips_no_event() {
 struct Counted {
     list: List,
     read: Rc<Cell<usize>>,
+    /// The revisions of each call to read ahead.
+    ahead: Rc<RefCell<Vec<Vec<i64>>>>,
 }
 
 impl History for Counted {
@@ -134,6 +136,37 @@ impl History for Counted {
     fn new_value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Infallible> {
         self.list.new_value_at(key, revision)
     }
+
+    fn read_previous_ahead(&self, changes: &[&Change]) -> Result<(), Infallible> {
+        self.ahead.borrow_mut().push(changes.iter().map(|change| change.revision).collect());
+        Ok(())
+    }
+}
+
+/// What is read ahead for a watcher of `k1` while `k0` and `k1` are put in turn, up to revision 601.
+fn read_ahead(prev_kv: bool, is_lagging: bool) -> Vec<Vec<i64>> {
+    let mut view = Counted { list: List::empty(), read: Rc::default(), ahead: Rc::default() };
+    let mut hub = Hub::new(view.clone(), SERVER_LIMITS);
+    (0..600).for_each(|write| view.list.commit(Kind::Put, [write % 2], 256));
+    let watch = Create { prev_kv, ..create(KeyRange::Key("k1".into()), 0, 2) };
+    let Ok(_) = hub.handle(Event::Open(StreamId(0)));
+    let mut events = [Event::Create(StreamId(0), watch), Event::View(view.clone())];
+    events.rotate_left(usize::from(is_lagging));
+    events.into_iter().for_each(|event| _ = hub.handle(event));
+    while hub.needs_catch_up() {
+        let Ok(_) = hub.catch_up();
+    }
+    view.ahead.take()
+}
+
+#[test]
+fn exactly_the_needed_previous_values_are_read_ahead_in_bounded_groups() {
+    for is_lagging in [false, true] {
+        let groups = read_ahead(true, is_lagging);
+        assert!(groups.concat().into_iter().eq((5..=601).step_by(2)), "{groups:?}");
+        assert!(groups.len() < 10 && groups.iter().all(|group| group.len() <= 128), "{groups:?}");
+        assert!(read_ahead(false, is_lagging).is_empty());
+    }
 }
 
 /// The work done to catch up.
@@ -150,7 +183,8 @@ fn catch_up_work(starts: [i64; 4], drain_bytes: usize) -> Work {
     let mut list = List::empty();
     (2..=400).for_each(|_| list.commit(Kind::Put, [0], 256));
     let read = Rc::new(Cell::new(0));
-    let mut hub = Hub::new(Counted { list, read: Rc::clone(&read) }, SERVER_LIMITS);
+    let mut hub =
+        Hub::new(Counted { list, read: Rc::clone(&read), ahead: Rc::default() }, SERVER_LIMITS);
     for (stream, start) in (0..).map(StreamId).zip(starts) {
         let Ok(_) = hub.handle(Event::Open(stream));
         for _ in 0..250 {

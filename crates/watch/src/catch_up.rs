@@ -11,6 +11,7 @@ use crate::event::StreamId;
 use crate::hub::Limits;
 use crate::id_map::IdMap;
 use crate::index::Index;
+use crate::read_ahead::ReadAhead;
 use crate::views::Views;
 use crate::watcher::Watcher;
 
@@ -81,11 +82,12 @@ impl<'a> Scan<'a> {
             let chunk_bytes =
                 read_bytes.max(FIRST_READ_BYTES).min(limits.read_bytes_max - read_bytes);
             let (view, read) = views.changes(batch.through + 1, last, chunk_bytes)?;
+            let ahead = &ReadAhead::new(&read.changes);
             for changes in read.revisions() {
                 let revision = changes[0].revision;
                 self.join(revision);
                 let (index, watchers) = (&self.index, self.watchers);
-                let matcher = Matcher { view, value_at: H::value_at, index, watchers };
+                let matcher = Matcher { view, value_at: H::value_at, ahead, index, watchers };
                 let mut overdrawn = Vec::new();
                 let charge = |stream, bytes| {
                     let budget = self

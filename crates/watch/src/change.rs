@@ -86,4 +86,12 @@ pub trait History: Clone {
     /// # Errors
     /// If the backend cannot be read.
     fn new_value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Self::Error>;
+
+    /// Announces that the previous values of these changes are about to be read.
+    ///
+    /// # Errors
+    /// If the backend cannot be read.
+    fn read_previous_ahead(&self, _changes: &[&Change]) -> Result<(), Self::Error> {
+        Ok(())
+    }
 }

@@ -20,6 +20,7 @@ mod id_map;
 mod index;
 mod interval;
 mod mvcc_history;
+mod read_ahead;
 mod response;
 mod stream;
 mod sweep;

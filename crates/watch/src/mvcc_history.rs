@@ -31,6 +31,10 @@ impl History for ReadView {
     fn new_value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Error> {
         self.new_prev_kv(key, revision + 1)
     }
+
+    fn read_previous_ahead(&self, changes: &[&Change]) -> Result<(), Error> {
+        self.read_ahead(changes.iter().map(|change| (&change.key[..], change.revision - 1)))
+    }
 }
 
 fn read(events: Events<'_>, through: i64, bytes_max: usize) -> Result<Changes, Error> {

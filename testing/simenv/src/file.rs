@@ -28,6 +28,17 @@ impl File for SimFile {
         self.disk.state().read(self.path_and_id(), offset, buffer)
     }
 
+    fn read_ahead(&self, offset: u64, len: u64) {
+        self.disk.state().page_cache.read_ahead(self.id, offset, len);
+    }
+
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        if !self.disk.state().page_cache.has(self.id, offset, buffer.len() as u64) {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        self.read_at(buffer, offset)
+    }
+
     fn write_vectored_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(buffers.iter().map(|part| part.len()).sum());
         buffers.iter().for_each(|part| bytes.extend_from_slice(part));

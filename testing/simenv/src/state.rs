@@ -8,6 +8,7 @@ use env::{Lock, Monotonic, Rng, SeededRng};
 
 use crate::fault::{Counts, Fault, FaultHook, Latency, Operation};
 use crate::history::{CrashState, Entry, Event, PendingOp};
+use crate::page_cache::PageCache;
 use crate::tree::{Change, DirChange, Id, Kind, Tree};
 
 pub(crate) struct State {
@@ -28,6 +29,7 @@ pub(crate) struct State {
     pub(crate) capacity: u64,
     pub(crate) len_max: u64,
     pub(crate) counts: Counts,
+    pub(crate) page_cache: PageCache,
     /// Files with a failed sync.
     pub(crate) sync_failed: BTreeSet<Id>,
     /// Chooses which writes survive a failed sync.
@@ -60,6 +62,7 @@ impl State {
             capacity: u64::MAX,
             len_max: u64::MAX,
             counts: Counts::default(),
+            page_cache: PageCache::default(),
             sync_failed: BTreeSet::new(),
             rng: SeededRng::new(0),
         }
@@ -183,6 +186,7 @@ impl State {
         buffer: &mut [u8],
     ) -> io::Result<usize> {
         self.begin_operation(Operation::Read, path, buffer.len())?;
+        self.page_cache.read(id, offset, buffer.len() as u64);
         Ok(self.live.file(id)?.read(offset, buffer))
     }
 

@@ -58,6 +58,8 @@ pub struct Server {
     settings: Settings,
     /// Limits the reads that are too large for the network threads.
     large_reads: Arc<tokio::sync::Semaphore>,
+    /// Limits the reads of a single key that wait for the disk.
+    key_reads: Arc<tokio::sync::Semaphore>,
     /// Each connection's share of the large reads.
     connection_reads: Arc<ConnectionLimit>,
     /// The memory for responses that are not sent yet.
@@ -95,6 +97,7 @@ impl Server {
             node,
             settings,
             large_reads,
+            key_reads: Arc::new(tokio::sync::Semaphore::new(read::KEY_READS_MAX)),
             connection_reads: Arc::new(ConnectionLimit::new(read::CONNECTION_READS_MAX)),
             responses,
             ready: Arc::new(tokio::sync::SetOnce::new_with(Some(()))),

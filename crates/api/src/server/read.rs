@@ -1,4 +1,5 @@
-//! Reads from views, with the caller's permissions. Large reads run off the network threads.
+//! Reads from views, with the caller's permissions. Large and uncached reads run off the network
+//! threads.
 //!
 //! Work and size are limited separately: a read that visits many keys takes a blocking thread, but
 //! only one with a large response waits for its connection's other large responses.
@@ -22,11 +23,13 @@ use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::large_response::{Origin, Outcome};
 use crate::server::response_budget::{MEDIUM_BYTES_MAX, PLACE_BYTES};
-use service::{Caller, Error};
+use service::{Caller, ConnectionId, Error};
 
 /// The most large reads that run concurrently.
 pub(crate) const LARGE_READS_MAX: usize = 16;
-/// The most of them for one connection, so that its queue does not delay other connections.
+/// The most reads of a single key that wait for the disk concurrently.
+pub(crate) const KEY_READS_MAX: usize = 16;
+/// The most large reads for one connection, so that its queue does not delay other connections.
 pub(crate) const CONNECTION_READS_MAX: usize = LARGE_READS_MAX / 2;
 
 /// A read-only request. Both ways to execute it also return the store's operation counts.
@@ -97,14 +100,14 @@ impl Server {
             Some(result) => result,
             // Boxed, because most reads are small and would otherwise carry this state in their
             // future.
-            None => Box::pin(self.read_large(principal, request)).await,
+            None => Box::pin(self.read_off_thread(principal, request)).await,
         };
         self.check_unchanged(principal)?;
         result
     }
 
-    /// Reads on the current thread. Returns `None` if the read is too large for that, or the budget
-    /// has no room for its response.
+    /// Reads on the current thread. Returns `None` if the read is too large for that or would wait
+    /// for the disk, or if the budget has no room for its response.
     fn read_inline<Q: Query>(
         &self,
         principal: &Principal,
@@ -114,13 +117,46 @@ impl Server {
         if keys > KEYS_INLINE_MAX {
             return None;
         }
-        self.read_now(&principal.identity, request, |view| {
-            let limited = (keys > 1).then(|| view.with_read_limit(MEDIUM_BYTES_MAX));
-            let (mut response, counts) = request.whole(limited.as_ref().unwrap_or(view))?;
-            let share = self.responses.whole(principal.caller.connection, response.encoded_len());
+        let caller = (&principal.identity, principal.caller.connection);
+        self.read_whole(caller, request, |view| {
+            if keys > 1 { view.with_read_limit(MEDIUM_BYTES_MAX) } else { view.clone() }
+                .non_blocking()
+        })
+    }
+
+    /// Reads a response into memory, from the view that `limit` returns. Returns `None` if the read
+    /// exceeds that view's limits, or the budget has no room for its response.
+    fn read_whole<Q: Query>(
+        &self,
+        (identity, connection): (&Identity, Option<ConnectionId>),
+        request: &Q,
+        limit: impl FnOnce(&ReadView) -> ReadView,
+    ) -> Option<Result<Outcome<Q::Response>, Error>> {
+        self.read_now(identity, request, |view| {
+            let (mut response, counts) = request.whole(&limit(view))?;
+            let share = self.responses.whole(connection, response.encoded_len());
             self.fill_header(Q::header(&mut response));
             Ok((Outcome::Whole(response, share.ok_or(mvcc::Error::TooMuch)?), counts))
         })
+    }
+
+    /// Reads on a blocking thread. A single key does not queue behind large reads.
+    async fn read_off_thread<Q: Query>(
+        &self,
+        principal: &Principal,
+        request: &Arc<Q>,
+    ) -> Result<Outcome<Q::Response>, Error> {
+        if keys_visited(&self.node.view().read, request.op()) <= 1 {
+            let (server, identity) = (self.clone(), principal.identity.clone());
+            let (connection, request) = (principal.caller.connection, Arc::clone(request));
+            // The range may gain keys before it is read.
+            let limit = |view: &ReadView| view.with_read_limit(MEDIUM_BYTES_MAX);
+            let read = move || server.read_whole((&identity, connection), &*request, limit);
+            if let Some(result) = blocking(&self.node, &self.key_reads, read).await? {
+                return result;
+            }
+        }
+        self.read_large(principal, request).await
     }
 
     /// Reads on a blocking thread. If no place is free, it waits for one only after the response has

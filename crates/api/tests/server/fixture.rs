@@ -66,6 +66,14 @@ impl TestMember {
         self.compact(&anonymous(), pb::CompactionRequest { revision, physical: true }).await
     }
 
+    /// Moves all records into a new file, of which neither the member nor the OS caches a leaf.
+    pub async fn evict(&self) {
+        self.defragment(&anonymous(), pb::DefragmentRequest {}).await.unwrap();
+        let path = Paths::new(&self.data_dir, None).database();
+        let file = env::Disk::open(&RealDisk, &path, env::OpenMode::Read).unwrap();
+        file.forget_cached(0, file.len().unwrap());
+    }
+
     /// Puts a key on behalf of `caller`. Returns the revision.
     pub async fn put_as(&self, caller: &Caller, key: &str, value: &str) -> Result<i64, Status> {
         let put = pb::PutRequest {

@@ -239,3 +239,25 @@ async fn nested_put_is_not_proposed_under_a_nospace_alarm() {
     assert_eq!(refusal(member.txn(&anonymous(), txn).await), Some(EtcdError::NoSpace));
     assert_eq!(raft_index().await, before);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_that_need_the_disk_have_the_same_responses() {
+    let member = TestMember::start("evicted").await;
+    for number in 10..50 {
+        member.set(&format!("k{number}"), &number.to_string().repeat(1000)).await;
+    }
+    let all = member.get("k", "l").await;
+    member.evict().await;
+    assert_eq!(member.get("k20", "").await, all[10..11]);
+    member.evict().await;
+    assert_eq!(member.get("k", "l").await, all);
+    for success in [vec![range_op("k30", "")], vec![range_op("k30", ""), put_op("k30")]] {
+        member.evict().await;
+        let txn = pb::TxnRequest { success, ..pb::TxnRequest::default() };
+        let response = member.txn(&anonymous(), txn).await.unwrap();
+        let Some(raw::Response::ResponseRange(range)) = &response.responses[0].response else {
+            panic!("{response:?}")
+        };
+        assert_eq!((kvs(&range.kvs), range.count), (all[20..21].to_vec(), 1));
+    }
+}

@@ -1,7 +1,7 @@
 //! Responses whose key-values are left out, to be read later from the view that the request saw.
 //!
 //! A large range, or the previous values of a write, then cost the apply thread neither time nor
-//! memory. Invariant: deferring changes neither the effect of a request nor its error.
+//! memory, and neither does a range that is not cached. Invariant: deferring changes neither the effect of a request nor its error.
 
 use std::fmt;
 
@@ -123,7 +123,7 @@ impl Deferral {
         let Some(left) = &mut self.bytes_left else { return view.range(request) };
         let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
         if view.keys_visited(&keys, Some(request)) <= KEYS_INLINE_MAX {
-            match view.with_read_limit(*left).range(request) {
+            match view.with_read_limit(*left).non_blocking().range(request) {
                 Err(Error::TooMuch) => {}
                 Err(error) => return Err(error),
                 Ok(response) => {

@@ -155,8 +155,9 @@ impl Deferred {
             of_txn.sort_unstable_by_key(|ranked| rows[*ranked as u64 as usize].revision.sub);
         }
         let mut reader = self.view.records.reader();
-        for ranked in order {
-            let row = &mut rows[ranked as u64 as usize];
+        for (done, ranked) in order.iter().enumerate() {
+            reader.expect(order[done..].iter().map(|next| rows[*next as u64 as usize].revision))?;
+            let row = &mut rows[*ranked as u64 as usize];
             let key = row.record_key();
             let Some(record) = reader.get(row.revision)? else {
                 return Err(self.view.corrupted(key, "a record for the indexed revision", b""));

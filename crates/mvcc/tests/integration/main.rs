@@ -1,6 +1,7 @@
 //! The store against a model and recorded databases.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod cold;
 mod compaction;
 mod golden;
 mod index_file;

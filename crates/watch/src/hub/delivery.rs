@@ -13,6 +13,7 @@ use crate::catch_up::{Scan, Scanned};
 use crate::change::History;
 use crate::event::{Action, StreamId};
 use crate::fragment;
+use crate::read_ahead::ReadAhead;
 use crate::response;
 use crate::views::Views;
 use crate::watcher::Watcher;
@@ -62,10 +63,11 @@ impl<H: History> Hub<H> {
         while self.revision < newest {
             let view = self.views.newest();
             let read = view.new_changes(self.revision + 1, newest, self.limits.read_bytes_max)?;
+            let ahead = &ReadAhead::new(&read.changes);
             let mut revisions = read.revisions().peekable();
             while self.revision < read.through {
                 let (view, index, watchers) = (self.views.newest(), &self.index, &self.watchers);
-                let matcher = Matcher { view, value_at: H::new_value_at, index, watchers };
+                let matcher = Matcher { view, value_at: H::new_value_at, ahead, index, watchers };
                 let mut batch = Batch::new(self.revision + 1, self.limits);
                 while let Some(changes) = revisions.peek() {
                     if !batch.add(changes, &matcher, |_, _| ())? {

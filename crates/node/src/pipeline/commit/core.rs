@@ -135,8 +135,10 @@ impl CommitCore {
             CommitTask::Maintain(step) => Ok(Begun::Finished(step(committer, self.installs)?)),
             CommitTask::Install(install) => {
                 let generation = committer.state().generation().next();
+                let replaced = committer.state().pages().clone();
                 self.committer = None;
                 let (loaded, committer) = install(generation)?;
+                replaced.retire_file();
                 self.committer = Some(committer);
                 self.installs = self.installs.next();
                 Ok(Begun::Finished(Finished::Installed(Box::new(loaded))))

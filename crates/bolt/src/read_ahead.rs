@@ -1,0 +1,85 @@
+//! Starts the reads for many keys at once, so that the device serves them in parallel.
+//!
+//! The OS does the reading: this module only finds the pages and names them. A branch does not store
+//! the size of its children, so that size is estimated from the leaves read so far.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use crate::descent::DEPTH_MAX;
+use crate::error::Result;
+use crate::page::{Page, PageId};
+use crate::view::View;
+
+impl View {
+    /// Has the OS start reading the pages that hold `keys`, which should ascend. Waits for the
+    /// branches and for one leaf.
+    ///
+    /// # Errors
+    /// If a page cannot be read or is corrupt.
+    pub fn read_ahead<K: AsRef<[u8]>>(&self, bucket: &[u8], keys: &[K]) -> Result<()> {
+        let Some(top) = self.top(bucket)?.filter(|top| !top.is_leaf()) else { return Ok(()) };
+        let mut branches = vec![(Arc::clone(top), keys)];
+        for _ in 0..DEPTH_MAX {
+            let children: Vec<_> =
+                branches.drain(..).flat_map(|(branch, keys)| children(branch, keys)).collect();
+            let missing = children.iter().filter(|(id, _)| !self.file().cache().contains(*id));
+            self.file().read_ahead(missing.map(|(id, _)| *id), self.meta().high_water);
+            for (id, keys) in children {
+                let page = self.load(id)?;
+                if page.is_leaf() {
+                    return Ok(());
+                }
+                branches.push((page, keys));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The children of a branch that `keys` lead to, each with its keys.
+fn children<K: AsRef<[u8]>>(
+    branch: Arc<Page>,
+    mut keys: &[K],
+) -> impl Iterator<Item = (PageId, &[K])> {
+    std::iter::from_fn(move || {
+        let (first, rest) = keys.split_first()?;
+        let index = branch.child_for(first.as_ref());
+        let end = (index + 1 < branch.count()).then(|| branch.key(index + 1));
+        let count = rest.partition_point(|key| end.is_none_or(|end| key.as_ref() < end));
+        Some((branch.child(index), keys.split_off(..=count)?))
+    })
+}
+
+/// An estimate of the number of pages that nine in ten leaves do not exceed. It moves slowly, so that
+/// a leaf is mostly read with the size that it was read ahead with.
+#[derive(Default)]
+pub(crate) struct LeafPages {
+    /// In [`Self::STEPS_PER_PAGE`]ths of a page; 0 before the first leaf.
+    steps: AtomicU32,
+}
+
+impl LeafPages {
+    const STEPS_PER_PAGE: u32 = 128;
+    const STEPS_UP: u32 = 9;
+    /// Next to the transfer of a larger leaf, a second read costs little.
+    const BYTES_MAX: usize = 64 << 10;
+
+    pub(crate) fn get(&self) -> u64 {
+        self.steps.load(Ordering::Relaxed).div_ceil(Self::STEPS_PER_PAGE).max(1).into()
+    }
+
+    /// Concurrent calls may lose a step.
+    pub(crate) fn observe(&self, leaf: &Page, page_size: usize) {
+        let pages = (leaf.len().min(Self::BYTES_MAX) / page_size).max(1) as u32;
+        let (before, seen) = (self.steps.load(Ordering::Relaxed), pages * Self::STEPS_PER_PAGE);
+        let after = match before {
+            0 => seen,
+            _ if seen >= before => seen.min(before + Self::STEPS_UP),
+            _ => before - 1,
+        };
+        if after != before {
+            self.steps.store(after, Ordering::Relaxed);
+        }
+    }
+}
