@@ -306,7 +306,7 @@ impl Applier {
 
     /// Creates the job that deletes a compaction's records, once its index is compacted.
     #[must_use]
-    pub fn begin_compaction(&self, scheduled: ScheduledCompaction) -> Compaction {
+    pub fn begin_compaction(&mut self, scheduled: ScheduledCompaction) -> Compaction {
         self.store.begin_compaction(scheduled)
     }
 

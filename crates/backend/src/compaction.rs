@@ -1,7 +1,7 @@
 //! Physical compaction: deletes records in batches on the commit thread.
 //!
-//! This module is independent of the key index: the caller decides which records to keep. Its steps
-//! write no position, so the file keeps the last applied one.
+//! This module is independent of the key index: the caller lists the records to delete, and only
+//! their leaves are read. Its steps write no position, so the file keeps the last applied one.
 //!
 //! Invariants: only records at or below the compact revision are deleted; each step is one
 //! transaction; `finishedCompactRev` is written in the same transaction as the last deletions.
@@ -12,43 +12,36 @@ use crate::Result;
 use crate::committer::{Committer, Done, stored_key};
 use crate::schema::{self, Bucket};
 
+/// A step finishes early once it has this much to write, because the WAL's syncs wait for its sync
+/// if both share a disk.
+const STEP_WRITE_BYTES: usize = 4 << 20;
+/// The same for what it has read, because commits wait for the step.
+const STEP_READ_BYTES: usize = 64 << 20;
+
 /// One batch of a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CompactionStep {
-    /// The revision to start from: the default for the first step, and [`Compacted::next`]
-    /// afterwards.
-    pub from: Revision,
-    /// The main revision to compact at. Later records are not touched.
+pub struct CompactionStep<'a> {
+    /// The revisions of all records that the compaction has yet to delete, ascending.
+    pub revisions: &'a [Revision],
+    /// The main revision to compact at.
     pub compact_revision: i64,
-    /// The maximum number of records to visit (`--compaction-batch-limit`); at least 1.
+    /// The maximum number of revisions to take (`--compaction-batch-limit`); at least 1.
     pub batch_records: usize,
-}
-
-/// Whether compaction keeps a record.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Retention {
-    /// Keep the record.
-    Keep,
-    /// Delete the record.
-    Delete,
 }
 
 /// The result of a [`CompactionStep`].
 pub struct Compacted {
     /// The job result, to be passed to [`Backend::committed`](crate::Backend::committed).
     pub done: Done,
-    /// The start of the next step; `None` after the last step.
-    pub next: Option<Revision>,
-    /// How many records were visited.
+    /// How many revisions the step took. If it took all, the compaction has finished.
     pub visited: usize,
-    /// How many of them were deleted.
+    /// How many of them had a record.
     pub deleted: usize,
 }
 
 impl Committer {
-    /// Runs one step: calls `visit` for the records from `step.from` onward and deletes those that
-    /// it rejects. Over all steps, `visit` sees each record at or below the compact revision once
-    /// and in order, so it can also hash them.
+    /// Runs one step: deletes the records at the first revisions of the list. `visit` sees each of
+    /// them, in order, before any state lacks it.
     ///
     /// Before the first step, `scheduledCompactRev` must be committed, and with it every record at
     /// or below the compact revision. So the first step must wait for a
@@ -56,37 +49,43 @@ impl Committer {
     /// written.
     ///
     /// # Errors
-    /// If the file cannot be read or written, or `visit` fails. The error is fatal.
+    /// If the file cannot be read or written. The error is fatal.
     ///
     /// # Panics
-    /// If a commit is prepared but not finished.
+    /// If a commit is prepared but not finished, or a revision is above the compact revision.
     pub fn compact(
         &mut self,
-        step: &CompactionStep,
-        mut visit: impl FnMut(RecordKey, &[u8]) -> Result<Retention>,
+        step: &CompactionStep<'_>,
+        mut visit: impl FnMut(RecordKey, &[u8]),
     ) -> Result<Compacted> {
         env::fail_point!("compactAfterAcquiredBatchTxLock");
-        let end = Revision::new(step.compact_revision.saturating_add(1), 0);
-        let (mut visited, mut next) = (0, None);
-        let mut to_delete = Vec::new();
-        for record in self.state().records_from(step.from)? {
-            let (key, value) = record?;
-            if key.revision >= end {
-                break;
-            }
-            if visited == step.batch_records.max(1) {
-                next = Some(key.revision);
+        let mut cursor = self.state().record_cursor()?;
+        let (mut visited, mut to_delete) = (0, Vec::new());
+        let (mut leaf, mut read_bytes, mut deleted_bytes) = (None, 0, 0);
+        for &revision in step.revisions.iter().take(step.batch_records.max(1)) {
+            assert!(revision.main <= step.compact_revision, "{revision:?} is not compacted");
+            if read_bytes - deleted_bytes >= STEP_WRITE_BYTES || read_bytes >= STEP_READ_BYTES {
                 break;
             }
             visited += 1;
-            if visit(key, &value)? == Retention::Delete {
-                to_delete.push(key);
+            let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { continue };
+            let key = self.state().record_key(row.key())?;
+            if key.revision != revision {
+                continue;
             }
+            let (id, bytes) = row.leaf();
+            if leaf.replace(id) != Some(id) {
+                read_bytes += bytes;
+            }
+            deleted_bytes += row.key().len() + row.value().len();
+            visit(key, row.value());
+            to_delete.push(key);
         }
-        let deleted = to_delete.len();
-        let done =
-            self.delete_records(&to_delete, next.is_none().then_some(step.compact_revision))?;
-        Ok(Compacted { done, next, visited, deleted })
+        // The cursor's view would keep the commit's old pages from being reused.
+        drop(cursor);
+        let finished = (visited == step.revisions.len()).then_some(step.compact_revision);
+        let done = self.delete_records(&to_delete, finished)?;
+        Ok(Compacted { done, visited, deleted: to_delete.len() })
     }
 
     /// Deletes records. In the last step of a compaction, also writes `finishedCompactRev`.

@@ -54,7 +54,7 @@ impl Committer {
                 break;
             }
             bytes += RECORD_OVERHEAD + value.len();
-            // A larger record has its own pages.
+            // Larger records leave less to gain, and cost more to rewrite.
             if value.len() < state.pages().page_size() {
                 self.writer().put(bucket, stored_key(key), value)?;
             }

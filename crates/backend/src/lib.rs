@@ -39,7 +39,7 @@ pub use backend::{Backend, CommittedSnapshot, Savepoint, SnapshotRequestId};
 pub use bolt::{KEY_BYTES_MAX, PageId, Sync};
 pub use committed::Committed;
 pub use committer::{CommitJob, Committer, Done};
-pub use compaction::{Compacted, CompactionStep, Retention};
+pub use compaction::{Compacted, CompactionStep};
 pub use defrag::{Defrag, DefragProgress, space_to_leave};
 pub use error::{Error, Result};
 pub use image::Image;

@@ -70,6 +70,12 @@ impl<'a> Entry<'a> {
         self.page.value(self.index)
     }
 
+    /// The first page of the leaf that holds the entry, and the leaf's size in bytes.
+    #[must_use]
+    pub fn leaf(&self) -> (crate::PageId, usize) {
+        (self.page.id(), self.page.len())
+    }
+
     /// The bucket that this element of the root tree describes.
     pub(crate) fn bucket(&self, file: &PageFile) -> Result<Bucket> {
         Bucket::parse(self.value()).map_err(|mut fault| {

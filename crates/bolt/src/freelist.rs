@@ -66,6 +66,11 @@ impl Freelist {
         self.free.pages()
     }
 
+    /// The most pages that one allocation can get.
+    pub(crate) fn longest_free_run(&self) -> u64 {
+        self.free.longest()
+    }
+
     /// The runs that are available for allocation, ascending.
     pub(crate) fn free_runs(&self) -> impl Iterator<Item = Range<u64>> + '_ {
         self.free.iter()

@@ -50,6 +50,7 @@ mod meta;
 mod node;
 mod open;
 mod options;
+mod packing;
 mod page;
 mod page_checksums;
 mod page_usage;

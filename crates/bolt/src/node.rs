@@ -1,7 +1,8 @@
 //! In-memory tree nodes: their size, how they are split into pages, and their encoding.
 //!
-//! This module does no I/O. Invariants: [`Node::encode`] follows docs/formats/bbolt.md; a run is a
-//! single page, or starts with an entry larger than a page, or is a branch with a few long keys.
+//! This module does no I/O. Invariants: [`Node::encode`] follows docs/formats/bbolt.md; a run of
+//! [`Node::pieces`] is a single page, or starts with an entry larger than a page, or is a branch
+//! with a few long keys. Module `packing` splits the leaves of buckets with ascending keys.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -74,7 +75,7 @@ impl Node {
         self.len().checked_sub(1).map(|last| self.key(last))
     }
 
-    fn entry_bytes(&self, index: usize) -> usize {
+    pub(crate) fn entry_bytes(&self, index: usize) -> usize {
         ELEMENT_BYTES
             + match self {
                 Self::Leaf(items) => items[index].key.len() + items[index].value.len(),

@@ -71,11 +71,15 @@ impl Fill {
     /// Half full: for keys that arrive in any order (bbolt's default).
     pub const HALF: Self = Self { percent: 50 };
     /// 90% full: for keys that arrive in ascending order. etcd uses this for the `key` bucket and
-    /// for defragmentation.
+    /// for defragmentation. A leaf takes several pages where single ones would be much emptier.
     pub const SEQUENTIAL: Self = Self { percent: 90 };
 
-    /// The split threshold: after a split, no page is larger than this unless it has a single
-    /// entry.
+    /// Whether module `packing` splits and merges the leaves.
+    pub(crate) const fn packs_leaves(self) -> bool {
+        self.percent == Self::SEQUENTIAL.percent
+    }
+
+    /// The split threshold: how much of a page a split fills.
     pub(crate) const fn split_bytes(self, page_size: usize) -> usize {
         page_size * self.percent as usize / 100
     }

@@ -8,12 +8,10 @@
 //! Invariants of the output: a branch has at least two children; all leaves under a branch are at
 //! the same depth.
 
-use std::sync::Arc;
-
 use crate::error::{Error, Fault, Result};
 use crate::node::{Link, Node};
 use crate::options::Fill;
-use crate::page::Page;
+use crate::packing;
 use crate::transaction::Transaction;
 
 /// A rebuilt node.
@@ -86,27 +84,21 @@ impl Transaction<'_> {
         Ok(Rebalanced::Links(links))
     }
 
-    /// Merges two siblings if one of them cannot be written alone, or if that saves a page: either
-    /// one is underfull and both fit in a page, or both are rebuilt anyway, one lost keys, and the
-    /// result leaves room for insertions. Otherwise returns both.
+    /// Merges two siblings if one of them cannot be written alone, or if that saves space.
+    /// Otherwise returns both.
     fn merge(&mut self, left: Slot, right: Slot, fill: Fill) -> Result<(Slot, Option<Slot>)> {
         if left.lower_by() != right.lower_by() {
             return Ok((self.graft_slots(left, right, fill)?, None));
         }
-        let page_size = self.base.page_size();
-        let small = fill.merge_bytes(page_size);
-        let bytes_max = match (&left, &right) {
-            _ if left.is_lone() || right.is_lone() => usize::MAX,
-            (Slot::New(_), Slot::New(_)) if self.repacks => usize::MAX,
-            _ if left.is_shrunk_to(small) || right.is_shrunk_to(small) => page_size,
-            (Slot::New(one), Slot::New(other)) if one.shrunk || other.shrunk => {
-                fill.split_bytes(page_size).max(page_size / 4 * 3)
+        let merges = match (&left, &right) {
+            _ if left.is_lone() || right.is_lone() => true,
+            (Slot::New(_), Slot::New(_)) if self.repacks => true,
+            _ if fill.packs_leaves() && (left.is_new_leaf() || right.is_new_leaf()) => {
+                self.packs_better(&left, &right)?
             }
-            _ => return Ok((left, Some(right))),
+            _ => self.saves_a_page(&left, &right, fill)?,
         };
-        let (left_page, right_page) = (self.kept_page(&left)?, self.kept_page(&right)?);
-        let bytes = left.bytes(left_page.as_deref()) + right.bytes(right_page.as_deref());
-        if bytes > bytes_max {
+        if !merges {
             return Ok((left, Some(right)));
         }
         let lower_by = left.lower_by();
@@ -114,6 +106,36 @@ impl Transaction<'_> {
         let more = self.open(right)?;
         let node = self.join(node, more)?;
         Ok((Slot::New(Rebuilt { node, shrunk: true, lower_by }), None))
+    }
+
+    /// Whether to pack two leaves as one. That costs nothing if both are rebuilt anyway. An
+    /// unchanged leaf is only read, and perhaps rewritten, for a sibling that has become sparse.
+    fn packs_better(&self, left: &Slot, right: &Slot) -> Result<bool> {
+        let page_size = self.base.page_size();
+        Ok(match (left, right) {
+            (Slot::New(one), Slot::New(other)) => one.shrunk || other.shrunk,
+            (Slot::New(new), kept) | (kept, Slot::New(new)) if new.shrunk => {
+                let bytes = new.node.bytes();
+                packing::is_sparse(bytes, page_size)
+                    && packing::is_merge_useful(bytes, self.bytes(kept)?, page_size)
+            }
+            _ => false,
+        })
+    }
+
+    /// Whether one sibling is underfull and both fit in a page, or both are rebuilt anyway, one
+    /// lost keys, and the result leaves room for insertions.
+    fn saves_a_page(&self, left: &Slot, right: &Slot, fill: Fill) -> Result<bool> {
+        let page_size = self.base.page_size();
+        let small = fill.merge_bytes(page_size);
+        let bytes_max = match (left, right) {
+            _ if left.is_shrunk_to(small) || right.is_shrunk_to(small) => page_size,
+            (Slot::New(one), Slot::New(other)) if one.shrunk || other.shrunk => {
+                fill.split_bytes(page_size).max(page_size / 4 * 3)
+            }
+            _ => return Ok(false),
+        };
+        Ok(self.bytes(left)? + self.bytes(right)? <= bytes_max)
     }
 
     /// Grafts the lower of two siblings into the subtree of the higher one.
@@ -172,11 +194,11 @@ impl Transaction<'_> {
         self.base.file().corrupted(self.base.meta().root, fault)
     }
 
-    /// Reads the page of an unchanged child.
-    fn kept_page(&self, slot: &Slot) -> Result<Option<Arc<Page>>> {
+    /// The encoded size of a child. Reads the page of an unchanged one.
+    fn bytes(&self, slot: &Slot) -> Result<usize> {
         match slot {
-            Slot::Kept(link) => self.read(link.child).map(Some),
-            Slot::New(_) => Ok(None),
+            Slot::Kept(link) => Ok(self.read(link.child)?.used()),
+            Slot::New(rebuilt) => Ok(rebuilt.node.bytes()),
         }
     }
 
@@ -214,10 +236,7 @@ impl Slot {
         matches!(self, Self::New(rebuilt) if rebuilt.shrunk && rebuilt.node.bytes() <= limit)
     }
 
-    fn bytes(&self, page: Option<&Page>) -> usize {
-        match self {
-            Self::New(rebuilt) => rebuilt.node.bytes(),
-            Self::Kept(_) => page.map_or(0, Page::used),
-        }
+    const fn is_new_leaf(&self) -> bool {
+        matches!(self, Self::New(rebuilt) if rebuilt.node.is_leaf())
     }
 }

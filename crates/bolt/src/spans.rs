@@ -24,6 +24,11 @@ impl Spans {
         self.pages
     }
 
+    /// The number of pages in the longest span.
+    pub(crate) fn longest(&self) -> u64 {
+        self.by_length.last().map_or(0, |(length, _)| *length)
+    }
+
     /// The spans, ascending.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Range<u64>> + '_ {
         self.by_start.iter().map(|(start, length)| *start..start + length)

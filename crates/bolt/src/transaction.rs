@@ -10,6 +10,7 @@
 //! page is freed at most once. bbolt can read a tree that violates the second or third rule, but
 //! fails an assertion when it writes to it (node.go, `rebalance`).
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -20,10 +21,16 @@ use crate::free_pages::freed_twice;
 use crate::freelist::Freelist;
 use crate::node::{Item, Link, Node};
 use crate::options::Fill;
+use crate::packing::{Packing, RUN_PAGES_MAX};
 use crate::page::{Page, PageId};
 use crate::rebalance::{Rebalanced, Rebuilt, Slot};
 use crate::scan::{LeafScan, Run};
 use crate::view::View;
+
+/// Free runs that are too short for dense leaves stay unused up to this part of the file, or this
+/// many pages if that is more.
+const FRAGMENTED_PART: u64 = 32;
+const FRAGMENTED_PAGES_MIN: u64 = 64;
 
 /// A put or delete of one key.
 #[derive(Clone, Debug)]
@@ -205,16 +212,37 @@ impl<'a> Transaction<'a> {
     /// Splits a node into pages, allocates them and encodes them in memory.
     pub(crate) fn write(&mut self, node: &Node, fill: Fill) -> Result<Vec<Link>> {
         let page_size = self.base.page_size();
-        let mut links = Vec::new();
-        for piece in node.pieces(page_size, fill.split_bytes(page_size)) {
-            let pages = node.piece_pages(piece.clone(), page_size) as u64;
-            let id = self.allocate(pages)?;
-            // Only an empty root leaf has no key, and no branch references it.
-            let key = if piece.is_empty() { Bytes::new() } else { node.key(piece.start).clone() };
-            self.dirty.push(DirtyRun { id, bytes: node.encode(piece, id, page_size).into() });
-            links.push(Link { key, child: id });
+        let split_bytes = fill.split_bytes(page_size);
+        if !(fill.packs_leaves() && node.is_leaf() && node.len() > 1) {
+            let pieces = node.pieces(page_size, split_bytes).into_iter();
+            return pieces.map(|piece| self.write_piece(node, piece)).collect();
+        }
+        let (mut links, mut start) = (Vec::new(), 0);
+        while start < node.len() {
+            let pages_max = self.run_pages_max(node.piece_pages(start..start + 1, page_size));
+            let end = Packing { page_size, split_bytes, pages_max }.piece_end(node, start);
+            links.push(self.write_piece(node, start..end)?);
+            start = end;
         }
         Ok(links)
+    }
+
+    /// The most pages for a leaf whose first entry takes `pages_min`. If much of the file is free,
+    /// but only in short runs, a shorter leaf fills one of those rather than grow the file.
+    fn run_pages_max(&self, pages_min: usize) -> usize {
+        let longest = self.freelist.longest_free_run().min(RUN_PAGES_MAX as u64) as usize;
+        let tolerated = (self.high_water / FRAGMENTED_PART).max(FRAGMENTED_PAGES_MIN);
+        let is_fragmented = self.freelist.free_pages() > tolerated && longest >= pages_min;
+        if is_fragmented { longest } else { RUN_PAGES_MAX }
+    }
+
+    fn write_piece(&mut self, node: &Node, piece: Range<usize>) -> Result<Link> {
+        let page_size = self.base.page_size();
+        let id = self.allocate(node.piece_pages(piece.clone(), page_size) as u64)?;
+        // Only an empty root leaf has no key, and no branch references it.
+        let key = if piece.is_empty() { Bytes::new() } else { node.key(piece.start).clone() };
+        self.dirty.push(DirtyRun { id, bytes: node.encode(piece, id, page_size).into() });
+        Ok(Link { key, child: id })
     }
 
     fn allocate(&mut self, pages: u64) -> Result<PageId> {

@@ -1,5 +1,5 @@
-//! Physical compaction. Each record is looked up in a snapshot of the compacted index to decide
-//! whether it is deleted.
+//! Physical compaction. Compacting the index yields the revisions to delete, so the cost follows
+//! their number and not the size of the store.
 //!
 //! The index is compacted first, in slices between raft entries ([`ScheduledCompaction`]). Then the
 //! records are deleted on the commit thread, between commits ([`Compaction`]). The caller controls
@@ -8,14 +8,14 @@
 //! Invariants: records above the compact revision are kept; a record at or below it is kept if and
 //! only if it is its key's newest such record and is not a tombstone below the compact revision.
 
-use backend::{Committer, CompactionStep, Done, Retention};
+use std::sync::Arc;
+
+use backend::{Committer, CompactionStep, Done};
 use types::Revision;
 
-use crate::error::corrupted;
-use crate::hash::{Hasher, survives};
-use crate::index::Index;
-use crate::record::Record;
-use crate::{KvHash, ReadView};
+use crate::ReadView;
+use crate::compaction_hash::CompactionLog;
+use crate::index::Removed;
 
 /// A scheduled compaction: reads below its revision already fail, but nothing has been removed yet.
 /// Scheduled compactions run one at a time, in order.
@@ -47,35 +47,33 @@ pub enum Slice {
 /// The job that deletes a compaction's records from the backend.
 pub struct Compaction {
     revision: i64,
-    previous: i64,
-    index: Index,
-    hasher: Hasher,
-    /// Whether the hash covers all of (previous, revision]. Unknown before the first step.
-    hash_is_complete: Option<bool>,
-    next: Revision,
+    /// What the index has dropped, until the first step turns it into `revisions`.
+    removed: Option<Removed>,
+    /// The records to delete. They ascend, so that a restart never finds a key's older record
+    /// without the tombstone that followed it.
+    revisions: Vec<Revision>,
+    /// The position in `revisions` of the next step.
+    next: usize,
+    log: Option<Arc<CompactionLog>>,
 }
 
 /// The result of one compaction step.
 pub struct Step {
     /// To be passed to [`backend::Backend::committed`].
     pub done: Done,
-    /// The number of records examined.
-    pub visited: usize,
     /// The number of records deleted.
     pub deleted: usize,
     /// More steps remain.
     pub more: bool,
-    /// After the last step, the hash to store in [`Hashes`](crate::Hashes). `None` if the
-    /// compaction resumed after a restart, since some of the records to hash may already be gone.
-    pub hash: Option<KvHash>,
 }
 
 impl Compaction {
-    pub(crate) fn new(scheduled: ScheduledCompaction, index: Index) -> Self {
-        let ScheduledCompaction { revision, previous, origin } = scheduled;
-        let hasher = Hasher::new(previous, revision, index.has_any(revision));
-        let hash_is_complete = (origin == Origin::Restart).then_some(false);
-        Self { revision, previous, index, hasher, hash_is_complete, next: Revision::default() }
+    pub(crate) const fn new(
+        revision: i64,
+        removed: Removed,
+        log: Option<Arc<CompactionLog>>,
+    ) -> Self {
+        Self { revision, removed: Some(removed), revisions: Vec::new(), next: 0, log }
     }
 
     /// The main revision to compact at.
@@ -84,54 +82,38 @@ impl Compaction {
         self.revision
     }
 
-    /// Runs the next step: examines up to `batch_records` records (`--compaction-batch-limit`) and
-    /// deletes the compacted ones in one transaction. Between steps the caller waits for
-    /// `--compaction-sleep-interval` and lets commits run.
+    /// Runs the next step: deletes up to `batch_records` records (`--compaction-batch-limit`) in
+    /// one transaction. Between steps the caller waits for `--compaction-sleep-interval` and lets
+    /// commits run.
     ///
     /// The first step must wait for a committed snapshot that was requested with
     /// [`backend::Backend::request_snapshot`] after
     /// [`Store::begin_compaction`](crate::Store::begin_compaction).
     ///
     /// # Errors
-    /// If the backend cannot be read or written, or holds a malformed record. The error is fatal.
+    /// If the backend cannot be read or written. The error is fatal.
     pub fn step(
         &mut self,
         committer: &mut Committer,
         batch_records: usize,
     ) -> backend::Result<Step> {
-        let is_complete = match self.hash_is_complete {
-            Some(is_complete) => is_complete,
-            None => *self.hash_is_complete.insert(self.previous_finished(committer)?),
-        };
-        let step =
-            CompactionStep { from: self.next, compact_revision: self.revision, batch_records };
-        let state = committer.state().clone();
-        let Self { index, hasher, revision, .. } = self;
-        let compacted = committer.compact(&step, |key, value| {
-            let record = Record::parse(value)
-                .ok_or_else(|| corrupted(&state, key, "an encoded KeyValue", value))?;
-            let survives = survives(index, *revision, key, &record);
-            hasher.write(key, value, || Ok::<_, backend::Error>(survives))?;
-            Ok(if survives { Retention::Keep } else { Retention::Delete })
-        })?;
-        let more = compacted.next.is_some();
-        if let Some(next) = compacted.next {
-            self.next = next;
+        if let Some(removed) = self.removed.take() {
+            self.revisions = removed.into_revisions(self.revision);
         }
-        let hash = (!more && is_complete).then(|| self.hasher.finish());
-        let backend::Compacted { done, visited, deleted, .. } = compacted;
-        Ok(Step { done, visited, deleted, more, hash })
-    }
-
-    /// Whether the previous compaction finished, so that no record that this one hashes is missing.
-    fn previous_finished(&self, committer: &Committer) -> backend::Result<bool> {
-        use backend::schema::compact_revision::{FINISHED, decode};
-        let state = committer.state();
-        let finished = match state.get(backend::Bucket::Meta, FINISHED)? {
-            Some(value) => decode(FINISHED, &value).map_err(|row| state.corrupted(row))?,
-            None => crate::store::NEVER_COMPACTED,
-        };
-        Ok(finished == self.previous)
+        let revisions = &self.revisions[self.next..];
+        let step = CompactionStep { revisions, compact_revision: self.revision, batch_records };
+        let backend::Compacted { done, visited, deleted } =
+            committer.compact(&step, |key, value| {
+                if let Some(log) = &self.log {
+                    log.push(key, value);
+                }
+            })?;
+        self.next += visited;
+        let more = self.next < self.revisions.len();
+        if !more && let Some(log) = &self.log {
+            log.finish();
+        }
+        Ok(Step { done, deleted, more })
     }
 }
 
@@ -150,7 +132,8 @@ impl ReadView {
         }
         for record in self.records.records(Revision::default(), end) {
             let (key, bytes) = record?;
-            if !survives(&self.index, self.compact_revision, key, &self.parse(key, &bytes)?) {
+            let kept = self.index.newest(self.parse(key, &bytes)?.key, self.compact_revision);
+            if kept.is_none_or(|entry| entry.revision != key.revision) {
                 return Ok(Some(key.revision));
             }
         }

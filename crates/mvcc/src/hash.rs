@@ -6,12 +6,7 @@
 
 use types::{RecordKey, Revision};
 
-use crate::index::{Entry, Index};
-use crate::record::Record;
 use crate::{Error, ReadView, Result};
-
-/// The number of compaction hashes that are kept.
-pub const HASHES_MAX: usize = 10;
 
 /// A hash of the history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,39 +18,6 @@ pub struct KvHash {
     pub compact_revision: i64,
     /// The last main revision that the hash covers.
     pub revision: i64,
-}
-
-/// The hashes computed by the latest [`HASHES_MAX`] compactions, ascending by revision.
-#[derive(Clone, Default, Debug)]
-pub struct Hashes {
-    hashes: Vec<KvHash>,
-}
-
-impl Hashes {
-    /// Adds a hash, evicting the lowest revision when full. A hash at revision 0 is not stored,
-    /// because a request for revision 0 means the newest revision.
-    pub fn insert(&mut self, hash: KvHash) {
-        if hash.revision == 0 {
-            return;
-        }
-        let at = self.hashes.partition_point(|other| other.revision <= hash.revision);
-        self.hashes.insert(at, hash);
-        if self.hashes.len() > HASHES_MAX {
-            self.hashes.remove(0);
-        }
-    }
-
-    /// The stored hash at a revision. HashKV returns it if there is one.
-    #[must_use]
-    pub fn get(&self, revision: i64) -> Option<KvHash> {
-        self.hashes.iter().copied().find(|hash| hash.revision == revision)
-    }
-
-    /// All stored hashes, ascending by revision.
-    #[must_use]
-    pub fn all(&self) -> &[KvHash] {
-        &self.hashes
-    }
 }
 
 impl ReadView {
@@ -82,9 +44,11 @@ impl ReadView {
             let kept = || {
                 let key_bytes = self.parse(key, &bytes)?.key;
                 let entry = self.index.get(key_bytes, visible_at);
-                Ok::<_, Error>(entry.is_some_and(|entry| entry.revision == key.revision))
+                Ok(entry.is_some_and(|entry| entry.revision == key.revision))
             };
-            hasher.write(key, &bytes, kept)?;
+            if hasher.covers(key, kept)? {
+                hasher.write(key, &bytes);
+            }
         }
         Ok(hasher.finish())
     }
@@ -108,29 +72,34 @@ impl Hasher {
         Self { hash, compact_revision, revision, only_kept }
     }
 
-    /// Hashes a record, unless a compaction removes it or may have removed it. `kept` returns
-    /// whether the record is its key's visible version, and is called only when that matters.
-    pub(crate) fn write<E>(
-        &mut self,
+    /// Whether the hash includes a record: not if a compaction removes it or may have removed it.
+    /// `kept` returns whether the record is its key's visible version, and is called only when that
+    /// matters.
+    pub(crate) fn covers(
+        &self,
         key: RecordKey,
-        value: &[u8],
-        kept: impl FnOnce() -> Result<bool, E>,
-    ) -> Result<(), E> {
+        kept: impl FnOnce() -> Result<bool>,
+    ) -> Result<bool> {
         let main = key.revision.main;
-        if main > self.revision {
-            return Ok(());
-        }
         if main <= self.compact_revision && self.only_kept && !kept()? {
-            return Ok(());
+            return Ok(false);
         }
         // etcd before 3.5.16 removed a tombstone at the compact revision.
-        if main == self.compact_revision && key.tombstone {
-            return Ok(());
-        }
-        let bytes = key.to_bytes();
-        self.hash = crc32c::crc32c_append(self.hash, &bytes[..key.len()]);
-        self.hash = crc32c::crc32c_append(self.hash, value);
-        Ok(())
+        Ok(!(main == self.compact_revision && key.tombstone))
+    }
+
+    pub(crate) fn write(&mut self, key: RecordKey, value: &[u8]) {
+        self.hash = append(self.hash, key, value);
+    }
+
+    /// Has the effect of [`write`](Self::write) for the record that `digest` was made of.
+    pub(crate) fn write_digest(&mut self, digest: Digest) {
+        // A CRC is linear: appending data equals appending as many zeros, xor the data's own CRC.
+        // The inversions undo those that CRC-32C applies to its start and its result.
+        static ZEROS: [u8; 4096] = [0; 4096];
+        let lengths = (0..digest.len).step_by(ZEROS.len()).map(|at| digest.len - at);
+        let zeros = lengths.map(|left| &ZEROS[..left.min(ZEROS.len())]);
+        self.hash = !zeros.fold(!self.hash, crc32c::crc32c_append) ^ digest.crc;
     }
 
     pub(crate) const fn finish(&self) -> KvHash {
@@ -139,11 +108,22 @@ impl Hasher {
     }
 }
 
-/// Whether a record survives a compaction at `revision`. `index` must be compacted up to
-/// `revision`.
-pub(crate) fn survives(index: &Index, revision: i64, key: RecordKey, record: &Record<'_>) -> bool {
-    let newest: Option<Entry> = index.newest(record.key, revision);
-    newest.is_some_and(|entry| entry.revision == key.revision)
+/// What a hash needs of a record.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Digest {
+    /// The CRC-32C of the record's key and value, and their length in bytes.
+    pub(crate) crc: u32,
+    pub(crate) len: usize,
+}
+
+impl Digest {
+    pub(crate) fn of(key: RecordKey, value: &[u8]) -> Self {
+        Self { crc: append(0, key, value), len: key.len() + value.len() }
+    }
+}
+
+fn append(crc: u32, key: RecordKey, value: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c_append(crc, &key.to_bytes()[..key.len()]), value)
 }
 
 #[cfg(test)]
@@ -151,14 +131,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_revision_is_evicted() {
-        let mut hashes = Hashes::default();
-        for revision in (1..=12).rev() {
-            hashes.insert(KvHash { hash: 0, compact_revision: -1, revision });
+    fn a_digest_hashes_like_its_record() {
+        let (mut direct, mut digested) = (Hasher::new(-1, 9, true), Hasher::new(-1, 9, true));
+        for len in [0, 1, 4078, 4079, 4080, 20_000] {
+            let key = RecordKey { revision: Revision::new(len, 1), tombstone: len == 1 };
+            let value: Vec<u8> = (0..len).map(|at| at as u8).collect();
+            direct.write(key, &value);
+            digested.write_digest(Digest::of(key, &value));
+            assert_eq!(digested.finish(), direct.finish(), "{len}");
         }
-        let revisions: Vec<i64> = hashes.all().iter().map(|hash| hash.revision).collect();
-        assert_eq!(revisions, (3..=12).collect::<Vec<i64>>());
-        assert_eq!(hashes.get(2), None);
-        assert_eq!(hashes.get(7).map(|hash| hash.revision), Some(7));
     }
 }

@@ -6,7 +6,7 @@
 //!   [`Store::compact`]. It publishes a [`ReadView`] per batch of entries.
 //! - **Readers** on any thread query a [`ReadView`]: [`ReadView::range`], [`ReadView::txn`],
 //!   [`LargeResponse`], [`RangeStream`], [`ReadView::events`], [`ReadView::prev_kv`],
-//!   [`ReadView::hash`]; and for operators [`UsageScan`], [`ReadView::children`] and
+//!   [`ReadView::hash_kv`]; and for operators [`UsageScan`], [`ReadView::children`] and
 //!   [`ReadView::key_history`].
 //! - The **commit** thread runs a [`Compaction`] step by step.
 //!
@@ -18,6 +18,7 @@
 //! changes nothing or fails takes no revision and has no effect; a view is immutable.
 
 mod compaction;
+mod compaction_hash;
 mod error;
 mod events;
 mod hash;
@@ -35,7 +36,7 @@ mod write;
 pub use compaction::{Compaction, ScheduledCompaction, Slice, Step};
 pub use error::{Error, Result};
 pub use events::{Event, EventKind, Events};
-pub use hash::{HASHES_MAX, Hashes, KvHash};
+pub use hash::KvHash;
 pub use index::{IndexBatch, IndexBuilder};
 pub use inspect::UsageScan;
 pub use range::{Deferred, Draft, KEYS_INLINE_MAX, LargeResponse, RangeStream, ResponseMemory};

@@ -84,8 +84,7 @@ impl Scanned {
         let compacted = compact_revision.max(scheduled.unwrap_or(NEVER_COMPACTED));
         let revision = newest.max(compacted);
         env::planted!("restored-revision-too-low", revision = newest);
-        let mut store =
-            Store { revision, compact_revision, index: builder.index, response_bytes_max: None };
+        let mut store = Store::new(revision, compact_revision, builder.index);
         let unfinished = scheduled.filter(|scheduled| *scheduled > compact_revision);
         let compaction =
             unfinished.map(|revision| store.schedule_compaction(revision, Origin::Restart));

@@ -3,11 +3,14 @@
 //! Invariants: `compact_revision <= revision`; the index has exactly the records of the backend's
 //! `key` bucket, except those that a running compaction has yet to delete from one or the other.
 
+use std::sync::Arc;
+
 use backend::schema::compact_revision::{SCHEDULED, encode};
 use backend::{Backend, Bucket};
 
 use crate::compaction::{Origin, Slice};
-use crate::index::Index;
+use crate::compaction_hash::{CompactionLog, CompactionLogs};
+use crate::index::{Index, Removed};
 use crate::{Compaction, Error, ReadView, Result, ScheduledCompaction};
 
 /// The compact revision of a store that was never compacted, as in Go etcd.
@@ -22,9 +25,24 @@ pub struct Store {
     pub(crate) compact_revision: i64,
     pub(crate) index: Index,
     pub(crate) response_bytes_max: Option<usize>,
+    /// What the slices of the oldest scheduled compaction have dropped from the index.
+    removed: Removed,
+    compaction_logs: CompactionLogs,
 }
 
 impl Store {
+    pub(crate) fn new(revision: i64, compact_revision: i64, index: Index) -> Self {
+        let (removed, compaction_logs) = Default::default();
+        Self {
+            revision,
+            compact_revision,
+            index,
+            response_bytes_max: None,
+            removed,
+            compaction_logs,
+        }
+    }
+
     /// From now on, a write returns at most `bytes` of key-values. Further ones, and ranges over
     /// many keys, are [deferred](crate::Applied::deferred).
     pub const fn defer_above(&mut self, bytes: usize) {
@@ -59,6 +77,7 @@ impl Store {
             index: self.index.clone(),
             records,
             read_limit: None,
+            compaction_logs: self.compaction_logs.clone(),
         }
     }
 
@@ -96,20 +115,29 @@ impl Store {
     /// Compacts one slice of the index: up to `leaves_max` leaves of up to 64 keys each. Call it
     /// for the oldest scheduled compaction until it returns [`Slice::Last`]. Readers see no change.
     pub fn compact_index(&mut self, scheduled: &ScheduledCompaction, leaves_max: usize) -> Slice {
-        self.index.compact(scheduled.revision, leaves_max);
+        self.removed.append(self.index.compact(scheduled.revision, leaves_max));
         if self.index.is_compacted(scheduled.revision) { Slice::Last } else { Slice::More }
     }
 
-    /// Creates the job that deletes the records, once the index is compacted.
+    /// Creates the job that deletes the records, once the index is compacted. Jobs must run in the
+    /// order of their creation.
     ///
     /// # Panics
     /// If the index is not compacted up to the scheduled revision.
     #[must_use]
-    pub fn begin_compaction(&self, scheduled: ScheduledCompaction) -> Compaction {
+    pub fn begin_compaction(&mut self, scheduled: ScheduledCompaction) -> Compaction {
         assert!(
             self.index.is_compacted(scheduled.revision),
             "{scheduled:?} started before its index was compacted"
         );
-        Compaction::new(scheduled, self.index.clone())
+        let ScheduledCompaction { revision, previous, origin } = scheduled;
+        // A compaction at 0 has no hash, because a request for revision 0 means the newest.
+        let log = (origin == Origin::Request && revision > 0).then(|| {
+            let log =
+                Arc::new(CompactionLog::new(previous, revision, self.index.has_any(revision)));
+            self.compaction_logs.push(Arc::clone(&log));
+            log
+        });
+        Compaction::new(revision, std::mem::take(&mut self.removed), log)
     }
 }

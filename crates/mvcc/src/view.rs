@@ -10,6 +10,7 @@ use backend::View;
 use bytes::Bytes;
 use types::{RecordKey, Revision};
 
+use crate::compaction_hash::CompactionLogs;
 use crate::error::corrupted;
 use crate::index::{Entry, Index, Key};
 use crate::record::Record;
@@ -27,6 +28,7 @@ pub struct ReadView {
     pub(crate) records: View,
     /// The bytes of records that may still be read, or `None` for no limit.
     pub(crate) read_limit: Option<Arc<AtomicUsize>>,
+    pub(crate) compaction_logs: CompactionLogs,
 }
 
 /// A key found by a range, with its entry at the requested revision.

@@ -133,15 +133,9 @@ pub(crate) async fn hash_kv(
 ) -> Result<pb::HashKvResponse, Error> {
     let header = server.header_now();
     let start = server.node.now();
-    let hash = match server.node.maintenance().compaction_hash(request.revision) {
-        Some(hash) => hash,
-        None => {
-            let node = server.node.clone();
-            let hashing = move || node.view().read.hash(request.revision);
-            let hash = server.spawn_large_read(hashing).await?;
-            hash.map_err(|error| read_error(&server.node, error))?
-        }
-    };
+    let node = server.node.clone();
+    let hash = server.spawn_large_read(move || node.view().read.hash_kv(request.revision)).await?;
+    let hash = hash.map_err(|error| read_error(&server.node, error))?;
     server.node.metrics().store.hashed_history(server.node.now().since(start));
     Ok(pb::HashKvResponse {
         header,

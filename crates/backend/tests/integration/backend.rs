@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use backend::{Backend, Bucket, Committer, Error, Generation, Options, Position, schema};
+use backend::{
+    Backend, Bucket, Committer, CompactionStep, Error, Generation, Options, Position, schema,
+};
 use bytes::Bytes;
 use proto::raftpb::ConfState;
 use proto::version::Version;
@@ -42,6 +44,13 @@ fn commit(
 ) -> Vec<backend::CommittedSnapshot> {
     committer.prepare(backend.freeze(position(index))).expect("prepare");
     backend.committed(committer.finish().expect("finish"))
+}
+
+/// Runs a step that lists every main revision from 1 to `compact_revision`.
+fn compact(committer: &mut Committer, compact_revision: i64) -> backend::Compacted {
+    let revisions: Vec<_> = (1..=compact_revision).map(|main| Revision::new(main, 0)).collect();
+    let step = CompactionStep { revisions: &revisions, compact_revision, batch_records: 10_000 };
+    committer.compact(&step, |_, _| {}).expect("compact")
 }
 
 #[test]
@@ -203,10 +212,7 @@ fn size_does_not_grow_while_writes_fit_in_free_pages() {
         put(&mut backend, main, "a value that will be deleted, of a length that makes pages");
     }
     commit(&mut backend, &mut committer, 4);
-    let from = Revision::default();
-    let step = backend::CompactionStep { from, compact_revision: 2900, batch_records: 10_000 };
-    let compacted =
-        committer.compact(&step, |_, _| Ok(backend::Retention::Delete)).expect("compact");
+    let compacted = compact(&mut committer, 2900);
     backend.committed(compacted.done);
     let sizes = backend.sizes();
     assert!(sizes.in_use() - sizes.referenced() > 100_000, "{sizes:?}");
@@ -329,14 +335,8 @@ fn defrag_shrinks_the_file_and_keeps_old_views_readable() {
     commit(&mut backend, &mut committer, 4);
     let old = backend.view();
     let full = State::read(old.committed());
-    let step = backend::CompactionStep {
-        from: Revision::default(),
-        compact_revision: 2900,
-        batch_records: 10_000,
-    };
-    let compacted =
-        committer.compact(&step, |_, _| Ok(backend::Retention::Delete)).expect("compact");
-    assert_eq!((compacted.visited, compacted.deleted, compacted.next), (2899, 2899, None));
+    let compacted = compact(&mut committer, 2900);
+    assert_eq!((compacted.visited, compacted.deleted), (2900, 2899));
     backend.committed(compacted.done);
     let before = State::read(backend.last_committed());
     let mut defrag = committer.start_defrag().expect("start");
@@ -389,10 +389,27 @@ fn defrag_that_missed_deletions_is_rejected() {
     }
     commit(&mut backend, &mut committer, 4);
     let defrag = committer.start_defrag().expect("start");
-    let from = Revision::default();
-    let step = backend::CompactionStep { from, compact_revision: 9, batch_records: 100 };
-    committer.compact(&step, |_, _| Ok(backend::Retention::Delete)).expect("compact");
+    compact(&mut committer, 9);
     assert!(matches!(committer.finish_defrag(defrag), Err(Error::Stale)));
     assert_eq!(disk.files(), [Path::new(PATH)]);
     assert_eq!(State::read(committer.state()).records.len(), 20);
+}
+
+#[test]
+fn compaction_step_that_rewrites_many_leaves_finishes_early() {
+    let (disk, mut backend, mut committer) = new();
+    for main in 0..3000 {
+        let key = RecordKey { revision: Revision::new(main, 0), tombstone: false };
+        backend.put_record(key, vec![0; 2060].into());
+    }
+    commit(&mut backend, &mut committer, 4);
+    let revisions: Vec<_> = (0..3000).step_by(5).map(|main| Revision::new(main, 0)).collect();
+    let step =
+        CompactionStep { revisions: &revisions, compact_revision: 3000, batch_records: 1000 };
+    let before = disk.writes().len();
+    let compacted = committer.compact(&step, |_, _| {}).expect("compact");
+    let written: usize = disk.writes()[before..].iter().map(|(_, bytes)| bytes).sum();
+    assert!((300..500).contains(&compacted.deleted), "{}", compacted.deleted);
+    assert!(written < 5 << 20, "{written}");
+    assert_eq!(compacted.done.state().get(Bucket::Meta, b"finishedCompactRev").expect("get"), None);
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use backend::{
     Backend, Bucket, CommitJob, Committer, CompactionStep, DefragProgress, Error, Options,
-    Position, Result, Retention,
+    Position, Result,
 };
 use bytes::Bytes;
 use env::{Rng, SeededRng};
@@ -103,28 +103,27 @@ impl Node {
 
     fn compact(&mut self) -> Result<()> {
         let compact_revision = self.revision - 10;
-        let mut from = Some(Revision::default());
-        while let Some(start) = from {
-            let step = CompactionStep { from: start, compact_revision, batch_records: 50 };
+        let mut keys: Vec<RecordKey> = self.file.records.keys().copied().collect();
+        keys.retain(|key| key.revision.main <= compact_revision && key.revision.main % 3 > 0);
+        loop {
+            let revisions: Vec<Revision> = keys.iter().map(|key| key.revision).collect();
+            let step =
+                CompactionStep { revisions: &revisions, compact_revision, batch_records: 33 };
             let mut next = self.file.clone();
-            let visited: Vec<RecordKey> = (self.file.records.keys().copied())
-                .filter(|key| key.revision >= start && key.revision.main <= compact_revision)
-                .collect();
-            for key in visited.iter().take(50).filter(|key| key.revision.main % 3 > 0) {
-                next.records.remove(key);
+            for key in keys.drain(..keys.len().min(step.batch_records)) {
+                next.records.remove(&key);
             }
-            if visited.len() <= 50 {
+            if keys.is_empty() {
                 next.set_finished(compact_revision);
             }
             self.may_become(next);
-            let compacted = self.committer.compact(&step, |key, _| {
-                Ok(if key.revision.main % 3 > 0 { Retention::Delete } else { Retention::Keep })
-            })?;
+            let compacted = self.committer.compact(&step, |_, _| {})?;
             self.has_become();
-            from = compacted.next;
             self.backend.committed(compacted.done);
+            if keys.is_empty() {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     fn defragment(&mut self) -> Result<()> {

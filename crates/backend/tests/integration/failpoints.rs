@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
 
-use backend::{Backend, Committer, CompactionStep, Error, Options, Position, Result, Retention};
+use backend::{Backend, Committer, CompactionStep, Error, Options, Position, Result};
 use bytes::Bytes;
 use env::SeededRng;
 use env::fail::{disable, enable};
@@ -44,9 +44,9 @@ impl Node {
     }
 
     fn compact(&mut self) -> Result<()> {
-        let from = Revision::default();
-        let step = CompactionStep { from, compact_revision: 2, batch_records: 10 };
-        self.committer.compact(&step, |_, _| Ok(Retention::Delete)).map(|_| ())
+        let revisions = &[Revision::new(2, 0)];
+        let step = CompactionStep { revisions, compact_revision: 2, batch_records: 10 };
+        self.committer.compact(&step, |_, _| {}).map(|_| ())
     }
 
     fn defragment(&mut self) -> Result<()> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use backend::{
     Backend, CommitJob, Committed, Committer, CompactionStep, Defrag, DefragProgress, Done,
-    Options, Position, Retention, SnapshotRequestId, View,
+    Options, Position, SnapshotRequestId, View,
 };
 use bytes::Bytes;
 use env::{Rng, SeededRng};
@@ -49,7 +49,8 @@ struct World {
     views: Vec<(View, Records)>,
     states: Vec<(Committed, State)>,
     requests: Vec<Request>,
-    compaction: Option<(CompactionStep, u64)>,
+    /// The compact revision, and the revisions left to delete.
+    compaction: Option<(i64, Vec<Revision>)>,
     defrag: Option<Defrag>,
     index: Index,
     revision: i64,
@@ -221,45 +222,29 @@ impl World {
             return;
         }
         let newest = self.file.records.keys().last().map_or(1, |key| key.revision.main);
-        let (step, salt) = match self.compaction.take() {
-            Some(running) => running,
-            None => {
-                let compact_revision = 1 + self.rng.below(newest as u64) as i64;
-                let from = Revision::default();
-                let step = CompactionStep { from, compact_revision, batch_records: 40 };
-                (step, self.rng.next_u64())
-            }
-        };
-        let retention = |key: RecordKey| {
-            let mut rng = SeededRng::new(salt ^ (key.revision.main * 16 + key.revision.sub) as u64);
-            if rng.below(2) == 0 { Retention::Keep } else { Retention::Delete }
-        };
+        let (compact_revision, mut revisions) = self.compaction.take().unwrap_or_else(|| {
+            let compact_revision = 1 + self.rng.below(newest as u64) as i64;
+            // Some of these have no record.
+            let all = (1..=compact_revision)
+                .flat_map(|main| (0..4).map(move |sub| Revision::new(main, sub)));
+            (compact_revision, all.filter(|_| self.rng.below(2) == 0).collect())
+        });
+        let step = CompactionStep { revisions: &revisions, compact_revision, batch_records: 100 };
         let mut seen = Vec::new();
         let compacted = self
             .committer
-            .compact(&step, |key, value| {
-                seen.push((key, Bytes::copy_from_slice(value)));
-                Ok(retention(key))
-            })
+            .compact(&step, |key, value| seen.push((key, Bytes::copy_from_slice(value))))
             .expect("compact");
-        let within = |key: &RecordKey| {
-            key.revision >= step.from && key.revision.main <= step.compact_revision
-        };
-        let expected: Vec<(RecordKey, Bytes)> = (self.file.records.iter())
-            .filter(|(key, _)| within(key))
-            .take(step.batch_records)
-            .map(|(key, value)| (*key, value.clone()))
-            .collect();
+        let taken: Vec<Revision> = revisions.drain(..revisions.len().min(100)).collect();
+        let is_taken = |key: &RecordKey, _: &mut Bytes| taken.contains(&key.revision);
+        let expected: Vec<_> = self.file.records.extract_if(.., is_taken).collect();
         assert_eq!(seen, expected);
-        let to_delete = seen.iter().filter(|(key, _)| retention(*key) == Retention::Delete);
-        let deleted = to_delete.map(|(key, _)| self.file.records.remove(key)).count();
-        assert_eq!((compacted.visited, compacted.deleted), (seen.len(), deleted));
-        match compacted.next {
-            Some(from) => self.compaction = Some((CompactionStep { from, ..step }, salt)),
-            None => {
-                self.counts.compactions += 1;
-                self.file.set_finished(step.compact_revision);
-            }
+        assert_eq!((compacted.visited, compacted.deleted), (taken.len(), expected.len()));
+        if revisions.is_empty() {
+            self.counts.compactions += 1;
+            self.file.set_finished(compact_revision);
+        } else {
+            self.compaction = Some((compact_revision, revisions));
         }
         let file = self.file.clone();
         self.returning.push(Returning { done: compacted.done, file, commit: false });

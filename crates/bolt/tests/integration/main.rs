@@ -4,6 +4,7 @@
 mod checksums;
 mod corruption;
 mod crash;
+mod density;
 mod format;
 mod golden;
 mod in_place;

@@ -118,11 +118,16 @@ impl ChunkTree {
         super::ARC_BYTES + size_of::<Self>() + below
     }
 
-    pub(super) fn chunks_newest_first<'a>(&'a self, visit: &mut dyn FnMut(&'a Chunk)) {
+    /// Visits the chunks that have an entry with `main <= at`.
+    pub(super) fn chunks_newest_first<'a>(&'a self, at: i64, visit: &mut dyn FnMut(&'a Chunk)) {
         match &self.children {
-            Children::Chunks(chunks) => chunks.iter().rev().for_each(|chunk| visit(chunk)),
+            Children::Chunks(chunks) => {
+                let older = chunks.iter().rev().skip_while(|chunk| chunk.oldest_main() > at);
+                older.for_each(|chunk| visit(chunk));
+            }
             Children::Trees(trees) => {
-                trees.iter().rev().for_each(|tree| tree.chunks_newest_first(visit));
+                let older = trees.iter().rev().skip_while(|tree| tree.oldest_main > at);
+                older.for_each(|tree| tree.chunks_newest_first(at, visit));
             }
         }
     }

@@ -7,19 +7,54 @@
 
 use std::sync::Arc;
 
+use types::Revision;
+
 use super::branch::{Branch, CHILDREN_MAX, Child, Separators, Siblings};
+use super::history::History;
 use super::leaf::{BYTES_MAX, KEYS_MAX, Leaf, Row};
 use super::leaf_builder::{self, Item};
 use super::node::{Node, replace};
 
+/// The entries that a compaction has removed. They are listed only later, on another thread,
+/// because one key may have millions.
+#[derive(Default)]
+pub(crate) struct Removed {
+    /// The histories that lost entries, as they were before.
+    histories: Vec<Arc<History>>,
+    /// The last entries of the keys that left the index.
+    tombstones: Vec<Revision>,
+}
+
+impl Removed {
+    pub(crate) fn append(&mut self, mut other: Self) {
+        self.histories.append(&mut other.histories);
+        self.tombstones.append(&mut other.tombstones);
+    }
+
+    /// The revisions of the entries, ascending. `at` is the revision of the compaction.
+    pub(crate) fn into_revisions(self, at: i64) -> Vec<Revision> {
+        let mut revisions = self.tombstones;
+        for history in self.histories {
+            history.compacted_revisions(at, &mut revisions);
+        }
+        revisions.sort_unstable();
+        revisions
+    }
+}
+
 /// Compacts up to `leaves_max` leaves at revision `at`. Returns whether anything was removed.
-pub(super) fn compact(child: &mut Child, at: i64, leaves_max: &mut usize) -> bool {
+pub(super) fn compact(
+    child: &mut Child,
+    at: i64,
+    leaves_max: &mut usize,
+    removed: &mut Removed,
+) -> bool {
     if child.summary.compactable_at > at || *leaves_max == 0 {
         return false;
     }
     if let Node::Leaf(leaf) = &*child.node {
         *leaves_max -= 1;
-        let leaf = leaf_builder::build_smaller(surviving(leaf, at));
+        let leaf = leaf_builder::build_smaller(surviving(leaf, at, removed));
         child.summary = leaf.summary();
         replace(&mut child.node, Node::Leaf(leaf));
         return true;
@@ -28,14 +63,15 @@ pub(super) fn compact(child: &mut Child, at: i64, leaves_max: &mut usize) -> boo
         unreachable!("a node is leaf or branch")
     };
     let children = branch.children.iter_mut();
-    let changed: Vec<bool> = children.map(|child| compact(child, at, leaves_max)).collect();
+    let changed: Vec<bool> =
+        children.map(|child| compact(child, at, leaves_max, removed)).collect();
     join(branch, &changed);
     child.summary = branch.summary();
     true
 }
 
 /// The rows of a leaf that survive a compaction.
-fn surviving(leaf: &Leaf, at: i64) -> Vec<Item<'_>> {
+fn surviving<'a>(leaf: &'a Leaf, at: i64, removed: &mut Removed) -> Vec<Item<'a>> {
     let mut items = Vec::new();
     let mut unchanged = 0;
     for slot in 0..leaf.len() {
@@ -47,6 +83,7 @@ fn surviving(leaf: &Leaf, at: i64) -> Vec<Item<'_>> {
         }
         items.push(Item::Rows(leaf, unchanged..slot));
         unchanged = slot + 1;
+        removed.histories.extend(history.cloned());
         if head.revision.main > at {
             let history = history.and_then(|history| history.compact(at)).map(Arc::new);
             items.push(Item::Row { key: leaf.key(slot), head, history });
@@ -56,6 +93,8 @@ fn surviving(leaf: &Leaf, at: i64) -> Vec<Item<'_>> {
         env::planted!("compaction-takes-tombstone", is_kept = head.is_live());
         if is_kept {
             items.push(Item::Row { key: leaf.key(slot), head, history: None });
+        } else {
+            removed.tombstones.push(head.revision);
         }
     }
     items.push(Item::Rows(leaf, unchanged..leaf.len()));

@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use types::Revision;
+
 use super::chunk_tree::ChunkTree;
 use super::entry::{Entry, unpack_varint};
 use proto::varint;
@@ -76,6 +78,18 @@ impl History {
         Some(Self { newest, older, first_created, compactable_at })
     }
 
+    /// Appends the revisions of the entries that a compaction removes, in no particular order.
+    pub(super) fn compacted_revisions(&self, at: i64, revisions: &mut Vec<Revision>) {
+        let mut add = |chunk: &Chunk| {
+            let removed = chunk.iter().filter(|(entry, by)| entry.compactable_at(Some(*by)) <= at);
+            revisions.extend(removed.map(|(entry, _)| entry.revision));
+        };
+        add(&self.newest);
+        if let Some(older) = &self.older {
+            older.chunks_newest_first(at, &mut add);
+        }
+    }
+
     pub(super) const fn first_created(&self) -> i64 {
         self.first_created
     }
@@ -94,7 +108,7 @@ impl History {
     pub(super) fn entries(&self) -> Vec<(Entry, i64)> {
         let mut entries: Vec<_> = self.newest.iter().collect();
         if let Some(older) = &self.older {
-            older.chunks_newest_first(&mut |chunk| entries.extend(chunk.iter()));
+            older.chunks_newest_first(i64::MAX, &mut |chunk| entries.extend(chunk.iter()));
         }
         entries
     }

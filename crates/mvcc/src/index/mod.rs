@@ -37,6 +37,7 @@ use std::sync::Arc;
 use types::{KeyRange, Revision};
 
 use branch::{Bounds, Branch, Child, Others, Siblings};
+pub(crate) use compact::Removed;
 pub(crate) use entry::Entry;
 pub(crate) use key::{Key, common_len};
 pub(crate) use load::RecordBuffer;
@@ -206,14 +207,15 @@ impl Index {
     /// Compacts at a revision: for each key, removes all entries older than the newest with `main
     /// <= at`, and that one too if it is a tombstone with `main < at`. Rewrites at most
     /// `leaves_max` leaves; further calls remove the rest.
-    pub(crate) fn compact(&mut self, at: i64, mut leaves_max: usize) {
-        compact::compact(&mut self.root, at, &mut leaves_max);
+    pub(crate) fn compact(&mut self, at: i64, mut leaves_max: usize) -> Removed {
+        let mut removed = Removed::default();
+        compact::compact(&mut self.root, at, &mut leaves_max, &mut removed);
         loop {
-            let Node::Branch(Branch { children, .. }) = &*self.root.node else { return };
+            let Node::Branch(Branch { children, .. }) = &*self.root.node else { return removed };
             match &children[..] {
                 [] => *self = Self::default(),
                 [only] => self.root = only.clone(),
-                _ => return,
+                _ => return removed,
             }
         }
     }

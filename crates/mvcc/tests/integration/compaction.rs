@@ -1,8 +1,10 @@
 //! Compaction: rejected revisions, removed and remaining records, and compaction hashes.
 
+use env::{Rng, SeededRng};
 use mvcc::{Error, LargeResponse, ResponseMemory};
 use prost::Message;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use simenv::Operation;
 use types::Revision;
 
 use crate::support::Fixture;
@@ -92,11 +94,11 @@ fn compaction_resumes_after_a_restart() {
     fixture.finish_compactions();
     assert_eq!(fixture.view().leftover().unwrap(), None);
     assert_eq!(fixture.record_count(), 12);
-    assert_eq!(fixture.hashes.all(), []);
+    assert_eq!(fixture.view().hashed_compactions(), [0; 0]);
     // The next compaction produces a hash again.
     fixture.compact(51).unwrap();
     fixture.finish_compactions();
-    let hash = fixture.hashes.get(51).unwrap();
+    let hash = fixture.view().hash_kv(51).unwrap();
     assert_eq!((hash.compact_revision, hash.revision), (40, 51));
 }
 
@@ -107,8 +109,8 @@ fn consecutive_compactions_each_store_a_hash() {
     fixture.compact(4).unwrap();
     let whole = fixture.view().hash(5).unwrap();
     fixture.finish_compactions();
-    assert_eq!(fixture.hashes.get(2).unwrap().compact_revision, -1);
-    assert_eq!(fixture.hashes.get(4).unwrap().compact_revision, 2);
+    assert_eq!(fixture.view().hash_kv(2).unwrap().compact_revision, -1);
+    assert_eq!(fixture.view().hash_kv(4).unwrap().compact_revision, 2);
     assert_eq!(fixture.view().hash(5).unwrap(), whole, "the hash does not depend on the progress");
 }
 
@@ -165,7 +167,7 @@ fn compaction_at_revision_0_stores_no_hash() {
     let mut fixture = history();
     fixture.compact(0).unwrap();
     fixture.finish_compactions();
-    assert_eq!(fixture.hashes.all(), []);
+    assert_eq!(fixture.view().hashed_compactions(), [0; 0]);
 }
 
 #[test]
@@ -209,4 +211,37 @@ fn large_response_follows_later_views_until_its_revision_is_compacted() {
         assert_eq!(response.follow(&fixture.view()), can_follow);
     }
     assert_eq!(response.next_chunk(usize::MAX).unwrap(), expected);
+}
+
+/// The reads, and the pages written, to compact `updates` random updates of 2 kB objects.
+fn cost_of_compaction(objects: u64, updates: u64, restarts: bool) -> (u64, u64) {
+    let (mut fixture, mut rng) = (Fixture::new(), SeededRng::new(1));
+    for number in (0..objects).chain((0..updates).map(|_| rng.below(objects))) {
+        let (key, value) = (format!("/registry/pods/{number:028}").into(), vec![7; 2000].into());
+        let request = PutRequest { key, value, ..PutRequest::default() };
+        fixture.store.put(&mut fixture.backend, &request, &|_| true).unwrap();
+    }
+    fixture.commit();
+    fixture.reopen();
+    fixture.compact(fixture.store.revision()).unwrap();
+    fixture.commit();
+    if restarts {
+        fixture.step(1);
+        fixture.reopen();
+        fixture.commit();
+    }
+    let (reads, writes) = (fixture.disk.counts().of(Operation::Read), fixture.disk.writes().len());
+    fixture.finish_compactions();
+    let reads = fixture.disk.counts().of(Operation::Read) - reads;
+    let written: usize = fixture.disk.writes()[writes..].iter().map(|(_, bytes)| bytes).sum();
+    assert_eq!(fixture.record_count() as u64, objects);
+    (reads, written as u64 / 4096)
+}
+
+#[test]
+fn cost_of_a_compaction_follows_the_updates_and_not_the_size_of_the_store() {
+    for (objects, restarts) in [(1000, false), (10_000, false), (10_000, true)] {
+        let (reads, pages) = cost_of_compaction(objects, 50, restarts);
+        assert!(reads <= 3 * 50 && pages <= 4 * 50, "{objects}: {reads} reads, {pages} pages");
+    }
 }

@@ -255,5 +255,5 @@ fn the_same_writes_make_the_same_records_and_the_same_compaction_hash() {
     let hash = u32::try_from(line["hash"].as_u64().unwrap()).unwrap();
     let compact_revision = line["compact-revision"].as_i64().unwrap();
     let revision = line["revision"].as_i64().unwrap();
-    assert_eq!(fixture.hashes.get(30), Some(KvHash { hash, compact_revision, revision }));
+    assert_eq!(fixture.view().hash_kv(30).unwrap(), KvHash { hash, compact_revision, revision });
 }

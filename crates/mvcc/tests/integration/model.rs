@@ -1,9 +1,11 @@
 //! Random requests, commits, compactions and restarts, checked against a naive model.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use env::{Rng, SeededRng};
 use mvcc::{
-    Applied, Draft, EventKind, LargeResponse, RangeStream, Ranges, ReadView, ResponseMemory,
+    Applied, Draft, EventKind, KvHash, LargeResponse, RangeStream, Ranges, ReadView, ResponseMemory,
 };
 use prost::Message;
 use proto::etcdserverpb::compare::TargetUnion;
@@ -23,12 +25,21 @@ struct Run {
     model: Model,
     /// Earlier views, each with the model that it must keep matching.
     views: Vec<(ReadView, Model)>,
+    /// The expected hash of each compaction, by revision.
+    hashes: BTreeMap<i64, KvHash>,
 }
 
 impl Run {
     fn new(seed: u64) -> Self {
         let rng = SeededRng::new(seed);
-        Self { seed, rng, fixture: Fixture::new(), model: Model::new(), views: Vec::new() }
+        Self {
+            seed,
+            rng,
+            fixture: Fixture::new(),
+            model: Model::new(),
+            views: Vec::new(),
+            hashes: BTreeMap::new(),
+        }
     }
 
     fn below(&mut self, bound: u64) -> u64 {
@@ -177,6 +188,7 @@ impl Run {
             55 => self.check_view(),
             56 if self.one_in(4) => self.reopen(),
             57 => self.check_failed_txn(),
+            58 => self.compaction_hash(&self.fixture.view()),
             _ => {}
         }
         assert_eq!(self.fixture.store.revision(), self.model.revision, "seed {}", self.seed);
@@ -344,7 +356,22 @@ impl Run {
     fn compact(&mut self) {
         let revision = self.revision();
         let actual = self.fixture.compact(revision).map_err(Refusal::from);
+        let previous = self.model.compacted;
         assert_eq!(actual, self.model.compact(revision), "seed {}", self.seed);
+        if actual.is_ok() {
+            let hash = self.model.compaction_hash(previous);
+            self.hashes.insert(revision, KvHash { hash, compact_revision: previous, revision });
+        }
+    }
+
+    /// Checks the hash of one finished compaction, which later ones may have deleted records of.
+    fn compaction_hash(&mut self, view: &ReadView) {
+        let revisions = view.hashed_compactions();
+        if !revisions.is_empty() {
+            let revision = revisions[self.below(revisions.len() as u64) as usize];
+            let hash = view.hash_kv(revision).unwrap();
+            assert_eq!(hash, self.hashes[&revision], "seed {}", self.seed);
+        }
     }
 
     fn hash(&mut self) {
@@ -370,6 +397,7 @@ impl Run {
             let request = self.range();
             compare_range(&view, &model, &request, seed);
         }
+        self.compaction_hash(&view);
     }
 
     fn reopen(&mut self) {

@@ -70,7 +70,7 @@ fn restored_revision_is_at_least_the_compact_revision() {
     assert_eq!((fixture.store.revision(), fixture.store.compact_revision()), (5, 5));
     assert_eq!(fixture.compactions.len(), 1);
     fixture.finish_compactions();
-    assert_eq!(fixture.hashes.all(), [], "the hash may be incomplete");
+    assert_eq!(fixture.view().hashed_compactions(), [0; 0], "the hash may be incomplete");
     fixture.reopen();
     assert!(fixture.compactions.is_empty());
     assert!(fixture.view().get(b"key", 5).unwrap().is_some());

@@ -141,21 +141,35 @@ impl MaintenanceService {
         }
     }
 
+    /// Computes the hash of each compaction as soon as it has finished. On demand, the scan of a
+    /// large store would outlast the leader's request.
+    pub(crate) async fn hash_compactions(self) {
+        let mut compacted = self.state.watch_compacted();
+        while compacted.changed().await.is_ok() {
+            let newest = self.state.view().read.hashed_compactions().first().copied();
+            if let Some(revision) = newest {
+                // A read error fails the member.
+                let _ = self.hash_at(revision).await;
+            }
+        }
+    }
+
     /// Checks the newest compaction that all members have finished.
     async fn check_newest(&self, checked: &mut i64) {
-        let hashes: Vec<KvHash> = self.state.hashes().all().to_vec();
+        let mut open = self.state.view().read.hashed_compactions();
+        open.retain(|revision| revision > checked);
         let others = self.state.other_members();
-        let open: Vec<KvHash> =
-            hashes.into_iter().rev().take_while(|hash| hash.revision > *checked).collect();
         tracing::info!("starting compact hash check");
-        for (count, hash) in open.iter().enumerate() {
+        for (count, &revision) in open.iter().enumerate().filter(|_| !others.is_empty()) {
+            // Later compactions may have evicted this one by now.
+            let Ok(hash) = self.hash_at(revision).await else { continue };
             let reported = self.hash_client().fetch(&others, hash.revision).await;
-            if reported.is_empty() {
-                continue;
-            }
-            match compare_compaction(self.context.member_id(), *hash, &reported) {
+            match compare_compaction(self.context.member_id(), hash, &reported) {
                 Compared::Partly => continue,
-                Compared::Equal => *checked = hash.revision.max(*checked),
+                Compared::Equal => {
+                    *checked = revision;
+                    tracing::info!(revision, "successfully checked hash on whole cluster");
+                }
                 Compared::Different(corrupt) => self.raise_alarms(corrupt).await,
             }
             tracing::info!(

@@ -108,19 +108,10 @@ impl MaintenanceService {
         }
     }
 
-    /// The hash that the compaction to `revision` computed, if it is still stored.
-    #[must_use]
-    pub fn compaction_hash(&self, revision: i64) -> Option<KvHash> {
-        self.state.hashes().get(revision)
-    }
-
-    /// The KV hash up to `revision`. Uses the stored compaction hash if there is one.
+    /// The result of `HashKV` at `revision`.
     pub(crate) async fn hash_at(&self, revision: i64) -> Result<KvHash, Status> {
-        if let Some(hash) = self.compaction_hash(revision) {
-            return Ok(hash);
-        }
         let view = self.state.view();
-        let hashed = blocking(self.context.tasks(), move || view.read.hash(revision)).await;
+        let hashed = blocking(self.context.tasks(), move || view.read.hash_kv(revision)).await;
         let hashed = hashed.ok_or_else(|| Status::from(EtcdError::Stopped))?;
         hashed.map_err(|error| self.read_failed(&error))
     }

@@ -25,6 +25,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     }
     if let Some(interval) = options.checks.compaction {
         spawn(owners, maintenance().check_compactions(interval));
+        spawn(owners, maintenance().hash_compactions());
     }
     if node.maintenance().guards_disk() {
         spawn(owners, maintenance().watch_disk());

@@ -1,18 +1,16 @@
 //! The state that the raft and apply threads publish for readers.
 //!
 //! The raft thread alone writes the raft status, the local read index and the leadership. The apply
-//! thread alone writes the view, the v2 keys, the applied index, the compacted revision and the
-//! compaction hashes.
+//! thread alone writes the view, the v2 keys, the applied index and the compacted revision.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use apply::{V2, View};
 use backend::Sizes;
 use env::Monotonic;
 use membership::Member;
-use mvcc::Hashes;
 use proto::error::Error as EtcdError;
 use proto::oxetcd::v1::event::Kind as EventKind;
 use proto::version::Version;
@@ -21,7 +19,7 @@ use types::{Index, MemberId, Term};
 
 use super::context::Context;
 use super::events::Events;
-use crate::sync::{Published, locked};
+use crate::sync::Published;
 
 /// A snapshot of raft's state, published after each round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -61,7 +59,6 @@ pub(crate) struct PublishedState {
     /// The revision of the last finished physical compaction. One from before the start counts as
     /// finished.
     compacted: Sender<i64>,
-    hashes: Mutex<Hashes>,
     sizes: Sizes,
     events: Events,
     /// The cluster version at the time this member joined, if it joined in this run.
@@ -88,7 +85,6 @@ impl PublishedState {
             compacted: Sender::new(view.read.compact_revision().max(0)),
             view: Published::new(view),
             v2,
-            hashes: Mutex::default(),
             sizes,
             joined_version,
             context,
@@ -230,11 +226,6 @@ impl PublishedState {
 
     pub(crate) fn watch_compacted(&self) -> Receiver<i64> {
         self.compacted.subscribe()
-    }
-
-    /// The hashes of recent compactions.
-    pub(crate) fn hashes(&self) -> MutexGuard<'_, Hashes> {
-        locked(&self.hashes)
     }
 
     /// The sizes of the database file.

@@ -2,6 +2,7 @@
 
 mod basic;
 mod catchup;
+mod compaction;
 mod discovery;
 mod downgrade;
 mod faults;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use backend::{Backend, Committer, Options, Position};
 use bytes::Bytes;
-use mvcc::{Compaction, Hashes, ReadView, Restored, ScheduledCompaction, Slice, Store};
+use mvcc::{Compaction, ReadView, Restored, ScheduledCompaction, Slice, Store};
 use simenv::SimDisk;
 use types::{Index, LeaseId, Term};
 
@@ -22,7 +22,6 @@ pub struct Fixture {
     pub committer: Committer,
     pub store: Store,
     pub compactions: VecDeque<Compaction>,
-    pub hashes: Hashes,
     /// The leased keys that the last restore found.
     pub leases: Vec<(Bytes, LeaseId)>,
     applied: u64,
@@ -57,8 +56,7 @@ impl Fixture {
         let Restored { mut store, leases, compaction } = restored;
         let compaction = compaction.map(|scheduled| begin(&mut store, scheduled));
         let compactions = compaction.into_iter().collect();
-        let hashes = Hashes::default();
-        Self { disk, backend, committer, store, compactions, hashes, leases, applied }
+        Self { disk, backend, committer, store, compactions, leases, applied }
     }
 
     /// Restarts from the committed state, as a new process would. Existing views stay valid.
@@ -96,7 +94,6 @@ impl Fixture {
         if !step.more {
             self.compactions.pop_front();
         }
-        step.hash.into_iter().for_each(|hash| self.hashes.insert(hash));
         true
     }
 

@@ -303,15 +303,19 @@ impl Model {
 
     /// The changes that remain once all compactions have finished.
     pub fn surviving(&self) -> Vec<Change> {
+        self.surviving_at(self.compacted)
+    }
+
+    fn surviving_at(&self, compacted: i64) -> Vec<Change> {
         let mut changes = self.history();
         changes.retain(|change| {
-            if change.main > self.compacted {
+            if change.main > compacted {
                 return true;
             }
             let of_key = &self.changes[&change.key];
-            let newest = of_key.iter().rev().find(|change| change.main <= self.compacted).unwrap();
+            let newest = of_key.iter().rev().find(|change| change.main <= compacted).unwrap();
             let is_newest = (newest.main, newest.sub) == (change.main, change.sub);
-            is_newest && (change.kv.is_some() || change.main == self.compacted)
+            is_newest && (change.kv.is_some() || change.main == compacted)
         });
         changes
     }
@@ -326,12 +330,29 @@ impl Model {
             change.kv.is_some() && (newest.main, newest.sub) == (change.main, change.sub)
         };
         let any_visible = history.iter().any(|change| change.main <= at && is_visible(change));
+        let is_hashed = |change: &&Change| {
+            change.main <= at
+                && (change.main > self.compacted || !any_visible || is_visible(change))
+        };
+        Self::hash_of(history.iter().filter(is_hashed), self.compacted)
+    }
+
+    /// The hash that Go etcd computes as it runs the newest compaction, after one at `previous`.
+    pub fn compaction_hash(&self, previous: i64) -> u32 {
+        let revision = |change: &Change| (change.main, change.sub);
+        let mut kept: Vec<_> = self.surviving().iter().map(revision).collect();
+        kept.retain(|(main, _)| *main <= self.compacted);
+        let is_hashed = |change: &&Change| {
+            change.main <= self.compacted
+                && (change.main > previous || kept.is_empty() || kept.contains(&revision(change)))
+        };
+        Self::hash_of(self.surviving_at(previous).iter().filter(is_hashed), previous)
+    }
+
+    fn hash_of<'a>(changes: impl Iterator<Item = &'a Change>, compacted: i64) -> u32 {
         let mut hash = crc32c::crc32c(b"key");
-        for change in history.iter().filter(|change| change.main <= at) {
-            if change.main <= self.compacted && any_visible && !is_visible(change) {
-                continue;
-            }
-            if change.main == self.compacted && change.kv.is_none() {
+        for change in changes {
+            if change.main == compacted && change.kv.is_none() {
                 continue;
             }
             let mut key =

@@ -70,10 +70,7 @@ impl ApplyContext {
                 self.context.metrics().install_finished();
                 self.installed(compacted);
             }
-            ApplyAction::CompactionFinished { revision, hash } => {
-                if let Some(hash) = hash {
-                    self.state.hashes().insert(hash);
-                }
+            ApplyAction::CompactionFinished { revision } => {
                 let seconds = self.context.clock().wall().0 / 1_000_000_000;
                 self.context.metrics().store.compaction_finished(self.context.now(), seconds);
                 tracing::info!("compact-revision" = revision, "finished scheduled compaction");

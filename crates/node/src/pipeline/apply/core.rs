@@ -15,7 +15,7 @@ use apply::{Applied, Applier, Effect, Error, View, Waiter};
 use backend::{CommitJob, CommittedSnapshot, Done, SnapshotRequestId};
 use bytes::Bytes;
 use env::Clock;
-use mvcc::{Compaction, KvHash, ScheduledCompaction, Slice, Step};
+use mvcc::{Compaction, ScheduledCompaction, Slice, Step};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType, Message, Snapshot};
 use proto::redacted::Redacted;
@@ -94,8 +94,6 @@ pub enum ApplyAction<T> {
     CompactionFinished {
         /// The compact revision.
         revision: i64,
-        /// The compaction hash, if it covers every record.
-        hash: Option<KvHash>,
     },
     /// Deliver a committed snapshot and its snapshot data to the caller that requested it.
     CommittedSnapshot(T, CommittedSnapshot, Bytes),
@@ -434,14 +432,14 @@ impl<T> ApplyCore<T> {
         step: Step,
         actions: &mut Vec<ApplyAction<T>>,
     ) -> Option<ApplyAction<T>> {
-        let Step { done, more, hash, .. } = step;
+        let Step { done, more, .. } = step;
         self.committed(done, actions);
         if more {
             actions.push(ApplyAction::Compact(compaction, Delay::Pause, self.installs));
             return None;
         }
         self.compacting = false;
-        Some(ApplyAction::CompactionFinished { revision: compaction.revision(), hash })
+        Some(ApplyAction::CompactionFinished { revision: compaction.revision() })
     }
 
     fn snapshot_if_due(&mut self) {
