@@ -131,7 +131,9 @@ async fn start(load: Load, endpoint: String) -> (Vec<h2::RecvStream>, Vec<Respon
             for _ in 0..1000 {
                 waiting.push(send(&connection, RANGE, plain(get.encode_to_vec())).await);
             }
-            return (vec![waiting.remove(0).await.unwrap().into_body()], waiting);
+            // Concurrent gets finish in any order, so the first may be among those that wait.
+            let (begun, _, waiting) = futures_util::future::select_all(waiting).await;
+            return (vec![begun.unwrap().into_body()], waiting);
         }
         Load::GzipPuts => {
             gzip_puts(&endpoint).await;

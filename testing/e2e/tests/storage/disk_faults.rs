@@ -57,11 +57,14 @@ fn fatal_error(member: &Member) -> String {
 
 /// Asserts that the fatal error names the file and the disk error.
 fn assert_error_names(member: &Member, fault: &str, file: &str) {
+    assert_error_names_any(member, fault, &[file]);
+}
+
+fn assert_error_names_any(member: &Member, fault: &str, files: &[&str]) {
     let fatal_error = fatal_error(member);
     let causes: &[&str] = if fault.contains("ENOSPC") { &FULL } else { &[EIO] };
-    let names_all =
-        fatal_error.contains(file) && causes.iter().any(|cause| fatal_error.contains(cause));
-    assert!(names_all, "{fault}: the reason is {fatal_error:?}");
+    let names = |texts: &[&str]| texts.iter().any(|text| fatal_error.contains(text));
+    assert!(names(files) && names(causes), "{fault}: the reason is {fatal_error:?}");
 }
 
 /// Injects `fault` under load. Asserts that the server exits with an error that names `file`, and
@@ -172,6 +175,8 @@ fn wal_segment_allocation_failure_exits_without_data_loss() {
 #[ignore = "full tier: needs root"]
 fn full_database_disk_exits_without_data_loss() {
     const KEYS: usize = 100;
+    // A commit extends both, and either can be the first to need a block.
+    const FILES: [&str; 2] = ["member/snap/db", "member/db.sums"];
     let mut member = Member::new("full", server_under_test(), &["--log-level=warn"]);
     let disk = SmallDisk::mount(&member.options.data_dir, 100);
     let script = member.folder().join("etcd");
@@ -194,11 +199,11 @@ fn full_database_disk_exits_without_data_loss() {
         }
     });
     assert_eq!(member.wait(DEADLINE), 1);
-    assert_error_names(&member, "ENOSPC", "snap/db");
+    assert_error_names_any(&member, "ENOSPC", &FILES);
     // The disk is still full, so the restart fails with the same error.
     std::fs::remove_file(&member.options.log).unwrap();
     assert_eq!(member.start_and_fail(DEADLINE), 1);
-    assert_error_names(&member, "ENOSPC", "snap/db");
+    assert_error_names_any(&member, "ENOSPC", &FILES);
     disk.resize(100);
     member.start();
     runtime.block_on(async {
