@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mvcc::{Draft, LargeResponse};
+use mvcc::{Draft, LargeResponse, ReadView};
 use prost::Message;
 use proto::error::{Code, Error as EtcdError};
 use service::{Caller, Chunked, ConnectionId, Error, Reply, Share, stream};
@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::server::Server;
-use crate::server::read::read_error;
+use crate::server::read::{Turn, read_error, run_holding};
 use crate::server::response_budget::{MEDIUM_BYTES_MAX, PLACE_BYTES};
 
 const CHUNK_BYTES: usize = PLACE_BYTES / 8;
@@ -81,9 +81,10 @@ impl Server {
         let connection = caller.connection;
         let mut place = self.responses.try_place(connection);
         loop {
+            let turn = self.turn_following(Some(caller), |view| draft.follow(view)).await;
             let (server, copy) = (self.clone(), Draft::clone(&draft));
             let measure = move || server.measure(connection, copy, place, Origin::Write);
-            match self.spawn_read_for(caller, measure).await? {
+            match run_holding(&self.node, turn, measure).await? {
                 Err(mvcc::Error::TooMuch) => {}
                 outcome => return outcome.map_err(|error| read_error(&self.node, error)),
             }
@@ -164,10 +165,30 @@ impl Server {
         mut response: Box<LargeResponse>,
         bytes: usize,
     ) -> Result<(Box<LargeResponse>, Bytes), Error> {
-        let is_short_copy = response.is_held() && bytes <= CHUNK_BYTES;
+        let turn = match response.is_held() && bytes <= CHUNK_BYTES {
+            true => None,
+            false => Some(self.turn_following(None, |view| response.follow(view)).await),
+        };
         let take = move || response.next_chunk(bytes).map(|chunk| (response, chunk));
-        let taken = if is_short_copy { take() } else { self.spawn_large_read(take).await? };
+        let taken =
+            if turn.is_some() { run_holding(&self.node, turn, take).await? } else { take() };
         taken.map_err(|error| read_error(&self.node, error))
+    }
+
+    /// Waits for a turn, and meanwhile passes the newest view to `follow`. Otherwise every response
+    /// in the queue would pin other write buffers.
+    async fn turn_following(
+        &self,
+        caller: Option<&Caller>,
+        mut follow: impl FnMut(&ReadView) -> bool,
+    ) -> Turn {
+        let mut turn = pin!(self.turn(caller));
+        loop {
+            if let Ok(turn) = timeout(FOLLOW_INTERVAL, &mut turn).await {
+                return turn;
+            }
+            follow(&self.node.view().read);
+        }
     }
 }
 

@@ -90,15 +90,15 @@ impl Server {
     /// Creates the API of a member.
     #[must_use]
     pub fn new(node: Node, settings: Settings) -> Self {
-        let large_reads = Arc::new(tokio::sync::Semaphore::new(read::LARGE_READS_MAX));
+        let large_reads = read::large_reads_max(node.memory_bytes());
         let responses = Arc::new(ResponseBudget::new(node.memory_bytes()));
         let is_draining = tokio::sync::watch::Sender::new(false);
         Self {
             node,
             settings,
-            large_reads,
+            large_reads: Arc::new(tokio::sync::Semaphore::new(large_reads)),
             key_reads: Arc::new(tokio::sync::Semaphore::new(read::KEY_READS_MAX)),
-            connection_reads: Arc::new(ConnectionLimit::new(read::CONNECTION_READS_MAX)),
+            connection_reads: Arc::new(ConnectionLimit::new(large_reads / 2)),
             responses,
             ready: Arc::new(tokio::sync::SetOnce::new_with(Some(()))),
             is_draining,

@@ -5,7 +5,7 @@
 //! only one with a large response waits for its connection's other large responses.
 //!
 //! Invariants: permissions are checked in the view that is read; a read that waits holds no view;
-//! at most [`LARGE_READS_MAX`] large reads run at a time.
+//! at most [`large_reads_max`] large reads run at a time.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use proto::access::{Kind, Op, accesses};
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader, TxnRequest};
 use proto::raw;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::server::Server;
 use crate::server::authorize::Principal;
@@ -25,12 +25,19 @@ use crate::server::large_response::{Origin, Outcome};
 use crate::server::response_budget::{MEDIUM_BYTES_MAX, PLACE_BYTES};
 use service::{Caller, ConnectionId, Error};
 
-/// The most large reads that run concurrently.
-pub(crate) const LARGE_READS_MAX: usize = 16;
 /// The most reads of a single key that wait for the disk concurrently.
 pub(crate) const KEY_READS_MAX: usize = 16;
-/// The most large reads for one connection, so that its queue does not delay other connections.
-pub(crate) const CONNECTION_READS_MAX: usize = LARGE_READS_MAX / 2;
+
+/// The most large reads that run concurrently. Each pins the write buffers of its view, which can
+/// hold 16 MiB. One connection gets half, so that its queue does not delay other connections.
+pub(crate) fn large_reads_max(memory_bytes: u64) -> usize {
+    (memory_bytes >> 27).clamp(4, 16) as usize
+}
+
+/// The right to run one large read: a permit of the member, and one of the caller's connection.
+pub(crate) struct Turn {
+    _permits: [Option<OwnedSemaphorePermit>; 2],
+}
 
 /// A read-only request. Both ways to execute it also return the store's operation counts.
 pub(crate) trait Query: Send + Sync + 'static {
@@ -228,7 +235,7 @@ impl Server {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        blocking(&self.node, &self.large_reads, work).await
+        run_holding(&self.node, self.turn(None).await, work).await
     }
 
     /// Like [`spawn_large_read`](Self::spawn_large_read), within the share of the caller's connection.
@@ -237,13 +244,17 @@ impl Server {
         caller: &Caller,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let turn = self.connection_reads.acquire(caller).await;
-        let work = move || {
-            // Held until the read is done, even if the call is canceled.
-            let _turn = turn;
-            work()
+        run_holding(&self.node, self.turn(Some(caller)).await, work).await
+    }
+
+    /// Waits until a large read may run.
+    pub(crate) async fn turn(&self, caller: Option<&Caller>) -> Turn {
+        let of_connection = match caller {
+            Some(caller) => self.connection_reads.acquire(caller).await,
+            None => None,
         };
-        self.spawn_large_read(work).await
+        let of_member = Arc::clone(&self.large_reads).acquire_owned().await.ok();
+        Turn { _permits: [of_member, of_connection] }
     }
 
     /// Fails if the auth revision changed during a read, because the caller may have lost
@@ -257,15 +268,23 @@ impl Server {
     }
 }
 
-/// Runs blocking work on its own thread, after acquiring a permit. The permit is held until the
-/// work is done, even if the caller is canceled.
+/// Runs blocking work on its own thread, after acquiring a permit.
 pub(crate) async fn blocking<T: Send + 'static>(
     node: &Node,
     permits: &Arc<Semaphore>,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
     let permit = Arc::clone(permits).acquire_owned().await;
-    let permit = permit.map_err(|_| Error::from(EtcdError::Stopped))?;
+    run_holding(node, permit.map_err(|_| Error::from(EtcdError::Stopped))?, work).await
+}
+
+/// Runs blocking work on its own thread. `permit` is held until the work is done, even if the caller
+/// is canceled.
+pub(crate) async fn run_holding<T: Send + 'static>(
+    node: &Node,
+    permit: impl Send + 'static,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
     let working = node.blocking(move || {
         let result = work();
         drop(permit);
