@@ -116,8 +116,8 @@ impl Pages {
     }
 }
 
-/// Whether a response exceeded the client's limit (`OutOfRange`) or the server's.
-fn is_too_large(error: &client::Error) -> bool {
+/// Whether a message exceeded the client's gRPC limit (`OutOfRange`) or the server's.
+pub fn is_too_large(error: &client::Error) -> bool {
     let client::Error::Status(status) = error else { return false };
     matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted) && error.known().is_none()
 }

@@ -23,6 +23,7 @@ mod put;
 mod queue;
 mod range;
 mod retry;
+mod revert;
 mod role;
 mod signal;
 mod snapshot;
@@ -76,7 +77,8 @@ pub fn root() -> Spec {
             move_leader::spec(),
             Spec { name: "options", summary: "Lists the global flags", ..Spec::default() },
             put::spec(),
-            role::spec(),
+            revert::spec(),
+            Spec { abbreviations: &["r"], ..role::spec() },
             Spec { abbreviations: &["s"], ..snapshot::spec() },
             space::spec(),
             top::spec(),
@@ -153,6 +155,7 @@ async fn dispatch(
         ["member", which] => member::run(context, which).await,
         ["move-leader"] => move_leader::run(context).await,
         ["put"] => put::run(context).await,
+        ["revert"] => Box::pin(revert::run(context)).await,
         ["role", which] => role::run(context, which).await,
         ["snapshot", "save"] => snapshot::run(context).await,
         ["space"] => Box::pin(space::run(context)).await,

@@ -25,6 +25,9 @@ use cli::Format;
 use cli::failure::{BAD_FEATURE, Failure};
 use std::fmt::Display;
 
+/// The length at which [`key_line`] cuts a key, in characters.
+const KEY_CHARS_MAX: usize = 1024;
+
 /// A response that can be printed.
 pub trait Reply {
     /// Writes the human-readable format.
@@ -107,6 +110,11 @@ pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, F
         }
     }
     Ok(out.bytes)
+}
+
+/// A key for a list with one key per line, with control characters escaped.
+pub fn key_line(key: &[u8]) -> String {
+    display::line(key, KEY_CHARS_MAX)
 }
 
 fn unsupported(format: &str) -> Failure {

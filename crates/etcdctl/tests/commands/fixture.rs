@@ -68,6 +68,13 @@ impl Member {
         Self::new(harness::oxetcd().unwrap().join("etcd")).started()
     }
 
+    /// Starts the server at `program` with additional flags.
+    pub fn with_flags(program: PathBuf, flags: &[&str]) -> Self {
+        let mut member = Self::new(program);
+        member.options.arguments.extend(flags.iter().map(|&flag| flag.to_owned()));
+        member.started()
+    }
+
     /// Starts Go's server with TLS and required client certificates.
     pub fn go_with_tls() -> Self {
         let mut member = Self::new(go("etcd"));

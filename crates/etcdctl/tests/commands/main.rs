@@ -18,3 +18,4 @@ mod relay;
 mod running;
 mod signals;
 mod surface;
+mod undo;

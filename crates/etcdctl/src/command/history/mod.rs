@@ -1,20 +1,28 @@
-//! `history`: a key's revisions since the last compaction.
+//! `history`: the revisions of a key, or the changes of a [`prefix`], since the last compaction.
 //!
 //! A watch from the compact revision replays them, deletions included. That works on Go members
 //! too, and needs only read permission on the key. Revisions are printed as they arrive, so memory
 //! does not grow with their number.
 
+mod prefix;
 mod print;
 
 use bytes::Bytes;
-use cli::Spec;
 use cli::failure::{ERROR, Failure};
-use client::{Client, EtcdError, StreamExt};
+use cli::{Flag, Spec, flags};
+use client::{Client, EtcdError, StreamExt, WatchStream};
+use proto::etcdserverpb::WatchResponse;
 use proto::mvccpb::Event;
 use std::time::Duration;
 
+use super::range::PREFIX;
 use crate::context::Context;
 use print::Printer;
+
+const REV: Flag<i64> = Flag::new("rev", "with --prefix, the first revision to list");
+
+const COMPACTED_MEANWHILE: &str =
+    "the history was compacted while it was read; run the command again";
 
 /// How often progress is requested. A server ignores the request while the watch catches up.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -23,13 +31,16 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 pub fn spec() -> Spec {
     Spec {
         name: "history",
-        arguments: "<key>",
-        summary: "Shows a key's revisions since the last compaction",
+        arguments: "[options] <key>",
+        summary: "Shows how a key or a prefix changed since the last compaction",
         details: "\
 Shows a key's revisions since the last compaction, oldest first: creations, updates and deletions.
 An update of a text value is shown as a diff, and a binary value in hexadecimal. Long values are
 cut, and control characters are escaped; -w json has the complete values. The server searches its
-whole history, so there is no timeout for that unless --command-timeout is given.",
+whole history, so there is no timeout for that unless --command-timeout is given.
+
+With --prefix, each change of a key with that prefix is one line. `revert` undoes changes.",
+        flags: flags![PREFIX, REV],
         ..Spec::default()
     }
 }
@@ -41,6 +52,12 @@ whole history, so there is no timeout for that unless --command-timeout is given
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("history command needs one argument as key"));
+    }
+    if context.arguments.get(PREFIX) {
+        return prefix::run(context).await;
+    }
+    if context.arguments.changed(REV) {
+        return Err(Failure::arguments("--rev needs --prefix"));
     }
     let key = context.positional(0);
     let mut printer = Printer::new(&key, context.is_json()?, context.globals.hex);
@@ -87,10 +104,7 @@ async fn replay(
         };
         match error.compact_revision() {
             Some(revision) if revision > start && printer.last_revision() == 0 => start = revision,
-            _ => {
-                let message = "the history was compacted while it was read; run the command again";
-                return Err(Failure::new(ERROR, message));
-            }
+            _ => return Err(Failure::new(ERROR, COMPACTED_MEANWHILE)),
         }
     }
 }
@@ -124,17 +138,25 @@ async fn replay_from(
         if end.is_reached(reached) {
             return Ok(Ok(()));
         }
-        let response = loop {
-            match tokio::time::timeout(PROGRESS_INTERVAL, watch.try_next()).await {
-                Ok(response) => break response?.ok_or(client::Error::WatchLost)?,
-                // The last event of an existing key is known, so only a missing one needs this.
-                Err(_) if end.last_put.is_none() => watch.request_progress(),
-                Err(_) => {}
-            }
-        };
+        // The last event of an existing key is known, so only a missing one needs progress.
+        let response = next_response(&mut watch, end.last_put.is_none()).await?;
         if response.events.is_empty() {
             reached = reached.max(response.header.unwrap_or_default().revision);
         }
         events = response.events;
+    }
+}
+
+/// Waits for events or, if `needs_progress`, for the revision up to which all have been sent.
+async fn next_response(
+    watch: &mut WatchStream,
+    needs_progress: bool,
+) -> Result<WatchResponse, client::Error> {
+    loop {
+        match tokio::time::timeout(PROGRESS_INTERVAL, watch.try_next()).await {
+            Ok(response) => return response?.ok_or(client::Error::WatchLost),
+            Err(_) if needs_progress => watch.request_progress(),
+            Err(_) => {}
+        }
     }
 }

@@ -50,7 +50,7 @@ impl Printer {
             None => self.head(),
             Some(_) => if self.is_json { "," } else { "\n" }.to_owned(),
         };
-        let body = if self.is_json { json(kind, &kv) } else { self.text(kind, &kv) };
+        let body = if self.is_json { json(kind, &kv).finish() } else { self.text(kind, &kv) };
         self.previous = Some((kind, kv));
         write_out((separator + &body).as_bytes())
     }
@@ -70,16 +70,7 @@ impl Printer {
     }
 
     fn head(&self) -> String {
-        match (self.is_json, self.compact_revision) {
-            (true, compacted) => {
-                let key = base64(&self.key);
-                format!("{{\"key\":{key},\"compact_revision\":{compacted},\"revisions\":[")
-            }
-            (false, 0) => String::new(),
-            (false, compacted) => {
-                format!("The history before revision {compacted} is compacted.\n\n")
-            }
-        }
+        head("key", &self.key, self.compact_revision, self.is_json)
     }
 
     fn text(&self, kind: EventType, kv: &KeyValue) -> String {
@@ -113,7 +104,20 @@ impl Printer {
     }
 }
 
-fn action(kind: EventType, kv: &KeyValue) -> &'static str {
+/// The output before the first event. `field` is the JSON name of `key`.
+pub fn head(field: &str, key: &[u8], compact_revision: i64, is_json: bool) -> String {
+    match (is_json, compact_revision) {
+        (true, compacted) => {
+            let key = base64(key);
+            format!("{{\"{field}\":{key},\"compact_revision\":{compacted},\"revisions\":[")
+        }
+        (false, 0) => String::new(),
+        (false, compacted) => format!("The history before revision {compacted} is compacted.\n\n"),
+    }
+}
+
+/// `created`, `updated` or `deleted`.
+pub fn action(kind: EventType, kv: &KeyValue) -> &'static str {
     match kind {
         EventType::Delete => "deleted",
         EventType::Put if kv.version == 1 => "created",
@@ -141,14 +145,15 @@ fn diff(old: &str, new: &str) -> Vec<String> {
     lines.chain((omitted > 0).then(|| format!("({} more lines)", count(omitted)))).collect()
 }
 
-fn json(kind: EventType, kv: &KeyValue) -> String {
+/// The fields of an event, without its key.
+pub fn json(kind: EventType, kv: &KeyValue) -> Object {
     let object = Object::new().always("revision", kv.mod_revision);
     let object = object.always("action", string(action(kind, kv)));
     if kind == EventType::Delete {
-        return object.finish();
+        return object;
     }
     let object = object.always("create_revision", kv.create_revision).always("version", kv.version);
-    object.number("lease", kv.lease).always("value", base64(&kv.value)).finish()
+    object.number("lease", kv.lease).always("value", base64(&kv.value))
 }
 
 #[cfg(test)]

@@ -1,0 +1,149 @@
+//! The output of `revert`: a line for each change, written after its batch, and the totals.
+
+use cli::failure::{ERROR, Failure};
+use cli::{errln, write_out};
+use display::count;
+
+use super::diff::{Action, Change, Outcome};
+use crate::print::json::{Object, base64, string};
+use crate::print::key_line;
+
+/// Prints and counts the changes.
+#[derive(Default)]
+pub struct Report {
+    /// The revision at which the current keys were read.
+    revision: i64,
+    is_dry_run: bool,
+    is_json: bool,
+    created: u64,
+    updated: u64,
+    deleted: u64,
+    skipped: u64,
+    /// The skipped keys that make the command fail.
+    conflicts: u64,
+    too_large: u64,
+}
+
+impl Report {
+    /// Starts the output.
+    ///
+    /// # Errors
+    /// If the write fails.
+    pub fn start(
+        to_revision: i64,
+        revision: i64,
+        is_dry_run: bool,
+        is_json: bool,
+    ) -> Result<Self, Failure> {
+        if is_json {
+            let revisions = format!(r#""to_revision":{to_revision},"revision":{revision}"#);
+            write_out(format!(r#"{{{revisions},"dry_run":{is_dry_run},"changes":["#).as_bytes())?;
+        }
+        Ok(Self { revision, is_dry_run, is_json, ..Self::default() })
+    }
+
+    /// Prints the changes that have an outcome.
+    ///
+    /// # Errors
+    /// If the write fails.
+    pub fn changes(&mut self, changes: &[Change]) -> Result<(), Failure> {
+        let mut out = String::new();
+        for change in changes {
+            let Some(outcome) = change.outcome else { continue };
+            if self.is_json && self.accepted() + self.skipped > 0 {
+                out.push(',');
+            }
+            out += &if self.is_json { json(change, outcome) } else { text(change, outcome) };
+            *match (outcome, change.action) {
+                (Outcome::Accepted, Action::Create) => &mut self.created,
+                (Outcome::Accepted, Action::Update) => &mut self.updated,
+                (Outcome::Accepted, Action::Delete) => &mut self.deleted,
+                _ => &mut self.skipped,
+            } += 1;
+            self.conflicts += u64::from(outcome == Outcome::Conflict);
+            self.too_large += u64::from(outcome == Outcome::TooLarge);
+        }
+        write_out(out.as_bytes())
+    }
+
+    /// Prints the totals, also after a failure, and returns the command's result.
+    ///
+    /// # Errors
+    /// That of `outcome`, or else if a key was skipped for a conflict or for its size.
+    pub fn finish(self, outcome: Result<(), Failure>) -> Result<(), Failure> {
+        let is_complete = outcome.is_ok();
+        let totals = match self.is_json {
+            true => self.json_totals(is_complete),
+            false => self.text_totals(is_complete),
+        };
+        let printed = write_out(totals.as_bytes());
+        if !is_complete && !self.is_dry_run {
+            errln!("The revert is incomplete. Run the command again to continue it.");
+        }
+        outcome.and(printed)?;
+        let problems = [
+            (self.conflicts, "that another client wrote meanwhile; a new run would overwrite them"),
+            (self.too_large, "that exceed --max-request-bytes, of etcdctl or of the server"),
+        ];
+        let problems: Vec<String> = (problems.iter().filter(|(keys, _)| *keys > 0))
+            .map(|(keys, reason)| format!("skipped keys ({}) {reason}", count(*keys)))
+            .collect();
+        if problems.is_empty() { Ok(()) } else { Err(Failure::new(ERROR, problems.join("; "))) }
+    }
+
+    const fn accepted(&self) -> u64 {
+        self.created + self.updated + self.deleted
+    }
+
+    fn json_totals(&self, is_complete: bool) -> String {
+        let Self { created, updated, deleted, skipped, .. } = self;
+        let accepted = format!(r#""created":{created},"updated":{updated},"deleted":{deleted}"#);
+        format!("],{accepted},\"skipped\":{skipped},\"complete\":{is_complete}}}\n")
+    }
+
+    fn text_totals(&self, is_complete: bool) -> String {
+        if self.accepted() + self.skipped == 0 {
+            return if is_complete { "Nothing to revert.\n" } else { "" }.to_owned();
+        }
+        let [created, updated, deleted, skipped] =
+            [self.created, self.updated, self.deleted, self.skipped].map(count);
+        if self.is_dry_run {
+            let totals = format!("create {created}, update {updated}, delete {deleted}");
+            return format!("\nWould {totals}, skip {skipped}. Add --yes to write the changes.\n");
+        }
+        let totals = format!("Created {created}, updated {updated}, deleted {deleted}");
+        let before = format!("The state before is at revision {}.", self.revision);
+        format!("\n{totals}, skipped {skipped}. {before}\n")
+    }
+}
+
+const fn verb(action: Action) -> &'static str {
+    match action {
+        Action::Create => "create",
+        Action::Update => "update",
+        Action::Delete => "delete",
+    }
+}
+
+fn text(change: &Change, outcome: Outcome) -> String {
+    let key = key_line(&change.key);
+    let reason = match outcome {
+        Outcome::Accepted => return format!("{} {key}\n", verb(change.action)),
+        Outcome::LeaseNotFound => format!("lease {:016x} has expired or was revoked", change.lease),
+        Outcome::Conflict => "another client wrote it meanwhile".to_owned(),
+        Outcome::TooLarge => "the request is too large".to_owned(),
+    };
+    format!("skip   {key}: {reason}\n")
+}
+
+fn json(change: &Change, outcome: Outcome) -> String {
+    let skipped = match outcome {
+        Outcome::Accepted => "",
+        Outcome::LeaseNotFound => "lease_not_found",
+        Outcome::Conflict => "conflict",
+        Outcome::TooLarge => "too_large",
+    };
+    let object = Object::new().always("key", base64(&change.key));
+    let object = object.always("action", string(verb(change.action)));
+    object.number("lease", change.lease).text("skipped", skipped).finish()
+}

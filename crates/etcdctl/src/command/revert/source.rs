@@ -1,0 +1,131 @@
+//! The keys of a range at one revision, in order, and the errors of reading them.
+
+use cli::failure::{BAD_CONNECTION, ERROR, Failure};
+use client::{Client, EtcdError, StreamExt};
+use proto::etcdserverpb::RangeRequest;
+use proto::mvccpb::KeyValue;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::context::{Context, Dialer};
+use crate::pages::Pages;
+
+/// A cursor over a range.
+pub struct Source<'a> {
+    context: &'a Context,
+    client: Arc<Client>,
+    /// The client is that of `--from-endpoints`.
+    is_restored: bool,
+    /// The revision 0 stands for the newest, and is replaced when the first page arrives.
+    range: RangeRequest,
+    pages: Pages,
+    /// The rest of the current page.
+    kvs: VecDeque<KeyValue>,
+}
+
+impl<'a> Source<'a> {
+    /// Reads from the cluster that is reverted.
+    pub fn new(context: &'a Context, client: Arc<Client>, range: RangeRequest) -> Self {
+        let pages = Pages::new(range.clone());
+        Self { context, client, is_restored: false, range, pages, kvs: VecDeque::new() }
+    }
+
+    /// Reads from other `endpoints`, with the user and the certificates of `dialer`.
+    ///
+    /// # Errors
+    /// If authentication fails.
+    pub async fn restored(
+        context: &'a Context,
+        mut dialer: Dialer,
+        endpoints: Vec<String>,
+        range: RangeRequest,
+    ) -> Result<Self, Failure> {
+        dialer.config.endpoints.clone_from(&endpoints);
+        let client = dialer.client().await;
+        let client = client
+            .map_err(|error| restored_failure(context, BAD_CONNECTION, &endpoints, &error))?;
+        Ok(Self { is_restored: true, ..Self::new(context, Arc::new(client), range) })
+    }
+
+    /// The revision that is read. Known after the first [`peek`](Self::peek).
+    pub const fn revision(&self) -> i64 {
+        self.range.revision
+    }
+
+    /// Returns the next key without consuming it; `None` after the last.
+    ///
+    /// # Errors
+    /// If a page cannot be read.
+    pub async fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
+        while self.kvs.is_empty() {
+            let page = Box::pin(self.pages.next(self.context, &self.client));
+            let page = match self.context.timed(page).await {
+                Ok(Some(page)) => page,
+                Ok(None) => break,
+                Err(error) => return Err(Box::pin(self.failure(error)).await),
+            };
+            if self.range.revision == 0 {
+                self.range.revision = page.header.unwrap_or_default().revision;
+            }
+            self.kvs = page.kvs.into();
+        }
+        Ok(self.kvs.front())
+    }
+
+    /// Consumes the key that [`peek`](Self::peek) returned.
+    pub fn pop(&mut self) -> Option<KeyValue> {
+        self.kvs.pop_front()
+    }
+
+    /// Adds the nearest readable revision to an error about the revision.
+    async fn failure(&self, error: client::Error) -> Failure {
+        let revision = self.range.revision;
+        let cluster = if self.is_restored { "--from-endpoints" } else { "the cluster" };
+        let message = match error.known() {
+            Some(EtcdError::Compacted) => {
+                let oldest = self.compact_revision().await;
+                let oldest = oldest.map(|oldest| format!("; its oldest revision is {oldest}"));
+                let advice = match self.is_restored {
+                    true => "",
+                    false => ". For an older one, restore a backup and give --from-endpoints",
+                };
+                let oldest = oldest.unwrap_or_default();
+                format!("{cluster} has compacted revision {revision}{oldest}{advice}")
+            }
+            Some(EtcdError::FutureRev) => {
+                let newest = self.newest_revision().await;
+                let newest = newest.map(|newest| format!("; its newest revision is {newest}"));
+                format!("{cluster} has no revision {revision}{}", newest.unwrap_or_default())
+            }
+            _ if self.is_restored => {
+                return restored_failure(self.context, ERROR, self.client.endpoints(), &error);
+            }
+            _ => return error.into(),
+        };
+        Failure::new(ERROR, message)
+    }
+
+    /// Only the cancellation of a watch reports the compact revision.
+    async fn compact_revision(&self) -> Option<i64> {
+        let watch = self.client.watch(&self.range.key[..]).start_revision(1);
+        let response = self.context.timed(async { watch.await?.try_next().await }).await;
+        response.err()?.compact_revision()
+    }
+
+    async fn newest_revision(&self) -> Option<i64> {
+        let response = self.context.timed(self.client.get(&self.range.key[..]).into_future()).await;
+        Some(response.ok()?.header?.revision)
+    }
+}
+
+/// Names `--from-endpoints` in the message, and has them probed instead of `--endpoints`.
+fn restored_failure(
+    context: &Context,
+    code: u8,
+    endpoints: &[String],
+    error: &client::Error,
+) -> Failure {
+    endpoints.iter().for_each(|endpoint| context.note_failure(endpoint, error));
+    let endpoints = display::name(endpoints.join(","));
+    Failure::new(code, format!("failed to read from --from-endpoints={endpoints}: {error}"))
+}
