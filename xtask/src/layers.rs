@@ -35,7 +35,7 @@ const LAYERS: [&[&str]; 10] = [
         "v2http",
         "v2proxy",
     ],
-    &["discovery", "grpc-proxy", "tcp-proxy", "console"],
+    &["discovery", "grpc-proxy", "tcp-proxy", "console", "join"],
     &["server"],
     &["oxetcd", "etcd", "etcdctl", "etcdutl", "benchmark"],
 ];

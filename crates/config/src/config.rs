@@ -158,6 +158,8 @@ declare_config! {
         initial_cluster: String = discovery::initial_cluster(settings),
         /// If set, it provides the initial cluster, and `initial_cluster` is empty.
         discovery: Option<Discovery> = Discovery::from_settings(settings),
+        /// If set, a member without a WAL adds itself to a cluster.
+        join: Option<crate::Join> = crate::Join::from_settings(settings),
         /// The settings for running as a v2 proxy instead of a member.
         proxy: Proxy = Proxy::from_settings(settings),
         /// The most learners that the cluster may have.

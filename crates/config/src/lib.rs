@@ -20,6 +20,7 @@ mod file;
 mod flag;
 mod gates;
 mod help;
+mod join;
 mod logging;
 mod notice;
 mod pacing;
@@ -39,6 +40,7 @@ pub use config::{
 pub use discovery::{Discovery, Password, V3Discovery, redact_arguments, redact_url};
 pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
+pub use join::Join;
 pub use logging::{LogOutput, Logging};
 pub use notice::Notice;
 pub use pacing::{Batching, CheckIntervals};

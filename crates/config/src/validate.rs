@@ -36,6 +36,7 @@ pub fn check(
     let logging = Logging::from_settings(settings)?;
     check_urls(settings, notices)?;
     discovery::check(settings, notices)?;
+    crate::join::check(settings)?;
     check_times(settings)?;
     // The default advertised URLs do not apply once the client listeners are set. A proxy
     // advertises nothing.

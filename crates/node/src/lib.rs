@@ -65,7 +65,7 @@ pub use maintenance::MaintenanceService;
 pub use member::{Member, open, start};
 pub use metrics::{Metrics, ReadKind, Requests, Sent, Slow, Storage, Store, Watches};
 pub use options::{
-    Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
+    Admission, Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
     SCRUB_INTERVAL, Settings, WatchLimits,
 };
 pub use passwords::PasswordService;

@@ -36,6 +36,12 @@ impl From<discovery::Error> for Error {
     }
 }
 
+impl From<join::Error> for Error {
+    fn from(error: join::Error) -> Self {
+        Self::Fatal(error.to_string())
+    }
+}
+
 impl From<tls::Error> for Error {
     fn from(error: tls::Error) -> Self {
         Self::Start(error.to_string())

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners, unless_stopped};
-use crate::peers::PeerService;
+use crate::peers::StartingPeers;
 use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
@@ -78,15 +78,16 @@ impl Instance {
         // Start the member.
         let connector = Arc::new(security.peer_connector(config));
         let is_first_start = member::is_first_start(config, &**disk);
-        let (member, transport) = tokio::select! {
-            biased;
-            started = member::start(config, disk, connector, &registry, peer_runtime) => started?,
-            // New members query each other before they serve. Left in the backlog, each query
-            // would wait for its timeout.
-            never = peers.refuse_connections(), if is_first_start => match never {},
-        };
-        let node = member.node().clone();
         let deployment = Deployment::new(config, disk, &clients, &peers, &metrics, &security);
+        let joiner = crate::joining::joiner(config, disk)?;
+        let (close_others, others_closed) = watch::channel(false);
+        let mut peers =
+            StartingPeers::new(config, peers, joiner.clone(), others_closed.clone(), peer_runtime);
+        let start =
+            member::start(config, disk, connector, &registry, peer_runtime, joiner.as_deref());
+        let (member, transport) =
+            peers.during(Box::pin(start), is_first_start, &clients, &metrics).await?;
+        let node = member.node().clone();
         let api = api::Server::new(node.clone(), member::api_settings(config));
         let ready = Arc::new(SetOnce::new());
         let api = Arc::new(api.with_deployment(deployment).starting_until(Arc::clone(&ready)));
@@ -95,14 +96,10 @@ impl Instance {
         let optional = OptionalHandlers { v2, console, tracer: tracer.clone() };
         let cert_auth = security.common_names_are_users();
         let routes = Routes::new(config, environment, &node, &api, optional, cert_auth, &registry);
-        let (close_others, others_closed) = watch::channel(false);
         let limits = listeners::limits(config);
 
         // Serve peers.
-        let mut other_tasks = JoinSet::new();
-        let service = PeerService::new(node.clone(), transport);
-        let serve_peers = peers.serve_peers(service, limits.clone(), others_closed.clone());
-        other_tasks.spawn_on(serve_peers, peer_runtime);
+        let mut other_tasks = peers.serve(node.clone(), transport);
 
         // Serve clients and metrics.
         let mut client_tasks = JoinSet::new();
@@ -110,6 +107,7 @@ impl Instance {
         let drain_timeout = config.request_timeout();
         let client_limits = Limits { drain_timeout, ready: Some(ready.clone()), ..limits.clone() };
         let serve = clients.serve(routes.clone(), client_limits, clients_closed.clone());
+        client_tasks.spawn(crate::joining::promote(joiner, node.clone(), clients_closed.clone()));
         client_tasks.spawn(serve_clients(node, serve, Arc::clone(&ready), clients_closed));
         other_tasks.spawn(metrics.serve_metrics(routes, limits, others_closed));
 

@@ -25,6 +25,7 @@ mod gateway_metrics;
 mod handle;
 mod http2_debug;
 mod instance;
+mod joining;
 mod listeners;
 mod member;
 mod memory;

@@ -171,6 +171,12 @@ impl ClientListeners {
         self.grpc.0.iter().chain(&self.http.0)
     }
 
+    /// Closes each connection as it arrives, here and on `metrics`, until the future is dropped.
+    pub async fn refuse_connections(&self, metrics: &Listeners) -> Infallible {
+        join_all([&self.grpc, &self.http, metrics].map(Listeners::refuse_connections)).await;
+        std::future::pending().await
+    }
+
     /// Serves clients until `stop` turns true.
     pub async fn serve(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
         let permits = u32::try_from(self.connections_max).unwrap_or(u32::MAX);

@@ -36,6 +36,7 @@ pub async fn start(
     connector: Arc<dyn peer::Connector>,
     registry: &Registry,
     peer_runtime: &Handle,
+    joiner: Option<&join::Joiner>,
 ) -> Result<(Member, Transport), Error> {
     startup_log::log(config, &**disk);
     let mut options = options(config);
@@ -50,6 +51,9 @@ pub async fn start(
         PeerNetwork::new(config, snapshots, clock.clone(), connector, registry, peer_runtime);
     let network = Arc::new(network);
     let as_trait: Arc<dyn Network> = network.clone();
+    if let Some(joiner) = joiner {
+        crate::joining::prepare(joiner, disk, &as_trait, &mut options).await?;
+    }
     let mut started = node::open(disk.clone(), clock.clone(), &as_trait, registry, &options).await;
     // An empty WAL is left by an interrupted first start, which has not stored the cluster.
     let has_empty_wal = matches!(started, Err(node::Error::OtherBeginning { .. }));
@@ -62,6 +66,10 @@ pub async fn start(
             tracing::error!(%error, "bootstrap failed");
         }
     })?;
+    if let Some(Err(error)) = joiner.map(join::Joiner::started) {
+        tokio::task::block_in_place(|| member.stop());
+        return Err(error.into());
+    }
     let transport = network.attach(member.node());
     if let Some(threshold) = config.bootstrap_defrag
         && let Err(error) = defragment_at_bootstrap(member.node(), threshold).await
@@ -153,6 +161,8 @@ fn options(config: &Config) -> Options {
             ClusterState::New => node::ClusterState::New,
             ClusterState::Existing => node::ClusterState::Existing,
         },
+        // `start` sets it.
+        admission: None,
         client_urls: config.advertise_client_urls.iter().map(ToString::to_string).collect(),
         tick: config.heartbeat,
         election_ticks: u32::try_from(config.election_ticks()).unwrap_or(u32::MAX),

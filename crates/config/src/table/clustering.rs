@@ -24,5 +24,12 @@ pub const FLAGS: &[Flag] = &[
     flag("discovery-token", Kind::Text, "", Status::Supported, "Cluster token for v3 discovery"),
     flag("discovery-user", Kind::Text, "", Status::Supported, "User[:password] for v3 discovery"),
     flag("initial-cluster", Kind::Text, "default=http://localhost:2380", Status::Supported, "Initial members for bootstrap, as name=peerURL pairs"),
+    flag("join", Kind::Urls, "", Status::Supported, "Client URLs of a cluster that this member adds itself to if it has no data (oxetcd only)"),
+    flag("join-as-learner", Kind::Bool, "false", Status::Supported, "Stay a learner after --join"),
+    flag("join-cacert", Kind::Text, "", Status::Supported, "CA for the URLs of --join"),
+    flag("join-cert", Kind::Text, "", Status::Supported, "Client certificate for --join"),
+    flag("join-key", Kind::Text, "", Status::Supported, "Client key for --join"),
+    flag("join-password-file", Kind::Text, "", Status::Supported, "File with the password of --join-user"),
+    flag("join-user", Kind::Text, "", Status::Supported, "User with the root role for --join"),
     flag("max-learners", Kind::Int, "1", Status::Supported, "Maximum number of learners in the cluster"),
 ];

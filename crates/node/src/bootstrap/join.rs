@@ -14,6 +14,7 @@ use super::{data_loss, resolve};
 use crate::cluster::old_members;
 use crate::environment::Env;
 use crate::error::Error;
+use crate::options::Admission;
 use crate::peer_api::{self, MEMBERS, Network};
 
 /// How long a joining member waits for each URL, at the default election timeout.
@@ -24,10 +25,13 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn join_existing_cluster(
     env: &Env,
     flags: &InitialFlags<'_>,
+    admission: Option<Admission>,
 ) -> Result<BootstrapPlan, Error> {
     let network = &*env.network;
-    flags.initial.verify_join(flags.name)?;
-    let (cluster_id, member_id, existing) = find_self(env, flags).await?;
+    let (cluster_id, member_id, existing) = match admission {
+        Some(Admission { cluster, member, members }) => (cluster, member, members),
+        None => find_self(env, flags).await?,
+    };
     let timeout = flags.settings.peer_timeout();
     if data_loss::is_known_to_peers(network, member_id, &existing, timeout).await {
         return Err(Error::LostData { member: member_id });
@@ -53,6 +57,7 @@ async fn find_self(
     env: &Env,
     flags: &InitialFlags<'_>,
 ) -> Result<(ClusterId, MemberId, Vec<Member>), Error> {
+    flags.initial.verify_join(flags.name)?;
     let named = flags.initial.members(flags.token)?;
     let (cluster_id, existing) = fetch_members(&*env.network, &named, flags).await?;
     let assign = |resolve: Resolve<'_>| assign_ids(named.clone(), &existing, resolve);

@@ -12,6 +12,18 @@ use proto::version::{self, Version};
 
 use crate::data_dir::Paths;
 
+/// The response to a member's own `MemberAdd`. A lagging peer could still list the member that had
+/// the same peer URLs before, so the ID must not be looked up by URL.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Admission {
+    /// The cluster's ID.
+    pub cluster: types::ClusterId,
+    /// The local member's ID.
+    pub member: types::MemberId,
+    /// All members, including the local one.
+    pub members: Vec<membership::Member>,
+}
+
 /// The configuration of a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
@@ -27,6 +39,8 @@ pub struct Options {
     pub initial_cluster_token: String,
     /// `--initial-cluster-state`.
     pub cluster_state: ClusterState,
+    /// With [`ClusterState::Existing`], replaces `initial_cluster` and the query of its peers.
+    pub admission: Option<Admission>,
     /// `--advertise-client-urls`.
     pub client_urls: Vec<String>,
     /// `--heartbeat-interval`.
@@ -94,6 +108,7 @@ impl Default for Options {
             initial_cluster: "default=http://localhost:2380".to_owned(),
             peer_urls: vec!["http://localhost:2380".parse().expect("a valid URL")],
             initial_cluster_token: "etcd-cluster".to_owned(),
+            admission: None,
             cluster_state: ClusterState::New,
             client_urls: vec!["http://localhost:2379".to_owned()],
             tick: Duration::from_millis(100),

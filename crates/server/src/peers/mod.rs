@@ -5,7 +5,9 @@ mod local_address;
 mod network;
 mod repair_access;
 mod service;
+mod start;
 
 pub use local_address::local_address;
 pub use network::PeerNetwork;
 pub use service::PeerService;
+pub use start::StartingPeers;

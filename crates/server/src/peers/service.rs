@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full, Limited};
 use httpd::{Connection, RequestBody};
+use join::Joiner;
 use node::Node;
 use node::peer_api;
 use node::peer_api::{Method, PeerRequest, PeerResponse};
@@ -35,8 +37,9 @@ type Reply = Response<PeerBody>;
 /// Serves requests from other members.
 #[derive(Clone)]
 pub struct PeerService {
-    node: Node,
-    transport: Transport,
+    /// Empty while the member waits to join.
+    member: Arc<OnceLock<(Node, Transport)>>,
+    joiner: Option<Arc<Joiner>>,
     /// The runtime for endpoints other than raft's, including lease renewals that other members
     /// forward.
     others: Handle,
@@ -47,8 +50,18 @@ impl PeerService {
     ///
     /// # Panics
     /// If called outside a runtime.
-    pub fn new(node: Node, transport: Transport) -> Self {
-        Self { node, transport, others: Handle::current() }
+    pub fn new(joiner: Option<Arc<Joiner>>) -> Self {
+        Self { member: Arc::default(), joiner, others: Handle::current() }
+    }
+
+    /// Serves the member's routes from now on, on open connections too.
+    pub fn attach(&self, node: Node, transport: Transport) {
+        let _ = self.member.set((node, transport));
+    }
+
+    /// Whether the member has `--join`.
+    pub const fn has_joiner(&self) -> bool {
+        self.joiner.is_some()
     }
 
     /// The service for one connection.
@@ -74,12 +87,25 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
             Ok(path) => path,
             Err(reply) => return Box::pin(ready(Ok(reply.map(PeerBody::Whole)))),
         };
+        let whole = |status, line: &str| ready(Ok(text(status, line).map(PeerBody::Whole)));
+        if path == join::REPORT_PATH
+            && parts.method == http::Method::GET
+            && let Some(report) = self.service.joiner.as_deref().and_then(Joiner::report)
+        {
+            return Box::pin(whole(StatusCode::OK, &report));
+        }
+        let Some((node, transport)) = self.service.member.get() else {
+            return Box::pin(whole(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "this member has not joined yet",
+            ));
+        };
         let request = Request::from_parts(parts, body);
         if path == "/raft" || path.starts_with("/raft/") {
-            let transport = self.service.transport.clone();
+            let transport = transport.clone();
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
-        let (node, connection) = (self.service.node.clone(), self.connection.clone());
+        let (node, connection) = (node.clone(), self.connection.clone());
         // A `JoinSet`, so that the task is aborted when the peer disconnects.
         let mut work = JoinSet::new();
         work.spawn_on(

@@ -8,6 +8,7 @@ mod downgrade;
 mod faults;
 mod golden;
 mod harness;
+mod join;
 mod load;
 mod manual;
 mod mixed;

@@ -1,0 +1,130 @@
+//! The `--join` flags: how a member without a WAL adds itself to a cluster.
+
+use std::path::PathBuf;
+
+use membership::{InitialCluster, Url};
+
+use crate::Error;
+use crate::discovery::Discovery;
+use crate::parse::DEFAULT_INITIAL_CLUSTER;
+use crate::settings::Settings;
+
+/// The flags that mean nothing without `--join`.
+const DEPENDENT: [&str; 5] =
+    ["join-cacert", "join-cert", "join-key", "join-user", "join-password-file"];
+
+/// The settings of `--join`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Join {
+    /// Client URLs of the cluster; at least one.
+    pub urls: Vec<Url>,
+    /// The member does not have itself promoted.
+    pub as_learner: bool,
+    /// The roots and the client certificate for `https` URLs.
+    pub tls: tls::Options,
+    /// The user to log in as, and the file with its password.
+    pub user: Option<(String, PathBuf)>,
+    /// Set if the member may bootstrap the cluster: `--initial-cluster` lists it and other members.
+    pub initial_cluster: Option<InitialCluster>,
+}
+
+impl Join {
+    pub(crate) fn from_settings(settings: Settings<'_>) -> Option<Self> {
+        let urls = settings.urls("join");
+        (!urls.is_empty()).then(|| Self {
+            urls,
+            as_learner: settings.bool("join-as-learner"),
+            tls: tls::Options {
+                cert_file: settings.path("join-cert"),
+                key_file: settings.path("join-key"),
+                trusted_ca_file: settings.path("join-cacert"),
+                ..tls::Options::default()
+            },
+            user: settings.path("join-password-file").map(|it| (settings.text("join-user"), it)),
+            initial_cluster: initial_cluster(settings).ok().flatten(),
+        })
+    }
+}
+
+/// `--initial-cluster`, if it is given for a new cluster and lists this member.
+fn initial_cluster(settings: Settings<'_>) -> Result<Option<InitialCluster>, Error> {
+    let text = settings.text("initial-cluster");
+    if text == DEFAULT_INITIAL_CLUSTER || settings.text("initial-cluster-state") == "existing" {
+        return Ok(None);
+    }
+    let invalid = |error| Error::Invalid(format!("error setting up initial cluster: {error}"));
+    let cluster: InitialCluster = text.parse().map_err(invalid)?;
+    Ok(cluster.urls.contains_key(settings.text("name").trim()).then_some(cluster))
+}
+
+/// Checks that the flags are complete, and that nothing else decides how the member starts.
+pub(crate) fn check(settings: Settings<'_>) -> Result<(), Error> {
+    let has = |name| !settings.text(name).is_empty();
+    let fault = if settings.urls("join").is_empty() {
+        let is_needed = settings.bool("join-as-learner") || DEPENDENT.into_iter().any(has);
+        is_needed.then_some("the --join-* flags need --join")
+    } else if Discovery::from_settings(settings).is_some() || settings.text("proxy") != "off" {
+        Some("--join cannot be combined with discovery or --proxy")
+    } else if settings.bool("socket-reuse-port") {
+        Some(
+            "--join cannot be combined with --socket-reuse-port: a running member could have the \
+             same peer port, and would be replaced",
+        )
+    } else if has("join-user") != has("join-password-file") {
+        Some("both --join-user and --join-password-file must be set")
+    } else if has("join-cert") != has("join-key") {
+        Some("both --join-cert and --join-key must be set")
+    } else {
+        match initial_cluster(settings)? {
+            Some(cluster) if cluster.urls.len() == 1 => Some(
+                "--join cannot be combined with an --initial-cluster of only this member, since no \
+                 peer could confirm that the cluster is new: drop --initial-cluster to join, or \
+                 --join to bootstrap",
+            ),
+            Some(_) if settings.bool("join-as-learner") => {
+                Some("a member of --initial-cluster is a voter, and cannot --join-as-learner")
+            }
+            _ => None,
+        }
+    };
+    fault.map_or(Ok(()), |fault| Err(Error::Invalid(fault.to_owned())))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::from_flags;
+
+    const JOIN: &str = "--join=http://a:2379";
+    const INITIAL: &str = "--initial-cluster=a=http://a:2380,b=http://b:2380";
+
+    #[test]
+    fn only_a_listed_member_of_a_new_cluster_may_bootstrap() {
+        let may_bootstrap = |flags: &[&str]| {
+            let join = from_flags([&[JOIN], flags].concat()).unwrap().join.unwrap();
+            join.initial_cluster.is_some()
+        };
+        assert!(may_bootstrap(&["--name=a", INITIAL]));
+        assert!(!may_bootstrap(&["--name=a", INITIAL, "--initial-cluster-state=existing"]));
+        assert!(!may_bootstrap(&["--name=c", INITIAL]));
+        assert!(!may_bootstrap(&["--name=a"]) && !may_bootstrap(&[]));
+    }
+
+    #[test]
+    fn incomplete_and_conflicting_flags_are_refused() {
+        let cases: [(&[&str], &str); 8] = [
+            (&["--join-as-learner"], "need --join"),
+            (&[JOIN, "--discovery-srv=a"], "discovery"),
+            (&[JOIN, "--socket-reuse-port"], "--socket-reuse-port"),
+            (&[JOIN, "--join-user=root"], "--join-password-file"),
+            (&[JOIN, "--join-key=k"], "--join-cert"),
+            (&[JOIN, "--name=a", "--initial-cluster=a=http://a:2380"], "only this member"),
+            (&[JOIN, "--name=a", INITIAL, "--join-as-learner"], "is a voter"),
+            (&[JOIN, "--initial-cluster=a"], "error setting up initial cluster"),
+        ];
+        for (flags, expected) in cases {
+            let error = from_flags(flags.to_vec()).unwrap_err().to_string();
+            assert!(error.contains(expected), "{flags:?}: {error}");
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! The decisions of a member without a WAL, without I/O.
+//!
+//! A bootstrap has two phases. Once all initial members report an empty directory, a member stores
+//! the roster of those directories, or copies a peer's. Once all have stored something, the
+//! directories in the roster bootstrap. A wiped directory is in no roster, so it can only join.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use membership::Member;
+use types::MemberId;
+
+use crate::record::{Record, Report};
+
+/// The local member, from its flags.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    pub process: u64,
+    pub name: String,
+    pub peer_urls: Vec<String>,
+    /// Set if the member may bootstrap.
+    pub initial: Option<Initial>,
+}
+
+/// `--initial-cluster`.
+#[derive(Clone, Debug)]
+pub struct Initial {
+    pub cluster: u64,
+    /// The initial members other than the local one; at least one.
+    pub others: Vec<Member>,
+}
+
+/// What the `--join` endpoints have shown.
+#[derive(Clone, Debug)]
+pub enum View {
+    /// No member responded, for this reason.
+    Silent(String),
+    /// A member responded, but could not do a linearizable read, for this reason.
+    NoQuorum(String),
+    /// The result of a linearizable read.
+    Members(Vec<Member>),
+}
+
+/// The response of a peer URL.
+#[derive(Clone, Debug)]
+pub enum Probe {
+    /// There was none, for this reason.
+    Silent(String),
+    /// A server without `--join`.
+    Other,
+    Report(Report),
+}
+
+/// One round of observations. The view must be older than the probes.
+#[derive(Clone, Debug)]
+pub struct Round {
+    pub view: View,
+    /// By peer URL, for the URLs of [`Identity::targets`].
+    pub probes: BTreeMap<String, Probe>,
+    /// The members that have responded at a client URL.
+    pub running: BTreeSet<MemberId>,
+}
+
+/// What to do next. All but `Bootstrap`, `Fail` and a successful `Add` lead to another round.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Step {
+    Wait(String),
+    Fail(String),
+    /// Store the record durably, and only then report it.
+    Store(Record),
+    Bootstrap,
+    Remove(MemberId),
+    /// Add the local member as a learner.
+    Add,
+}
+
+const NO_QUORUM_ADVICE: &str = "if the quorum is lost for good, run `etcdutl recover plan`";
+
+impl Identity {
+    /// The peer URLs to probe.
+    pub fn targets(&self, view: &View) -> BTreeSet<String> {
+        let initial = self.initial.iter().flat_map(|initial| &initial.others);
+        let mut urls: BTreeSet<_> = initial.flat_map(|other| &other.peer_urls).cloned().collect();
+        if let View::Members(members) = view {
+            urls.extend(members.iter().flat_map(|member| &member.peer_urls).cloned());
+            urls.extend(self.peer_urls.iter().cloned());
+        }
+        urls
+    }
+
+    /// Whether `member` has one of the local peer URLs.
+    pub fn shares_url(&self, member: &Member) -> bool {
+        member.peer_urls.iter().any(|url| self.peer_urls.contains(url))
+    }
+
+    /// The next step of a member that has `record` and no WAL.
+    pub fn decide(&self, record: &Record, round: &Round) -> Step {
+        let bootstrap = self.initial.as_ref().and_then(|it| bootstrap_step(it, record, round));
+        match (&round.view, bootstrap) {
+            (View::Members(members), Some(Step::Bootstrap)) if self.is_awaited(members) => {
+                Step::Bootstrap
+            }
+            (View::Members(members), _) => match self.join_step(members, round) {
+                // A change can leave the cluster without any initial member that knows of it.
+                Step::Add | Step::Remove(_) if *record != Record::Joining => {
+                    Step::Store(Record::Joining)
+                }
+                step => step,
+            },
+            (_, Some(step)) => step,
+            (View::Silent(cause), None) => Step::Wait(format!(
+                "no member of the cluster responds ({cause}); {NO_QUORUM_ADVICE}"
+            )),
+            (View::NoQuorum(cause), None) => {
+                Step::Wait(format!("the cluster has no quorum ({cause}); {NO_QUORUM_ADVICE}"))
+            }
+        }
+    }
+
+    /// Whether the cluster still lists the local member as an initial member that has not run.
+    fn is_awaited(&self, members: &[Member]) -> bool {
+        let is_own = |member: &&Member| member.attributes.name == self.name;
+        members.iter().find(is_own).is_some_and(|own| own.attributes.client_urls.is_empty())
+    }
+
+    fn join_step(&self, members: &[Member], round: &Round) -> Step {
+        if let Some(clash) = members.iter().find_map(|member| self.clash(member)) {
+            return Step::Fail(clash);
+        }
+        let former = members.iter().find(|member| self.shares_url(member));
+        if let Some(former) = former.filter(|former| round.running.contains(&former.id)) {
+            return Step::Fail(format!(
+                "member {} has this name and these peer URLs, and is running: stop it, or give \
+                 this member its own --name and --initial-advertise-peer-urls",
+                former.id
+            ));
+        }
+        let mut unconfirmed = None;
+        for url in &self.peer_urls {
+            match round.probe(url) {
+                Probe::Report(report) if report.process == self.process => {}
+                Probe::Silent(cause) => unconfirmed = Some((url, cause)),
+                Probe::Report(_) | Probe::Other => {
+                    return Step::Fail(format!(
+                        "another server is running at this member's peer URL {url}: stop it, or \
+                         correct --initial-advertise-peer-urls"
+                    ));
+                }
+            }
+        }
+        let others = members.iter().filter(|member| !self.shares_url(member));
+        if let Err(causes) = round.reaches_any(others.flat_map(|other| &other.peer_urls)) {
+            return Step::Wait(format!(
+                "no peer URL of the cluster responds ({causes}); check the network and the \
+                 --peer-* flags"
+            ));
+        }
+        match (former, unconfirmed) {
+            (None, None) => Step::Add,
+            // Otherwise the process that the URL does lead to could replace this one while it runs.
+            (None, Some((url, cause))) => Step::Wait(format!(
+                "this member does not reach itself at {url} ({cause}); check \
+                 --initial-advertise-peer-urls"
+            )),
+            (Some(former), None) => Step::Remove(former.id),
+            (Some(former), Some((url, cause))) => Step::Wait(format!(
+                "member {id} may still be running, since {url} does not lead to this process \
+                 ({cause}); if it is gone, run `etcdctl member remove {id}`",
+                id = former.id
+            )),
+        }
+    }
+
+    /// Describes a member that is neither unrelated to the local one nor its former self.
+    fn clash(&self, member: &Member) -> Option<String> {
+        let set = |urls: &[String]| urls.iter().cloned().collect::<BTreeSet<_>>();
+        let has_name = member.attributes.name == self.name;
+        let has_urls = set(&member.peer_urls) == set(&self.peer_urls);
+        // A member that was added but never ran has no name.
+        let is_former = has_urls && (has_name || !member.is_started());
+        if is_former || !(has_name || self.shares_url(member)) {
+            return None;
+        }
+        let flag = if has_name { "--name" } else { "--initial-advertise-peer-urls" };
+        Some(format!(
+            "the cluster has member {id} with the name {:?} and the peer URLs {}: give this member \
+             another {flag}, or run `etcdctl member remove {id}` if that member is gone",
+            member.attributes.name,
+            member.peer_urls.join(","),
+            id = member.id
+        ))
+    }
+}
+
+impl Round {
+    fn probe(&self, url: &str) -> Probe {
+        self.probes.get(url).cloned().unwrap_or_else(|| Probe::Silent("not probed".to_owned()))
+    }
+
+    /// The first response among `urls`, or why there is none.
+    fn reaches_any<'a>(&self, urls: impl Iterator<Item = &'a String>) -> Result<Probe, String> {
+        let mut causes = Vec::new();
+        for url in urls {
+            match self.probe(url) {
+                Probe::Silent(cause) => causes.push(format!("{url}: {cause}")),
+                response => return Ok(response),
+            }
+        }
+        Err(causes.join("; "))
+    }
+
+    /// The record of an initial member, or why it cannot confirm anything.
+    fn record_of(&self, initial: &Initial, member: &Member) -> Result<Record, String> {
+        let name = &member.attributes.name;
+        match self.reaches_any(member.peer_urls.iter()) {
+            Ok(Probe::Report(report))
+                if report.name == *name && report.initial_cluster == Some(initial.cluster) =>
+            {
+                Ok(report.record)
+            }
+            Ok(Probe::Report(_)) => Err(format!(
+                "{name:?} runs with another --name, --initial-cluster or --initial-cluster-token"
+            )),
+            Ok(_) => Err(format!("{name:?} runs without --join")),
+            Err(causes) => Err(format!("{name:?} does not respond ({causes})")),
+        }
+    }
+}
+
+/// The next step towards a bootstrap; `None` if this directory cannot take part in one.
+fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step> {
+    let (Record::Empty { directory } | Record::Agreed { directory, .. }) = *own else {
+        return None;
+    };
+    let (mut missing, mut rosters, mut empty) = (Vec::new(), Vec::new(), BTreeSet::new());
+    for other in &initial.others {
+        match round.record_of(initial, other) {
+            Ok(Record::Empty { directory }) => drop(empty.insert(directory)),
+            Ok(Record::Agreed { roster, .. }) => rosters.push(roster),
+            Ok(Record::Joining | Record::Joined { .. }) => {}
+            Err(cause) => missing.push(cause),
+        }
+    }
+    if rosters.iter().any(|roster| !roster.contains(&directory)) {
+        return Some(Step::Store(Record::Joining));
+    }
+    if !missing.is_empty() {
+        let missing = missing.join("; ");
+        let reason = format!("not all initial members confirm that the cluster is new: {missing}");
+        return Some(Step::Wait(reason));
+    }
+    let agree = |roster| Step::Store(Record::Agreed { directory, roster, has_run: false });
+    if let Record::Agreed { .. } = own {
+        let wait = || Step::Wait("not all initial members have agreed to bootstrap yet".to_owned());
+        return Some(if empty.is_empty() { Step::Bootstrap } else { wait() });
+    }
+    if let Some(roster) = rosters.into_iter().reduce(|one, other| &one & &other) {
+        return Some(agree(roster));
+    }
+    if empty.len() < initial.others.len() {
+        return None;
+    }
+    empty.insert(directory);
+    // While all initial members are empty, a member that responds was added to an earlier cluster.
+    let is_new = matches!(round.view, View::Silent(_));
+    Some(if is_new { agree(empty) } else { Step::Store(Record::Joining) })
+}

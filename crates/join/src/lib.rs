@@ -1,0 +1,30 @@
+//! `--join`: a member without a WAL adds itself to a cluster, replaces its former self there, or
+//! bootstraps the cluster together with the other initial members.
+//!
+//! `decide` is the core, without I/O. [`Joiner`] gathers its input in rounds, through `endpoints`
+//! and the peers' [`REPORT_PATH`], and carries out its steps. `record` is the state on disk, and
+//! `promote` makes the running learner a voter.
+//!
+//! Invariants:
+//! - A member ID is used by one data directory only. A joiner never adopts an existing entry.
+//! - A member is added or removed only after a linearizable read, and only by the process that its
+//!   peer URLs lead to.
+//! - A cluster is bootstrapped only after every initial member has stored that fact. So there is no
+//!   second cluster unless all of them lose their directories.
+//! - No file is removed.
+
+mod decide;
+mod endpoints;
+mod joiner;
+#[cfg(test)]
+mod model_test;
+mod promote;
+mod record;
+mod waiting;
+
+pub use joiner::{Joiner, REPORT_PATH};
+
+/// Why a member cannot join. The text says what to do.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("cannot join the cluster: {0}")]
+pub struct Error(String);

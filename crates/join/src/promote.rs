@@ -1,0 +1,60 @@
+//! Has the running local learner promoted.
+
+use client::EtcdError;
+use membership::Url;
+use node::Node;
+
+use crate::endpoints::{Endpoints, cause, denial};
+use crate::waiting::Waiting;
+
+/// Returns once the member is a voter. It keeps serving as a learner whatever fails here.
+pub async fn promote(endpoints: &Endpoints, node: &Node) {
+    // The member has then applied an entry that it proposed after its start.
+    node.ready().await;
+    if !node.is_learner() {
+        return;
+    }
+    let mut waiting = Waiting::default();
+    while node.is_learner() {
+        let reason = match Box::pin(attempt(endpoints, node)).await {
+            Ok(()) => "the promotion is not applied here yet".to_owned(),
+            Err(reason) => reason,
+        };
+        if node.is_learner() {
+            waiting.pause("waiting to be promoted", reason).await;
+        }
+    }
+    tracing::info!("local-member-id" = %node.ids().1, "joined the cluster as a voter");
+}
+
+async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
+    let (cluster, me) = (node.view().cluster.clone(), node.ids().1);
+    let name = cluster.member(me).map(|own| &own.attributes.name);
+    let mut others = cluster.members().filter(|member| member.id != me);
+    if let Some(twin) = others.find(|member| Some(&member.attributes.name) == name) {
+        return Err(format!(
+            "member {} joined with the same name: remove one of the two, and give it another --name",
+            twin.id
+        ));
+    }
+    // The leader comes first, because a follower cannot forward the user of a certificate.
+    let leader = cluster.members().find(|member| member.id == node.raft().leader);
+    let of_leader = leader.iter().flat_map(|leader| leader.attributes.client_urls.clone());
+    let given = endpoints.join.urls.iter().map(Url::to_string);
+    let urls: Vec<String> = of_leader.filter(|url| endpoints.may_use(url)).chain(given).collect();
+    let dialer = endpoints.dialer().map_err(|error| error.to_string())?;
+    let mut causes = Vec::new();
+    for url in urls {
+        let promoted = async {
+            dialer.status(&url).await?;
+            dialer.connect(&url).await?.member_promote(me).await
+        };
+        let Err(error) = Box::pin(promoted).await else { return Ok(()) };
+        if error.known() == Some(EtcdError::LearnerNotReady) {
+            return Err("this learner is still catching up".to_owned());
+        }
+        let text = denial(&error).map_or_else(|| cause(&error), |denial| denial.0);
+        causes.push(format!("{url}: {text}"));
+    }
+    Err(causes.join("; "))
+}

@@ -1,0 +1,93 @@
+//! The file `member/join`: how far this data directory has come (`docs/formats/side-files.md`).
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+
+use env::{Disk, OpenMode};
+use membership::Member;
+use node::Admission;
+use serde::{Deserialize, Serialize};
+use types::{ClusterId, MemberId};
+
+/// A longer file is corrupt.
+const BYTES_MAX: u64 = 1 << 20;
+
+/// The state of a data directory. It only moves down this list, or from `Joined` to `Joined`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Record {
+    /// Knows of no cluster. `directory` is random, so a wiped directory gets another one.
+    Empty { directory: u64 },
+    /// Has agreed that only the directories in `roster` may bootstrap the cluster.
+    Agreed { directory: u64, roster: BTreeSet<u64>, has_run: bool },
+    /// Never bootstraps.
+    Joining,
+    /// Never bootstraps, and was added as `member`. `members` is the JSON of the peer protocol.
+    Joined { cluster: u64, member: u64, members: String },
+}
+
+impl Record {
+    /// Reads the file, if there is one. A corrupt file counts as [`Self::Joining`], which permits
+    /// the least.
+    pub fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<Self>> {
+        if !disk.exists(path)? {
+            return Ok(None);
+        }
+        let file = disk.open(path, OpenMode::Read)?;
+        let mut text = vec![0; usize::try_from(file.len()?.min(BYTES_MAX)).unwrap_or(0)];
+        file.read_exact_at(&mut text, 0)?;
+        Ok(Some(serde_json::from_slice(&text).unwrap_or_else(|error| {
+            tracing::warn!(path = %path.display(), %error,
+                "the join record is corrupt; this member will not bootstrap a cluster");
+            Self::Joining
+        })))
+    }
+
+    /// Replaces the file atomically and durably.
+    pub fn store(&self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
+        let draft = path.with_extension("tmp");
+        let file = disk.open(&draft, OpenMode::Truncate)?;
+        file.write_at(&serde_json::to_vec(self)?, 0)?;
+        file.sync_all()?;
+        disk.rename(&draft, path)?;
+        path.parent().map_or(Ok(()), |parent| disk.sync_dir(parent))
+    }
+
+    /// The state of a directory that turns out to have no WAL. One that had a WAL has lost it.
+    pub fn without_wal(self) -> Self {
+        match self {
+            Self::Agreed { has_run: true, .. } | Self::Joined { .. } => Self::Joining,
+            other => other,
+        }
+    }
+
+    /// The state of a directory whose member is running.
+    pub fn with_wal(self) -> Self {
+        match self {
+            Self::Agreed { directory, roster, .. } => {
+                Self::Agreed { directory, roster, has_run: true }
+            }
+            Self::Empty { .. } => Self::Joining,
+            other => other,
+        }
+    }
+
+    /// What a start with a blank WAL needs to reach the cluster.
+    pub fn admission(&self) -> Option<Admission> {
+        let Self::Joined { cluster, member, members } = self else { return None };
+        let members = Member::list_from_json(members.as_bytes()).ok()?;
+        Some(Admission { cluster: ClusterId(*cluster), member: MemberId(*member), members })
+    }
+}
+
+/// What a member tells its peers.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Report {
+    /// Random for each start, so that a member can recognize itself.
+    pub process: u64,
+    pub name: String,
+    /// The ID of the cluster that its flags would bootstrap.
+    pub initial_cluster: Option<u64>,
+    pub record: Record,
+}

@@ -1,0 +1,86 @@
+//! The peer listeners while the member starts.
+
+use std::sync::Arc;
+
+use config::Config;
+use join::Joiner;
+use node::Node;
+use peer::Transport;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::PeerService;
+use crate::listeners::{self, ClientListeners, Listeners};
+
+/// Bound peer listeners, from before the member exists.
+pub struct StartingPeers {
+    /// `None` once they are served.
+    listeners: Option<Listeners>,
+    service: PeerService,
+    limits: httpd::Limits,
+    stop: watch::Receiver<bool>,
+    runtime: Handle,
+    tasks: JoinSet<()>,
+}
+
+impl StartingPeers {
+    /// The listeners will be served in `runtime` until `stop` turns true.
+    pub fn new(
+        config: &Config,
+        listeners: Listeners,
+        joiner: Option<Arc<Joiner>>,
+        stop: watch::Receiver<bool>,
+        runtime: &Handle,
+    ) -> Self {
+        Self {
+            listeners: Some(listeners),
+            service: PeerService::new(joiner),
+            limits: listeners::limits(config),
+            stop,
+            runtime: runtime.clone(),
+            tasks: JoinSet::new(),
+        }
+    }
+
+    /// Awaits the member's `start`. New members query each other before they serve, and a query
+    /// that is left in the backlog would wait for its timeout. So a first start closes each peer
+    /// connection. With `--join` it serves its report instead, and closes all other connections.
+    pub async fn during<T>(
+        &mut self,
+        start: impl Future<Output = T>,
+        is_first_start: bool,
+        clients: &ClientListeners,
+        metrics: &Listeners,
+    ) -> T {
+        if is_first_start && self.service.has_joiner() {
+            self.spawn();
+        }
+        let refuse = async {
+            match &self.listeners {
+                Some(peers) => peers.refuse_connections().await,
+                None => clients.refuse_connections(metrics).await,
+            }
+        };
+        tokio::select! {
+            biased;
+            started = start => started,
+            never = refuse, if is_first_start => match never {},
+        }
+    }
+
+    /// Serves all routes, in the returned tasks.
+    pub fn serve(mut self, node: Node, transport: Transport) -> JoinSet<()> {
+        self.service.attach(node, transport);
+        self.spawn();
+        self.tasks
+    }
+
+    fn spawn(&mut self) {
+        if let Some(listeners) = self.listeners.take() {
+            let (service, limits) = (self.service.clone(), self.limits.clone());
+            let serve = listeners.serve_peers(service, limits, self.stop.clone());
+            self.tasks.spawn_on(serve, &self.runtime);
+        }
+    }
+}
