@@ -36,8 +36,8 @@ pub fn spec() -> Spec {
                           peer addresses, client addresses, is learner.",
                 ..command("list", "", "Lists all members")
             },
-            command("promote", "<memberID>", "Promotes a learner to a voting member"),
-            command("remove", "<memberID>", "Removes a member"),
+            command("promote", "<memberID or name>", "Promotes a learner to a voting member"),
+            command("remove", "<memberID or name>", "Removes a member"),
             Spec {
                 flags: flags![PEER_URLS],
                 ..command("update", "<memberID> [options]", "Changes a member's peer addresses")
@@ -112,7 +112,7 @@ fn instructions(response: &MemberAddResponse, name: &str, urls: &str) -> String 
 }
 
 async fn remove(context: &Context) -> Result<(), Failure> {
-    let id = member_of(context)?;
+    let id = member_or_name(context).await?;
     let client = context.client().await?;
     let request = MemberRemoveRequest { id };
     let response = context.timed(client.send(Safety::Write, &request)).await?;
@@ -130,7 +130,7 @@ async fn update(context: &Context) -> Result<(), Failure> {
 }
 
 async fn promote(context: &Context) -> Result<(), Failure> {
-    let id = member_of(context)?;
+    let id = member_or_name(context).await?;
     let client = context.client().await?;
     let request = MemberPromoteRequest { id };
     let response = context.timed(client.send(Safety::Write, &request)).await?;
@@ -143,9 +143,19 @@ fn member_of(context: &Context) -> Result<u64, Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("member ID is not provided"));
     }
-    parse_uint(&context.arguments.argument(0), 16).map_err(|why| {
-        Failure::arguments(format_args!("bad member ID arg ({why}), expecting ID in Hex"))
-    })
+    parse_uint(&context.arguments.argument(0), 16).map_err(bad_id)
+}
+
+/// As [`member_of`], but the argument may be a name.
+async fn member_or_name(context: &Context) -> Result<u64, Failure> {
+    if context.count() != 1 {
+        return member_of(context);
+    }
+    crate::member_id::resolve(context, bad_id).await
+}
+
+fn bad_id(why: impl std::fmt::Display) -> Failure {
+    Failure::arguments(format_args!("bad member ID arg ({why}), expecting ID in Hex"))
 }
 
 fn peer_urls(context: &Context) -> Result<Vec<String>, Failure> {

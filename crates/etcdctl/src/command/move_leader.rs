@@ -3,7 +3,6 @@
 use cli::Spec;
 use cli::failure::Failure;
 use client::Safety;
-use go_format::strconv::parse_uint;
 use prost::Message;
 use proto::etcdserverpb::{MoveLeaderRequest, MoveLeaderResponse, StatusRequest};
 
@@ -15,7 +14,7 @@ use crate::print::{Hex, Output, Reply, header};
 pub fn spec() -> Spec {
     Spec {
         name: "move-leader",
-        arguments: "<transferee-member-id>",
+        arguments: "<transferee-member-id or name>",
         summary: "Transfers leadership to another member",
         ..Spec::default()
     }
@@ -29,7 +28,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments("move-leader command needs 1 argument"));
     }
-    let to = parse_uint(&context.arguments.argument(0), 16).map_err(Failure::arguments)?;
+    let to = crate::member_id::resolve(context, Failure::arguments).await?;
     for endpoint in &context.globals.endpoints {
         let client = context.client_of(vec![endpoint.clone()]).await?;
         let status = context.timed(client.send(Safety::Read, &StatusRequest {})).await?;

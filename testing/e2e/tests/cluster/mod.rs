@@ -11,6 +11,7 @@ mod harness;
 mod join;
 mod load;
 mod manual;
+mod member_names;
 mod mixed;
 mod peer_wire;
 mod swap;
