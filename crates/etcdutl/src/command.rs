@@ -25,6 +25,7 @@ fn root() -> Spec {
             hashkv::spec(),
             command("help", "[command]", "Shows the help for a command"),
             migrate::spec(),
+            crate::recover::spec(),
             Spec {
                 commands: vec![restore::spec(), status::spec()],
                 ..command("snapshot", "", "Inspects and restores backups")
@@ -58,6 +59,7 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
         ["defrag"] => defrag::run(&arguments),
         ["hashkv"] => hashkv::run(&arguments),
         ["migrate"] => migrate::run(&arguments),
+        ["recover", "plan"] => crate::recover::run(&arguments),
         ["snapshot", "restore"] => restore::run(&arguments),
         ["snapshot", "status"] => status::run(&arguments),
         ["version"] => {

@@ -19,6 +19,7 @@ mod live_keys;
 mod lock;
 mod migrate;
 mod progress;
+mod recover;
 mod report;
 mod restore;
 mod status;

@@ -1,0 +1,158 @@
+//! The commands of a recovery, as text for a POSIX shell.
+
+use std::net::IpAddr;
+
+use membership::{Member, Url};
+use proto::version;
+
+use super::survivor::Survivor;
+use crate::error::{Result, failure};
+
+/// More than the revisions that can be lost, so that no client sees a revision twice.
+const REVISION_BUMP: u64 = 1_000_000_000;
+
+/// A flag without its dashes, and its value; an empty one for a boolean flag.
+type Flag = (&'static str, String);
+
+/// The procedure that rebuilds the cluster from the first of `survivors`.
+pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String> {
+    let best = &survivors[0];
+    let has_run = |member: &&Member| !member.attributes.client_urls.is_empty();
+    let Some(own) = best.cluster.member(best.id).filter(has_run) else {
+        let dir = best.dir.display();
+        return Err(failure(format!(
+            "the member in {dir} was removed or never became ready; leave it out"
+        )));
+    };
+    let mut members: Vec<&Member> = best.cluster.members().filter(has_run).collect();
+    // A learner comes last, because it keeps other members from joining.
+    members.sort_by_key(|it| (it.id != own.id, it.is_learner, &it.attributes.name));
+    let client_urls = members.iter().flat_map(|member| member.attributes.client_urls.clone());
+    let join = client_urls.collect::<Vec<_>>().join(",");
+    let mut text = "Stop all members, and never start the old directories again. Run each command on its\n\
+        member's host, as the member's user. Add your TLS and tuning flags to `etcd`, and with TLS or\n\
+        authentication the --join-* flags. Each `etcd` command is safe to keep in a unit file.\n"
+        .to_owned();
+    let host = |member: &Member| best.name_of(member.id.get());
+    let restore = restore(best, own, may_lose_writes)?;
+    text.push_str(&format!("\n# On the host of {}, once:\n{restore}\n", host(own)));
+    for member in members {
+        let stays_learner = member.is_learner && member.id != own.id;
+        let mut flags = start_flags(member, new_dir(survivors, member)?, &join);
+        flags.extend(stays_learner.then(|| ("join-as-learner", String::new())));
+        // A restored cluster would otherwise move to the newest version.
+        let held = best.cluster.version().filter(|version| *version < version::V3_7);
+        flags.extend(held.map(|it| ("max-cluster-version", format!("3.{}", it.minor.max(5)))));
+        let when = if stays_learner { ", after the others have joined" } else { "" };
+        let command = command(&["etcd"], &flags)?;
+        text.push_str(&format!("\n# On the host of {}{when}:\n{command}\n", host(member)));
+    }
+    Ok(text)
+}
+
+fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<String> {
+    let name = &own.attributes.name;
+    let pairs: Vec<String> = own.peer_urls.iter().map(|url| format!("{name}={url}")).collect();
+    let mut flags = vec![
+        ("skip-hash-check", String::new()),
+        ("name", name.clone()),
+        ("data-dir", new_dir(std::slice::from_ref(best), own)?),
+        ("initial-advertise-peer-urls", own.peer_urls.join(",")),
+        ("initial-cluster", pairs.join(",")),
+        ("initial-cluster-token", format!("recovered-{}-{}", best.cluster_id, best.index)),
+    ];
+    if may_lose_writes {
+        flags.push(("bump-revision", REVISION_BUMP.to_string()));
+        flags.push(("mark-compacted", String::new()));
+    }
+    let database = format!("{}/member/snap/db", absolute(best)?);
+    command(&["etcdutl", "snapshot", "restore", &database], &flags)
+}
+
+fn start_flags(member: &Member, dir: String, join: &str) -> Vec<Flag> {
+    let (peer_urls, client_urls) = (&member.peer_urls, &member.attributes.client_urls);
+    vec![
+        ("name", member.attributes.name.clone()),
+        ("data-dir", dir),
+        ("listen-peer-urls", listen_urls(peer_urls)),
+        ("initial-advertise-peer-urls", peer_urls.join(",")),
+        ("listen-client-urls", listen_urls(client_urls)),
+        ("advertise-client-urls", client_urls.join(",")),
+        ("join", join.to_owned()),
+    ]
+}
+
+/// A listener needs an address, so a host name becomes all addresses.
+fn listen_urls(advertised: &[String]) -> String {
+    let listen = |text: &String| match text.parse::<Url>() {
+        Ok(url) if !url.is_unix() && !is_address(url.hostname()) => {
+            format!("{}://0.0.0.0:{}", url.scheme(), url.port())
+        }
+        _ => text.clone(),
+    };
+    let mut urls: Vec<String> = advertised.iter().map(listen).collect();
+    urls.sort();
+    urls.dedup();
+    urls.join(",")
+}
+
+fn is_address(host: &str) -> bool {
+    host == "localhost" || host.parse::<IpAddr>().is_ok()
+}
+
+/// A path beside the member's directory, if that is known. It is named after the old cluster, so a
+/// later recovery gets another one.
+fn new_dir(survivors: &[Survivor], member: &Member) -> Result<String> {
+    let old = match survivors.iter().find(|survivor| survivor.id == member.id) {
+        Some(survivor) => absolute(survivor)?,
+        None => format!("{}.etcd", member.attributes.name.replace('/', "_")),
+    };
+    Ok(format!("{old}.recovered-{:04x}", survivors[0].cluster_id.get() >> 48))
+}
+
+fn absolute(survivor: &Survivor) -> Result<String> {
+    let path = std::fs::canonicalize(&survivor.dir)?.into_os_string().into_string();
+    path.map_err(|path| failure(format!("the path {path:?} is not UTF-8")))
+}
+
+/// One flag per line.
+fn command(words: &[&str], flags: &[Flag]) -> Result<String> {
+    let words: Result<Vec<String>> = words.iter().map(|word| shell_word(word)).collect();
+    let mut lines = vec![words?.join(" ")];
+    for (name, value) in flags {
+        lines.push(match value.as_str() {
+            "" => format!("--{name}"),
+            value => format!("--{name}={}", shell_word(value)?),
+        });
+    }
+    Ok(lines.join(" \\\n  "))
+}
+
+/// Quotes a word. A name or URL comes from the data, so it must not reach a shell or a terminal as
+/// anything but text.
+fn shell_word(word: &str) -> Result<String> {
+    if word.chars().any(char::is_control) {
+        return Err(failure(format!("cannot print a command with {word:?}")));
+    }
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.,:/=@".contains(c);
+    let quoted = || format!("'{}'", word.replace('\'', r"'\''"));
+    Ok(if word.chars().all(is_plain) { word.to_owned() } else { quoted() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_stay_text_in_a_shell() {
+        assert_eq!(shell_word("http://a:1,b").ok().as_deref(), Some("http://a:1,b"));
+        assert_eq!(shell_word("a b'$(c)").ok().as_deref(), Some(r"'a b'\''$(c)'"));
+        assert!(shell_word("a\nb").is_err());
+    }
+
+    #[test]
+    fn host_names_are_not_listened_on() {
+        let urls = ["https://a.example:1", "https://b.example:1", "http://[::1]:2"];
+        assert_eq!(listen_urls(&urls.map(String::from)), "http://[::1]:2,https://0.0.0.0:1");
+    }
+}

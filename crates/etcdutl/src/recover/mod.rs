@@ -1,0 +1,121 @@
+//! `recover plan`: chooses the survivor of a cluster that has lost its quorum, and prints the
+//! commands that rebuild the cluster from it.
+//!
+//! `survivor` reads a data directory, and `commands` writes the procedure. It restores into new
+//! directories under a new cluster ID, so no old file changes and no flag has to be taken back.
+
+mod commands;
+mod survivor;
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use cli::failure::{BAD_FEATURE, Failure};
+use cli::{Arguments, Format, Spec, Table, write_out};
+use go_format::quote;
+
+use self::survivor::Survivor;
+use crate::data_dir::path_of;
+use crate::error::{Result, failure};
+use crate::flags::{TIMEOUT, WRITE_OUT};
+
+/// Declares the command and its subcommand.
+pub fn spec() -> Spec {
+    let plan = Spec {
+        name: "plan",
+        arguments: "<data dir>...",
+        summary: "Chooses the best of the stopped members, and prints how to rebuild the cluster",
+        ..Spec::default()
+    };
+    let summary = "Helps to recover from a lost quorum";
+    Spec { name: "recover", summary, commands: vec![plan], ..Spec::default() }
+}
+
+/// Runs `recover plan`.
+pub fn run(arguments: &Arguments) -> Result<()> {
+    if !matches!(Format::named(&arguments.get(WRITE_OUT)), Some(Format::Simple | Format::Table)) {
+        return Err(Failure::new(BAD_FEATURE, "unsupported output format"));
+    }
+    if arguments.positional.is_empty() {
+        return Err(Failure::arguments("recover plan needs at least one data directory"));
+    }
+    let (mut survivors, mut empty) = (Vec::new(), String::new());
+    for dir in arguments.positional.iter().map(|word| path_of(word)) {
+        let shown = quote(dir.to_string_lossy().as_bytes());
+        match Survivor::read(&dir, arguments.get(TIMEOUT)) {
+            Ok(Some(survivor)) => survivors.push(survivor),
+            Ok(None) => empty.push_str(&format!("{shown} has no data.\n")),
+            Err(error) => {
+                let cause = error.message();
+                return Err(failure(format!("cannot use {shown}, so leave it out: {cause}")));
+            }
+        }
+    }
+    survivors.sort_by_key(|survivor| std::cmp::Reverse((survivor.term, survivor.index)));
+    let Some(best) = survivors.first() else {
+        return Err(failure("no directory has a member's data; restore a backup instead"));
+    };
+    if let Some(other) = survivors.iter().find(|other| other.cluster_id != best.cluster_id) {
+        let (one, other) = (best.dir.display(), other.dir.display());
+        return Err(failure(format!("{one} and {other} belong to different clusters")));
+    }
+    let missing = missing_voters(&survivors);
+    let procedure = commands::procedure(&survivors, !missing.is_empty())?;
+    let (table, verdict) = (table(&survivors), verdict(&survivors, &missing));
+    write_out(format!("{table}{empty}\n{verdict}\n{procedure}").as_bytes())
+}
+
+fn table(survivors: &[Survivor]) -> String {
+    let row = |it: &Survivor| {
+        let (dir, name) = (quote(it.dir.to_string_lossy().as_bytes()), it.name_of(it.id.get()));
+        let numbers = [it.term, it.index, it.commit, it.revision.unsigned_abs()];
+        let texts = [dir, name, it.id.to_string()].into_iter();
+        texts.chain(numbers.map(|number| number.to_string())).collect()
+    };
+    let head = &["directory", "name", "id", "last term", "last index", "committed", "revision"];
+    Table { head, rows: survivors.iter().map(row).collect() }.render()
+}
+
+/// The voters whose directories were not read, if they could have committed an entry on their own.
+/// The best survivor is first.
+fn missing_voters(survivors: &[Survivor]) -> BTreeSet<u64> {
+    let is_read = |id: &u64| survivors.iter().any(|survivor| survivor.id.get() == *id);
+    let mut missing = BTreeSet::new();
+    for voters in &survivors[0].voters {
+        let unread: Vec<u64> = voters.iter().copied().filter(|id| !is_read(id)).collect();
+        if 2 * unread.len() > voters.len() {
+            missing.extend(unread);
+        }
+    }
+    missing
+}
+
+fn verdict(survivors: &[Survivor], missing: &BTreeSet<u64>) -> String {
+    let best = &survivors[0];
+    let mut text = format!("The best survivor is {}.\n", best.name_of(best.id.get()));
+    if missing.is_empty() {
+        text.push_str(
+            "No acknowledged write is lost: every quorum includes one of these members.\n",
+        );
+    } else {
+        let names: Vec<String> = missing.iter().map(|id| best.name_of(*id)).collect();
+        let _ = writeln!(
+            text,
+            "Acknowledged writes may be lost: those that reached only {}.\n\
+             If any of these has its data, run this command on it too, and follow the plan with the\n\
+             highest last term, and then the highest last index.",
+            names.join(", ")
+        );
+    }
+    if best.index > best.applied {
+        let count = best.index - best.applied;
+        let _ = writeln!(
+            text,
+            "Entries after that revision, which are only in its WAL and are kept: {count}."
+        );
+    }
+    if best.has_v2_data {
+        text.push_str("Its v2 data is left out. To keep that, use --force-new-cluster instead.\n");
+    }
+    text
+}

@@ -1,0 +1,127 @@
+//! Reads the position and the membership of a stopped member, without changing any file.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use apply::{Replayed, snapshot_data};
+use env::RealDisk;
+use go_format::quote;
+use membership::Cluster;
+use proto::etcdserverpb::Metadata;
+use proto::raftpb::ConfState;
+use types::{ClusterId, MemberId};
+
+use crate::data_dir::MemberDir;
+use crate::database::Database;
+use crate::error::{IoContext as _, Result, failure};
+use crate::progress::Progress;
+use crate::v2::raft_log::{RaftLog, Subject};
+
+/// The highest `--max-learners` that is recognized.
+const LEARNERS_TRIED_MAX: usize = 8;
+
+/// A member that has data.
+pub struct Survivor {
+    pub dir: PathBuf,
+    pub cluster_id: ClusterId,
+    pub id: MemberId,
+    /// The term and the index of the last entry.
+    pub term: u64,
+    pub index: u64,
+    /// The last index that the member knows to be committed.
+    pub commit: u64,
+    /// The last index that the database contains, and its revision there.
+    pub applied: u64,
+    pub revision: i64,
+    /// The membership at `commit`.
+    pub cluster: Cluster,
+    /// The voters at `commit` and at `index`. Either set can have committed later entries.
+    pub voters: [Vec<u64>; 2],
+    pub has_v2_data: bool,
+}
+
+impl Survivor {
+    /// Verifies and reads a data directory; `None` if it has no entries.
+    pub fn read(dir: &Path, timeout: Duration) -> Result<Option<Self>> {
+        std::fs::read_dir(dir).context("open", dir)?;
+        let member = MemberDir(dir.join("member"));
+        let has_wal = wal::exists(&RealDisk, &member.wal())?;
+        // A member that was found to have lost its data has forgotten what it acknowledged.
+        if member.0.join("lost").exists() || !has_wal && !member.database().exists() {
+            return Ok(None);
+        }
+        let database = Database::open(&member.database(), timeout)?;
+        let applied = database.state.position().index.get();
+        if !has_wal && applied > 0 {
+            let wal = member.wal();
+            return Err(failure(format!(
+                "there is no WAL in {}; if it is elsewhere, make that path a link to it",
+                wal.display()
+            )));
+        }
+        let log = has_wal.then(|| RaftLog::read(&member.snap(), &member.wal())).transpose()?;
+        let Some(log) = log.filter(|log| log.last().0.get() > 0) else { return Ok(None) };
+        if applied < log.base.index {
+            return Err(failure("it was installing a snapshot; start and stop it once to finish"));
+        }
+        let summary = database.verify(Progress::new(database.state.size()), |_, _| {})?;
+        let metadata: Metadata = proto::decode(log.wal.metadata.clone())?;
+        let commit = log.wal.hard_state.commit.max(applied);
+        let learners_max = learners_max(&log, &database)?;
+        let (index, term) = log.last();
+        let committed = replay(&log, commit, learners_max)?;
+        let latest = replay(&log, index.get(), learners_max)?;
+        let mut has_v2_data = log.store.has_data();
+        for entry in &log.wal.entries {
+            has_v2_data |= Subject::of(entry)? == Subject::V2Write;
+        }
+        Ok(Some(Self {
+            dir: dir.to_owned(),
+            cluster_id: ClusterId(metadata.cluster_id.unwrap_or_default()),
+            id: MemberId(metadata.node_id.unwrap_or_default()),
+            term: term.get(),
+            index: index.get(),
+            commit,
+            applied,
+            revision: summary.revision.max(1),
+            cluster: committed.cluster,
+            voters: [committed.conf_state.voters, latest.conf_state.voters],
+            has_v2_data,
+        }))
+    }
+
+    /// The quoted name of a member, or its ID if this survivor knows no name.
+    pub fn name_of(&self, id: u64) -> String {
+        let member = self.cluster.member(MemberId(id)).filter(|member| member.is_started());
+        member.map_or_else(|| format!("{id:x}"), |member| quote(&member.attributes.name))
+    }
+}
+
+/// The membership at `index`. It comes from the raft snapshot and the entries, because etcd before
+/// 3.6 does not keep the members in the database up to date.
+fn replay(log: &RaftLog, index: u64, learners_max: usize) -> Result<Replayed> {
+    let cluster = snapshot_data::decode(log.store.save().as_bytes())?;
+    let mut state = Replayed::new(cluster, log.base.conf_state.clone());
+    for entry in log.wal.entries.iter().take_while(|entry| entry.index <= index) {
+        state.entry(entry, learners_max)?;
+    }
+    Ok(state)
+}
+
+/// The member's `--max-learners`, which decides whether an entry added a learner: the lowest value
+/// that leads to the configuration in the database.
+fn learners_max(log: &RaftLog, database: &Database) -> Result<usize> {
+    let position = database.state.position();
+    let ids = |state: &ConfState| -> BTreeSet<u64> {
+        state.voters.iter().chain(&state.learners).copied().collect()
+    };
+    for limit in membership::LEARNERS_MAX..=LEARNERS_TRIED_MAX {
+        let replayed = replay(log, position.index.get(), limit)?;
+        if ids(&replayed.conf_state) == ids(&position.conf_state) {
+            return Ok(limit);
+        }
+    }
+    // Go 3.4 stores no configuration, and has no such flag.
+    Ok(membership::LEARNERS_MAX)
+}
