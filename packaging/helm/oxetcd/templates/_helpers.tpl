@@ -1,0 +1,83 @@
+{{/* Leaves room for the suffixes that a StatefulSet adds to its labels. */}}
+{{- define "oxetcd.name" -}}
+{{- .Release.Name | replace "." "-" | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{- define "oxetcd.selector" -}}
+app.kubernetes.io/name: oxetcd
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{- define "oxetcd.labels" -}}
+{{ include "oxetcd.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end -}}
+
+{{/* The flags. None depends on the number of replicas, so scaling restarts no member. */}}
+{{- define "oxetcd.args" -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- $suffix := printf "%s.svc.%s" .Release.Namespace .Values.clusterDomain -}}
+{{- $domain := printf "%s-peers.%s" $name $suffix -}}
+{{- $client := ternary "http" "https" (empty .Values.tls.serverSecret) -}}
+{{- $peer := ternary "http" "https" (empty .Values.tls.peerSecret) -}}
+{{- $initial := list -}}
+{{- $join := list -}}
+{{- range until 3 -}}
+{{- $initial = append $initial (printf "%s-%d=%s://%s-%d.%s:2380" $name . $peer $name . $domain) -}}
+{{- $join = append $join (printf "%s://%s-%d.%s:2379" $client $name . $domain) -}}
+{{- end -}}
+{{- $join = append $join (printf "%s://%s.%s:2379" $client $name $suffix) -}}
+- --name=$(POD_NAME)
+- --data-dir=/var/lib/etcd/data
+- --listen-client-urls={{ $client }}://0.0.0.0:2379
+- --advertise-client-urls={{ $client }}://$(POD_NAME).{{ $domain }}:2379
+- --listen-peer-urls={{ $peer }}://0.0.0.0:2380
+- --initial-advertise-peer-urls={{ $peer }}://$(POD_NAME).{{ $domain }}:2380
+- --listen-metrics-urls=http://0.0.0.0:2381
+- --initial-cluster={{ join "," $initial }}
+- --join={{ join "," $join }}
+{{- if .Values.tls.serverSecret }}
+- --cert-file=/etc/etcd/server/tls.crt
+- --key-file=/etc/etcd/server/tls.key
+- --trusted-ca-file=/etc/etcd/server/ca.crt
+- --client-cert-auth
+- --join-cert=/etc/etcd/join/tls.crt
+- --join-key=/etc/etcd/join/tls.key
+- --join-cacert=/etc/etcd/server/ca.crt
+{{- end }}
+{{- if .Values.tls.peerSecret }}
+- --peer-cert-file=/etc/etcd/peer/tls.crt
+- --peer-key-file=/etc/etcd/peer/tls.key
+- --peer-trusted-ca-file=/etc/etcd/peer/ca.crt
+- --peer-client-cert-auth
+{{- end }}
+{{- if .Values.auth.passwordSecret }}
+- {{ printf "--join-user=%s" .Values.auth.user | quote }}
+- --join-password-file=/etc/etcd/auth/password
+{{- end }}
+{{- with .Values.backup.url }}
+- {{ printf "--backup-url=%s" . | quote }}
+{{- end }}
+{{- with .Values.backup.recipient }}
+- {{ printf "--backup-recipient=%s" . | quote }}
+{{- end }}
+{{- range .Values.extraArgs }}
+- {{ quote . }}
+{{- end }}
+{{- end -}}
+
+{{- define "oxetcd.validate" -}}
+{{- if lt (int .Values.replicas) 3 -}}
+{{- fail "replicas must be at least 3" -}}
+{{- end -}}
+{{- if ne (empty .Values.tls.serverSecret) (empty .Values.tls.joinSecret) -}}
+{{- fail "set both tls.serverSecret and tls.joinSecret, or neither" -}}
+{{- end -}}
+{{- if ne (hasPrefix "file://" .Values.backup.url) (not (empty .Values.backup.existingClaim)) -}}
+{{- fail "set both a file:// backup.url and backup.existingClaim, or neither" -}}
+{{- end -}}
+{{- if not (has .Values.antiAffinity (list "required" "preferred")) -}}
+{{- fail "antiAffinity must be required or preferred" -}}
+{{- end -}}
+{{- end -}}

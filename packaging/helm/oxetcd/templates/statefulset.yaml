@@ -1,0 +1,141 @@
+{{- include "oxetcd.validate" . -}}
+{{- $secrets := dict "server" .Values.tls.serverSecret "join" .Values.tls.joinSecret "peer" .Values.tls.peerSecret "auth" .Values.auth.passwordSecret -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "oxetcd.name" . }}
+  labels:
+    {{- include "oxetcd.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ include "oxetcd.name" . }}-peers
+  replicas: {{ .Values.replicas }}
+  # No member is ready before a quorum runs.
+  podManagementPolicy: Parallel
+  # A replaced member is ready as a learner, shortly before its promotion.
+  minReadySeconds: 10
+  selector:
+    matchLabels:
+      {{- include "oxetcd.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "oxetcd.labels" . | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      # A service named etcd would otherwise set ETCD_* variables.
+      enableServiceLinks: false
+      {{- range $key := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
+      {{- with index $.Values $key }}
+      {{ $key }}: {{ toJson . }}
+      {{- end }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "oxetcd.selector" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "oxetcd.selector" . | nindent 20 }}
+          {{- end }}
+      containers:
+        - name: etcd
+          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toString) | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/usr/local/bin/etcd]
+          args:
+            {{- include "oxetcd.args" . | nindent 12 }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+          {{- with .Values.backup.credentialsSecret }}
+          envFrom:
+            - secretRef:
+                name: {{ quote . }}
+          {{- end }}
+          ports:
+            - {name: client, containerPort: 2379}
+            - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
+          # A member serves no probe while it waits to join, so it gets an hour.
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 5
+            timeoutSeconds: 5
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/etcd}
+            {{- range $volume, $secret := $secrets }}
+            {{- if $secret }}
+            - {name: {{ $volume }}, mountPath: /etc/etcd/{{ $volume }}, readOnly: true}
+            {{- end }}
+            {{- end }}
+            {{- if .Values.backup.existingClaim }}
+            - {name: backup, mountPath: {{ trimPrefix "file://" .Values.backup.url | quote }}}
+            {{- end }}
+      volumes:
+        {{- range $volume, $secret := $secrets }}
+        {{- if $secret }}
+        - name: {{ $volume }}
+          # Mode 0440.
+          secret: {secretName: {{ quote $secret }}, defaultMode: 288}
+        {{- end }}
+        {{- end }}
+        {{- with .Values.backup.existingClaim }}
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size }}

@@ -1,0 +1,64 @@
+# See docs/kubernetes.md.
+
+image:
+  # No image is published. Build the Containerfile, and push it to your registry.
+  repository: oxetcd
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of members; at least 3. The first three bootstrap the cluster, and the others join it.
+replicas: 3
+clusterDomain: cluster.local
+# Further flags, such as --quota-backend-bytes=8589934592.
+extraArgs:
+  - --auto-compaction-retention=1h
+
+# Secrets with the keys tls.crt, tls.key and ca.crt. An empty name leaves that side without TLS.
+tls:
+  # The certificate of the client listener. Clients then need a certificate of its ca.crt.
+  serverSecret: ""
+  # The client certificate with which members join; required with serverSecret.
+  joinSecret: ""
+  # The certificate for connections between members, in both directions.
+  peerSecret: ""
+
+# With authentication on, members join as a user with the root role: the one in the certificate of
+# tls.joinSecret, or this one, whose password is under the key "password".
+auth:
+  user: root
+  passwordSecret: ""
+
+backup:
+  # s3://bucket/prefix, or file:///dir together with existingClaim. Empty for no backup.
+  url: ""
+  # Comma-separated age public keys to encrypt to.
+  recipient: ""
+  # A secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, ...
+  credentialsSecret: ""
+  # A ReadWriteMany claim, which all members mount at the directory of a file:// URL.
+  existingClaim: ""
+
+persistence:
+  size: 8Gi
+  # Empty for the default class.
+  storageClass: ""
+
+# "required" puts each member on its own node; "preferred" also runs on fewer nodes.
+antiAffinity: required
+resources:
+  requests:
+    cpu: 100m
+    memory: 256Mi
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+serviceAccountName: ""
+podAnnotations: {}
+
+# A PodMonitor and a PrometheusRule, which need the Prometheus operator.
+monitoring:
+  enabled: false
+  # The labels by which your Prometheus selects them.
+  labels: {}
