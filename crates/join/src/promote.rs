@@ -7,7 +7,7 @@ use node::Node;
 use crate::endpoints::{Endpoints, cause, denial};
 use crate::waiting::Waiting;
 
-/// Returns once the member is a voter. It keeps serving as a learner whatever fails here.
+/// Returns once the member is promoted. It keeps serving as a learner whatever fails here.
 pub async fn promote(endpoints: &Endpoints, node: &Node) {
     // The member has then applied an entry that it proposed after its start.
     node.ready().await;
@@ -16,10 +16,7 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
     }
     let mut waiting = Waiting::default();
     while node.is_learner() {
-        let reason = match Box::pin(attempt(endpoints, node)).await {
-            Ok(()) => "the promotion is not applied here yet".to_owned(),
-            Err(reason) => reason,
-        };
+        let Err(reason) = Box::pin(attempt(endpoints, node)).await else { break };
         if node.is_learner() {
             waiting.pause("waiting to be promoted", reason).await;
         }
