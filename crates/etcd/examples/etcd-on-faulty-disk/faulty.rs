@@ -3,8 +3,8 @@
 //! A control file with one line, `<file> <operation> <error> <count>`, defines the fault. Counting
 //! from when the control file appears, operation number `<count>` on such a file fails. `<file>` is
 //! `wal`, `mark` (the record of the WAL's durable offset, which is allowed to fail), `db`, `copy`
-//! (the output of a defragmentation) or `snap`. `<operation>` is `read`, `write`, `sync`, `resize`,
-//! `rename` or `sync_dir`. `<error>` is one of:
+//! (the output of a defragmentation) or `snap`. `<operation>` is `read`, `scan` (a read of more than
+//! 64 KiB), `write`, `sync`, `resize`, `rename` or `sync_dir`. `<error>` is one of:
 //!
 //! - `EIO`: this operation fails and all others succeed, as on Linux. Unsynced writes stay in the
 //!   file.
@@ -272,6 +272,9 @@ impl FaultyFile {
 impl File for FaultyFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.check("read")?;
+        if buffer.len() > 64 << 10 {
+            self.check("scan")?;
+        }
         self.file.read_at(buffer, offset)
     }
 

@@ -252,7 +252,7 @@ fn read_errors_are_retried_or_fatal() {
     assert_eq!(member.terminate(), 128 + 15);
     // During startup.
     for (fault, file) in
-        [("wal read DEAD 1", "wal"), ("db read DEAD 1", "snap/db"), ("db read DEAD 40", "snap/db")]
+        [("wal read DEAD 1", "wal"), ("db read DEAD 1", "snap/db"), ("db scan DEAD 1", "snap/db")]
     {
         arm_fault(&member, fault);
         assert_eq!(member.start_and_fail(DEADLINE), 1, "{fault}");
@@ -261,7 +261,7 @@ fn read_errors_are_retried_or_fatal() {
         std::fs::remove_file(member.folder().join("fault")).unwrap();
     }
     // A read that succeeds on retry does not stop the start.
-    for fault in ["wal read EIO 1", "db read EIO 1", "db read EIO 40"] {
+    for fault in ["wal read EIO 1", "db read EIO 1", "db scan EIO 1"] {
         arm_fault(&member, fault);
         member.start();
         let kvs = runtime.block_on(async { member.api().await.all_at(0).await.unwrap().kvs });
