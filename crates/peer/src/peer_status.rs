@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use env::Monotonic;
 use telemetry::{Counter, Gauge};
+use tokio::sync::Notify;
 use types::MemberId;
 
 use crate::address::PeerUrl;
@@ -26,6 +27,8 @@ pub(crate) struct PeerStatus {
     round_trips: Mutex<[Option<Duration>; 2]>,
     /// The number of open streams that the member has dialed.
     pub(crate) outgoing_streams: AtomicUsize,
+    /// Notified when the member dials a stream, which shows that it can be dialed too.
+    pub(crate) dialed: Notify,
     pub(crate) credits: Credits,
     pub(crate) sent_bytes: Counter,
     pub(crate) received_bytes: Counter,
@@ -69,6 +72,7 @@ impl PeerStatus {
             activity: Mutex::new(Activity::Inactive),
             round_trips: Mutex::default(),
             outgoing_streams: AtomicUsize::new(0),
+            dialed: Notify::new(),
             credits: Credits::new(),
             sent_bytes,
             received_bytes,

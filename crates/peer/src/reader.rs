@@ -90,7 +90,15 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
     let (mut next_dial, mut interval) = (tokio::time::sleep(Duration::ZERO), REDIAL_INTERVAL);
     let mut lost_at = None;
     loop {
-        next_dial.await;
+        // Until a restarted peer has this stream, it sends through its pipeline, which overflows.
+        let peer_is_back = async {
+            peer_status.dialed.notified().await;
+            tokio::time::sleep(FIRST_REDIAL_INTERVAL).await;
+        };
+        tokio::select! {
+            () = next_dial => {}
+            () = peer_is_back => {}
+        }
         let dialed_at = shared.now();
         (next_dial, interval) = (tokio::time::sleep(interval), REDIAL_INTERVAL.min(2 * interval));
         let stream = match dial(&peer_status, kind).await {

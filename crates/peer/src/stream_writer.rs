@@ -199,6 +199,7 @@ impl StreamBody {
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         heartbeat.reset();
         writer.peer_status.outgoing_streams.fetch_add(1, Ordering::Relaxed);
+        writer.peer_status.dialed.notify_waiters();
         Self { writer, attachment, encoder, out: Chunks::default(), heartbeat }
     }
 

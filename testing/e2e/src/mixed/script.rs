@@ -68,7 +68,7 @@ struct Script<'a> {
     leases: i64,
 }
 
-/// Runs the script and returns Go etcd's warnings.
+/// Runs the script and returns Go etcd's logs.
 pub fn run_script(mixture: &Mixture, tested: &PathBuf) -> Vec<LogLine> {
     let go = if mixture.older { older_reference() } else { reference() };
     let go = go.unwrap().program("etcd");
@@ -323,7 +323,6 @@ impl Script<'_> {
                 self.logged.extend(member.log());
             }
         }
-        self.logged.retain(LogLine::is_warning_or_worse);
         self.logged
     }
 }

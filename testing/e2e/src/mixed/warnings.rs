@@ -31,6 +31,8 @@ const TIMING: [&str; 17] = [
     "rejecting member add request; local member has not been connected to all peers",
 ];
 
+const DAY_SECONDS: u32 = 86_400;
+
 /// The distinct warnings and errors, as level and message.
 #[derive(Clone, Default, Debug)]
 pub struct Warnings {
@@ -55,6 +57,26 @@ fn left_empty(lines: &[LogLine]) -> BTreeSet<String> {
     empty.filter_map(snapshot_file).map(str::to_owned).collect()
 }
 
+/// Whether Go etcd dropped a message while a stream to that peer was being connected or closed. It
+/// then sends through a pipeline that holds only 64 messages. A drop at any other time means that the
+/// peer does not read its stream.
+fn is_dropped_between_streams(line: &LogLine, lines: &[LogLine]) -> bool {
+    let is_stream_change = |other: &LogLine| {
+        other.message.contains("TCP streaming connection")
+            && other.fields["remote-peer-id"] == line.fields["remote-peer-id"]
+            && second_of_day(other)
+                .zip(second_of_day(line))
+                .is_some_and(|(one, two)| !(3..DAY_SECONDS - 2).contains(&one.abs_diff(two)))
+    };
+    line.message.starts_with("dropped internal Raft message since sending buffer is full")
+        && lines.iter().any(is_stream_change)
+}
+
+fn second_of_day(line: &LogLine) -> Option<u32> {
+    let mut time = line.fields["ts"].as_str()?.get(11..19)?.split(':');
+    time.try_fold(0, |sum, part| Some(sum * 60 + part.parse::<u32>().ok()?))
+}
+
 /// Masks member ids in raft's messages, since ids depend on the ports.
 fn without_ids(message: &str) -> String {
     let is_id = |word: &&str| word.len() > 8 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -63,13 +85,14 @@ fn without_ids(message: &str) -> String {
 }
 
 impl Warnings {
-    /// Adds lines of a log.
+    /// Adds the warnings and errors among the lines of a log.
     pub fn add(&mut self, lines: Vec<LogLine>) {
         let empty = left_empty(&lines);
         let is_of_empty =
             |line: &LogLine| snapshot_file(line).is_some_and(|name| empty.contains(name));
-        for line in lines.iter().filter(|line| !is_of_empty(line)) {
-            let timing = TIMING.iter().any(|text| line.message.starts_with(text));
+        for line in lines.iter().filter(|line| line.is_warning_or_worse() && !is_of_empty(line)) {
+            let timing = TIMING.iter().any(|text| line.message.starts_with(text))
+                || is_dropped_between_streams(line, &lines);
             // The gRPC library prints broken connections directly, with a timestamp.
             let by_grpc = line.level == "none" && line.message.contains("WARNING: [core]");
             if !timing && !by_grpc {

@@ -78,6 +78,25 @@ fn run_older() {
 }
 
 #[test]
+fn dropped_message_is_excused_only_while_its_stream_changes() {
+    let line = |level, message, peer, time| {
+        let fields = format!(r#""remote-peer-id":"{peer}","ts":"2026-01-01T{time}.5Z""#);
+        LogLine::parse(&format!(r#"{{"level":"{level}","msg":"{message}",{fields}}}"#))
+    };
+    let is_reported = |peer, time| {
+        let mut warnings = Warnings::default();
+        warnings.add(vec![
+            line("info", "established TCP streaming connection", "a", "10:00:59"),
+            line("warn", "dropped internal Raft message since sending buffer is full", peer, time),
+        ]);
+        !warnings.found.is_empty()
+    };
+    assert!(!is_reported("a", "10:01:00"));
+    assert!(is_reported("a", "10:01:02"));
+    assert!(is_reported("b", "10:01:00"));
+}
+
+#[test]
 fn empty_snapshot_file_warnings_are_ignored_but_corrupt_ones_are_not() {
     let of = |file: &str, messages: &[&str]| {
         let line =
