@@ -1,5 +1,8 @@
 //! [`Tasks`] on the tokio runtime, and small helpers for futures.
 
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -7,9 +10,25 @@ use env::{Task, Tasks, Work};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use crate::sync::locked;
+
 /// Runs tasks on a tokio runtime.
-#[derive(Clone, Debug)]
-pub(crate) struct TokioTasks(Handle);
+#[derive(Clone)]
+pub(crate) struct TokioTasks {
+    runtime: Handle,
+    handover: Arc<Mutex<Handover>>,
+}
+
+/// Passes work to the threads that are delivering a result, which are about to be idle.
+///
+/// The delivery often leads to more work before its thread is idle. tokio would start a thread for
+/// that and then use all threads in turn, so their number would keep growing, each with its own heap.
+#[derive(Default)]
+struct Handover {
+    /// The delivering threads that have no next work.
+    free: usize,
+    work: VecDeque<Work>,
+}
 
 impl TokioTasks {
     /// Uses the caller's runtime.
@@ -17,22 +36,45 @@ impl TokioTasks {
     /// # Panics
     /// Outside a runtime.
     pub(crate) fn current() -> Self {
-        Self(Handle::current())
+        Self { runtime: Handle::current(), handover: Arc::default() }
     }
 }
 
 impl Tasks for TokioTasks {
     fn spawn(&self, task: Task) {
-        self.0.spawn(task);
+        self.runtime.spawn(task);
     }
 
     fn spawn_blocking(&self, work: Work) {
-        self.0.spawn_blocking(move || work()());
+        let mut handover = locked(&self.handover);
+        if handover.free > 0 {
+            handover.free -= 1;
+            return handover.work.push_back(work);
+        }
+        drop(handover);
+        let handover = Arc::clone(&self.handover);
+        self.runtime.spawn_blocking(move || run(work, &handover));
     }
 
     fn sleep(&self, duration: Duration) -> Task {
-        let _runtime = self.0.enter();
+        let _runtime = self.runtime.enter();
         Box::pin(tokio::time::sleep(duration))
+    }
+}
+
+/// Runs `work`, and then the work that arrives during each delivery.
+fn run(mut work: Work, handover: &Mutex<Handover>) {
+    loop {
+        let deliver = work();
+        locked(handover).free += 1;
+        // The panic hook has reported a panic, and other work may count on this thread.
+        let _ = catch_unwind(AssertUnwindSafe(deliver));
+        let mut handover = locked(handover);
+        let Some(next) = handover.work.pop_front() else {
+            handover.free -= 1;
+            return;
+        };
+        work = next;
     }
 }
 
@@ -69,4 +111,28 @@ pub(crate) async fn first_some<T, F: Future<Output = Option<T>>>(
         if found.is_some() || pending.is_empty() { Poll::Ready(found) } else { Poll::Pending }
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::sync_channel;
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn work_that_follows_a_delivery_runs_on_the_same_thread() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let tasks = runtime.block_on(async { TokioTasks::current() });
+        let ((sender, threads), same_tasks) = (sync_channel(2), tasks.clone());
+        tasks.spawn_blocking(Box::new(move || {
+            sender.send(thread::current().id()).unwrap();
+            let next: Work = Box::new(move || {
+                sender.send(thread::current().id()).unwrap();
+                Box::new(|| ())
+            });
+            Box::new(move || same_tasks.spawn_blocking(next))
+        }));
+        assert_eq!(threads.recv().unwrap(), threads.recv().unwrap());
+    }
 }

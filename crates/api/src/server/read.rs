@@ -29,7 +29,7 @@ use service::{Caller, ConnectionId, Error};
 pub(crate) const KEY_READS_MAX: usize = 16;
 
 /// The most large reads that run concurrently. Each pins the write buffers of its view, which can
-/// hold 16 MiB. One connection gets half, so that its queue does not delay other connections.
+/// hold up to 16 MiB. One connection gets half, so that its queue does not delay other connections.
 pub(crate) fn large_reads_max(memory_bytes: u64) -> usize {
     (memory_bytes >> 27).clamp(4, 16) as usize
 }
@@ -285,13 +285,10 @@ pub(crate) async fn run_holding<T: Send + 'static>(
     permit: impl Send + 'static,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let working = node.blocking(move || {
-        let result = work();
-        drop(permit);
-        result
-    });
+    // The permit leaves with the result, so that the next read finds this thread free.
+    let done = node.blocking(move || (work(), permit)).await;
     // There is no result only if the runtime is shutting down.
-    working.await.ok_or_else(|| EtcdError::Stopped.into())
+    done.map(|(result, _)| result).ok_or_else(|| EtcdError::Stopped.into())
 }
 
 /// The error for a failed read: either the request is invalid or the database is unreadable.

@@ -1,4 +1,4 @@
-//! The memory for responses that carry key-values: about a quarter of `--max-memory-bytes`.
+//! The memory for responses that carry key-values: about a fifth of `--max-memory-bytes`.
 //!
 //! | response | is | takes until it is sent |
 //! |---|---|---|
@@ -43,7 +43,7 @@ impl ResponseBudget {
         let part = |parts| usize::try_from(memory_bytes).unwrap_or(usize::MAX) / parts;
         let (medium, places) = (part(32), part(16) / PLACE_BYTES);
         let shared_places = (places / 2).min(CONNECTION_PLACES_MAX - OWN_PLACES);
-        let [kept, working] = [part(10), part(32)].map(|bytes| bytes.min(CACHE_BYTES_MAX));
+        let [kept, working] = [part(16), part(32)].map(|bytes| bytes.min(CACHE_BYTES_MAX));
         Self {
             medium: SharedLimit::new(OWN_PLACES * PLACE_BYTES, medium / 2, medium),
             large: SharedLimit::new(OWN_PLACES, shared_places, places),

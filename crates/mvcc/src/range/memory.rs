@@ -51,7 +51,7 @@ impl ResponseMemory {
 
     /// The rows that a response may hold outside the budget.
     pub(super) fn window_rows(&self) -> usize {
-        (self.kept_max / 4096).clamp(2, WINDOW_ROWS_MAX)
+        (self.kept_max / 8192).clamp(2, WINDOW_ROWS_MAX)
     }
 
     /// The bytes of values that one sort may hold.

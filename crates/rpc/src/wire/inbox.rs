@@ -170,13 +170,17 @@ impl Inbox {
             None => None,
             Some((false, len)) => Some(len),
             Some((true, len)) if len > SMALL_REQUEST_BYTES => Some(self.bytes_max),
-            // gzip ends with the size.
             Some((true, len)) => {
                 let message = self.unread.get(PREFIX_BYTES..PREFIX_BYTES + len);
-                let size = message.and_then(<[u8]>::last_chunk).copied().map(u32::from_le_bytes);
-                size.map(|size| self.bytes_max.min(size as usize))
+                message.and_then(|message| self.claimed_bytes(message))
             }
         })
+    }
+
+    /// The decompressed size with which gzip ends, up to the limit.
+    fn claimed_bytes(&self, compressed: &[u8]) -> Option<usize> {
+        let size = compressed.last_chunk().copied().map(u32::from_le_bytes)?;
+        Some(self.bytes_max.min(size as usize))
     }
 
     /// Removes the first message, if it is complete.
@@ -204,7 +208,8 @@ impl Inbox {
     }
 
     fn decompress(&self, compressed: &[u8]) -> Result<Bytes, Status> {
-        let (limit, mut message) = (self.bytes_max, Vec::new());
+        let limit = self.bytes_max;
+        let mut message = Vec::with_capacity(self.claimed_bytes(compressed).unwrap_or(0));
         let mut decoder = GzDecoder::new(compressed).take((limit as u64).saturating_add(1));
         if let Err(error) = decoder.read_to_end(&mut message) {
             return Err(internal(format!("Error decompressing: {error}, while sending request")));
