@@ -17,6 +17,9 @@ use crate::schema::{self, Bucket};
 const STEP_WRITE_BYTES: usize = 4 << 20;
 /// The same for what it has read, because commits wait for the step.
 const STEP_READ_BYTES: usize = 64 << 20;
+/// The leaves of this many records are read in parallel. A step of scattered records takes fewer, so
+/// the next step's reads overlap with its commit.
+const READ_AHEAD_RECORDS: usize = 1024;
 
 /// One batch of a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,6 +62,9 @@ impl Committer {
         mut visit: impl FnMut(RecordKey, &[u8]),
     ) -> Result<Compacted> {
         env::fail_point!("compactAfterAcquiredBatchTxLock");
+        let upcoming = step.revisions.iter().take(READ_AHEAD_RECORDS);
+        let keys: Vec<_> = upcoming.copied().map(RecordKey::revision_bytes).collect();
+        self.state().pages().read_ahead(Bucket::Key.as_bytes(), &keys)?;
         let mut cursor = self.state().record_cursor()?;
         let (mut visited, mut to_delete) = (0, Vec::new());
         let (mut leaf, mut read_bytes, mut deleted_bytes) = (None, 0, 0);
