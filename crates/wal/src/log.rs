@@ -256,7 +256,8 @@ impl Wal {
             return None;
         }
         self.next = NextSegment::InProgress;
-        Some(self.prepare_job("0.tmp", Some(self.options.fill)))
+        let finished = self.segments.iter().nth_back(1).map(|it| Arc::downgrade(&it.file));
+        Some(PrepareJob { finished, ..self.prepare_job("0.tmp", Some(self.options.fill)) })
     }
 
     /// Takes the result of the job from [`prepare`](Self::prepare). After an error, the WAL creates
@@ -420,7 +421,7 @@ impl Wal {
 
     fn prepare_job(&self, name: &str, fill: Option<Fill>) -> PrepareJob {
         let (disk, len) = (Arc::clone(&self.disk), self.options.segment_bytes);
-        PrepareJob { disk, path: self.dir.join(name), len, fill }
+        PrepareJob { disk, path: self.dir.join(name), len, fill, finished: None }
     }
 
     fn check(&self) -> Result<()> {

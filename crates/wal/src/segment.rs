@@ -8,7 +8,7 @@
 //! locked.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use env::{Disk, File, Lock, OpenMode};
 
@@ -75,6 +75,8 @@ pub struct PrepareJob {
     pub(crate) len: u64,
     /// `None` for a sparse file.
     pub(crate) fill: Option<Fill>,
+    /// The last finished segment. It is seldom read, so it leaves the OS cache to the database.
+    pub(crate) finished: Option<Weak<dyn File>>,
 }
 
 impl PrepareJob {
@@ -84,6 +86,9 @@ impl PrepareJob {
     /// [`Error::DiskFull`], [`Error::Io`], [`Error::Locked`]. No data is lost: the WAL creates the
     /// segment itself when it needs one.
     pub fn run(self) -> Result<Prepared> {
+        if let Some(finished) = self.finished.and_then(|file| file.upgrade()) {
+            finished.forget_cached(0, self.len);
+        }
         // Truncate, because a crash can leave a partial segment under this name.
         let file = self.disk.open(&self.path, OpenMode::Truncate).context("create", &self.path)?;
         let prepared = Prepared { disk: self.disk, path: self.path, file };
