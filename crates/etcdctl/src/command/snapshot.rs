@@ -11,6 +11,7 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use tonic::Streaming;
 
@@ -140,6 +141,8 @@ struct PartFile {
     /// The length at the last sync, and the bytes from there to the next one.
     synced: usize,
     sync_bytes: usize,
+    /// The last sync, which overlaps with receiving.
+    syncing: Option<JoinHandle<io::Result<Duration>>>,
     renamed: bool,
 }
 
@@ -156,8 +159,18 @@ impl PartFile {
             Failure::new(INTERRUPTED, message)
         })?;
         let hash = Sha256::new();
-        let (tail, sync_bytes) = (Vec::new(), SYNC_BYTES_MIN);
-        Ok(Self { path, file, hash, tail, length: 0, synced: 0, sync_bytes, renamed: false })
+        let (tail, sync_bytes, syncing) = (Vec::new(), SYNC_BYTES_MIN, None);
+        Ok(Self {
+            path,
+            file,
+            hash,
+            tail,
+            length: 0,
+            synced: 0,
+            sync_bytes,
+            syncing,
+            renamed: false,
+        })
     }
 
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -168,10 +181,18 @@ impl PartFile {
         self.hash.update(&self.tail[..hashable]);
         self.tail.drain(..hashable);
         if self.length - self.synced >= self.sync_bytes {
-            let start = Instant::now();
-            self.file.sync_data()?;
+            self.wait_for_sync()?;
+            let file = self.file.try_clone()?;
+            self.syncing = Some(thread::Builder::new().spawn(move || sync(&file))?);
             self.synced = self.length;
-            self.sync_bytes = next_sync_bytes(self.sync_bytes, start.elapsed());
+        }
+        Ok(())
+    }
+
+    fn wait_for_sync(&mut self) -> io::Result<()> {
+        if let Some(syncing) = self.syncing.take() {
+            let took = syncing.join().expect("a sync does not panic")?;
+            self.sync_bytes = next_sync_bytes(self.sync_bytes, took);
         }
         Ok(())
     }
@@ -186,8 +207,8 @@ impl PartFile {
         if self.hash.clone().finalize()[..] != self.tail[..] {
             return Err(failed("sha256 checksum does not match what was received".to_owned()));
         }
-        self.file
-            .sync_all()
+        self.wait_for_sync()
+            .and_then(|()| self.file.sync_all())
             .map_err(|error| failed(format!("could not fsync snapshot: {error}")))?;
         std::fs::rename(&self.path, target).map_err(|error| {
             let (from, to) = (self.path.display(), target.display());
@@ -213,6 +234,17 @@ impl Drop for PartFile {
             let _ = std::fs::remove_file(&self.path);
         }
     }
+}
+
+/// Syncs a file and returns how long that took. Afterwards the file leaves the OS cache, which a member
+/// on the same machine needs more.
+fn sync(file: &File) -> io::Result<Duration> {
+    let start = Instant::now();
+    file.sync_data()?;
+    let took = start.elapsed();
+    // This is only advice, so a failure is harmless.
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    Ok(took)
 }
 
 /// Spaces out slow syncs: on a mounted object store, each one uploads the whole file.
@@ -253,6 +285,18 @@ mod tests {
             assert_eq!(std::fs::read(&target).unwrap(), bytes);
         }
         assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 6);
+        std::fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
+    fn stream_that_is_synced_on_the_way_is_saved() {
+        let (folder, bytes) = (folder("synced"), stream(&vec![7; 3 * SYNC_BYTES_MIN]));
+        let target = folder.join("db");
+        let mut part = PartFile::create(&target).unwrap();
+        bytes.chunks(SYNC_BYTES_MIN / 2).for_each(|chunk| part.write(chunk).unwrap());
+        assert!(part.syncing.is_some());
+        part.finish(&target).unwrap();
+        assert!(std::fs::read(&target).unwrap() == bytes);
         std::fs::remove_dir_all(folder).unwrap();
     }
 
