@@ -139,6 +139,11 @@ impl Batch {
         Ok(true)
     }
 
+    /// The size of the encoded events.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The ids of the watchers that matched, in the order of their creation.
     pub(crate) fn recipients(&self) -> Vec<u64> {
         let mut ids = self.recipients.clone();

@@ -79,8 +79,11 @@ impl<'a> Scan<'a> {
         let mut batch = Batch::new(from, limits);
         let mut read_bytes = 0;
         'scan: while batch.through < last && read_bytes <= limits.read_bytes_max {
-            let chunk_bytes =
-                read_bytes.max(FIRST_READ_BYTES).min(limits.read_bytes_max - read_bytes);
+            // With `prev_kv`, the batch fills faster than history is read.
+            let room = limits.read_bytes_max.saturating_sub(batch.bytes());
+            let fitting = room.saturating_mul(read_bytes) / batch.bytes().max(read_bytes).max(1);
+            let chunk_bytes = fitting.min(read_bytes).max(FIRST_READ_BYTES);
+            let chunk_bytes = chunk_bytes.min(limits.read_bytes_max - read_bytes);
             let (view, read) = views.changes(batch.through + 1, last, chunk_bytes)?;
             let ahead = &ReadAhead::new(&read.changes);
             for changes in read.revisions() {

@@ -44,6 +44,10 @@ impl Index {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.ranges.is_empty()
+    }
+
     /// Calls `visit` with each watcher whose range contains `key`.
     pub(crate) fn find(&self, key: &[u8], visit: &mut impl FnMut(u64)) {
         if let Some(watchers) = self.keys.get(key) {

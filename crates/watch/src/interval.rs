@@ -71,6 +71,10 @@ impl Default for IntervalTree {
 }
 
 impl IntervalTree {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.root.is_none()
+    }
+
     /// Adds an id to a range. An `end` of `None` is unbounded.
     pub(crate) fn insert(&mut self, start: &Bytes, end: Option<&Bytes>, id: u64) {
         let priority = self.priorities.next_u64();

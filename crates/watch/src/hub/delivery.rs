@@ -57,7 +57,7 @@ impl<H: History> Hub<H> {
         let newest = view.revision();
         self.views.advance(view);
         self.release_views();
-        if self.watchers.is_empty() {
+        if self.index.is_empty() {
             self.revision = self.revision.max(newest);
         }
         while self.revision < newest {
