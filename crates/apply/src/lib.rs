@@ -22,6 +22,7 @@ mod content;
 mod kv;
 mod lease;
 mod permission;
+mod quick;
 mod quota;
 mod replay;
 mod request;

@@ -4,7 +4,7 @@
 //! the state.
 
 use proto::access::{self, Access, Kind, Op};
-use proto::etcdserverpb::{PutRequest, TxnRequest};
+use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 
 /// The quota in bytes for `--quota-backend-bytes=0`.
 pub const DEFAULT_BYTES: i64 = 2 << 30;
@@ -72,12 +72,26 @@ pub fn put_cost(put: &PutRequest) -> u64 {
 /// The cost of a transaction in bytes: that of its more expensive branch.
 #[must_use]
 pub fn txn_cost(txn: &TxnRequest, nested: NestedCost) -> u64 {
+    // Most transactions have no nested one, and need no traversal.
+    if let (Some(success), Some(failure)) = (flat_cost(&txn.success), flat_cost(&txn.failure)) {
+        return success.max(failure);
+    }
     let is_counted = nested == NestedCost::Counted;
     env::planted!("quota-ignores-nested", is_counted = false);
     access::largest_cost(Op::Txn(txn), |access: &Access<'_>| match access.kind {
         Kind::Put(put) if is_counted || access.txn_depth <= 1 => put_cost(put),
         _ => 0,
     })
+}
+
+/// The cost of a branch; `None` if it has a nested transaction.
+fn flat_cost(branch: &[RequestOp]) -> Option<u64> {
+    let cost = |op| match op {
+        Op::Put(put) => Some(put_cost(put)),
+        Op::Range(_) | Op::DeleteRange(_) => Some(0),
+        Op::Txn(_) => None,
+    };
+    branch.iter().filter_map(Op::of).map(cost).sum()
 }
 
 /// The cost of a lease grant in bytes.
@@ -88,7 +102,7 @@ pub const fn lease_cost() -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use proto::etcdserverpb::{RequestOp, request_op};
+    use proto::etcdserverpb::request_op;
 
     use super::*;
 

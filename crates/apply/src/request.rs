@@ -82,8 +82,7 @@ impl Applier {
         if self.alarms.is_active(AlarmType::Corrupt) && (touches_keys || touches_leases) {
             return Err(EtcdError::Corrupt);
         }
-        let grows = self.cost(request) > 0;
-        if self.alarms.is_active(AlarmType::Nospace) && grows {
+        if self.alarms.is_active(AlarmType::Nospace) && self.cost(request) > 0 {
             env::cover!("quota: refused under the alarm");
             return Err(EtcdError::NoSpace);
         }

@@ -155,7 +155,7 @@ impl SteppedNode {
     fn try_step(&mut self, worker: Worker) -> Result<Option<PendingIo>, String> {
         const AT_ONCE: Duration = Duration::ZERO;
         match worker {
-            Worker::Raft => self.drivers.raft.step(AT_ONCE),
+            Worker::Raft => self.drivers.raft.step(),
             Worker::Log => {
                 assert!(!self.wal_busy, "a write must be delivered before the next step");
                 let round = self.drivers.wal.write(Some(AT_ONCE))?;
@@ -163,7 +163,7 @@ impl SteppedNode {
                 return Ok(Some(PendingIo(Completion::Log(round))));
             }
             Worker::Apply => {
-                let step = self.drivers.apply.step(AT_ONCE)?;
+                let step = self.drivers.apply.step()?;
                 debug_assert!(step == Step::More || self.queues.raft().is_closed());
             }
             Worker::Commit => return self.step_commit(),
@@ -236,7 +236,7 @@ impl SteppedNode {
         self.drivers.watch.close();
         self.queues.raft().close();
         self.queues.apply().push(ApplyEvent::Tick);
-        while self.drivers.apply.step(Duration::ZERO)? == Step::More {
+        while self.drivers.apply.step()? == Step::More {
             self.write_all()?;
         }
         self.last_commit_task.take().into_iter().for_each(|task| self.queues.commit().push(task));

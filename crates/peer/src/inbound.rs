@@ -64,6 +64,11 @@ impl Inbound {
         self.take(Proposals::Left).await
     }
 
+    /// The next event, if one is queued. Proposals stay queued unless it `takes_proposals`.
+    pub fn try_next(&mut self, takes_proposals: bool) -> Option<Event> {
+        self.inbox.lock().pop(if takes_proposals { Proposals::Taken } else { Proposals::Left })
+    }
+
     async fn take(&mut self, proposals: Proposals) -> Option<Event> {
         loop {
             let arrived = self.inbox.arrived.notified();

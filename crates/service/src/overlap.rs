@@ -27,6 +27,9 @@ struct Writes {
 /// `etcdserver: duplicate key given in txn request`; `etcdserver: key not found` for a put that
 /// keeps the value or lease of a key that an earlier operation deletes.
 pub(crate) fn check(ops: &[RequestOp]) -> Result<(), EtcdError> {
+    if ops.len() < 2 && !ops.iter().any(|op| matches!(op.request, Some(Request::RequestTxn(_)))) {
+        return Ok(());
+    }
     writes(ops)?;
     deleted_from(ops, None).map(|_| ())
 }

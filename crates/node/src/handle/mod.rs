@@ -272,6 +272,13 @@ impl Node {
         self.0.raft.receive(incoming);
     }
 
+    /// Like [`receive`](Self::receive) for each, but an idle raft processes them on the calling
+    /// thread. That never waits for a disk. The caller must hold no lock of the transport, and
+    /// `batch` must not block.
+    pub fn receive_all(&self, batch: impl Iterator<Item = Incoming>) {
+        self.0.raft.receive_all(batch);
+    }
+
     /// Whether forwarded proposals can be accepted: there is a leader, and room in the raft queue.
     #[must_use]
     pub fn takes_proposals(&self) -> bool {

@@ -14,6 +14,7 @@ use crate::repair::Scrubber;
 pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Options) {
     let (cluster, maintenance) = (|| node.cluster().clone(), || node.maintenance().clone());
     let (context, queues) = (|| Arc::clone(&owners.context), || Arc::clone(&owners.queues));
+    spawn(owners, Arc::clone(&owners.pending).expire_proposals(context()));
     spawn(owners, cluster().publish(options.name.clone(), options.client_urls.clone()));
     spawn(owners, cluster().exit_among_foreign_peers());
     spawn(owners, cluster().monitor_versions());

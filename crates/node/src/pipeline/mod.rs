@@ -6,12 +6,14 @@
 //!
 //! Drivers know no threads. [`Threads`] runs each on its own thread, and `stepped` runs them one
 //! step at a time. A driver that writes to disk delivers the result in a second call, so that its
-//! caller can let time pass in between.
+//! caller can let time pass in between. While the raft and apply drivers are idle, a thread that has
+//! input for them can step them itself (`inline`).
 //!
 //! Invariant: a driver's steps never overlap, and a write is delivered before its next step.
 
 pub(crate) mod apply;
 pub(crate) mod commit;
+mod inline;
 mod lifecycle;
 mod owners;
 mod pending;

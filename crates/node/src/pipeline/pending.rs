@@ -1,10 +1,13 @@
 //! Requests that wait for a result from the raft or apply thread.
 
+use std::sync::Arc;
+
 use apply::Response;
 use proto::error::Error as EtcdError;
 use proto::raftpb::Entry;
 use types::{Index, MemberId};
 
+use crate::state::Context;
 use crate::sync::Waiters;
 
 /// The result of an applied request.
@@ -28,6 +31,8 @@ pub(crate) enum ProposalOutcome {
     /// It went to an earlier leader and is not in the new leader's log. It may still be applied, so
     /// it must not be proposed again.
     Orphaned,
+    /// The request timeout has passed. It may still be applied.
+    TimedOut,
 }
 
 /// The waiting callers by request ID: proposals, and the three queries that raft serves.
@@ -40,6 +45,17 @@ pub(crate) struct PendingRequests {
 }
 
 impl PendingRequests {
+    /// Times proposals out, with one timer for all. They have the same timeout, so a new one is never
+    /// due before the timer.
+    pub(crate) async fn expire_proposals(self: Arc<Self>, context: Arc<Context>) {
+        loop {
+            let now = context.now();
+            let next = self.proposals.expire(now, || ProposalOutcome::TimedOut);
+            let next = next.unwrap_or(now + context.settings().request_timeout);
+            context.sleep(next.since(context.now())).await;
+        }
+    }
+
     pub(crate) const fn proposals(&self) -> &Waiters<ProposalOutcome> {
         &self.proposals
     }

@@ -6,9 +6,9 @@ use mvcc::ReadView;
 use tokio::sync::oneshot;
 use types::Index;
 
-use crate::pipeline::apply::ApplyEvent;
+use crate::pipeline::apply::{ApplyDriver, ApplyEvent};
 use crate::pipeline::commit::CommitTask;
-use crate::pipeline::raft::RaftEvent;
+use crate::pipeline::raft::{RaftDriver, RaftEvent};
 use crate::pipeline::wal::{DurableIndex, WalTask};
 use crate::sync::Inbox;
 
@@ -23,9 +23,9 @@ pub(crate) type SnapshotWaiter = oneshot::Sender<(CommittedSnapshot, Bytes)>;
 
 /// One queue per thread, and the WAL's durable index, which the commit thread waits on.
 pub(crate) struct Queues {
-    raft: Inbox<RaftEvent<ReadWaiter>>,
+    raft: Inbox<RaftEvent<ReadWaiter>, RaftDriver>,
     wal: Inbox<WalTask>,
-    apply: Inbox<ApplyEvent<SnapshotWaiter>>,
+    apply: Inbox<ApplyEvent<SnapshotWaiter>, ApplyDriver>,
     commit: Inbox<CommitTask>,
     watch: Inbox<watch::Event<ReadView>>,
     durable_index: DurableIndex,
@@ -44,7 +44,7 @@ impl Queues {
         }
     }
 
-    pub(crate) const fn raft(&self) -> &Inbox<RaftEvent<ReadWaiter>> {
+    pub(crate) const fn raft(&self) -> &Inbox<RaftEvent<ReadWaiter>, RaftDriver> {
         &self.raft
     }
 
@@ -52,7 +52,7 @@ impl Queues {
         &self.wal
     }
 
-    pub(crate) const fn apply(&self) -> &Inbox<ApplyEvent<SnapshotWaiter>> {
+    pub(crate) const fn apply(&self) -> &Inbox<ApplyEvent<SnapshotWaiter>, ApplyDriver> {
         &self.apply
     }
 

@@ -102,12 +102,16 @@ impl Runner {
         })
     }
 
-    fn run_raft(&self, mut raft: RaftDriver) {
+    fn run_raft(&self, raft: RaftDriver) {
+        let mut raft = Box::new(raft);
         // A sole voter campaigns in its first step, which need not wait for a tick.
-        raft.step(Duration::ZERO);
+        raft.step();
         while !self.queues.raft().is_closed() {
-            let wait = raft.due().since(self.context.now());
-            raft.step(wait);
+            let mut idle = raft.idle();
+            (raft, idle) = self.queues.raft().park(raft, idle, self.context.clock());
+            if !self.lifecycle.has_failed() {
+                raft.step_for(idle.wake_on);
+            }
         }
     }
 
@@ -115,18 +119,18 @@ impl Runner {
         wal.prepare_segment();
         while !self.queues.wal().is_closed() {
             let round = wal.write(None)?;
-            wal.deliver(round);
+            self.queues.push_inline(&self.lifecycle, || wal.deliver(round));
         }
         if self.lifecycle.has_failed() { Ok(()) } else { wal.close() }
     }
 
-    fn run_apply(&self, mut apply: ApplyDriver) -> Result<(), String> {
-        loop {
-            let wait = apply.due().map_or(Duration::ZERO, |due| due.since(self.context.now()));
-            if apply.step(wait)? == Step::Last {
-                return Ok(());
-            }
+    fn run_apply(&self, apply: ApplyDriver) -> Result<(), String> {
+        let mut apply = Box::new(apply);
+        while apply.step()? == Step::More {
+            let idle = apply.idle();
+            (apply, _) = self.queues.apply().park(apply, idle, self.context.clock());
         }
+        Ok(())
     }
 
     fn run_commit(&self, mut commit: CommitDriver) -> Result<(), String> {

@@ -19,6 +19,7 @@ use service::admission::{FairQueue, Permit};
 use telemetry::OnAbandon;
 
 use super::RaftClient;
+use super::held_permits::HeldPermits;
 use super::window::{BURST_BYTES, ENTRY_BYTES, WINDOW_BYTES_MIN, Window};
 use crate::pipeline::ApplyResult;
 use crate::pipeline::raft::RaftEvent;
@@ -37,11 +38,15 @@ const ABANDONED_BYTES_MIN: usize = 64 << 10;
 const ABANDONED_ENTRIES_MIN: u64 = 256;
 /// The time for an abandoned proposal to reach the raft log.
 const APPEND_DELAY: Duration = Duration::from_millis(10);
+/// The window of a quiet member: about three small proposals.
+const QUIET_BYTES_MAX: usize = 4 * ENTRY_BYTES;
 
 /// The windows of a member.
 pub(super) struct Admission {
     ordinary: Arc<FairQueue>,
     priority: Arc<FairQueue>,
+    /// Those of `ordinary`.
+    held: Arc<HeldPermits>,
     /// Sizes `ordinary`.
     window: Mutex<Window>,
     /// When a proposal that had been queued was last applied.
@@ -69,12 +74,19 @@ pub(super) const fn has_priority(request: &InternalRaftRequest) -> bool {
 
 impl Admission {
     pub(super) fn new(memory_bytes: u64) -> Self {
+        let ordinary = FairQueue::with_burst(WINDOW_BYTES_MIN, BURST_BYTES);
         Self {
-            ordinary: FairQueue::with_burst(WINDOW_BYTES_MIN, BURST_BYTES),
+            held: HeldPermits::new(&ordinary),
+            ordinary,
             priority: FairQueue::new(BURST_BYTES),
             window: Mutex::new(Window::new(memory_bytes)),
             progress: Mutex::default(),
         }
+    }
+
+    /// Whether so few proposals are in flight that the next gains nothing from batching.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.ordinary.used() <= QUIET_BYTES_MAX
     }
 
     const fn queue(&self, proposal: &Proposal) -> &Arc<FairQueue> {
@@ -134,10 +146,16 @@ impl RaftClient {
         proposal: &Proposal,
         permit: Permit,
     ) -> Result<ApplyResult, Status> {
-        let abandoned = OnAbandon::new(move || self.keep_until_applied(permit, proposal));
+        let mut permit = Some(permit);
+        let abandoned = OnAbandon::new(|| {
+            permit.take().into_iter().for_each(|permit| self.keep_until_applied(permit, proposal));
+        });
         let event = |id| Ok(RaftEvent::Propose { id, data: proposal.data.clone() });
         let result = self.submit(proposal.id, event).await;
         abandoned.disarm();
+        if let Some(permit) = permit.filter(|_| !proposal.has_priority) {
+            self.admission.held.release(permit, &self.context);
+        }
         result
     }
 

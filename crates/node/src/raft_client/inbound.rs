@@ -15,6 +15,12 @@ use crate::sync::Urgency;
 const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 impl RaftClient {
+    /// Like [`receive`](Self::receive) for each, and then runs an idle raft on the calling thread.
+    pub(crate) fn receive_all(&self, batch: impl Iterator<Item = Incoming>) {
+        let receive = || batch.for_each(|incoming| self.receive(incoming));
+        self.queues.push_inline(&self.lifecycle, receive);
+    }
+
     /// Passes a message or event from the transport to raft.
     pub(crate) fn receive(&self, incoming: Incoming) {
         let (message, is_snapshot) = match incoming {

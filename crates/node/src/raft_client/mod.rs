@@ -5,6 +5,7 @@
 
 mod admission;
 mod control;
+mod held_permits;
 mod inbound;
 mod propose;
 mod read_index;

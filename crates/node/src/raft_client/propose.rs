@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use auth::Identity;
+use env::Monotonic;
 use prost::Message;
 use proto::RequestKind;
 use proto::error::{Error as EtcdError, Status};
@@ -109,26 +110,62 @@ impl RaftClient {
         event: impl Fn(u64) -> Result<RaftEvent<ReadWaiter>, Status>,
     ) -> Result<ApplyResult, Status> {
         let start = self.context.now();
+        let deadline = start + self.context.settings().request_timeout;
+        let abandoned = OnAbandon::new(|| self.context.metrics().requests.gave_up());
+        let outcome = match event(id).and_then(|event| self.offer(id, event, Some(deadline))) {
+            Ok(mut waiter) => Ok(waiter.wait().await),
+            Err(error) => Err(error),
+        };
+        let outcome = match outcome {
+            Ok(outcome) if may_retry(outcome.as_ref()) => {
+                // Boxed, so that the futures of other proposals do not grow.
+                Box::pin(self.retry(id, &event, deadline)).await
+            }
+            outcome => outcome,
+        };
+        abandoned.disarm();
+        let error = match outcome? {
+            Some(ProposalOutcome::Applied(result)) => return Ok(result?),
+            None => return Err(EtcdError::Stopped.into()),
+            Some(ProposalOutcome::Orphaned) => EtcdError::TimeoutDueToLeaderFail,
+            Some(ProposalOutcome::TimedOut) => self.timed_out(start),
+            // Go etcd returns the bare deadline error if raft never accepted the proposal.
+            Some(ProposalOutcome::Dropped) => EtcdError::ContextDeadlineExceeded,
+        };
+        self.context.metrics().requests.gave_up();
+        Err(error.into())
+    }
+
+    /// Queues a proposal for raft. On a quiet member, an idle raft takes it on the calling thread.
+    fn offer(
+        &self,
+        id: u64,
+        event: RaftEvent<ReadWaiter>,
+        deadline: Option<Monotonic>,
+    ) -> Result<Waiter<'_, ProposalOutcome>, Status> {
+        let waiter = self.pending.proposals().register_until(id, deadline);
+        let push = || self.queues.raft().try_push(event);
+        let pushed = match self.admission.is_quiet() {
+            true => self.queues.push_inline(&self.lifecycle, push),
+            false => push(),
+        };
+        pushed.map(|()| waiter).map_err(|_| {
+            self.context.metrics().requests.gave_up();
+            self.refused()
+        })
+    }
+
+    /// Resubmits a dropped proposal until raft accepts it, and returns its outcome. That is `Dropped`
+    /// if there is no leader at the deadline, and `None` if the member stops.
+    async fn retry(
+        &self,
+        id: u64,
+        event: &impl Fn(u64) -> Result<RaftEvent<ReadWaiter>, Status>,
+        deadline: Monotonic,
+    ) -> Result<Option<ProposalOutcome>, Status> {
         let held = AtomicBool::new(false);
         let attempts = async {
             loop {
-                held.store(false, Ordering::Relaxed);
-                let event = event(id)?;
-                let mut waiter = self.pending.proposals().register(id);
-                if self.queues.raft().try_push(event).is_err() {
-                    self.context.metrics().requests.gave_up();
-                    return Err(self.refused());
-                }
-                match waiter.wait().await {
-                    Some(ProposalOutcome::Applied(result)) => return Ok(result?),
-                    Some(ProposalOutcome::Dropped) => drop(waiter),
-                    Some(ProposalOutcome::Orphaned) => {
-                        env::planted!("proposed-again", { continue });
-                        self.context.metrics().requests.gave_up();
-                        return Err(EtcdError::TimeoutDueToLeaderFail.into());
-                    }
-                    None => return Err(EtcdError::Stopped.into()),
-                }
                 // A leader also drops proposals, during a leadership transfer.
                 if self.state.has_leader() {
                     self.context.sleep(DROPPED_PAUSE).await;
@@ -137,25 +174,24 @@ impl RaftClient {
                 tokio::select! {
                     biased;
                     () = self.state.wait_for_leader() => {}
-                    () = self.lifecycle.stopped() => return Err(EtcdError::Stopped.into()),
+                    () = self.lifecycle.stopped() => return Ok(None),
+                }
+                held.store(false, Ordering::Relaxed);
+                let outcome = self.offer(id, event(id)?, None)?.wait().await;
+                if !may_retry(outcome.as_ref()) {
+                    return Ok(outcome);
                 }
             }
         };
-        let abandoned = OnAbandon::new(|| self.context.metrics().requests.gave_up());
-        let result = self.context.timeout(self.context.settings().request_timeout, attempts).await;
-        abandoned.disarm();
-        result.unwrap_or_else(|_| {
-            self.context.metrics().requests.gave_up();
-            // Go etcd returns the bare deadline error if raft never accepted the proposal.
-            let held = held.load(Ordering::Relaxed);
-            let error =
-                if held { EtcdError::ContextDeadlineExceeded } else { self.timed_out(start) };
-            Err(error.into())
+        let outcome = self.context.timeout(deadline.since(self.context.now()), attempts).await;
+        outcome.unwrap_or_else(|_| match held.load(Ordering::Relaxed) {
+            true => Ok(Some(ProposalOutcome::Dropped)),
+            false => Ok(Some(ProposalOutcome::TimedOut)),
         })
     }
 
     /// Chooses Go etcd's error for a proposal that timed out.
-    pub(super) fn timed_out(&self, start: env::Monotonic) -> EtcdError {
+    pub(super) fn timed_out(&self, start: Monotonic) -> EtcdError {
         let Leadership { leader, since } = self.state.leadership();
         // An election while the request waited explains the timeout.
         let elected_meanwhile = leader != MemberId(0) && since > start;
@@ -178,4 +214,12 @@ impl RaftClient {
         self.queues.raft().push(RaftEvent::ProposeIfLeader { term, data });
         waiter
     }
+}
+
+/// Whether a proposal with this outcome is certain not to be in any log.
+fn may_retry(outcome: Option<&ProposalOutcome>) -> bool {
+    env::planted!("proposed-again", {
+        return matches!(outcome, Some(ProposalOutcome::Dropped | ProposalOutcome::Orphaned));
+    });
+    matches!(outcome, Some(ProposalOutcome::Dropped))
 }

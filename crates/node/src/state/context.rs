@@ -11,6 +11,7 @@ use types::{ClusterId, MemberId};
 
 use super::disk_space::DiskSpace;
 use super::request_id::RequestIds;
+use super::watch_backlog::WatchBacklog;
 use crate::environment::Env;
 use crate::metrics::Metrics;
 use crate::options::{Limits, Options, Settings};
@@ -32,6 +33,7 @@ pub(crate) struct Context {
     metrics: Metrics,
     activity: Arc<Activity>,
     wal_write_start: Mutex<Option<Monotonic>>,
+    watch_backlog: WatchBacklog,
 }
 
 impl Context {
@@ -51,6 +53,7 @@ impl Context {
             disk_space: DiskSpace::default(),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             wal_write_start: Mutex::default(),
+            watch_backlog: WatchBacklog::default(),
             metrics: Metrics::new(registry, &options.settings),
             request_ids: RequestIds::new(member_id, env.clock.wall()),
         }
@@ -83,6 +86,10 @@ impl Context {
     /// When the WAL thread began its current batch. The metrics count only finished syncs.
     pub(crate) const fn wal_write_start(&self) -> &Mutex<Option<Monotonic>> {
         &self.wal_write_start
+    }
+
+    pub(crate) const fn watch_backlog(&self) -> &WatchBacklog {
+        &self.watch_backlog
     }
 
     /// A request ID that is unique in the cluster.

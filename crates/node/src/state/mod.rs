@@ -12,6 +12,7 @@ mod peers;
 mod published;
 mod request_id;
 mod token_table;
+mod watch_backlog;
 
 pub(crate) use self::context::Context;
 pub(crate) use self::deadlines::LeaseDeadlines;

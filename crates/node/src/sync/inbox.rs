@@ -12,6 +12,8 @@
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use env::Monotonic;
+
 /// The limit on queued peer bytes, applied separately to work and to all other items, and the
 /// minimum that one item counts for.
 const PEER_BYTES_MAX: usize = 64 << 20;
@@ -20,17 +22,15 @@ const PEER_BYTES_MIN: usize = 256;
 /// This many deferrable items wake even a busy consumer.
 const BATCH_MAX: usize = 512;
 
-/// A queue with many producers and one consumer.
-#[derive(Debug)]
-pub struct Inbox<T> {
-    state: Mutex<State<T>>,
-    arrived: Condvar,
+/// A queue with many producers and one consumer, which can be [parked](Self::park) in it as a `C`.
+pub struct Inbox<T, C = ()> {
+    state: Mutex<State<T, C>>,
+    pub(super) arrived: Condvar,
     /// The limit on queued local requests.
     requests_max: usize,
 }
 
-#[derive(Debug)]
-struct State<T> {
+pub(super) struct State<T, C> {
     /// Items of [`Urgency::Work`].
     work: Vec<T>,
     /// All other items.
@@ -46,8 +46,11 @@ struct State<T> {
     work_bytes: usize,
     peer_bytes: usize,
     /// What the consumer waits for, until it is notified.
-    waiting: Option<WakeOn>,
-    closed: bool,
+    pub(super) waiting: Option<WakeOn>,
+    pub(super) parked: Option<(Box<C>, Idle)>,
+    /// When the thread that has parked the consumer wakes by itself.
+    pub(super) alarm: Option<Monotonic>,
+    pub(super) closed: bool,
 }
 
 /// How soon an item must wake the consumer.
@@ -75,8 +78,31 @@ pub enum WakeOn {
     NonWork,
 }
 
-impl<T> State<T> {
-    fn has(&self, wanted: WakeOn) -> bool {
+/// What an idle consumer waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Idle {
+    /// The items that need a step immediately.
+    pub wake_on: WakeOn,
+    /// When the other items need one. It costs no timer while the queue is empty.
+    pub held_until: Option<Monotonic>,
+    /// When a step is due without any item.
+    pub due: Monotonic,
+}
+
+impl<T, C> State<T, C> {
+    /// When the parked consumer needs a step if no further item arrives.
+    pub(super) fn parked_due(&self) -> Option<Monotonic> {
+        let (_, idle) = self.parked.as_ref()?;
+        let held_until = idle.held_until.filter(|_| self.has(WakeOn::Anything));
+        Some(held_until.map_or(idle.due, |until| until.min(idle.due)))
+    }
+
+    /// Whether the thread of a parked consumer would sleep past its next step.
+    fn would_oversleep(&self) -> bool {
+        self.parked_due().is_some_and(|due| self.alarm.is_none_or(|alarm| due < alarm))
+    }
+
+    pub(super) fn has(&self, wanted: WakeOn) -> bool {
         let (work, items) = (self.work.len(), self.items.len());
         match wanted {
             WakeOn::Anything => work + items > 0,
@@ -96,7 +122,7 @@ pub enum PushError {
     Closed,
 }
 
-impl<T> Inbox<T> {
+impl<T, C> Inbox<T, C> {
     /// Creates an empty queue that holds at most `requests_max` local requests.
     #[must_use]
     pub fn new(requests_max: usize) -> Self {
@@ -110,6 +136,8 @@ impl<T> Inbox<T> {
             work_bytes: 0,
             peer_bytes: 0,
             waiting: None,
+            parked: None,
+            alarm: None,
             closed: false,
         };
         Self { state: Mutex::new(state), arrived: Condvar::new(), requests_max }
@@ -137,7 +165,7 @@ impl<T> Inbox<T> {
         })
     }
 
-    fn admit(&self, item: T, add: impl FnOnce(&mut State<T>, T)) -> Result<(), PushError> {
+    fn admit(&self, item: T, add: impl FnOnce(&mut State<T, C>, T)) -> Result<(), PushError> {
         let mut state = self.lock();
         if state.closed {
             return Err(PushError::Closed);
@@ -279,14 +307,16 @@ impl<T> Inbox<T> {
         self.lock().closed
     }
 
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, State<T, C>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notifies a waiting consumer once: each notification is a system call, and many items can
     /// arrive before the consumer runs.
-    fn wake(&self, mut state: MutexGuard<'_, State<T>>) {
-        let is_wanted = state.waiting.is_some_and(|wanted| state.closed || state.has(wanted));
+    pub(super) fn wake(&self, mut state: MutexGuard<'_, State<T, C>>) {
+        let is_wanted = state
+            .waiting
+            .is_some_and(|wanted| state.closed || state.has(wanted) || state.would_oversleep());
         if is_wanted {
             state.waiting = None;
         }
@@ -303,7 +333,7 @@ mod tests {
 
     #[test]
     fn busy_consumer_wakes_only_for_urgent_items_or_a_full_batch() {
-        let inbox = Inbox::new(BATCH_MAX);
+        let inbox: Inbox<_> = Inbox::new(BATCH_MAX);
         inbox.try_push(1).unwrap();
         assert!(!inbox.lock().has(WakeOn::Urgent));
         assert!(inbox.lock().has(WakeOn::Anything));
@@ -331,7 +361,7 @@ mod tests {
 
     #[test]
     fn progress_report_waits_for_the_next_item_unless_it_is_wanted() {
-        let inbox = Inbox::new(1);
+        let inbox: Inbox<_> = Inbox::new(1);
         inbox.push_report(1);
         assert!(!inbox.has(WakeOn::NonReports) && !inbox.has(WakeOn::Urgent));
         assert!(inbox.has(WakeOn::Anything) && inbox.has(WakeOn::NonWork));
@@ -345,7 +375,7 @@ mod tests {
 
     #[test]
     fn held_work_keeps_its_order_and_counts_toward_the_limits() {
-        let inbox = Inbox::new(2);
+        let inbox: Inbox<_> = Inbox::new(2);
         inbox.try_push(1).unwrap();
         inbox.try_push_peer(2, PEER_BYTES_MAX, Urgency::Work).unwrap();
         assert!(!inbox.has(WakeOn::NonWork));
@@ -369,7 +399,7 @@ mod tests {
 
     #[test]
     fn full_queue_rejects_requests_but_not_completions() {
-        let inbox = Inbox::new(2);
+        let inbox: Inbox<_> = Inbox::new(2);
         assert_eq!(inbox.try_push(1), Ok(()));
         assert_eq!(inbox.try_push(2), Ok(()));
         assert_eq!(inbox.try_push(3), Err(PushError::Full));
@@ -382,7 +412,7 @@ mod tests {
 
     #[test]
     fn peer_messages_are_bounded_by_bytes() {
-        let inbox = Inbox::new(0);
+        let inbox: Inbox<_> = Inbox::new(0);
         assert_eq!(inbox.try_push_peer(1, PEER_BYTES_MAX + 1, Urgency::Urgent), Ok(()));
         assert_eq!(inbox.try_push_peer(2, 0, Urgency::Urgent), Err(PushError::Full));
         inbox.push(3);
@@ -394,7 +424,7 @@ mod tests {
 
     #[test]
     fn a_waiting_consumer_is_woken() {
-        let inbox = Inbox::new(1);
+        let inbox: Inbox<_> = Inbox::new(1);
         std::thread::scope(|scope| {
             let consumer = scope.spawn(|| {
                 let mut items = Vec::new();
@@ -408,7 +438,7 @@ mod tests {
 
     #[test]
     fn closed_queue_accepts_nothing() {
-        let inbox = Inbox::new(1);
+        let inbox: Inbox<_> = Inbox::new(1);
         inbox.close();
         assert_eq!(inbox.try_push(1), Err(PushError::Closed));
         inbox.push(2);

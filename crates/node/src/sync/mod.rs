@@ -1,10 +1,11 @@
 //! Synchronization primitives that know nothing of raft or etcd.
 
 mod inbox;
+mod parking;
 mod published;
 mod waiters;
 
-pub(crate) use self::inbox::{Inbox, PushError, Urgency, WakeOn};
+pub(crate) use self::inbox::{Idle, Inbox, PushError, Urgency, WakeOn};
 pub(crate) use self::published::Published;
 pub(crate) use self::waiters::{Waiter, Waiters};
 

@@ -9,11 +9,13 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use env::Monotonic;
 use tokio::sync::oneshot;
 
 const SHARDS: usize = 64;
 
-type Shard<T> = BTreeMap<u64, oneshot::Sender<T>>;
+/// Each waiter with its deadline, if it has one.
+type Shard<T> = BTreeMap<u64, (oneshot::Sender<T>, Option<Monotonic>)>;
 
 /// Waiters by request id.
 #[derive(Debug)]
@@ -45,14 +47,32 @@ impl<T> Waiters<T> {
     /// # Panics
     /// If `id` is already registered: IDs are unique.
     pub fn register(&self, id: u64) -> Waiter<'_, T> {
+        self.register_until(id, None)
+    }
+
+    /// Like [`register`](Self::register), with a deadline for [`expire`](Self::expire).
+    pub fn register_until(&self, id: u64, deadline: Option<Monotonic>) -> Waiter<'_, T> {
         let (sender, receiver) = oneshot::channel();
         let mut shard = self.shard(id);
         if !self.closed.load(Ordering::SeqCst) {
-            let before = shard.insert(id, sender);
+            let before = shard.insert(id, (sender, deadline));
             assert!(before.is_none(), "request id {id:x} is given twice");
         }
         drop(shard);
         Waiter { waiters: self, id, receiver }
+    }
+
+    /// Delivers `result` to the waiters whose deadline has passed. Returns the next deadline.
+    pub fn expire(&self, now: Monotonic, result: impl Fn() -> T) -> Option<Monotonic> {
+        let mut deadlines = Vec::new();
+        for shard in &*self.shards {
+            let shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+            deadlines.extend(shard.iter().filter_map(|(id, (_, due))| Some(((*due)?, *id))));
+        }
+        for (_, id) in deadlines.extract_if(.., |(due, _)| *due <= now) {
+            self.complete(id, result());
+        }
+        deadlines.into_iter().map(|(due, _)| due).min()
     }
 
     /// Fails all current and future waiters.
@@ -79,7 +99,7 @@ impl<T> Waiters<T> {
 
     /// Unregisters the waiter for `id`, so that the caller can deliver its result later.
     pub fn take(&self, id: u64) -> Option<oneshot::Sender<T>> {
-        self.shard(id).remove(&id)
+        self.shard(id).remove(&id).map(|(sender, _)| sender)
     }
 
     fn shard(&self, id: u64) -> MutexGuard<'_, Shard<T>> {
@@ -131,6 +151,18 @@ mod tests {
             let mut context = std::task::Context::from_waker(std::task::Waker::noop());
             assert_eq!(result.poll(&mut context), std::task::Poll::Ready(None));
         }
+    }
+
+    #[test]
+    fn only_waiters_past_their_deadline_expire() {
+        let waiters = Waiters::default();
+        let deadlines = [Some(Monotonic(5)), Some(Monotonic(7)), Some(Monotonic(6)), None];
+        let mut all = [0, 1, 2, 3].map(|id| waiters.register_until(id, deadlines[id as usize]));
+        assert_eq!(waiters.expire(Monotonic(5), || "late"), Some(Monotonic(6)));
+        let results = all.each_mut().map(|waiter| waiter.receiver.try_recv().ok());
+        assert_eq!(results, [Some("late"), None, None, None]);
+        assert_eq!(waiters.expire(Monotonic(9), || "late"), None);
+        assert!(waiters.is_registered(3));
     }
 
     #[test]

@@ -23,6 +23,8 @@ use types::{ClusterId, MemberId};
 
 /// The limit on a peer's response, which may list all keys of a lease.
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
+/// The most inbound events that share one step of raft.
+const BATCH_EVENTS_MAX: usize = 1024;
 const CLUSTER_ID: &str = node::peer_api::CLUSTER_ID_HEADER;
 
 /// Implements the node's [`Network`] with the `peer` crate.
@@ -92,7 +94,8 @@ async fn deliver_inbound(node: Node, mut inbound: Inbound) {
             }
         };
         let Some(event) = event else { return };
-        node.receive(incoming(event));
+        let ready = std::iter::from_fn(|| inbound.try_next(node.takes_proposals()));
+        node.receive_all(std::iter::once(event).chain(ready).take(BATCH_EVENTS_MAX).map(incoming));
     }
 }
 

@@ -33,7 +33,7 @@ type Due = (u64, u64);
 pub struct FairQueue {
     limit: AtomicUsize,
     /// Replaces a lower limit while there is no waiter.
-    burst: usize,
+    burst: AtomicUsize,
     /// The cost of all permits, except those of the reserve.
     used: AtomicUsize,
     /// Set before a new waiter reads `used`, and read after `used` is lowered, so that one of the
@@ -94,7 +94,7 @@ impl FairQueue {
     pub fn with_burst(limit: usize, burst: usize) -> Arc<Self> {
         Arc::new(Self {
             limit: AtomicUsize::new(limit),
-            burst,
+            burst: AtomicUsize::new(burst),
             used: AtomicUsize::new(0),
             has_waiters: AtomicBool::new(false),
             state: Mutex::default(),
@@ -107,10 +107,21 @@ impl FairQueue {
         self.limit.load(SeqCst)
     }
 
+    /// The cost of the permits, without those of the reserve.
+    #[must_use]
+    pub fn used(&self) -> usize {
+        self.used.load(SeqCst)
+    }
+
     /// Changes the limit. Existing permits stay valid.
     pub fn set_limit(self: &Arc<Self>, limit: usize) {
         self.limit.store(limit, SeqCst);
         self.serve(self.state());
+    }
+
+    /// Changes the amount below which no backlog begins.
+    pub fn set_burst(&self, burst: usize) {
+        self.burst.store(burst, SeqCst);
     }
 
     /// The waiters of all connections.
@@ -132,7 +143,9 @@ impl FairQueue {
         connection: Option<ConnectionId>,
         cost: usize,
     ) -> Option<Permit> {
-        if !self.has_waiters.load(SeqCst) && self.take(cost, self.limit().max(self.burst)) {
+        if !self.has_waiters.load(SeqCst)
+            && self.take(cost, self.limit().max(self.burst.load(SeqCst)))
+        {
             return Some(Permit { queue: Arc::clone(self), cost, is_from_reserve: false });
         }
         let mut state = self.state();
@@ -215,6 +228,12 @@ impl State {
 }
 
 impl Permit {
+    /// Whether it let a connection without a backlog pass those with one.
+    #[must_use]
+    pub const fn is_from_reserve(&self) -> bool {
+        self.is_from_reserve
+    }
+
     /// Returns all but `cost`.
     pub fn shrink_to(&mut self, cost: usize) {
         let returned = self.cost.saturating_sub(cost);

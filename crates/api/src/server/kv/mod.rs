@@ -142,9 +142,11 @@ pub(crate) async fn serve_txn(
     principal: &Principal,
     request: pb::TxnRequest,
 ) -> Result<Outcome<raw::TxnResponse>, Error> {
-    let _space = server.reserve_space(apply::txn_cost(&request, NestedCost::Counted)).await?;
+    let cost = apply::txn_cost(&request, NestedCost::Counted);
+    let _space = server.reserve_space(cost).await?;
     check::txn(&request, server.settings.txn_ops_max)?;
-    if is_read_only(&request) {
+    // Only puts have a cost.
+    if cost == 0 && is_read_only(&request) {
         return read_txn(server, principal, request).await;
     }
     let refreshed = check_txn(server, principal, &request).await?;

@@ -29,6 +29,9 @@ use crate::pipeline::commit::InstallCount;
 /// The longest that one round applies entries. Results are delivered only when the round finishes.
 const ROUND_MAX: Duration = Duration::from_millis(50);
 
+/// The most entries of a [quick round](ApplyCore::quick_round). A larger batch pays for a wake-up.
+const QUICK_ENTRIES_MAX: usize = 4;
+
 /// Input to the apply core. `T` is a caller that waits for a committed snapshot.
 pub enum ApplyEvent<T> {
     /// Raft has committed entries.
@@ -170,6 +173,14 @@ pub struct ApplyCore<T> {
     storage_version: Option<Version>,
 }
 
+/// Which entries a round applies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    All,
+    /// Those before the first that is not [quick](Applier::is_quick).
+    Quick,
+}
+
 enum Work {
     Apply { entries: VecDeque<Entry>, responses: Vec<Message> },
     Install(Box<Snapshot>),
@@ -240,6 +251,45 @@ impl<T> ApplyCore<T> {
         waiter: impl Fn(u64) -> Waiter,
         clock: &dyn Clock,
     ) -> Result<Vec<ApplyAction<T>>, Error> {
+        self.round_of(Scope::All, events, waiter, clock)
+    }
+
+    /// Like [`round`](Self::round), for a thread that must not block. It does nothing unless the
+    /// events are a few entries, and stops before an entry that could take long. The next round must
+    /// take the remaining events, and [`has_more`](Self::has_more) reports the remaining entries.
+    ///
+    /// # Errors
+    /// As [`round`](Self::round).
+    pub fn quick_round(
+        &mut self,
+        events: &mut Vec<ApplyEvent<T>>,
+        waiter: impl Fn(u64) -> Waiter,
+        clock: &dyn Clock,
+    ) -> Result<Vec<ApplyAction<T>>, Error> {
+        let count = events.iter().try_fold(0, |count, event| match event {
+            ApplyEvent::Entries { entries, .. } => Some(count + entries.len()),
+            _ => None,
+        });
+        // A snapshot encodes the v2 store, and a migration reads the database.
+        let is_quick = count.is_some_and(|count| {
+            count <= QUICK_ENTRIES_MAX
+                && !self.is_snapshot_due(Index(self.applier.index().get() + count as u64))
+        }) && self.storage_version.is_none()
+            && self.waiting.is_empty()
+            && !self.has_more();
+        if !is_quick {
+            return Ok(Vec::new());
+        }
+        self.round_of(Scope::Quick, events.drain(..), waiter, clock)
+    }
+
+    fn round_of(
+        &mut self,
+        scope: Scope,
+        events: impl Iterator<Item = ApplyEvent<T>>,
+        waiter: impl Fn(u64) -> Waiter,
+        clock: &dyn Clock,
+    ) -> Result<Vec<ApplyAction<T>>, Error> {
         let mut actions = Vec::new();
         let mut commit_wanted = false;
         let mut changed = false;
@@ -274,7 +324,7 @@ impl<T> ApplyCore<T> {
         self.migrate_late()?;
         let mut applied = Vec::new();
         let mut done = Vec::new();
-        let install = self.apply(waiter, clock, &mut applied, &mut done)?;
+        let install = self.apply(scope, waiter, clock, &mut applied, &mut done)?;
         let has_changes = changed || installed || !applied.is_empty();
         if has_changes {
             let origin = if installed { Origin::Installed } else { Origin::Applied };
@@ -307,6 +357,7 @@ impl<T> ApplyCore<T> {
     /// Applies queued entries until the round's time is up or a snapshot must be installed first.
     fn apply(
         &mut self,
+        scope: Scope,
         waiter: impl Fn(u64) -> Waiter,
         clock: &dyn Clock,
         applied: &mut Vec<(Applied, Cost)>,
@@ -328,7 +379,8 @@ impl<T> ApplyCore<T> {
             applied.reserve(entries.len());
             while let Some(entry) = entries.pop_front() {
                 let is_full = self.applier.is_full();
-                if !has_change && (is_full || before.since(began) >= ROUND_MAX) {
+                let is_slow = scope == Scope::Quick && !self.applier.is_quick(&entry);
+                if !has_change && (is_full || is_slow || before.since(began) >= ROUND_MAX) {
                     if is_full {
                         env::cover!("apply: the write buffer is full");
                     }
@@ -442,12 +494,16 @@ impl<T> ApplyCore<T> {
         Some(ApplyAction::CompactionFinished { revision: compaction.revision() })
     }
 
-    fn snapshot_if_due(&mut self) {
-        let since = self.applier.index().get().saturating_sub(self.last_snapshot.get());
+    /// Whether a snapshot must be started once the entries up to `applied` are applied.
+    fn is_snapshot_due(&self, applied: Index) -> bool {
+        let since = applied.get().saturating_sub(self.last_snapshot.get());
         let is_lowered = self.lowered.is_some_and(|lowered| lowered > self.last_snapshot);
-        let is_requested =
-            (self.last_snapshot.next()..=self.applier.index()).contains(&self.snapshot_from);
-        if !self.snapshotting && (since > self.snapshot_count || is_lowered || is_requested) {
+        let is_requested = (self.last_snapshot.next()..=applied).contains(&self.snapshot_from);
+        !self.snapshotting && (since > self.snapshot_count || is_lowered || is_requested)
+    }
+
+    fn snapshot_if_due(&mut self) {
+        if self.is_snapshot_due(self.applier.index()) {
             self.snapshotting = true;
             self.want(Purpose::Snapshot);
         }

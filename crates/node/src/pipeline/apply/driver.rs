@@ -11,6 +11,7 @@ use super::core::{ApplyCore, ApplyEvent};
 use crate::pipeline::{Intervals, Lifecycle, Owners, PendingRequests, Queues, SnapshotWaiter};
 use crate::snapshot::Installer;
 use crate::state::Context;
+use crate::sync::{Idle, WakeOn};
 
 /// Connects the apply core to the queues and the shared state.
 pub(crate) struct ApplyDriver {
@@ -18,7 +19,9 @@ pub(crate) struct ApplyDriver {
     actions: ApplyContext,
     batch_interval: Duration,
     next_commit: Monotonic,
+    /// Between steps, the events that an inline step has left.
     events: Vec<ApplyEvent<SnapshotWaiter>>,
+    drained: Vec<ApplyEvent<SnapshotWaiter>>,
     context: Arc<Context>,
     queues: Arc<Queues>,
     pending: Arc<PendingRequests>,
@@ -50,6 +53,7 @@ impl ApplyDriver {
             batch_interval: intervals.batch_interval,
             next_commit,
             events: Vec::new(),
+            drained: Vec::new(),
             context: Arc::clone(&owners.context),
             queues: Arc::clone(&owners.queues),
             pending: Arc::clone(&owners.pending),
@@ -59,12 +63,28 @@ impl ApplyDriver {
 
     /// When the next step is due if no event arrives; `None` for immediately.
     pub(crate) fn due(&self) -> Option<Monotonic> {
-        (!self.core.has_more()).then_some(self.next_commit)
+        (!self.core.has_more() && self.events.is_empty()).then_some(self.next_commit)
     }
 
-    /// Runs one step, blocking for at most `wait` if there are no events.
-    pub(crate) fn step(&mut self, wait: Duration) -> Result<Step, String> {
-        self.queues.apply().drain(&mut self.events, Some(wait));
+    /// What the next step waits for.
+    pub(crate) fn idle(&self) -> Idle {
+        Idle { wake_on: WakeOn::Anything, held_until: None, due: self.due().unwrap_or_default() }
+    }
+
+    /// Applies what a borrower's thread can apply without blocking.
+    pub(crate) fn step_inline(&mut self) -> Result<Idle, String> {
+        self.drain();
+        if !self.events.is_empty() && !self.lifecycle.has_failed() {
+            let waiter = |id| waiter(&self.pending, id);
+            let actions = self.core.quick_round(&mut self.events, waiter, self.context.clock());
+            self.actions.perform_all(actions.map_err(|error| error.to_string())?);
+        }
+        Ok(self.idle())
+    }
+
+    /// Runs one step.
+    pub(crate) fn step(&mut self) -> Result<Step, String> {
+        self.drain();
         if self.lifecycle.has_failed() {
             return Ok(Step::Last);
         }
@@ -74,13 +94,7 @@ impl ApplyDriver {
             self.events.push(ApplyEvent::Tick);
             self.next_commit = now + self.batch_interval;
         }
-        let waiter = |id| {
-            if self.pending.proposals().is_registered(id) {
-                Waiter::Present
-            } else {
-                Waiter::Absent
-            }
-        };
+        let waiter = |id| waiter(&self.pending, id);
         let actions = self
             .core
             .round(self.events.drain(..), waiter, self.context.clock())
@@ -92,4 +106,13 @@ impl ApplyDriver {
         }
         Ok(Step::More)
     }
+
+    fn drain(&mut self) {
+        self.queues.apply().drain(&mut self.drained, Some(Duration::ZERO));
+        self.events.append(&mut self.drained);
+    }
+}
+
+fn waiter(pending: &PendingRequests, id: u64) -> Waiter {
+    if pending.proposals().is_registered(id) { Waiter::Present } else { Waiter::Absent }
 }

@@ -12,6 +12,9 @@ const MERGED_BYTES_MAX: usize = 1 << 20;
 /// the second implies the first.
 #[must_use]
 pub fn coalesce(messages: Vec<Message>) -> Vec<Message> {
+    if messages.len() < 2 {
+        return messages;
+    }
     let mut merged: Vec<Message> = Vec::with_capacity(messages.len());
     for message in messages {
         let before = merged.iter_mut().rev().find(|before| before.to == message.to);
@@ -22,6 +25,28 @@ pub fn coalesce(messages: Vec<Message>) -> Vec<Message> {
         }
     }
     merged
+}
+
+/// The recipient, term and index of a follower's last acknowledgement.
+#[derive(Debug, Default)]
+pub(crate) struct Acknowledged(Option<(u64, u64, u64)>);
+
+impl Acknowledged {
+    /// Takes the responses of each append to the WAL, in order. If the append only
+    /// `advances_commit`, removes those that repeat the last acknowledgement.
+    ///
+    /// A leader announces each commit in an empty message, and learns nothing from the response. If
+    /// the first acknowledgement was lost, the leader probes after its next heartbeat with a commit
+    /// index that the follower already has, and that gets a response.
+    pub(crate) fn drop_repeats(&mut self, responses: &mut Vec<Message>, advances_commit: bool) {
+        responses.retain(|response| {
+            if response.message_type != MessageType::AppResp || response.reject {
+                return true;
+            }
+            let acknowledged = (response.to, response.term, response.index);
+            self.0.replace(acknowledged) != Some(acknowledged) || !advances_commit
+        });
+    }
 }
 
 fn are_alike(before: &Message, message: &Message, kind: MessageType) -> bool {
@@ -97,6 +122,22 @@ mod tests {
         later.term = 3;
         let sent = vec![append(2, 5, 1, 5), append(2, 7, 1, 5), later];
         assert_eq!(coalesce(sent.clone()), sent);
+    }
+
+    #[test]
+    fn repeated_acknowledgement_is_dropped_only_for_a_new_commit_index() {
+        let mut acknowledged = Acknowledged::default();
+        let mut is_sent = |response, advances_commit| {
+            let mut responses = vec![response];
+            acknowledged.drop_repeats(&mut responses, advances_commit);
+            !responses.is_empty()
+        };
+        assert!(is_sent(acknowledge(4, false), false));
+        assert!(!is_sent(acknowledge(4, false), true));
+        assert!(is_sent(acknowledge(4, false), false), "the response to a probe");
+        assert!(is_sent(acknowledge(4, true), true), "a rejection");
+        assert!(is_sent(Message { term: 3, ..acknowledge(4, false) }, true), "a new leader");
+        assert!(is_sent(Message { term: 3, ..acknowledge(5, false) }, true));
     }
 
     #[test]

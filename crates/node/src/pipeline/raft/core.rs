@@ -363,11 +363,9 @@ impl<R> RaftCore<R> {
     }
 
     /// Delivers messages that waited for storage: local ones to raft, the rest to peers.
-    fn deliver(&mut self, responses: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
-        let me = self.me;
-        let (mine, others): (Vec<_>, Vec<_>) =
-            responses.into_iter().partition(|message| message.to == me.get());
-        for response in mine {
+    fn deliver(&mut self, mut others: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
+        let me = self.me.get();
+        for response in others.extract_if(.., |message| message.to == me) {
             self.raw.storage_response(response);
         }
         if !others.is_empty() {
@@ -470,10 +468,14 @@ impl<R> RaftCore<R> {
         actions.extend(ready.log_reads.into_iter().map(RaftAction::Fetch));
     }
 
-    fn send(&mut self, now: Monotonic, messages: Vec<Message>, actions: &mut Vec<RaftAction<R>>) {
-        let is_snapshot = |message: &Message| message.message_type == MessageType::Snap;
-        let (snapshots, messages): (Vec<_>, Vec<_>) =
-            messages.into_iter().partition(|message| is_snapshot(message));
+    fn send(
+        &mut self,
+        now: Monotonic,
+        mut messages: Vec<Message>,
+        actions: &mut Vec<RaftAction<R>>,
+    ) {
+        let is_snapshot = |message: &mut Message| message.message_type == MessageType::Snap;
+        let snapshots: Vec<_> = messages.extract_if(.., is_snapshot).collect();
         if !messages.is_empty() {
             actions.push(RaftAction::Send(messages));
         }

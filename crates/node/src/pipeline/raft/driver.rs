@@ -13,7 +13,7 @@ use types::{Index, MemberId};
 
 use super::backpressure::ApplyBackpressure;
 use super::batching::ProposalBatching;
-use super::coalesce::coalesce;
+use super::coalesce::{Acknowledged, coalesce};
 use super::core::RaftCore;
 use super::data_loss::{DataLossGuard, LostMarker};
 use super::disk_gate::drop_unfit;
@@ -23,7 +23,7 @@ use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::wal::{Append, WalTask};
 use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queues, ReadWaiter};
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
-use crate::sync::WakeOn;
+use crate::sync::{Idle, WakeOn};
 
 /// How long work and acknowledgements wait for a leader's own sync, to batch. The followers can
 /// commit without a leader whose disk is slower.
@@ -47,6 +47,7 @@ pub(crate) struct RaftDriver {
     backpressure: ApplyBackpressure,
     /// The messages to send at the end of this step.
     messages: Vec<Message>,
+    acknowledged: Acknowledged,
     data_loss: DataLossGuard,
     context: Arc<Context>,
     state: Arc<PublishedState>,
@@ -76,6 +77,7 @@ impl RaftDriver {
             batching: ProposalBatching::default(),
             backpressure: ApplyBackpressure::new(intervals.tick),
             messages: Vec::new(),
+            acknowledged: Acknowledged::default(),
             data_loss: DataLossGuard::new(lost, owners),
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
@@ -88,10 +90,27 @@ impl RaftDriver {
 
     /// When the next step is due if no event arrives.
     pub(crate) fn due(&self) -> Monotonic {
+        self.held_until().map_or(self.timer(), |until| until.min(self.timer()))
+    }
+
+    /// When a step is due even with an empty queue.
+    fn timer(&self) -> Monotonic {
+        self.core.due().map_or(self.next_tick, |due| due.min(self.next_tick))
+    }
+
+    /// When queued events stop waiting for a commit or a sync.
+    fn held_until(&self) -> Option<Monotonic> {
         let now = self.context.now();
         let sync_wait = self.sync_wait_end().filter(|end| *end > now);
-        let ends = [self.batching_until(now), sync_wait, self.core.due()];
-        ends.into_iter().flatten().fold(self.next_tick, Monotonic::min)
+        self.batching_until(now).into_iter().chain(sync_wait).min()
+    }
+
+    /// What the next step waits for. Call it once between two steps, and pass its `wake_on` to
+    /// [`step_for`](Self::step_for).
+    pub(crate) fn idle(&mut self) -> Idle {
+        // The deadline first: one that passes in between must not leave events held without it.
+        let held_until = self.held_until();
+        Idle { wake_on: self.wake_on(), held_until, due: self.timer() }
     }
 
     /// Whether the queue has events that a step would take.
@@ -100,13 +119,36 @@ impl RaftDriver {
         self.queues.raft().has(if is_held { WakeOn::NonWork } else { self.idle_wake_on() })
     }
 
-    /// Runs one step, blocking for at most `wait` if there are no events.
-    pub(crate) fn step(&mut self, wait: Duration) {
+    /// Runs one step.
+    pub(crate) fn step(&mut self) {
         let wake_on = self.wake_on();
-        self.run(wake_on, wait);
+        self.step_for(wake_on);
+    }
+
+    /// Runs a step on a borrower's thread, if one is needed. Acknowledgements that would not wake
+    /// the raft thread are taken too, since holding them would cost that thread a timer. Under
+    /// backpressure they stay, because such a step would skip the work's turn.
+    pub(crate) fn step_inline(&mut self, idle: Idle) -> Idle {
+        let queue = self.queues.raft();
+        if queue.has(idle.wake_on) {
+            self.step_for(idle.wake_on);
+        } else if idle.wake_on == WakeOn::Urgent
+            && queue.has(WakeOn::NonWork)
+            && !self.core.is_apply_lagging()
+        {
+            self.step_for(WakeOn::NonWork);
+        } else {
+            return idle;
+        }
+        self.idle()
+    }
+
+    /// Runs one step after a wait for `wake_on`.
+    pub(crate) fn step_for(&mut self, wake_on: WakeOn) {
+        self.run(wake_on);
         // Proposals that waited for a commit leave in the same messages as its index.
         if wake_on == WakeOn::NonWork && self.wake_on() == self.idle_wake_on() && self.has_work() {
-            self.run(WakeOn::Anything, Duration::ZERO);
+            self.run(WakeOn::Anything);
         }
         if !self.messages.is_empty() {
             self.peers.transport().send(coalesce(std::mem::take(&mut self.messages)));
@@ -114,8 +156,8 @@ impl RaftDriver {
     }
 
     /// Passes the queued events to the core and performs its actions, except for sending.
-    fn run(&mut self, wake_on: WakeOn, wait: Duration) {
-        self.queues.raft().drain_for(wake_on, &mut self.events, Some(wait));
+    fn run(&mut self, wake_on: WakeOn) {
+        self.queues.raft().drain_for(wake_on, &mut self.events, Some(Duration::ZERO));
         drop_unfit(self.context.disk_space(), &self.core.status(), &mut self.events);
         let now = self.context.now();
         for event in &self.events {
@@ -274,8 +316,10 @@ impl RaftDriver {
 
     /// Sends an append to the WAL thread. One that only advances the commit index completes
     /// immediately, because raft rediscovers the commit index after a crash.
-    fn append(&mut self, append: Append) {
+    fn append(&mut self, mut append: Append) {
         let is_commit = append.entries.is_empty() && append.snapshot.is_none();
+        let advances_commit = is_commit && append.hard_state.is_some();
+        self.acknowledged.drop_repeats(&mut append.responses, advances_commit);
         if !is_commit {
             self.context.disk_space().on_append(&append.entries);
         }

@@ -16,6 +16,10 @@ use crate::sync::WakeOn;
 /// The delay before the stream and watcher gauges are updated. Counting visits every stream.
 const GAUGES_INTERVAL: Duration = Duration::from_millis(200);
 
+/// A watcher that lags by more is replaying history, or its client has paused. Writes do not slow down
+/// for it.
+const RECENT_REVISIONS: i64 = 20_000;
+
 /// How long new views wait after a step that sent `responses` to synced watchers.
 ///
 /// A response costs much more than a further event in it. So while many watchers follow frequent
@@ -92,6 +96,7 @@ impl WatchDriver {
             pause => (WakeOn::Urgent, Some(wait.map_or(pause, |wait| wait.min(pause)))),
         };
         self.queues.watch().drain_for(wake_on, &mut self.events, wait);
+        self.context.watch_backlog().begin(self.context.now());
         keep_needed_views(&mut self.events, &mut self.compacted);
         if (was_lagging || !self.events.is_empty()) && self.gauges_due.is_none() {
             self.gauges_due = Some(self.context.now() + GAUGES_INTERVAL);
@@ -111,6 +116,9 @@ impl WatchDriver {
         }
         if self.hub.needs_catch_up() {
             self.streams.deliver(self.hub.catch_up()?);
+        }
+        if !self.hub.owes_recent_events(RECENT_REVISIONS) {
+            self.context.watch_backlog().end();
         }
         self.update_gauges_if_due();
         self.streams.report_lag(&self.hub);

@@ -1,0 +1,87 @@
+//! Steps the idle raft and apply drivers on the thread that has input for them. At low rates, waking
+//! their own threads would cost more than their work.
+//!
+//! Invariants: an inline step never waits for a disk or for another driver; apply is stepped only
+//! after raft is restored, so it never delays a tick or a message; what is left wakes the driver's
+//! own thread.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use super::lifecycle::Lifecycle;
+use super::queues::Queues;
+use crate::sync::{Idle, Inbox};
+
+impl Queues {
+    /// Calls `push`, which adds to the raft queue, and then steps raft and apply if they are idle.
+    /// The caller must hold no lock.
+    pub(crate) fn push_inline<R>(&self, lifecycle: &Lifecycle, push: impl FnOnce() -> R) -> R {
+        if has_armed_fail_point() {
+            return push();
+        }
+        let Some(mut raft) = Loan::take(self.raft()) else { return push() };
+        // Borrowed now, so that the entries that raft commits do not wake its thread.
+        let apply = Loan::take(self.apply());
+        let pushed = push();
+        raft.step("raft", lifecycle, |raft, idle| Ok(raft.step_inline(idle)));
+        drop(raft);
+        if let Some(mut apply) = apply {
+            apply.step("apply", lifecycle, |apply, _| apply.step_inline());
+        }
+        pushed
+    }
+}
+
+/// A borrowed driver, which is restored when this is dropped.
+struct Loan<'a, T, D> {
+    inbox: &'a Inbox<T, D>,
+    borrowed: Option<(Box<D>, Idle)>,
+}
+
+impl<'a, T, D> Loan<'a, T, D> {
+    fn take(inbox: &'a Inbox<T, D>) -> Option<Self> {
+        inbox.borrow().map(|borrowed| Self { inbox, borrowed: Some(borrowed) })
+    }
+
+    /// An error or a panic fails the member, as it would on the driver's thread. That closes the
+    /// queues, so the driver is not stepped again.
+    fn step(
+        &mut self,
+        name: &str,
+        lifecycle: &Lifecycle,
+        step: impl FnOnce(&mut D, Idle) -> Result<Idle, String>,
+    ) {
+        let Some((driver, idle)) = &mut self.borrowed else { return };
+        match catch_unwind(AssertUnwindSafe(|| step(driver, *idle))) {
+            Ok(Ok(next)) => *idle = next,
+            Ok(Err(reason)) => lifecycle.fail(reason),
+            Err(_) => lifecycle.fail(format!("the {name} thread panicked")),
+        }
+    }
+}
+
+impl<T, D> Drop for Loan<'_, T, D> {
+    fn drop(&mut self) {
+        if let Some((driver, idle)) = self.borrowed.take() {
+            self.inbox.restore(driver, idle);
+        }
+    }
+}
+
+/// Whether a step could sleep at a fail point, which must block only the driver's own thread.
+#[cfg(feature = "failpoints")]
+fn has_armed_fail_point() -> bool {
+    const POINTS: [&str; 6] = [
+        "afterWritebackBuf",
+        "beforeApplyOneEntryNormal",
+        "beforeWritebackBuf",
+        "raftBeforeAdvance",
+        "raftBeforeFollowerSend",
+        "raftBeforeLeaderSend",
+    ];
+    POINTS.iter().any(|name| env::fail::status(name).is_ok())
+}
+
+#[cfg(not(feature = "failpoints"))]
+const fn has_armed_fail_point() -> bool {
+    false
+}
