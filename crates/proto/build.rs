@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(["."])
         .btree_map(["."])
         .type_attribute(".oxetcd.v1.SelfCheckResponse", "#[non_exhaustive]")
+        .type_attribute(".oxetcd.v1.Backup", "#[non_exhaustive]")
         .enable_type_names()
         .compile_fds(descriptors)?;
     Ok(())

@@ -26,6 +26,7 @@ const LAYERS: [&[&str]; 10] = [
     &["node"],
     &[
         "api",
+        "backup",
         "diagnostics",
         "rpc",
         "httpd",

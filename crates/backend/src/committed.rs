@@ -205,8 +205,11 @@ impl Committed {
         Error::Corrupted { file: self.info.path.to_path_buf(), row }
     }
 
-    /// The newest record's key.
-    pub(crate) fn last_record(&self) -> Result<Option<RecordKey>> {
+    /// The key of the newest record.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or the key is not a record key.
+    pub fn last_record(&self) -> Result<Option<RecordKey>> {
         self.record_cursor()?.last()?.map(|row| self.record_key(row.key())).transpose()
     }
 

@@ -87,6 +87,22 @@ declare_config! {
         enable_grpc_gateway: bool = flag(Member, "enable-grpc-gateway", "true",
             "Serve JSON gateway under /v3/"),
 
+        /// Where the continuous backup is stored; empty for none. The server checks it at its start.
+        backup_url: String = flag(Backup, "backup-url", "",
+            "Back up continuously to file:///dir or s3://bucket/prefix"),
+        /// The interval between full snapshots; positive.
+        backup_full_interval: Duration = flag(Backup, "backup-full-interval", "6h",
+            "Interval between full snapshots"),
+        /// The interval between uploads of committed entries; positive.
+        backup_log_interval: Duration = flag(Backup, "backup-log-interval", "5s",
+            "Interval between uploads of committed entries"),
+        /// How long a point stays restorable; zero for ever.
+        backup_retention: Duration = flag(Backup, "backup-retention", "168h",
+            "How long a point stays restorable (0 = remove nothing)"),
+        /// Comma-separated age public keys; empty for no encryption.
+        backup_recipient: String = flag(Backup, "backup-recipient", "",
+            "Encrypt uploads to these comma-separated age public keys"),
+
         /// The URLs at which peers reach this member.
         advertise_peer_urls: Vec<Url> =
             flag(Clustering, "initial-advertise-peer-urls", "http://localhost:2380",

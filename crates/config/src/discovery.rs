@@ -186,6 +186,9 @@ pub(crate) fn redact_value(name: &str, value: &str) -> String {
         ("discovery-password", _) => REDACTED.to_owned(),
         ("discovery-user", Some((user, _))) => format!("{user}:{REDACTED}"),
         ("discovery" | "discovery-proxy", _) => redact_url(value),
+        // Credentials or a private key, given by mistake, are logged before they are refused.
+        ("backup-url", _) if value.contains(['@', '?']) => REDACTED.to_owned(),
+        ("backup-recipient", _) => REDACTED.to_owned(),
         _ => value.to_owned(),
     }
 }
@@ -279,5 +282,8 @@ mod tests {
         let words: Vec<String> = given.split(' ').map(str::to_owned).collect();
         assert_eq!(redact_arguments(&words).join(" "), expected.replace('#', REDACTED));
         assert_eq!(redact_url("http://h:1/t"), "http://h:1/t");
+        assert_eq!(redact_value("backup-url", "s3://id:key@bucket"), REDACTED);
+        assert_eq!(redact_value("backup-url", "s3://bucket"), "s3://bucket");
+        assert_eq!(redact_value("backup-recipient", "AGE-SECRET-KEY-1"), REDACTED);
     }
 }

@@ -21,6 +21,8 @@ const RETENTION: &str = "a non-negative number of hours or revisions, or a durat
 
 const ELECTION_MS_MAX: u64 = 50_000;
 
+const BACKUP_INTERVAL_MIN: Duration = Duration::from_millis(10);
+
 /// The highest sampling rate, in samples per million spans.
 const SAMPLES_MAX: i64 = 1_000_000;
 
@@ -62,6 +64,7 @@ pub fn check(
             "a positive duration",
         );
     }
+    check_backup(settings)?;
     crate::security::check(settings)?;
     check_auth(settings, notices)?;
     let learners = settings.int("max-learners");
@@ -70,6 +73,20 @@ pub fn check(
         return refuse(message, &learners.to_string(), "--max-learners to be 0 or more");
     }
     Ok(logging)
+}
+
+fn check_backup(settings: Settings<'_>) -> Result<(), Error> {
+    for name in ["backup-full-interval", "backup-log-interval"] {
+        if settings.duration_or_zero(name) < BACKUP_INTERVAL_MIN {
+            let read = settings.go_duration(name).to_string();
+            return refuse(format!("--{name} is too short"), &read, "at least 10ms");
+        }
+    }
+    let retention = settings.go_duration("backup-retention");
+    if retention.0 < 0 {
+        return refuse("--backup-retention is negative", &retention.to_string(), "0 or more");
+    }
+    Ok(())
 }
 
 fn check_urls(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), Error> {

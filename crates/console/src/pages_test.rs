@@ -24,6 +24,9 @@ impl Source for Samples {
         let (file, reason) = (MARKUP.to_owned(), MARKUP.to_owned());
         check.tls_defects.push(v1::TlsDefect { file, reason, fails_handshakes: false });
         (check.data_dir, check.force_new_cluster) = (MARKUP.into(), true);
+        let backup = check.backup.insert(v1::Backup::default());
+        (backup.url, backup.timeline, backup.error) = (MARKUP.into(), MARKUP.into(), MARKUP.into());
+        (backup.revision, backup.age_ms) = (7, 3000);
         Ok(check)
     }
 
@@ -117,6 +120,7 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
         ("/ui/keys?prefix=%22%3E%3Cimg", "1,000,000 keys"),
         ("/ui/key?key=%3Cimg%20src=x%3E/a", "Change from revision 2"),
         ("/ui/activity", "1,234/s"),
+        ("/ui/", "revision 7, 3.0 s ago"),
         ("/ui/events", "2027-01-15 07:58:30"),
     ] {
         let head = http::Request::get(path).body(()).unwrap().into_parts().0;

@@ -10,8 +10,8 @@ use diagnostics::{JOURNAL_SOCKET, Journal, RotatingFile};
 use env::{Clock, RealClock};
 use telemetry::{Logger, LoggerOptions, Sink, Timestamp};
 
-/// Libraries that log a line for every frame.
-const QUIET: [&str; 5] = ["h2", "hyper", "hyper_util", "tower", "tonic"];
+/// Libraries that log a line for every frame or request.
+const QUIET: [&str; 7] = ["h2", "hyper", "hyper_util", "tower", "tonic", "object_store", "reqwest"];
 
 /// A log output that cannot be opened, with Go's text.
 #[derive(Debug, thiserror::Error)]

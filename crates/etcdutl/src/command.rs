@@ -6,7 +6,7 @@ use std::ffi::OsString;
 
 use crate::error::Result;
 use crate::flags::{DATA_DIR, TIMEOUT, WRITE_OUT};
-use crate::{defrag, hashkv, migrate, restore, status, v2};
+use crate::{continuous, defrag, hashkv, migrate, restore, status, v2};
 
 fn root() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
@@ -27,7 +27,12 @@ fn root() -> Spec {
             migrate::spec(),
             crate::recover::spec(),
             Spec {
-                commands: vec![restore::spec(), status::spec()],
+                commands: vec![
+                    continuous::list::spec(),
+                    restore::spec(),
+                    status::spec(),
+                    continuous::verify::spec(),
+                ],
                 ..command("snapshot", "", "Inspects and restores backups")
             },
             command("version", "", "Shows the version of etcdutl"),
@@ -60,8 +65,10 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
         ["hashkv"] => hashkv::run(&arguments),
         ["migrate"] => migrate::run(&arguments),
         ["recover", "plan"] => crate::recover::run(&arguments),
+        ["snapshot", "list"] => continuous::list::run(&arguments),
         ["snapshot", "restore"] => restore::run(&arguments),
         ["snapshot", "status"] => status::run(&arguments),
+        ["snapshot", "verify"] => continuous::verify::run(&arguments),
         ["version"] => {
             let (version, api) = (proto::version::SERVER, proto::version::API);
             write_out(format!("etcdutl version: {version}\nAPI version: {api}\n").as_bytes())

@@ -8,6 +8,7 @@
 //! partial, and removes only what it created.
 
 mod command;
+mod continuous;
 mod data_dir;
 mod database;
 mod defrag;

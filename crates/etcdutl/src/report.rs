@@ -1,7 +1,8 @@
-//! Prints a result of one row in the format that `--write-out` names.
+//! Prints a result in the format that `--write-out` names.
 
 use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Table, write_out};
+use serde_json::{Map, Value};
 
 use crate::error::Result;
 use crate::flags::WRITE_OUT;
@@ -14,6 +15,37 @@ pub struct Report {
     pub fields: Vec<(&'static str, String)>,
     /// For `json`.
     pub json: String,
+}
+
+/// A value in a row.
+pub struct Cell {
+    /// For `simple` and `table`.
+    pub text: String,
+    /// For `json` and `fields`.
+    pub json: Value,
+}
+
+impl Cell {
+    /// A value that looks the same in all formats.
+    pub fn of(value: impl ToString + Into<Value>) -> Self {
+        Self { text: value.to_string(), json: value.into() }
+    }
+}
+
+impl Report {
+    /// A result of several rows. `head` names the table's columns, and `keys` those in JSON.
+    pub fn of_rows(head: &'static [&str], keys: &[&'static str], rows: Vec<Vec<Cell>>) -> Self {
+        let (mut fields, mut objects) = (Vec::new(), Vec::new());
+        for row in &rows {
+            let named = keys.iter().zip(row);
+            fields.extend(named.clone().map(|(key, cell)| (*key, cell.json.to_string())));
+            let members = named.map(|(key, cell)| ((*key).to_owned(), cell.json.clone()));
+            objects.push(members.collect::<Map<_, _>>());
+        }
+        let rows = rows.into_iter().map(|row| row.into_iter().map(|cell| cell.text).collect());
+        let table = Table { head, rows: rows.collect() };
+        Self { table, fields, json: Value::from(objects).to_string() }
+    }
 }
 
 /// Makes a report and prints it. An unsupported format fails before the work is done.

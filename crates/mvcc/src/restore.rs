@@ -40,6 +40,16 @@ impl Store {
         Ok(Self::scan(state, |batch, _| builder.add(&batch))?.into_store(builder))
     }
 
+    /// The revision that [`restore`](Self::restore) would find, without a scan.
+    ///
+    /// # Errors
+    /// If the backend cannot be read, or holds a malformed row.
+    pub fn revision_of(state: &Committed) -> backend::Result<i64> {
+        let newest = state.last_record()?.map(|key| key.revision.main);
+        let known = [newest, read_marker(state, FINISHED)?, read_marker(state, SCHEDULED)?];
+        Ok(known.into_iter().flatten().fold(NEVER_WRITTEN, i64::max))
+    }
+
     /// The reading half of [`restore`](Self::restore), for a caller that builds the index on another
     /// thread. Each batch must go to one [`IndexBuilder`], in order. It comes with the bytes of its
     /// records, as a measure of progress.

@@ -1,4 +1,4 @@
-//! The listeners, certificates and disks, for the member's reports.
+//! The listeners, certificates, disks and backup, for the member's reports.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,7 +9,8 @@ use env::Disk;
 use httpd::{Address, Security};
 use node::data_dir::Paths;
 use proto::oxetcd::v1::listener::Kind;
-use proto::oxetcd::v1::{Certificate, Listener, SelfCheckResponse, TlsDefect, Volume};
+use proto::oxetcd::v1::{Backup, Certificate, Listener, SelfCheckResponse, TlsDefect, Volume};
+use service::stream::Boxed;
 
 use crate::listeners::{Bound, ClientListeners, Listeners};
 use crate::transport_security::TransportSecurity;
@@ -22,6 +23,7 @@ pub struct Deployment {
     paths: Paths,
     force_new_cluster: bool,
     unsafe_no_fsync: bool,
+    backup: Option<backup::Monitor>,
 }
 
 impl Deployment {
@@ -44,7 +46,12 @@ impl Deployment {
             paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
             force_new_cluster: config.force_new_cluster,
             unsafe_no_fsync: config.unsafe_no_fsync,
+            backup: None,
         }
+    }
+
+    pub fn with_backup(self, backup: Option<&backup::Service>) -> Self {
+        Self { backup: backup.map(backup::Service::monitor), ..self }
     }
 
     fn volume(&self, directory: &Path) -> Volume {
@@ -99,6 +106,14 @@ impl api::Deployment for Deployment {
         check.force_new_cluster = self.force_new_cluster;
         check.unsafe_no_fsync = self.unsafe_no_fsync;
         (check.open_files, check.open_files_max) = crate::metrics::open_files().unwrap_or_default();
+    }
+
+    fn backup(&self) -> Option<Backup> {
+        self.backup.as_ref().map(backup::Monitor::status)
+    }
+
+    fn backup_now(&self) -> Option<Boxed<'_, Result<(), String>>> {
+        Some(Box::pin(self.backup.as_ref()?.upload_full()))
     }
 }
 

@@ -12,6 +12,7 @@ use node::{Member, Node};
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
+use crate::continuous_backup::BackupFlags;
 use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners, unless_stopped};
 use crate::peers::StartingPeers;
@@ -43,6 +44,7 @@ pub struct Instance {
     ready: Arc<SetOnce<()>>,
     api: Arc<api::Server>,
     tracer: Option<Tracer>,
+    backup: Option<backup::Service>,
     /// Closes the client listeners.
     close_clients: watch::Sender<bool>,
     /// Closes the peer and metrics listeners.
@@ -65,10 +67,10 @@ impl Instance {
 
         // Validate.
         check_data_dir(config, &**disk)?;
+        let backup = BackupFlags::parse(config)?;
         let security = TransportSecurity::load(config, disk)?;
         security.monitor(&registry);
-        let tracer = config.diagnostics.tracing.as_ref().map(Tracer::start);
-        let tracer = tracer.transpose().map_err(Error::Start)?;
+        let tracer = start_tracer(config)?;
 
         // Bind before the data directory is opened: a port conflict must leave it untouched.
         let peers = within(peer_runtime, Listeners::for_peers(config, &security)).await?;
@@ -88,6 +90,9 @@ impl Instance {
         let (member, transport) =
             peers.during(Box::pin(start), is_first_start, &clients, &metrics).await?;
         let node = member.node().clone();
+        let backup = backup.map(|flags| flags.start(config, &node, disk, &registry)).transpose();
+        let (member, backup) = stop_on_error(member, backup)?;
+        let deployment = deployment.with_backup(backup.as_ref());
         let api = api::Server::new(node.clone(), member::api_settings(config));
         let ready = Arc::new(SetOnce::new());
         let api = Arc::new(api.with_deployment(deployment).starting_until(Arc::clone(&ready)));
@@ -98,10 +103,8 @@ impl Instance {
         let routes = Routes::new(config, environment, &node, &api, optional, cert_auth, &registry);
         let limits = listeners::limits(config);
 
-        // Serve peers.
+        // Serve peers, then clients and metrics.
         let mut other_tasks = peers.serve(node.clone(), transport);
-
-        // Serve clients and metrics.
         let mut client_tasks = JoinSet::new();
         let (close_clients, clients_closed) = watch::channel(false);
         let drain_timeout = config.request_timeout();
@@ -116,6 +119,7 @@ impl Instance {
             ready,
             api,
             tracer,
+            backup,
             close_clients,
             close_others,
             client_tasks,
@@ -165,6 +169,7 @@ impl Instance {
         self.close_clients.send_replace(true);
         self.api.drain();
         while self.client_tasks.join_next().await.is_some() {}
+        tokio::task::block_in_place(|| self.backup.iter().for_each(backup::Service::stop));
         // Only now: the calls needed the peers.
         self.close_others.send_replace(true);
         tokio::task::block_in_place(|| self.member.stop());
@@ -180,8 +185,24 @@ impl Instance {
     pub async fn abort(mut self) {
         self.client_tasks.shutdown().await;
         self.other_tasks.shutdown().await;
+        tokio::task::block_in_place(|| self.backup.iter().for_each(backup::Service::abort));
         tokio::task::block_in_place(|| self.tracer.iter().for_each(Tracer::shut_down));
         tokio::task::block_in_place(|| self.member.stop());
+    }
+}
+
+fn start_tracer(config: &Config) -> Result<Option<Tracer>, Error> {
+    config.diagnostics.tracing.as_ref().map(Tracer::start).transpose().map_err(Error::Start)
+}
+
+/// Stops a member that has just started if the next step of the start has failed.
+fn stop_on_error<T>(member: Member, result: Result<T, Error>) -> Result<(Member, T), Error> {
+    match result {
+        Ok(value) => Ok((member, value)),
+        Err(error) => {
+            tokio::task::block_in_place(|| member.stop());
+            Err(error)
+        }
     }
 }
 

@@ -18,6 +18,7 @@
 
 mod access;
 mod console_source;
+mod continuous_backup;
 mod deployment;
 mod environment;
 mod error;

@@ -192,5 +192,10 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
         SelfCheck("SelfCheck", Unary, LearnerRoot, Repeatable, [])
             => self_check(v1::SelfCheckRequest) -> v1::SelfCheckResponse,
                 inspect::self_check, forward;
+        BackupStatus("BackupStatus", Unary, LearnerRoot, Repeatable, [])
+            => backup_status(v1::BackupStatusRequest) -> v1::BackupResponse,
+                inspect::backup_status, forward;
+        BackupNow("BackupNow", Unary, LearnerRoot, Once, [])
+            => backup_now(v1::BackupNowRequest) -> v1::BackupResponse, inspect::backup_now, forward;
     }
 }}}

@@ -3,6 +3,7 @@
 //!
 //! * [`Wal`]: creates or opens a WAL, appends in batches, cuts new segments and reads entries back.
 //! * [`read_only`], [`verify`], [`valid_snapshot_entries`], [`records`]: read-only access.
+//! * [`CommittedReader`]: reads committed entries beside the writer.
 //! * [`sync_and_evict_tail`], [`repair`], [`replace`], [`purge`], [`exists`]: directory
 //!   maintenance.
 //!
@@ -40,6 +41,7 @@
 mod batch;
 mod check;
 mod clean_shutdown;
+mod committed;
 mod create;
 mod deprecated;
 mod durable_offsets;
@@ -63,6 +65,7 @@ mod snapshots;
 
 pub use check::CheckJob;
 pub use clean_shutdown::is_written_by_another;
+pub use committed::CommittedReader;
 pub use create::{finish_replace, replace};
 #[allow(deprecated)]
 pub use deprecated::{MARKS, settle};

@@ -11,6 +11,8 @@
 //!
 //! Invariant: a seed always produces the same trace.
 
+#[cfg(test)]
+mod backup_test;
 mod clients;
 mod compaction;
 mod corruption;

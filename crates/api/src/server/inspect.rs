@@ -4,6 +4,7 @@ use mvcc::UsageScan;
 use proto::etcdserverpb::{AlarmType, StatusRequest};
 use proto::oxetcd::v1;
 use service::Error;
+use service::stream::Boxed;
 
 use crate::server::authorize::Principal;
 use crate::server::read::{blocking, read_error};
@@ -27,6 +28,16 @@ pub trait Deployment: Send + Sync + 'static {
 
     /// Adds the disks, TLS files, flags and limits to `check`. Blocks on the file system.
     fn check(&self, check: &mut v1::SelfCheckResponse);
+
+    /// The state of the continuous backup; `None` without one.
+    fn backup(&self) -> Option<v1::Backup> {
+        None
+    }
+
+    /// Uploads a full snapshot; `None` without a continuous backup.
+    fn backup_now(&self) -> Option<Boxed<'_, Result<(), String>>> {
+        None
+    }
 }
 
 pub(crate) async fn report(
@@ -57,11 +68,37 @@ pub(crate) async fn self_check(
     let mut check = Box::pin(server.node.inspection().self_check()).await;
     check.header = server.header_now();
     let Some(deployment) = server.deployment.clone() else { return Ok(check) };
+    check.backup = deployment.backup();
     let work = move || {
         deployment.check(&mut check);
         check
     };
     blocking(&server.node, &server.self_checks, work).await
+}
+
+pub(crate) async fn backup_status(
+    server: &Server,
+    _: &Principal,
+    _: v1::BackupStatusRequest,
+) -> Result<v1::BackupResponse, Error> {
+    let backup = server.deployment.as_deref().and_then(Deployment::backup);
+    Ok(v1::BackupResponse { header: server.header_now(), backup })
+}
+
+pub(crate) async fn backup_now(
+    server: &Server,
+    principal: &Principal,
+    _: v1::BackupNowRequest,
+) -> Result<v1::BackupResponse, Error> {
+    let refuse = |message| Error::new(proto::error::Code::FailedPrecondition, message);
+    let upload = server.deployment.as_deref().and_then(Deployment::backup_now);
+    let upload = upload.ok_or_else(|| refuse("the member runs without --backup-url".to_owned()))?;
+    tokio::select! {
+        biased;
+        uploaded = upload => uploaded.map_err(|cause| refuse(format!("backup failed: {cause}")))?,
+        () = server.draining() => return Err(proto::error::Error::Stopped.into()),
+    }
+    backup_status(server, principal, v1::BackupStatusRequest {}).await
 }
 
 /// Each step of the scan is a large read of its own, so the scan stops when its caller leaves.

@@ -64,9 +64,13 @@ impl Server {
     }
 
     fn must_wait(&self, method: Method) -> bool {
-        use Method::{Activity, HashKv, MemberList, Report, SelfCheck, Space, Status};
-        let describes_member =
-            matches!(method, Status | MemberList | HashKv | Report | SelfCheck | Space | Activity);
+        use Method::{
+            Activity, BackupStatus, HashKv, MemberList, Report, SelfCheck, Space, Status,
+        };
+        let describes_member = matches!(
+            method,
+            Status | MemberList | HashKv | Report | SelfCheck | Space | Activity | BackupStatus
+        );
         // With a leader the auth state is about to be recovered, so waiting beats a refusal.
         !describes_member || self.node.has_leader() && !self.node.has_recovered_auth()
     }

@@ -3,8 +3,9 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::messages::inspect::{
-    ActivityRequest, ActivityResponse, ReportRequest, ReportResponse, SelfCheckRequest,
-    SelfCheckResponse, SpaceRequest, SpaceResponse,
+    ActivityRequest, ActivityResponse, BackupNowRequest, BackupResponse, BackupStatusRequest,
+    ReportRequest, ReportResponse, SelfCheckRequest, SelfCheckResponse, SpaceRequest,
+    SpaceResponse,
 };
 
 /// # Inspection
@@ -30,6 +31,16 @@ impl Client {
         request: SpaceRequest,
     ) -> Result<SpaceResponse, Error> {
         self.send_to(endpoint, &request).await
+    }
+
+    /// Returns the state of the continuous backup, which is absent without `--backup-url`.
+    pub async fn backup_status(&self, endpoint: &str) -> Result<BackupResponse, Error> {
+        self.send_to(endpoint, &BackupStatusRequest {}).await
+    }
+
+    /// Makes a member with `--backup-url` upload a full snapshot, and waits until it is stored.
+    pub async fn backup_now(&self, endpoint: &str) -> Result<BackupResponse, Error> {
+        self.send_to(endpoint, &BackupNowRequest {}).await
     }
 
     /// Returns a member's recent requests by client, user and prefix.

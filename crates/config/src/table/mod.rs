@@ -49,6 +49,7 @@ pub enum Status {
 pub enum Group {
     Member,
     Clustering,
+    Backup,
     Security,
     Observing,
     Tuning,
@@ -56,9 +57,10 @@ pub enum Group {
 }
 
 /// Each group with its title and the rows of its file, in the order of the help text.
-const GROUPS: [(Group, &str, &[Flag]); 6] = [
+const GROUPS: [(Group, &str, &[Flag]); 7] = [
     (Group::Member, "Member", member::FLAGS),
     (Group::Clustering, "Clustering", clustering::FLAGS),
+    (Group::Backup, "Continuous backup (oxetcd only)", &[]),
     (Group::Security, "Security and auth", security::FLAGS),
     (Group::Observing, "Logging, profiling and monitoring", observing::FLAGS),
     (Group::Tuning, "Checks, limits and unsafe flags", tuning::FLAGS),

@@ -1,11 +1,11 @@
-//! Overview: the doctor's verdict and findings, the members, the space, and charts.
+//! Overview: the doctor's verdict and findings, the members, the space, the backup, and charts.
 
 use std::time::Duration;
 
 use doctor::{Finding, NoCheck, Report, Severity};
 use maud::{Markup, html};
 use proto::etcdserverpb::{Member, StatusResponse};
-use proto::oxetcd::v1::{ReportResponse, SelfCheckResponse};
+use proto::oxetcd::v1::{Backup, ReportResponse, SelfCheckResponse};
 use service::{Caller, Sample};
 
 use super::{Frame, Problem, trends};
@@ -39,12 +39,14 @@ fn content(
 ) -> Markup {
     let disk_free = check.as_ref().ok().and_then(doctor::disk_free);
     let silent = check.as_ref().map(|check| check.silent_peers.clone()).unwrap_or_default();
+    let backup_card = check.as_ref().ok().and_then(|check| check.backup.as_ref()).map(backup);
     let diagnosis = doctor::examine(&doctor::Facts::of_member(report, check));
     let status = report.status.clone().unwrap_or_default();
     html! {
         (verdict(report, &diagnosis))
         @for each in &diagnosis.findings { (finding(each)) }
         div.split.level { (members(report, &status, &silent)) (space(report, &status, disk_free)) }
+        @if let Some(card) = backup_card { (card) }
         (trends::charts(samples, report.now_unix_ms, &frame.refresh_switch()))
         @if !diagnosis.unchecked.is_empty() {
             details {
@@ -201,6 +203,21 @@ fn space(report: &ReportResponse, status: &StatusResponse, disk_free: Option<u64
                         @else { "never" }
                     }
                 }
+            }
+        }
+    }
+}
+
+fn backup(backup: &Backup) -> Markup {
+    let is_good = !backup.stale && backup.error.is_empty();
+    html! {
+        section.card #backup {
+            header {
+                h2 { "Backup" }
+                span.badge.(if is_good { "good" } else { "warning" }) { (doctor::backup_state(backup)) }
+            }
+            dl.facts {
+                @for (name, value) in doctor::backup_facts(backup) { div { dt { (name) } dd { (value) } } }
             }
         }
     }

@@ -1,6 +1,7 @@
 //! The rules, by subject. Each returns a finding, which counts only if it has evidence.
 
 mod availability;
+mod backup;
 mod consistency;
 mod flags;
 mod host;
@@ -8,6 +9,7 @@ mod latency;
 mod security;
 mod space;
 
+pub use backup::{backup_facts, backup_state};
 pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};
 
 use std::cmp::Reverse;
@@ -36,6 +38,8 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     availability::member_error,
     availability::member_unreachable,
     availability::endpoint_unusable,
+    backup::backup_failing,
+    backup::backup_stale,
     latency::slow_fsync,
     latency::slow_peer,
     latency::member_lagging,

@@ -250,6 +250,18 @@ fn self_check_has_limits() {
 }
 
 #[test]
+fn backup_is_a_finding_only_if_it_fails_or_is_stale() {
+    let backup = |error: &str, stale| {
+        checked(|_, check| {
+            let backup = check.backup.insert(Default::default());
+            (backup.error, backup.stale) = (error.to_owned(), stale);
+        })
+    };
+    assert_eq!([backup("", false), backup("", true)], ["", "backup-stale"]);
+    assert_eq!(backup("full", false), "backup-failing");
+}
+
+#[test]
 fn older_member_has_a_gap_and_a_check_that_hangs_is_a_finding() {
     let report = examine(&Facts::of_member(&healthy(), Err(NoCheck::Failed("old".to_owned()))));
     assert_eq!((report.worst(), &*report.unchecked[0].reason), (None, "old"));

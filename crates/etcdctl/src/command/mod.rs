@@ -2,6 +2,7 @@
 
 mod alarm;
 mod auth;
+mod backup;
 mod check;
 mod compaction;
 mod defrag;
@@ -52,6 +53,7 @@ pub fn root() -> Spec {
         commands: vec![
             alarm::spec(),
             auth::spec(),
+            backup::spec(),
             check::spec(),
             compaction::spec(),
             completion::spec(),
@@ -139,6 +141,7 @@ async fn dispatch(
     match path {
         ["alarm", which] => alarm::run(context, which).await,
         ["auth", which] => auth::run(context, which).await,
+        ["backup", which] => Box::pin(backup::run(context, which)).await,
         ["check", which] => check::run(context, which).await,
         ["compaction"] => compaction::run(context).await,
         ["defrag"] => defrag::run(context).await,

@@ -3,28 +3,34 @@
 //!
 //! `cluster` derives the members from the flags, `contents` writes the database, `raft_state` the
 //! WAL and the raft snapshot, and `staging` keeps them out of sight until all are durable.
-//! `wal_tail` adds the writes that a member's own database lacks. `backup` builds its directory
-//! with the same parts.
+//! `wal_tail` adds the writes that a member's own database lacks, through `state`. `backup` builds
+//! its directory with the same parts, and `continuous` supplies the database of a restore from a URL.
 
 mod cluster;
 mod contents;
 mod raft_state;
 mod staging;
+mod state;
 mod wal_tail;
 
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
+use std::fmt::Display;
+use std::path::Path;
+use std::time::Duration;
 
 use self::cluster::NewCluster;
 pub use self::contents::{copy_verified, open_copy, put, replace_members};
 pub use self::raft_state::{add_entry, v2_member};
 pub use self::staging::{Destination, Staging};
+pub use self::state::{State, without_foreign};
+use crate::continuous::{self, Restore};
 use crate::data_dir::{MemberDir, path_flag, path_of};
-use crate::database::Database;
+use crate::database::{Database, Summary};
 use crate::error::{Result, failure};
 use crate::flags::TIMEOUT;
-use crate::progress::{catch_interrupts, check_interrupt};
+use crate::progress::{Progress, catch_interrupts, check_interrupt};
 use crate::{digest, v2};
 
 const DATA_DIR: Flag<Bytes> =
@@ -54,20 +60,24 @@ const V2_WARNING: &str =
 pub fn spec() -> Spec {
     Spec {
         name: "restore",
-        arguments: "<filename> --data-dir {output dir} [options]",
+        arguments: "<filename or url> --data-dir {output dir} [options]",
         summary: "Makes the data directory of a new cluster's member from a backup",
-        flags: flags![
-            DATA_DIR,
-            WAL_DIR,
-            NAME,
-            INITIAL_ADVERTISE_PEER_URLS,
-            INITIAL_CLUSTER,
-            INITIAL_CLUSTER_TOKEN,
-            SKIP_HASH_CHECK,
-            BUMP_REVISION,
-            MARK_COMPACTED,
-            INITIAL_MEMORY_MAP_SIZE,
-        ],
+        flags: [
+            flags![
+                DATA_DIR,
+                WAL_DIR,
+                NAME,
+                INITIAL_ADVERTISE_PEER_URLS,
+                INITIAL_CLUSTER,
+                INITIAL_CLUSTER_TOKEN,
+                SKIP_HASH_CHECK,
+                BUMP_REVISION,
+                MARK_COMPACTED,
+                INITIAL_MEMORY_MAP_SIZE,
+            ],
+            continuous::flags(),
+        ]
+        .concat(),
         ..Spec::default()
     }
 }
@@ -77,8 +87,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let [file] = &arguments.positional[..] else {
         return Err(Failure::arguments("snapshot restore requires exactly one argument"));
     };
-    let bump = arguments.get(BUMP_REVISION);
-    if (bump > 0) != arguments.get(MARK_COMPACTED) {
+    if (arguments.get(BUMP_REVISION) > 0) != arguments.get(MARK_COMPACTED) {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
     let cluster = NewCluster::of(arguments)?;
@@ -87,46 +96,87 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         (DATA_DIR.name(), path_flag(arguments, DATA_DIR).unwrap_or_else(default)),
         (WAL_DIR.name(), path_flag(arguments, WAL_DIR)),
     )?;
-    let path = path_of(file);
-    let log = |message: &str| {
+    let job = Job { arguments, cluster, destination };
+    if continuous::is_url(file) {
+        return job.restore_url(file);
+    }
+    continuous::refuse_flags(arguments)?;
+    job.restore_file(&path_of(file))
+}
+
+/// What a restore needs besides its source.
+struct Job<'a> {
+    arguments: &'a Arguments,
+    cluster: NewCluster,
+    destination: Destination,
+}
+
+impl Job<'_> {
+    fn restore_file(&self, path: &Path) -> Result<()> {
+        let source = Database::open(path, self.arguments.get(TIMEOUT))?;
+        let checks_digest = !self.arguments.get(SKIP_HASH_CHECK);
+        if checks_digest && !digest::is_present(source.len) {
+            return Err(failure(format!(
+                "snapshot missing hash but --skip-hash-check=false: {} is truncated, or is a copy \
+                 of a database file",
+                path.display()
+            )));
+        }
+        if !checks_digest && let Err(problem) = source.verify_meta_pages() {
+            // This file may be all that is left of the cluster.
+            tracing::warn!(error = problem.message(), "restoring from the remaining meta page");
+        }
+        let member = MemberDir::of_database(path);
+        member.iter().for_each(|member| v2::check::warn_of_data(member, V2_WARNING));
+        let staging = self.stage(&path.display())?;
+        let mut summary = contents::copy_verified(&source, &staging.member, checks_digest)?;
+        if let Some(member) = &member {
+            contents::verify_pages(member, &staging.member)?;
+            let recovered = wal_tail::recover(member, &source, &staging.member, &self.cluster)?;
+            summary = recovered.unwrap_or(summary);
+        }
+        self.publish(staging, summary, &path.display())
+    }
+
+    fn restore_url(&self, url: &[u8]) -> Result<()> {
+        let mut restore = Restore::new(url, self.arguments)?;
+        let staging = self.stage(&restore.url())?;
+        let point = restore.build(&staging.member.database())?;
+        let database = Database::open(&staging.member.database(), Duration::ZERO)?;
+        let summary = database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
+        drop(database);
+        self.publish(staging, summary, &restore.url())?;
+        restore.report(point, self.arguments.get(BUMP_REVISION))
+    }
+
+    fn stage(&self, source: &dyn Display) -> Result<Staging> {
+        catch_interrupts()?;
+        let staging = Staging::create(&self.destination)?;
+        self.log(source, "restoring snapshot");
+        Ok(staging)
+    }
+
+    /// Makes a member of the staged database, and moves it into place.
+    fn publish(&self, staging: Staging, summary: Summary, source: &dyn Display) -> Result<()> {
+        let bump = self.arguments.get(BUMP_REVISION);
+        contents::rewrite(&staging.member, summary, &self.cluster, bump)?;
+        raft_state::write(&self.cluster, &staging.wal, &staging.member.snap())?;
+        check_interrupt()?;
+        staging.publish()?;
+        // Scripts wait for these lines, so they follow the rename.
+        self.cluster.log_members();
+        self.log(source, "restored snapshot");
+        Ok(())
+    }
+
+    fn log(&self, source: &dyn Display, message: &str) {
         tracing::info!(
-            path = %path.display(),
-            "wal-dir" = %destination.wal.display(),
-            "data-dir" = %destination.data.display(),
-            "snap-dir" = %destination.member.snap().display(),
-            "initial-memory-map-size" = arguments.get(INITIAL_MEMORY_MAP_SIZE),
+            path = %source,
+            "wal-dir" = %self.destination.wal.display(),
+            "data-dir" = %self.destination.data.display(),
+            "snap-dir" = %self.destination.member.snap().display(),
+            "initial-memory-map-size" = self.arguments.get(INITIAL_MEMORY_MAP_SIZE),
             "{message}"
         );
-    };
-    let source = Database::open(&path, arguments.get(TIMEOUT))?;
-    let checks_digest = !arguments.get(SKIP_HASH_CHECK);
-    if checks_digest && !digest::is_present(source.len) {
-        return Err(failure(format!(
-            "snapshot missing hash but --skip-hash-check=false: {} is truncated, or is a copy of \
-             a database file",
-            path.display()
-        )));
     }
-    if !checks_digest && let Err(problem) = source.verify_meta_pages() {
-        // This file may be all that is left of the cluster.
-        tracing::warn!(error = problem.message(), "restoring from the remaining meta page");
-    }
-    let member = MemberDir::of_database(&path);
-    member.iter().for_each(|member| v2::check::warn_of_data(member, V2_WARNING));
-    catch_interrupts()?;
-    let staging = Staging::create(&destination)?;
-    log("restoring snapshot");
-    let mut summary = contents::copy_verified(&source, &staging.member, checks_digest)?;
-    if let Some(member) = &member {
-        contents::verify_pages(member, &staging.member)?;
-        summary = wal_tail::recover(member, &source, &staging.member, &cluster)?.unwrap_or(summary);
-    }
-    contents::rewrite(&staging.member, summary, &cluster, bump)?;
-    raft_state::write(&cluster, &staging.wal, &staging.member.snap())?;
-    check_interrupt()?;
-    staging.publish()?;
-    // Scripts wait for these lines, so they follow the rename.
-    cluster.log_members();
-    log("restored snapshot");
-    Ok(())
 }

@@ -4,6 +4,7 @@
 
 mod bad_input;
 mod command_line;
+mod continuous;
 mod directories;
 mod fixture;
 mod output;

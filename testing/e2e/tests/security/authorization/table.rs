@@ -149,6 +149,8 @@ pub const RPCS: &[Row] = &[
     read("Inspect/Space", Root, r#"{"prefix":"app/"}"#),
     read("Inspect/Activity", Root, "{}"),
     read("Inspect/SelfCheck", Root, "{}"),
+    read("Inspect/BackupStatus", Root, "{}"),
+    read("Inspect/BackupNow", Root, "{}").failing("the member runs without --backup-url"),
     read("Health/Check", Open, "{}"),
     read("Health/List", Open, "{}"),
     read("Health/Watch", Open, "{}"),

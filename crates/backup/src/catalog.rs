@@ -1,0 +1,368 @@
+//! What a timeline's objects can restore, computed from their names and the head.
+//!
+//! Logs form a tree: each starts where another ends, or at a root. Two uploaders at once leave short
+//! dead branches. A plan therefore goes backwards, from the log that holds the target to the newest
+//! full snapshot on the way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use crate::layout::{Head, Link, Object, Point, Timeline};
+use crate::store::{Failure, Store};
+
+/// How many overlapping logs a plan tries as its last one.
+const ENDS_MAX: usize = 8;
+
+/// The state that a restore should reach.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Target {
+    /// The end of the timeline.
+    Newest,
+    /// The state after the entry at this raft index.
+    Index(u64),
+    /// The state after the request that created this revision.
+    Revision(i64),
+    /// The state at this time, in milliseconds since 1970.
+    Time(u64),
+}
+
+impl Target {
+    /// How far `point` is after the target, in the target's unit. Negative if it is before.
+    #[must_use]
+    pub fn offset(self, point: Point) -> i128 {
+        match self {
+            Self::Newest => i128::from(point.index) - i128::from(u64::MAX),
+            Self::Index(index) => i128::from(point.index) - i128::from(index),
+            Self::Revision(revision) => i128::from(point.revision) - i128::from(revision),
+            Self::Time(time_ms) => i128::from(point.time_ms) - i128::from(time_ms),
+        }
+    }
+}
+
+/// The objects that restore a target.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Plan {
+    /// The full snapshot to start from.
+    pub base: Object,
+    /// The logs to replay, in order. The first may start before `base`.
+    pub logs: Vec<Object>,
+    /// Where the replay stops; never [`Target::Newest`].
+    pub target: Target,
+}
+
+/// Points without a gap between them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Range {
+    /// The oldest point, which is a full snapshot.
+    pub first: Point,
+    /// The newest point.
+    pub last: Point,
+}
+
+/// The objects of one timeline.
+pub struct Catalog {
+    /// The timeline.
+    pub timeline: Timeline,
+    /// The head, or why it is unusable.
+    pub head: Result<Head, String>,
+    /// The objects in index order, with their sizes in bytes.
+    objects: BTreeMap<Object, u64>,
+    /// The full snapshots, in index order.
+    fulls: Vec<Object>,
+    /// For the end of each restorable log: the log, and the oldest point that leads to it.
+    reached: BTreeMap<Link, (Object, Point)>,
+    /// The highest index in the listing. It stays when an object is discarded.
+    newest: u64,
+}
+
+impl Catalog {
+    /// Lists a timeline.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn load(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+        // The head comes first, so that the listing holds all objects that it names.
+        let head = match Head::read(store, timeline) {
+            Err(error) if Failure::is(&error) => return Err(error),
+            head => head.map_err(|error| error.to_string()),
+        };
+        let listed = store.list(&timeline.folder())?.into_iter();
+        let objects = listed.filter_map(|(name, bytes)| Some((Object::parse(&name)?, bytes)));
+        Ok(Self::new(timeline, head, objects.collect()))
+    }
+
+    fn new(timeline: Timeline, head: Result<Head, String>, objects: BTreeMap<Object, u64>) -> Self {
+        let newest = objects.keys().next_back().map_or(0, |object| object.link.index);
+        let (fulls, reached) = (Vec::new(), BTreeMap::new());
+        let mut catalog = Self { timeline, head, objects, fulls, reached, newest };
+        catalog.connect();
+        catalog
+    }
+
+    fn connect(&mut self) {
+        self.fulls = self.objects.keys().filter(|it| it.after.is_none()).copied().collect();
+        self.reached.clear();
+        for log in self.objects.keys() {
+            let Some(after) = log.after else { continue };
+            let inherited = self.reached.get(&after).map(|(_, origin)| *origin);
+            let own = || self.fulls.iter().find(|full| joins(full, log)).map(Object::point);
+            let Some(origin) = inherited.or_else(own) else { continue };
+            if self.reached.get(&log.link).is_none_or(|(_, other)| origin < *other) {
+                self.reached.insert(log.link, (*log, origin));
+            }
+        }
+    }
+
+    /// Leaves out an object that turned out to be unusable.
+    pub fn discard(&mut self, object: &Object) {
+        self.objects.remove(object);
+        self.connect();
+    }
+
+    /// All objects in index order.
+    pub fn objects(&self) -> impl Iterator<Item = &Object> {
+        self.objects.keys()
+    }
+
+    /// The stored size of an object in bytes.
+    #[must_use]
+    pub fn bytes(&self, object: &Object) -> u64 {
+        self.objects.get(object).copied().unwrap_or(0)
+    }
+
+    /// The logs that a full snapshot leads to, in index order.
+    fn restorable_logs(&self) -> impl Iterator<Item = &Object> {
+        self.reached.values().map(|(log, _)| log)
+    }
+
+    fn restorable(&self) -> impl Iterator<Item = &Object> {
+        self.fulls.iter().chain(self.restorable_logs())
+    }
+
+    /// The restorable ranges, oldest first.
+    #[must_use]
+    pub fn ranges(&self) -> Vec<Range> {
+        let fulls = self.fulls.iter().map(|it| Range { first: it.point(), last: it.point() });
+        let logs =
+            self.reached.values().map(|(it, first)| Range { first: *first, last: it.point() });
+        let mut ranges: Vec<_> = fulls.chain(logs).collect();
+        ranges.sort();
+        ranges.dedup_by(|next, kept| {
+            let overlaps = next.first.index <= kept.last.index;
+            kept.last = if overlaps { kept.last.max(next.last) } else { kept.last };
+            overlaps
+        });
+        for Range { last, .. } in &mut ranges {
+            let head = self.head.as_ref().ok().filter(|head| head.link.index == last.index);
+            last.time_ms = head.map_or(last.time_ms, |head| head.time_ms.max(last.time_ms));
+        }
+        ranges
+    }
+
+    /// Whether the target lies between the timeline's ends, be it restorable or in a gap.
+    #[must_use]
+    pub fn spans(&self, target: Target) -> bool {
+        let head = self.head.as_ref().ok();
+        let named = head.and_then(|head| head.full);
+        let end = head.map(|it| Point {
+            index: it.link.index,
+            revision: it.revision,
+            time_ms: it.time_ms,
+        });
+        let points = self.objects().chain(&named).map(Object::point).chain(end);
+        let offsets: Vec<_> = points.map(|point| target.offset(point)).collect();
+        let reaches = target == Target::Newest || offsets.iter().any(|offset| *offset >= 0);
+        let had_full = !self.fulls.is_empty() || named.is_some();
+        had_full && reaches && offsets.iter().any(|offset| *offset <= 0)
+    }
+
+    /// The end of a range that is closest to the target. Of two ends around a gap it is the earlier
+    /// one, which holds no write that the caller wants to undo.
+    #[must_use]
+    pub fn nearest(&self, target: Target) -> Option<Point> {
+        let ranges = self.ranges();
+        let before = ranges.iter().rfind(|range| target.offset(range.last) <= 0);
+        before.map(|range| range.last).or(ranges.first().map(|range| range.first))
+    }
+
+    /// The objects that restore the target, if it is restorable.
+    #[must_use]
+    pub fn plan(&self, target: Target) -> Option<Plan> {
+        let to_index = |index| self.plan(Target::Index(index));
+        let mut fulls = self.fulls.iter();
+        let alone = |base: &Object| Plan { base: *base, logs: Vec::new(), target };
+        let replayed = || self.replay_to(target);
+        match target {
+            // Without the head, a missing last log would go unnoticed.
+            Target::Newest => to_index(self.newest.max(self.head.as_ref().ok()?.link.index)),
+            Target::Index(index) => {
+                fulls.rfind(|full| full.link.index == index).map(alone).or_else(replayed)
+            }
+            Target::Revision(revision) => {
+                replayed().or_else(|| fulls.find(|full| full.revision == revision).map(alone))
+            }
+            Target::Time(time_ms) => replayed().or_else(|| to_index(self.idle_at(time_ms)?)),
+        }
+    }
+
+    /// The index of a state that is known both before and after the time.
+    fn idle_at(&self, time_ms: u64) -> Option<u64> {
+        let link = self.restorable().filter(|object| object.time_ms <= time_ms).max()?.link;
+        let head = self.head.iter().map(|head| (head.link, head.time_ms));
+        let mut known = self.restorable().map(|object| (object.link, object.time_ms)).chain(head);
+        known.any(|(other, time)| other == link && time >= time_ms).then_some(link.index)
+    }
+
+    fn replay_to(&self, target: Target) -> Option<Plan> {
+        // A snapshot at the target's revision may hold later requests that created no revision.
+        let offset_max = if matches!(target, Target::Revision(_)) { -1 } else { 0 };
+        let is_base = |it: &Object| target.offset(it.point()) <= offset_max;
+        let ends = self.restorable_logs().filter(|log| target.offset(log.point()) >= 0);
+        ends.take(ENDS_MAX).find_map(|mut log| {
+            let mut logs = Vec::new();
+            loop {
+                logs.push(*log);
+                if let Some(base) = self.fulls.iter().rfind(|it| is_base(it) && joins(it, log)) {
+                    logs.reverse();
+                    return Some(Plan { base: *base, logs, target });
+                }
+                log = &self.reached.get(&log.after?)?.0;
+            }
+        })
+    }
+
+    /// The path of a missing object that the target needs, as far as the head shows it: for a target
+    /// from the newest full snapshot on.
+    #[must_use]
+    pub fn missing(&self, target: Target) -> Option<String> {
+        let head = self.head.as_ref().ok()?;
+        let full = head.full.filter(|full| target.offset(full.point()) <= 0)?;
+        let is_missing = |object: &Object| !self.objects.contains_key(object);
+        if let Some(object) = [Some(full), head.log].into_iter().flatten().find(is_missing) {
+            return Some(self.timeline.path(object));
+        }
+        let logs = self.objects().filter_map(|object| Some((object.link, object.after?)));
+        let starts: BTreeMap<Link, Link> = logs.collect();
+        let chain = std::iter::successors(Some(head.link), |link| starts.get(link).copied());
+        chain.last().filter(|link| link.index > full.link.index).map(|link| self.log_pattern(link))
+    }
+
+    /// The path of the log that ends at `link`, with `*` for what only its name would tell.
+    #[must_use]
+    pub fn log_pattern(&self, link: Link) -> String {
+        self.timeline.path(format!("log/*-{link}-*"))
+    }
+
+    /// The start of the first log that has no predecessor, after the last restorable point before
+    /// the target.
+    #[must_use]
+    pub fn break_before(&self, target: Target) -> Option<Link> {
+        let restorable = self.nearest(target).filter(|point| target.offset(*point) <= 0)?;
+        let ends: BTreeSet<Link> =
+            self.objects().filter_map(|it| it.after.map(|_| it.link)).collect();
+        let starts = self.objects().filter_map(|object| object.after);
+        starts.filter(|link| link.index > restorable.index && !ends.contains(link)).min()
+    }
+
+    /// The objects that no point from `cutoff_ms` on needs: those before the newest full snapshot
+    /// that is at least that old. Snapshots come first, so no listing shows a broken range.
+    #[must_use]
+    pub fn expired(&self, cutoff_ms: u64) -> Vec<Object> {
+        let is_old = |object: &&Object| object.time_ms <= cutoff_ms;
+        let Some(base) = self.fulls.iter().rfind(is_old) else { return Vec::new() };
+        let fulls = self.fulls.iter().filter(|full| *full < base);
+        let logs =
+            self.objects().filter(|it| it.after.is_some() && it.link.index <= base.link.index);
+        fulls.chain(logs).filter(is_old).copied().collect()
+    }
+}
+
+/// Whether replaying `log` can start from `full`. Within the log, the replay compares the digests.
+fn joins(full: &Object, log: &Object) -> bool {
+    let Some(after) = log.after else { return false };
+    let is_within = after.index < full.link.index && full.link.index < log.link.index;
+    is_within || full.link == after || full.link == log.link
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An object that ends at `index`, whose revision equals the index and whose time is ten times it.
+    fn object(after: Option<u64>, index: u64) -> Object {
+        let link = |index| Link { index, digest: index };
+        let (time_ms, revision) = (index * 10, index.cast_signed());
+        Object { link: link(index), time_ms, revision, after: after.map(link), encrypted: false }
+    }
+
+    fn catalog(fulls: &[u64], logs: &[(u64, u64)]) -> Catalog {
+        let fulls: Vec<_> = fulls.iter().map(|index| object(None, *index)).collect();
+        let logs: Vec<_> = logs.iter().map(|(after, index)| object(Some(*after), *index)).collect();
+        let (log, full) = (logs.last().copied(), fulls.last().copied());
+        let Object { link, revision, time_ms, .. } = log.unwrap();
+        let (cluster, member, root, applied, hash) = (1, 1, 0, link.index, None);
+        let time_ms = time_ms + 100;
+        let head =
+            Head { cluster, member, root, link, applied, revision, time_ms, log, full, hash };
+        let objects = fulls.into_iter().chain(logs).map(|object| (object, 1)).collect();
+        Catalog::new(Timeline { generation: 1, id: 1 }, Ok(head), objects)
+    }
+
+    /// The indexes at which the plan's objects end.
+    fn planned(catalog: &Catalog, target: Target) -> Option<Vec<u64>> {
+        let Plan { base, logs, .. } = catalog.plan(target)?;
+        Some([base].iter().chain(&logs).map(|object| object.link.index).collect())
+    }
+
+    fn ranges(catalog: &Catalog) -> Vec<(u64, u64)> {
+        catalog.ranges().iter().map(|range| (range.first.index, range.last.index)).collect()
+    }
+
+    #[test]
+    fn a_plan_starts_at_the_newest_snapshot_before_the_target_and_skips_dead_branches() {
+        let catalog = catalog(&[2, 25], &[(1, 10), (10, 15), (10, 20), (20, 30), (30, 40)]);
+        assert_eq!(ranges(&catalog), [(2, 40)]);
+        assert_eq!(planned(&catalog, Target::Newest).unwrap(), [25, 30, 40]);
+        assert_eq!(planned(&catalog, Target::Index(25)).unwrap(), [25]);
+        assert_eq!(planned(&catalog, Target::Revision(25)).unwrap(), [2, 10, 20, 30]);
+        assert_eq!(planned(&catalog, Target::Time(170)).unwrap(), [2, 10, 20]);
+        assert_eq!(planned(&catalog, Target::Revision(1)), None);
+    }
+
+    #[test]
+    fn the_head_extends_the_last_time_while_the_cluster_is_idle() {
+        let catalog = catalog(&[1], &[(1, 10)]);
+        assert_eq!(planned(&catalog, Target::Time(200)).unwrap(), [1, 10]);
+        assert_eq!(planned(&catalog, Target::Time(201)), None);
+    }
+
+    #[test]
+    fn a_target_in_a_gap_has_no_plan_and_the_point_before_it_is_nearest() {
+        let catalog = catalog(&[1, 52], &[(1, 10), (50, 60)]);
+        assert_eq!(ranges(&catalog), [(1, 10), (52, 60)]);
+        for target in [Target::Revision(51), Target::Index(11), Target::Time(519)] {
+            assert!(catalog.spans(target) && catalog.plan(target).is_none(), "{target:?}");
+            assert_eq!(catalog.nearest(target).unwrap().index, 10);
+            assert_eq!(catalog.break_before(target).unwrap().index, 50);
+        }
+    }
+
+    #[test]
+    fn discarding_a_log_after_the_head_does_not_move_the_newest_point() {
+        let mut catalog = catalog(&[1], &[(10, 20), (1, 10)]);
+        assert_eq!(planned(&catalog, Target::Newest).unwrap(), [1, 10, 20]);
+        catalog.discard(&object(Some(10), 20));
+        assert_eq!(planned(&catalog, Target::Newest), None);
+    }
+
+    #[test]
+    fn retention_keeps_every_point_from_the_cutoff_on() {
+        for cutoff_ms in (10..=600).step_by(5) {
+            let mut catalog = catalog(&[1, 15, 30], &[(1, 10), (10, 20), (20, 30), (30, 40)]);
+            catalog.expired(cutoff_ms).iter().for_each(|object| catalog.discard(object));
+            let oldest = [30, 15, 1].into_iter().find(|index| index * 10 <= cutoff_ms).unwrap();
+            assert_eq!(ranges(&catalog), [(oldest, 40)]);
+            assert!((cutoff_ms..=500).all(|time| catalog.plan(Target::Time(time)).is_some()));
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! A timeline's head: where the next log starts, and how recent the backup is.
+//!
+//! It is the only object that is overwritten. Two uploaders may move it back, which only makes the
+//! next log overlap earlier ones.
+
+use std::io::{self, Read as _, Write as _};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Link, Object, Timeline, corrupt};
+use crate::StateHash;
+use crate::store::Store;
+
+const BYTES_MAX: u64 = 64 << 10;
+
+/// The end of a timeline.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Head {
+    /// The cluster ID.
+    pub cluster: u64,
+    /// The member that wrote this head.
+    pub member: u64,
+    /// The index at which the current unbroken sequence of logs starts.
+    pub root: u64,
+    /// The last uploaded request.
+    pub link: Link,
+    /// No request follows `link` up to this index.
+    pub applied: u64,
+    /// The revision after `link`.
+    pub revision: i64,
+    /// No request followed `link` until this time, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The log that ends at `link`; `None` at the root.
+    pub log: Option<Object>,
+    /// The newest full snapshot since the root.
+    pub full: Option<Object>,
+    /// The newest hash of the live state, at an index from `root` through `applied`.
+    pub hash: Option<StateHash>,
+}
+
+impl Head {
+    /// The head's name within its timeline.
+    pub const NAME: &str = "head";
+
+    /// Reads a timeline's head.
+    ///
+    /// # Errors
+    /// `NotFound` if it is missing, `InvalidData` if it is corrupt, or the store's failure.
+    pub fn read(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+        let mut text = Vec::new();
+        store.open(&timeline.path(Self::NAME))?.take(BYTES_MAX).read_to_end(&mut text)?;
+        let json = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        if text != with_checksum(json) {
+            return Err(corrupt("the checksum does not match"));
+        }
+        serde_json::from_slice(json).map_err(|error| corrupt(error.to_string()))
+    }
+
+    /// Replaces a timeline's head.
+    ///
+    /// # Errors
+    /// If the store fails. The head may have been written.
+    pub fn write(&self, store: &dyn Store, timeline: Timeline) -> io::Result<()> {
+        let mut upload = store.create(&timeline.path(Self::NAME))?;
+        upload.write_all(&with_checksum(&serde_json::to_vec(self)?))?;
+        upload.finish()
+    }
+}
+
+fn with_checksum(json: &[u8]) -> Vec<u8> {
+    [json, format!("\n{:08x}\n", crc32c::crc32c(json)).as_bytes()].concat()
+}

@@ -1,0 +1,20 @@
+//! Version 1 of the layout: the names of the objects and their contents (`docs/formats/backup.md`).
+
+mod envelope;
+mod head;
+mod log;
+mod name;
+mod time;
+
+pub use self::envelope::{Identities, Recipients, open, write};
+pub use self::head::Head;
+pub use self::log::{LogHeader, LogReader, Mark, write_entry};
+pub use self::name::{Link, Object, Point, Timeline};
+pub use self::time::{format_time, parse_time};
+
+use std::io;
+
+/// The error for content that this layout does not allow.
+fn corrupt(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.into())
+}

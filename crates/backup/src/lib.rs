@@ -1,0 +1,23 @@
+//! Continuous backup: full snapshots and committed raft entries in an object store
+//! (`docs/formats/backup.md`).
+//!
+//! * [`layout`] names the objects and encodes their contents.
+//! * [`store`] is the store's interface, and its implementation for `file://` and `s3://`.
+//! * [`upload`] decides what a member uploads, and when. It has no threads or timers, so the
+//!   simulator runs it too. [`Service`] runs it in a server.
+//! * [`Catalog`] finds the objects that restore a point, and those that retention may remove.
+//!
+//! Invariants: no object but a timeline's head is ever overwritten; each log names the entry that it
+//! continues by a digest, so entries of two histories never join; a member's threads never wait for
+//! the store.
+
+mod catalog;
+mod hash;
+pub mod layout;
+mod service;
+pub mod store;
+pub mod upload;
+
+pub use catalog::{Catalog, Plan, Range, Target};
+pub use hash::StateHash;
+pub use service::{Monitor, Service};

@@ -1,0 +1,242 @@
+//! Runs a member's backup: the sampler as a task, and the rounds and the jobs on a thread each.
+
+use std::io;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use proto::oxetcd::v1;
+use telemetry::Registry;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::store::{Location, Remote};
+use crate::upload::{Context, Done, Job, Reply, Source, Uploader, lock};
+
+/// How long a stopping member may take to upload its last entries.
+const LAST_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a stop then waits for the threads. A hash or a hung file system cannot be interrupted.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same before a repair, which needs the lock of a database that a hash may still read.
+const ABORT_JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Jobs compress and hash the whole database, and yield the CPU to requests.
+const JOB_NICENESS: i32 = 10;
+const STOPPING: &str = "the member is stopping";
+
+enum Event {
+    Ready,
+    Requested(Reply),
+    Finished(Done),
+    Stop,
+}
+
+struct Shared {
+    source: Arc<Source>,
+    location: Location,
+    runtime: Handle,
+    /// Set by a stop: when the last round must be over.
+    deadline: OnceLock<Instant>,
+}
+
+/// A member's running backup.
+pub struct Service {
+    monitor: Monitor,
+    sampler: JoinHandle<()>,
+    /// Disconnects when both threads have exited.
+    running: Mutex<Receiver<()>>,
+}
+
+/// Reports on a backup, and requests full snapshots.
+#[derive(Clone)]
+pub struct Monitor {
+    shared: Arc<Shared>,
+    events: Sender<Event>,
+}
+
+impl Service {
+    /// Starts the backup once the member is ready. Must be called in the member's runtime.
+    ///
+    /// # Errors
+    /// If a thread cannot be started. The store is not contacted yet.
+    pub fn start(source: Source, location: Location) -> io::Result<Self> {
+        let (source, runtime, deadline) = (Arc::new(source), Handle::current(), OnceLock::new());
+        let shared = Arc::new(Shared { source, location, runtime, deadline });
+        let ((events, inbox), (jobs, queue)) = (mpsc::channel(), mpsc::channel::<Job>());
+        let (alive, running) = mpsc::channel();
+        let finished = events.clone();
+        shared.spawn("backup-job", true, alive.clone(), move |mut context, _| {
+            // Linux applies this to the calling thread only.
+            let _ = rustix::process::nice(JOB_NICENESS);
+            for job in queue {
+                let _ = finished.send(Event::Finished(job.run(&mut context)));
+            }
+        })?;
+        shared.spawn("backup", false, alive, move |context, shared| {
+            shared.run_rounds(Uploader::new(context), &inbox, &jobs);
+        })?;
+        let (source, ready) = (Arc::clone(&shared.source), events.clone());
+        let sampler = tokio::spawn(async move {
+            source.node.ready().await;
+            let _ = ready.send(Event::Ready);
+            loop {
+                tokio::time::sleep(source.sample().await).await;
+            }
+        });
+        Ok(Self { monitor: Monitor { shared, events }, sampler, running: Mutex::new(running) })
+    }
+
+    /// The handle for the API.
+    #[must_use]
+    pub fn monitor(&self) -> Monitor {
+        self.monitor.clone()
+    }
+
+    /// Uploads the last entries, if the store takes them in time. Blocks.
+    pub fn stop(&self) {
+        self.stop_within(LAST_ROUND_TIMEOUT, JOIN_TIMEOUT);
+    }
+
+    /// Stops without another upload. Blocks.
+    pub fn abort(&self) {
+        self.stop_within(Duration::ZERO, ABORT_JOIN_TIMEOUT);
+    }
+
+    fn stop_within(&self, last_round: Duration, join: Duration) {
+        self.monitor.shared.deadline.get_or_init(|| Instant::now() + last_round);
+        let _ = self.monitor.events.send(Event::Stop);
+        self.sampler.abort();
+        let _ = lock(&self.running).recv_timeout(last_round + join);
+    }
+}
+
+impl Drop for Service {
+    fn drop(&mut self) {
+        self.stop_within(Duration::ZERO, Duration::ZERO);
+    }
+}
+
+impl Shared {
+    /// A stop interrupts a job at once, and a round at the deadline.
+    fn interruption(&self, is_job: bool) -> Option<String> {
+        if self.deadline.get().is_some_and(|deadline| is_job || Instant::now() >= *deadline) {
+            return Some(STOPPING.to_owned());
+        }
+        is_job.then(|| self.source.overgrown()).flatten()
+    }
+
+    fn spawn(
+        self: &Arc<Self>,
+        name: &str,
+        is_job: bool,
+        alive: Sender<()>,
+        run: impl FnOnce(Context, &Self) + Send + 'static,
+    ) -> io::Result<()> {
+        let (shared, guarded, waiting) = (Arc::clone(self), Arc::clone(self), Arc::clone(self));
+        let guard = Box::new(move || guarded.interruption(is_job));
+        let store = Remote::new(self.location.clone(), guard)?;
+        let thread = std::thread::Builder::new().name(name.to_owned());
+        let spawned = thread.stack_size(node::THREAD_STACK_BYTES).spawn(move || {
+            let wait = Box::new(move |task, limit| waiting.wait(task, limit, is_job));
+            run(Context::new(Arc::clone(&shared.source), Box::new(store), wait), &shared);
+            drop((shared, alive));
+        });
+        spawned.map(drop)
+    }
+
+    fn wait(&self, task: env::Task, limit: Duration, is_job: bool) {
+        let ((alive, running), start) = (mpsc::channel::<()>(), Instant::now());
+        let task = self.runtime.spawn(async move {
+            task.await;
+            drop(alive);
+        });
+        while running.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            if start.elapsed() >= limit || self.interruption(is_job).is_some() {
+                return task.abort();
+            }
+        }
+    }
+
+    fn run_rounds(&self, mut uploader: Uploader, inbox: &Receiver<Event>, jobs: &Sender<Job>) {
+        let (mut is_ready, mut wait) = (false, Duration::MAX);
+        loop {
+            for event in inbox.recv_timeout(wait).into_iter().chain(inbox.try_iter()) {
+                match event {
+                    Event::Ready => is_ready = true,
+                    Event::Requested(reply) => uploader.request_full(reply),
+                    // A job that the stop interrupted has not failed.
+                    Event::Finished(done) if self.deadline.get().is_none() => uploader.finish(done),
+                    Event::Finished(_) | Event::Stop => {}
+                }
+            }
+            if self.deadline.get().is_some() {
+                if is_ready && self.interruption(false).is_none() {
+                    uploader.last_round();
+                }
+                return;
+            }
+            if is_ready {
+                let next = uploader.round();
+                next.job.into_iter().for_each(|job| _ = jobs.send(job));
+                wait = next.wait;
+            }
+        }
+    }
+}
+
+impl Monitor {
+    /// The state of the backup now.
+    #[must_use]
+    pub fn status(&self) -> v1::Backup {
+        let mut backup = self.shared.source.report();
+        backup.url = self.shared.location.to_string();
+        backup
+    }
+
+    /// Uploads a full snapshot, and returns when the head names it.
+    ///
+    /// # Errors
+    /// Why the upload failed.
+    pub async fn upload_full(&self) -> Result<(), String> {
+        let (reply, outcome) = oneshot::channel();
+        let _ = self.events.send(Event::Requested(reply));
+        outcome.await.unwrap_or_else(|_| Err(STOPPING.to_owned()))
+    }
+
+    /// Adds the backup's metrics.
+    pub fn register(&self, registry: &Registry) {
+        // Weak, so that the registry does not keep the member's files open.
+        let sampler = |value: fn(&Source) -> f64| {
+            let source = Arc::downgrade(&self.shared.source);
+            move || source.upgrade().map_or(0.0, |source| value(&source))
+        };
+        registry.gauge_fn(
+            "oxetcd_backup_age_seconds",
+            "Time since the newest restorable point, or since the start while there is none.",
+            sampler(|source| source.report().age_ms as f64 / 1e3),
+        );
+        registry.gauge_fn(
+            "oxetcd_backup_full_age_seconds",
+            "Time since the newest full snapshot, or since the start while there is none.",
+            sampler(|source| source.report().full_age_ms as f64 / 1e3),
+        );
+        registry.gauge_fn(
+            "oxetcd_backup_revision",
+            "The newest restorable revision.",
+            sampler(|source| source.report().revision as f64),
+        );
+        registry.gauge_fn(
+            "oxetcd_backup_is_uploader",
+            "Whether this member made the last upload. 1 if so, 0 otherwise.",
+            sampler(|source| {
+                u8::from(source.report().uploader == source.node.ids().1.get()).into()
+            }),
+        );
+        registry.counter_fn(
+            "oxetcd_backup_failures_total",
+            "Failed attempts of this member to read or write the backup.",
+            sampler(|source| source.status().failures as f64),
+        );
+    }
+}

@@ -1,0 +1,54 @@
+//! The object store: a blocking interface, and [`Remote`], which implements it for a [`Location`].
+
+mod connect;
+mod location;
+mod remote;
+
+pub use self::location::Location;
+pub use self::remote::{Guard, Remote};
+
+use std::io::{self, Read, Write};
+
+/// Named objects. A path is relative to the backup's URL, with `/` between its parts.
+///
+/// A missing object is an error of the kind `NotFound`. Every other error is a [`Failure`].
+pub trait Store {
+    /// Starts an object, which appears at [`Upload::finish`] and replaces any of the same name.
+    fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>>;
+
+    /// Starts reading an object.
+    fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>>;
+
+    /// All objects below a folder, with their paths within it and their sizes in bytes.
+    fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>>;
+
+    /// The names of the folders directly in a folder.
+    fn folders(&self, folder: &str) -> io::Result<Vec<String>>;
+
+    /// Removes objects. A missing one is not an error.
+    fn delete(&self, paths: &[String]) -> io::Result<()>;
+}
+
+/// An object that is being written. Dropping it discards the object.
+pub trait Upload: Write {
+    /// Stores the object durably. After an error it is missing or complete.
+    fn finish(self: Box<Self>) -> io::Result<()>;
+}
+
+/// A failure of the store or of the way to it, which says nothing about an object's content.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Failure(String);
+
+impl Failure {
+    /// Wraps a failure in an I/O error, so that it passes through decoders.
+    pub fn error(text: impl Into<String>) -> io::Error {
+        io::Error::other(Self(text.into()))
+    }
+
+    /// Whether the error was made by [`error`](Self::error).
+    #[must_use]
+    pub fn is(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|inner| inner.is::<Self>())
+    }
+}

@@ -1,0 +1,126 @@
+//! The work that may take minutes, and so runs beside the uploader's rounds.
+
+use std::io::{self, Write};
+
+use backend::Committed;
+use sha2::{Digest as _, Sha256};
+use wal::EntryId;
+
+use super::{Context, Source};
+use crate::layout::{self, Head, Object, Timeline};
+use crate::{Catalog, StateHash};
+
+/// The size of one read from the database file.
+const BLOCK_BYTES: usize = 512 << 10;
+
+/// What a job does.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Kind {
+    /// Uploads a full snapshot, then hashes the state.
+    Full,
+    /// Removes the objects that no retained point needs.
+    Expire,
+    /// Hashes the state, so that `snapshot verify` checks the logs too.
+    Hash,
+}
+
+/// Work that the uploader has handed out. It hands out no more until it has the result.
+pub struct Job {
+    pub(super) kind: Kind,
+    pub(super) timeline: Timeline,
+    pub(super) head: Head,
+}
+
+/// The result of a [`Job`].
+pub struct Done {
+    pub(super) kind: Kind,
+    pub(super) timeline: Timeline,
+    pub(super) full: Option<Object>,
+    pub(super) hash: Option<StateHash>,
+    pub(super) error: Option<String>,
+}
+
+impl Job {
+    /// Blocks until the job has finished or failed.
+    pub fn run(self, context: &mut Context) -> Done {
+        let Self { kind, timeline, .. } = self;
+        let mut done = Done { kind, timeline, full: None, hash: None, error: None };
+        let hash = |context: &Context, done: &mut Done| {
+            done.hash = Some(StateHash::of(&context.source.node.view()).map_err(io::Error::other)?);
+            Ok(())
+        };
+        let (action, result) = match kind {
+            Kind::Full => (
+                "upload a full snapshot",
+                self.upload_full(context).and_then(|full| {
+                    done.full = Some(full);
+                    hash(context, &mut done)
+                }),
+            ),
+            Kind::Expire => ("remove expired objects", self.expire(context)),
+            Kind::Hash => ("hash the state", hash(context, &mut done)),
+        };
+        Done { error: result.err().map(|error| format!("{action}: {error}")), ..done }
+    }
+
+    fn upload_full(&self, context: &mut Context) -> io::Result<Object> {
+        let state = context.committed()?;
+        let (start, time_ms) = (context.source.clock.now(), context.source.time_ms());
+        let last = EntryId { index: state.position().index, term: state.position().term };
+        let full = Object {
+            link: context.last_request(self.head.link, last)?,
+            time_ms: time_ms.max(self.head.time_ms),
+            revision: mvcc::Store::revision_of(&state).map_err(io::Error::other)?,
+            after: None,
+            encrypted: context.source.settings.recipients.encrypts(),
+        };
+        let (source, path, bytes) = (&*context.source, self.timeline.path(full), state.size());
+        let mut state = Some(state);
+        source.set_pinned(true);
+        let written =
+            layout::write(&*context.store, &path, &source.settings.recipients, &mut |out| {
+                // The pages are released before the store completes the object.
+                let copied = state.take().map_or(Ok(()), |state| copy(source, &state, out));
+                source.set_pinned(false);
+                copied
+            });
+        source.set_pinned(false);
+        written?;
+        let took = go_format::GoDuration::from(source.clock.now().since(start));
+        tracing::info!(object = path, revision = full.revision, "db-size-bytes" = bytes, %took,
+            "uploaded a full backup");
+        Ok(full)
+    }
+
+    fn expire(&self, context: &Context) -> io::Result<()> {
+        let retention = context.source.settings.retention;
+        let cutoff_ms = context.source.time_ms().saturating_sub(retention.as_millis() as u64);
+        let expired = Catalog::load(&*context.store, self.timeline)?.expired(cutoff_ms);
+        if expired.is_empty() {
+            return Ok(());
+        }
+        let paths: Vec<_> = expired.iter().map(|object| self.timeline.path(object)).collect();
+        context.store.delete(&paths)?;
+        tracing::info!(timeline = %self.timeline, objects = paths.len(),
+            cutoff = layout::format_time(cutoff_ms),
+            "removed backup objects that no point within the retention needs");
+        Ok(())
+    }
+}
+
+/// Writes the database file and its SHA-256, as `Maintenance.Snapshot` does.
+fn copy(source: &Source, state: &Committed, out: &mut dyn Write) -> io::Result<()> {
+    let (mut image, mut digest, mut block) = (state.image(), Sha256::new(), vec![0; BLOCK_BYTES]);
+    while image.remaining() > 0 {
+        if let Some(reason) = source.overgrown() {
+            return Err(io::Error::other(reason));
+        }
+        let filled = image.read(&mut block).map_err(io::Error::other)?;
+        if filled == 0 {
+            return Err(io::Error::other("the database file is shorter than expected"));
+        }
+        digest.update(&block[..filled]);
+        out.write_all(&block[..filled])?;
+    }
+    out.write_all(&digest.finalize())
+}

@@ -1,0 +1,89 @@
+//! The continuous backup: its findings, and its description for `etcdctl` and the console.
+
+use std::time::Duration;
+
+use proto::oxetcd::v1::Backup;
+
+use crate::{Facts, Finding, Severity};
+
+/// The length at which a URL or an error is cut, in characters.
+const TEXT_CHARS_MAX: usize = 1000;
+
+/// One word: `failing`, `stale`, `starting` or `ok`.
+#[must_use]
+pub fn backup_state(backup: &Backup) -> &'static str {
+    match backup {
+        Backup { error, .. } if !error.is_empty() => "failing",
+        Backup { stale: true, .. } => "stale",
+        Backup { revision: 0, .. } => "starting",
+        _ => "ok",
+    }
+}
+
+/// Names and printable values.
+#[must_use]
+pub fn backup_facts(backup: &Backup) -> Vec<(&'static str, String)> {
+    let mut facts = vec![
+        ("Location", line(&backup.url)),
+        ("Encrypted", if backup.encrypted { "yes" } else { "no" }.to_owned()),
+    ];
+    if !backup.timeline.is_empty() {
+        facts.push(("Timeline", line(&backup.timeline)));
+        facts.push(("Uploader", format!("{:x}", backup.uploader)));
+    }
+    if backup.revision == 0 {
+        facts.push(("Newest point", "none known".to_owned()));
+    } else {
+        let point = format!("revision {}, {} ago", backup.revision, age(backup.age_ms));
+        facts.push(("Newest point", point));
+        facts.push(("Full snapshot", format!("{} ago", age(backup.full_age_ms))));
+    }
+    facts.extend((!backup.error.is_empty()).then(|| ("Error", line(&backup.error))));
+    facts
+}
+
+pub fn backup_failing(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|observation| {
+        let backup = observation.check.backup.as_ref().filter(|it| !it.error.is_empty())?;
+        Some(format!("{}: {}", line(&backup.url), line(&backup.error)))
+    });
+    Finding {
+        name: "backup-failing",
+        severity: Severity::Warning,
+        summary: "A member's last attempt to back up failed.".to_owned(),
+        evidence,
+        advice: "Check that the member reaches the store, that its credentials are valid, and that \
+                 the store has room. The member retries by itself.",
+        command: facts.etcdctl("backup status --cluster"),
+        last_resort: None,
+    }
+}
+
+pub fn backup_stale(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|observation| {
+        let backup = observation.check.backup.as_ref().filter(|it| it.stale)?;
+        let (point, full) = (age(backup.age_ms), age(backup.full_age_ms));
+        Some(match backup.revision {
+            0 => format!("has seen no restorable point since its start {point} ago"),
+            _ => format!("the newest point is {point} old, and the newest full snapshot {full}"),
+        })
+    });
+    Finding {
+        name: "backup-stale",
+        severity: Severity::Warning,
+        summary: "The backup is much older than its intervals allow.".to_owned(),
+        evidence,
+        advice: "Uploads need a working store and a member with --backup-url that reaches a \
+                 quorum. Until they resume, save a snapshot by hand.",
+        command: facts.etcdctl("backup status --cluster"),
+        last_resort: None,
+    }
+}
+
+fn line(text: &str) -> String {
+    display::line(text, TEXT_CHARS_MAX)
+}
+
+fn age(millis: u64) -> String {
+    display::duration(Duration::from_millis(millis.max(1)))
+}

@@ -1,0 +1,150 @@
+//! `backup status` and `backup now`.
+
+use std::time::Instant;
+
+use cli::failure::{ERROR, Failure};
+use cli::{Spec, errln, flags};
+use client::messages::inspect::Backup;
+use futures_util::future::join_all;
+
+use super::endpoint::{CLUSTER, endpoints, took};
+use crate::context::{Context, Dialer};
+use crate::print::json::{self, Object};
+use crate::print::{Hex, Output, Reply};
+
+const NO_BACKUP: &str = "no endpoint that responded runs with --backup-url";
+
+/// Declares the subcommands and their flags.
+pub fn spec() -> Spec {
+    Spec {
+        name: "backup",
+        summary: "Shows the continuous backup, or adds a full snapshot to it",
+        inherited: flags![CLUSTER],
+        commands: vec![
+            Spec {
+                name: "now",
+                summary: "Uploads a full snapshot from the first endpoint with --backup-url",
+                ..Spec::default()
+            },
+            Spec {
+                name: "status",
+                summary: "Shows how recent the backup is, as each endpoint sees it",
+                details: "Shows how recent the backup is, as each endpoint sees it. Fails if an \
+                          endpoint does not respond, if none has a backup, or if a backup is stale \
+                          or failing.",
+                ..Spec::default()
+            },
+        ],
+        ..Spec::default()
+    }
+}
+
+/// Runs the subcommand `which`.
+///
+/// # Errors
+/// If there is no backup, or it does not work.
+pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
+    if context.count() != 0 {
+        return Err(Failure::arguments(format_args!("backup {which} accepts no arguments")));
+    }
+    let is_json = context.is_json()?;
+    let endpoints = endpoints(context).await?;
+    let mut requests = Vec::new();
+    for endpoint in &endpoints {
+        requests.push(status_of(context, context.dialer(vec![endpoint.clone()])?, endpoint));
+    }
+    let results = join_all(requests).await;
+    let (mut statuses, count) = (Vec::new(), endpoints.len());
+    for (endpoint, result) in endpoints.into_iter().zip(results) {
+        match result {
+            Ok(backup) => statuses.push(Status { endpoint, backup }),
+            Err(error) => {
+                errln!("Failed to get the backup status of endpoint {endpoint} ({error})")
+            }
+        }
+    }
+    let first = statuses.iter().find(|status| status.backup.is_some());
+    let first = first.map(|status| status.endpoint.clone());
+    if which == "now" {
+        return now(context, first.ok_or_else(|| Failure::new(ERROR, NO_BACKUP))?, is_json).await;
+    }
+    let mut backups = statuses.iter().filter_map(|status| status.backup.as_ref());
+    let problem = if first.is_none() {
+        Some(NO_BACKUP)
+    } else if backups.any(|backup| backup.stale || !backup.error.is_empty()) {
+        Some("the backup is stale or failing")
+    } else {
+        (statuses.len() < count).then_some("not all endpoints responded")
+    };
+    context.print(&Statuses(statuses))?;
+    problem.map_or(Ok(()), |problem| Err(Failure::new(ERROR, problem)))
+}
+
+/// `None` for a member without `--backup-url`, which includes Go members.
+async fn status_of(
+    context: &Context,
+    dialer: Dialer,
+    endpoint: &str,
+) -> Result<Option<Backup>, String> {
+    let request = async { dialer.client().await?.backup_status(endpoint).await };
+    match context.timed(request).await {
+        Ok(response) => Ok(response.backup),
+        Err(error) if error.is_unimplemented() => Ok(None),
+        Err(error) => {
+            context.note_failure(endpoint, &error);
+            Err(error.to_string())
+        }
+    }
+}
+
+async fn now(context: &Context, endpoint: String, is_json: bool) -> Result<(), Failure> {
+    let (client, start) = (context.client_of(vec![endpoint.clone()]).await?, Instant::now());
+    let backup = context.timed_if_given(client.backup_now(&endpoint)).await?.backup;
+    if !is_json {
+        errln!("Uploaded a full snapshot. took {}", took(start.elapsed()));
+    }
+    context.print(&Statuses(vec![Status { endpoint, backup }]))
+}
+
+struct Status {
+    endpoint: String,
+    backup: Option<Backup>,
+}
+
+struct Statuses(Vec<Status>);
+
+impl Reply for Statuses {
+    fn simple(&self, out: &mut Output) {
+        for Status { endpoint, backup } in &self.0 {
+            let Some(backup) = backup else {
+                out.line(format!("{endpoint}: no backup"));
+                continue;
+            };
+            out.line(format!("{endpoint}: {}", doctor::backup_state(backup)));
+            for (name, value) in doctor::backup_facts(backup) {
+                out.line(format!("  {:<16}{value}", format!("{name}:")));
+            }
+        }
+    }
+
+    fn json(&self, _: Hex) -> String {
+        let of_backup = |backup: &Backup| {
+            Object::new()
+                .text("state", doctor::backup_state(backup))
+                .text("url", &backup.url)
+                .always("encrypted", backup.encrypted)
+                .text("timeline", &backup.timeline)
+                .number("uploader", backup.uploader)
+                .always("revision", backup.revision)
+                .always("age_ms", backup.age_ms)
+                .always("full_age_ms", backup.full_age_ms)
+                .always("stale", backup.stale)
+                .text("error", &backup.error)
+                .finish()
+        };
+        json::array(self.0.iter().map(|Status { endpoint, backup }| {
+            let backup = backup.as_ref().map(of_backup);
+            Object::new().text("endpoint", endpoint).maybe("backup", backup).finish()
+        }))
+    }
+}

@@ -1,0 +1,169 @@
+//! Builds a database from a plan: downloads its full snapshot, and applies the entries of its logs.
+//!
+//! Objects are streamed, so an entry is applied before its log is verified. After any failure the
+//! database must be discarded.
+
+use backup::layout::{Link, LogReader, Mark, Object, Point, Timeline};
+use backup::{Catalog, Plan, Target};
+use cli::failure::Failure;
+use proto::raftpb::Entry;
+use sha2::{Digest as _, Sha256};
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use super::source::{Meter, Source};
+use crate::error::{IoContext as _, Result};
+use crate::restore::{State, without_foreign};
+use crate::v2::raft_log::Subject;
+
+const DIGEST_BYTES: usize = 32;
+const CHUNK_BYTES: u64 = 1 << 20;
+/// How much earlier than `--to-time` a restored state may be without a warning.
+const PRECISION_MS: u64 = 1000;
+
+/// The outcome of a replay.
+pub struct Replayed {
+    /// The state, which is committed but not synced.
+    pub state: State,
+    /// The last applied request.
+    pub point: Point,
+    /// Whether writes to the v2 store were left out.
+    pub has_v2_writes: bool,
+    /// The mark of the first request that was left out, if it may have preceded the target's time
+    /// by more than a second.
+    pub imprecise: Option<Mark>,
+}
+
+/// Writes the plan's state to a new database at `path`, replacing any file there.
+pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Result<Replayed> {
+    let mut meter = source.meter(catalog, plan.logs.iter().chain([&plan.base]));
+    let (timeline, base) = (catalog.timeline, plan.base);
+    let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    let mut file = created.context("create", path)?;
+    let mut write = |chunk: &[u8]| file.write_all(chunk).context("write", path);
+    read_full(source, timeline, base, &mut meter, &mut write)?;
+    // The caller syncs the finished file.
+    let options = backend::Options { sync: backend::Sync::Off, ..backend::Options::new(path) };
+    let state = State::load(options)?;
+    let (index, revision) = (state.index(), state.view().read.revision());
+    if index < base.link.index || revision != base.revision {
+        let reason = format!("it holds revision {revision} at index {index}, unlike its name");
+        return Err(source.unusable(timeline, base, reason).into());
+    }
+    let done = Replayed { state, point: base.point(), has_v2_writes: false, imprecise: None };
+    let mut replay = Replay { source, timeline, plan, meter, done, is_stopped: false };
+    plan.logs.iter().try_for_each(|log| replay.log(*log))?;
+    replay.done.state.commit()?;
+    Ok(replay.done)
+}
+
+/// Passes the database in a full snapshot to `write`, and checks the digest that follows it.
+pub fn read_full(
+    source: &Source,
+    timeline: Timeline,
+    full: Object,
+    meter: &mut Meter<'_>,
+    write: &mut dyn FnMut(&[u8]) -> Result<()>,
+) -> Result<()> {
+    let mut content = source.open(timeline, full)?;
+    let (mut hasher, mut buffer) = (Sha256::new(), Vec::new());
+    loop {
+        let read = content.by_ref().take(CHUNK_BYTES).read_to_end(&mut buffer);
+        if read.map_err(|error| source.read_error(timeline, full, &error))? == 0 {
+            break;
+        }
+        // The last bytes so far may be the digest.
+        let len = buffer.len().saturating_sub(DIGEST_BYTES);
+        hasher.update(&buffer[..len]);
+        write(&buffer[..len])?;
+        buffer.drain(..len);
+        meter.update()?;
+    }
+    if hasher.finalize()[..] != buffer {
+        return Err(source.unusable(timeline, full, "its SHA-256 digest does not match").into());
+    }
+    Ok(())
+}
+
+struct Replay<'a> {
+    source: &'a Source,
+    timeline: Timeline,
+    plan: &'a Plan,
+    meter: Meter<'a>,
+    done: Replayed,
+    /// The target is reached, and further entries are only verified.
+    is_stopped: bool,
+}
+
+impl Replay<'_> {
+    fn log(&mut self, log: Object) -> Result<()> {
+        let (source, timeline) = (self.source, self.timeline);
+        let unreadable = |error| source.read_error(timeline, log, &error);
+        let mut reader = LogReader::new(&log, source.open(timeline, log)?).map_err(unreadable)?;
+        let mut applied = Ok(());
+        while let Some(entry) = reader.next_entry().map_err(unreadable)? {
+            self.meter.update()?;
+            // After a failure the log is still read, in case the cause is that it is corrupt.
+            applied = applied.and_then(|()| self.entry(log, &reader.header.marks, entry));
+        }
+        applied?;
+        let revision = self.done.point.revision;
+        if self.done.point.index == log.link.index && revision != log.revision {
+            let expected = log.revision;
+            let reason = format!("it replays to revision {revision}, and not to {expected}");
+            return Err(self.unusable(log, reason));
+        }
+        Ok(())
+    }
+
+    fn entry(&mut self, log: Object, marks: &[Mark], entry: Entry) -> Result<()> {
+        let (base, index, is_request) = (self.plan.base, entry.index, Link::is_request(&entry));
+        if index <= self.done.state.index() {
+            // The snapshot includes this entry. Its last request is the one in its name.
+            let must_match = index == base.link.index || is_request && index > base.link.index;
+            if must_match && Link::of(&entry) != base.link {
+                return Err(self.unusable(base, format!("its history differs from that of {log}")));
+            }
+            return Ok(());
+        }
+        let mark = marks.get(marks.partition_point(|mark| mark.index < index));
+        let mark = *mark.ok_or_else(|| self.unusable(log, "an entry has no time"))?;
+        self.is_stopped = self.is_stopped || self.stops_before(&entry, mark);
+        if self.is_stopped {
+            return Ok(());
+        }
+        let subject = Subject::of(&entry).map_err(|error| self.unusable(log, error.message()))?;
+        self.done.has_v2_writes |= subject == Subject::V2Write;
+        let revision =
+            self.done.state.apply(&without_foreign(entry, subject)).map_err(|error| match error
+                .cause()
+            {
+                Some(apply::Error::Entry { .. }) => self.unusable(log, error.message()),
+                _ => error,
+            })?;
+        if is_request {
+            self.done.point = Point { index, revision, time_ms: mark.time_ms };
+        }
+        Ok(())
+    }
+
+    fn stops_before(&mut self, entry: &Entry, mark: Mark) -> bool {
+        match self.plan.target {
+            Target::Newest => false,
+            Target::Index(index) => entry.index > index,
+            Target::Revision(revision) => self.done.point.revision >= revision,
+            Target::Time(time_ms) if Link::is_request(entry) && mark.time_ms > time_ms => {
+                let is_imprecise = time_ms.saturating_sub(mark.since_ms) > PRECISION_MS;
+                self.done.imprecise = is_imprecise.then_some(mark);
+                true
+            }
+            Target::Time(_) => false,
+        }
+    }
+
+    fn unusable(&self, object: Object, reason: impl std::fmt::Display) -> Failure {
+        self.source.unusable(self.timeline, object, reason).into()
+    }
+}

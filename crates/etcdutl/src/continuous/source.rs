@@ -1,0 +1,181 @@
+//! The store that a URL names, and the keys that decrypt its objects.
+
+use backup::Catalog;
+use backup::layout::{self, Identities, Object, Timeline};
+use backup::store::{Failure as StoreFailure, Location, Remote, Store, Upload};
+use bytes::Bytes;
+use cli::failure::Failure;
+use cli::{Arguments, Flag};
+use std::cell::Cell;
+use std::fmt::Display;
+use std::io::{self, ErrorKind, Read};
+
+use crate::data_dir::path_flag;
+use crate::error::{IoContext as _, Result, failure};
+use crate::progress::{Progress, check_interrupt};
+
+pub const IDENTITY_FILE: Flag<Bytes> =
+    Flag::new("identity-file", "a file with the age private keys of an encrypted backup");
+pub const TIMELINE: Flag<String> =
+    Flag::new("timeline", "use only this timeline of the backup; `snapshot list` shows them");
+
+/// An object that is missing, corrupt or encrypted to other keys. As the cause of a failure, it
+/// lets the caller go on with other objects.
+#[derive(Debug)]
+pub struct Unusable {
+    /// The object.
+    pub object: Object,
+    /// Whether the store does not have it.
+    pub is_missing: bool,
+    message: String,
+}
+
+impl Display for Unusable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Unusable {}
+
+/// A backup, opened for reading.
+pub struct Source {
+    /// The URL.
+    pub location: Location,
+    store: Metered,
+    identities: Identities,
+}
+
+impl Source {
+    /// Sends no request.
+    pub fn new(url: &[u8]) -> Result<Self> {
+        let url = str::from_utf8(url).map_err(|_| "it is not UTF-8".to_owned());
+        let location = url
+            .and_then(Location::parse)
+            .map_err(|reason| Failure::arguments(format!("invalid backup URL: {reason}")))?;
+        let guard = Box::new(|| check_interrupt().err().map(|it| it.message().to_owned()));
+        let store = Metered { remote: Remote::new(location.clone(), guard)?, bytes: Cell::new(0) };
+        Ok(Self { location, store, identities: Identities::default() })
+    }
+
+    /// Adds the keys of `--identity-file`.
+    pub fn with_keys(mut self, arguments: &Arguments) -> Result<Self> {
+        if let Some(path) = path_flag(arguments, IDENTITY_FILE) {
+            self.identities = Identities::read(&path).context("read --identity-file", &path)?;
+        }
+        Ok(self)
+    }
+
+    /// Lists all timelines, oldest first, or the one of `--timeline`. The result is not empty.
+    pub fn catalogs(&self, arguments: &Arguments) -> Result<Vec<Catalog>> {
+        let mut timelines = match Timeline::list(&self.store) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            listed => listed.map_err(|error| self.unreadable(&self.location, &error))?,
+        };
+        if timelines.is_empty() {
+            return Err(failure(format!("{} holds no backup", self.location)));
+        }
+        let wanted = arguments.get(TIMELINE);
+        if arguments.changed(TIMELINE) {
+            let all: Vec<String> = timelines.iter().map(Timeline::to_string).collect();
+            timelines.retain(|timeline| timeline.to_string() == wanted);
+            if timelines.is_empty() {
+                let (url, all) = (&self.location, all.join(", "));
+                return Err(failure(format!("{url} has no timeline {wanted:?}; it has {all}")));
+            }
+        }
+        let loaded = timelines.into_iter().map(|timeline| Catalog::load(&self.store, timeline));
+        loaded.collect::<io::Result<_>>().map_err(|error| self.unreadable(&self.location, &error))
+    }
+
+    /// Opens an object's content. Only reading it to its end verifies it.
+    pub fn open(&self, timeline: Timeline, object: Object) -> Result<Box<dyn Read + '_>> {
+        layout::open(&self.store, timeline, &object, &self.identities)
+            .map_err(|error| self.read_error(timeline, object, &error))
+    }
+
+    /// The URL of a path in the store.
+    pub fn url(&self, path: &str) -> String {
+        format!("{}/{path}", self.location)
+    }
+
+    /// The failure for an error from an object's content: the store's, or an [`Unusable`].
+    pub fn read_error(&self, timeline: Timeline, object: Object, error: &io::Error) -> Failure {
+        if StoreFailure::is(error) {
+            return self.unreadable(&self.url(&timeline.path(object)), error);
+        }
+        let mut unusable = match error.kind() {
+            ErrorKind::UnexpectedEof => self.unusable(timeline, object, "it is truncated"),
+            ErrorKind::InvalidData | ErrorKind::NotFound => self.unusable(timeline, object, error),
+            _ => self.unusable(timeline, object, format!("it is corrupt ({error})")),
+        };
+        unusable.is_missing = error.kind() == ErrorKind::NotFound;
+        unusable.into()
+    }
+
+    /// Describes an object whose content is wrong.
+    pub fn unusable(&self, timeline: Timeline, object: Object, reason: impl Display) -> Unusable {
+        let message = format!("cannot use {}: {reason}", self.url(&timeline.path(object)));
+        Unusable { object, is_missing: false, message }
+    }
+
+    fn unreadable(&self, url: &dyn Display, error: &io::Error) -> Failure {
+        check_interrupt().err().unwrap_or_else(|| failure(format!("cannot read {url}: {error}")))
+    }
+
+    /// Starts a progress bar for reading these objects.
+    pub fn meter<'a>(&self, catalog: &Catalog, all: impl Iterator<Item = &'a Object>) -> Meter<'_> {
+        self.store.bytes.set(0);
+        let total = all.map(|object| catalog.bytes(object)).sum();
+        Meter { bytes: &self.store.bytes, progress: Progress::new(total) }
+    }
+}
+
+/// A progress bar that follows the bytes read from the store.
+pub struct Meter<'a> {
+    bytes: &'a Cell<u64>,
+    progress: Progress,
+}
+
+impl Meter<'_> {
+    /// Updates the bar. Fails if the command was interrupted.
+    pub fn update(&mut self) -> Result<()> {
+        self.progress.advance_to(self.bytes.get())
+    }
+}
+
+/// A read-only store that counts the bytes read, since only an object's stored size is known.
+struct Metered {
+    remote: Remote,
+    bytes: Cell<u64>,
+}
+
+impl Store for Metered {
+    fn create(&self, _: &str) -> io::Result<Box<dyn Upload + '_>> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {
+        Ok(Box::new(Counting(self.remote.open(path)?, &self.bytes)))
+    }
+
+    fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
+        self.remote.list(folder)
+    }
+
+    fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
+        self.remote.folders(folder)
+    }
+
+    fn delete(&self, _: &[String]) -> io::Result<()> {
+        Err(ErrorKind::ReadOnlyFilesystem.into())
+    }
+}
+
+struct Counting<'a>(Box<dyn Read + 'a>, &'a Cell<u64>);
+
+impl Read for Counting<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).inspect(|len| self.1.update(|bytes| bytes + *len as u64))
+    }
+}

@@ -1,0 +1,159 @@
+//! `snapshot verify`: reads every object of a continuous backup, restores it to a temporary
+//! directory, and compares the result with the hash that a live member recorded.
+
+use backup::layout::{Head, LogReader, Object};
+use backup::{Catalog, StateHash, Target};
+use cli::failure::Failure;
+use cli::{Arguments, Spec, flags};
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use super::source::{IDENTITY_FILE, Meter, Source, TIMELINE, Unusable};
+use super::{point, replay};
+use crate::database::Database;
+use crate::error::{Result, failure};
+use crate::progress::{Progress, catch_interrupts};
+use crate::report::{self, Cell, Report};
+use crate::restore::{Destination, Staging};
+
+const HEAD: &[&str] = &["timeline", "objects", "revision", "hash"];
+/// Reading stops after this many problems, since a wrong key makes one of every object.
+const PROBLEMS_MAX: usize = 10;
+
+/// Declares the command and its flags.
+pub fn spec() -> Spec {
+    Spec {
+        name: "verify",
+        arguments: "<url>",
+        summary: "Checks that a continuous backup restores the state that the cluster had",
+        details: "Reads every object of a continuous backup, restores each timeline into $TMPDIR, \
+                  and compares its keys, leases, users and roles with hashes that a live member \
+                  recorded. Shows the timeline, its number of objects, and the compared revision \
+                  with its hash.",
+        flags: flags![TIMELINE, IDENTITY_FILE],
+        ..Spec::default()
+    }
+}
+
+/// Runs the command.
+pub fn run(arguments: &Arguments) -> Result<()> {
+    let [url] = &arguments.positional[..] else {
+        return Err(Failure::arguments("snapshot verify requires exactly one argument"));
+    };
+    report::print(arguments, || {
+        let source = Source::new(url)?.with_keys(arguments)?;
+        catch_interrupts()?;
+        let mut rows = Vec::new();
+        for mut catalog in source.catalogs(arguments)? {
+            let (timeline, objects) = (catalog.timeline.to_string(), catalog.objects().count());
+            match verify(&source, &mut catalog)? {
+                None => tracing::warn!(timeline, "skipped a timeline that has no recorded hash"),
+                Some(StateHash { revision, keys, .. }) => rows.push(vec![
+                    Cell::of(timeline),
+                    Cell::of(objects),
+                    Cell::of(revision),
+                    Cell::of(keys),
+                ]),
+            }
+        }
+        if rows.is_empty() {
+            let url = &source.location;
+            return Err(failure(format!("no member has recorded a hash in {url} yet")));
+        }
+        Ok(Report::of_rows(HEAD, HEAD, rows))
+    })
+}
+
+/// Returns the hash that matched, or `None` if the timeline has none.
+fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
+    let mut problems = check_objects(source, catalog)?;
+    let is_lost = catalog.spans(Target::Newest) && catalog.plan(Target::Newest).is_none();
+    if problems.is_empty() && (is_lost || catalog.missing(Target::Newest).is_some()) {
+        problems.push(point::why_unrestorable(source, catalog, Target::Newest));
+    }
+    if !problems.is_empty() {
+        return Err(point::with_nearest(source, catalog, Target::Newest, &problems.join("\n")));
+    }
+    let Ok(Head { hash: Some(recorded), link, .. }) = catalog.head else { return Ok(None) };
+    // No request follows the head's link up to the hash.
+    let Some(plan) = catalog.plan(Target::Index(recorded.index.min(link.index))) else {
+        return Ok(None);
+    };
+    let name = format!("etcdutl-verify-{:016x}", RandomState::new().hash_one(()));
+    let directory = Destination::new(("TMPDIR", std::env::temp_dir().join(name)), ("", None))?;
+    let staging = Staging::create(&directory)?;
+    let path = staging.member.database();
+    let found = StateHash::of(&replay::run(source, catalog, &plan, &path)?.state.view())?;
+    let database = Database::open(&path, Duration::ZERO)?;
+    database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
+    let parts = [
+        ("revision", found.revision == recorded.revision),
+        ("keys", found.keys == recorded.keys),
+        ("leases", found.leases == recorded.leases),
+        ("users and roles", found.auth == recorded.auth),
+    ];
+    let different: Vec<_> = parts.iter().filter(|part| !part.1).map(|part| part.0).collect();
+    if !different.is_empty() {
+        return Err(failure(format!(
+            "{} and {} logs restore a state that differs from the live member's at revision {} in \
+             its {}",
+            source.url(&catalog.timeline.path(plan.base)),
+            plan.logs.len(),
+            recorded.revision,
+            different.join(", ")
+        )));
+    }
+    Ok(Some(recorded))
+}
+
+/// Reads every object, and discards the unusable ones. Returns the problems.
+fn check_objects(source: &Source, catalog: &mut Catalog) -> Result<Vec<String>> {
+    let objects: Vec<Object> = catalog.objects().copied().collect();
+    let ends: BTreeSet<_> =
+        objects.iter().filter(|it| it.after.is_some()).map(|it| it.link).collect();
+    // Retention removes the logs before the oldest full snapshot.
+    let oldest = objects.iter().find(|it| it.after.is_none()).map_or(u64::MAX, |it| it.link.index);
+    let (mut meter, mut problems) = (source.meter(catalog, objects.iter()), Vec::new());
+    for object in objects {
+        match read(source, catalog, object, &mut meter) {
+            Ok(root) => {
+                let needed = object.after.filter(|it| it.index > oldest && Some(it.index) != root);
+                if let Some(link) = needed.filter(|link| !ends.contains(link)) {
+                    let url = source.url(&catalog.log_pattern(link));
+                    problems.push(format!("cannot use {url}: it is missing"));
+                }
+            }
+            Err(error) => {
+                let Some(unusable) = error.cause::<Unusable>() else { return Err(error) };
+                // Retention may have removed the object since it was listed.
+                problems.extend((!unusable.is_missing).then(|| error.message().to_owned()));
+                catalog.discard(&object);
+            }
+        }
+        if problems.len() == PROBLEMS_MAX {
+            problems.push("The remaining objects were not read.".to_owned());
+            break;
+        }
+    }
+    Ok(problems)
+}
+
+/// Reads an object to its end. Returns the root in a log's header.
+fn read(
+    source: &Source,
+    catalog: &Catalog,
+    object: Object,
+    meter: &mut Meter<'_>,
+) -> Result<Option<u64>> {
+    let timeline = catalog.timeline;
+    if object.after.is_none() {
+        return replay::read_full(source, timeline, object, meter, &mut |_| Ok(())).map(|()| None);
+    }
+    let unreadable = |error| source.read_error(timeline, object, &error);
+    let mut reader = LogReader::new(&object, source.open(timeline, object)?).map_err(unreadable)?;
+    while reader.next_entry().map_err(unreadable)?.is_some() {
+        meter.update()?;
+    }
+    Ok(Some(reader.header.root))
+}

@@ -1,0 +1,315 @@
+//! `snapshot restore`, `list` and `verify` on the continuous backup of one member, intact and with
+//! unusable objects.
+
+use backup::layout::{Head, Object, Timeline, format_time};
+use backup::store::{Location, Remote};
+use harness::{Cluster, Finished, Folder, oxetcd, poll};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::fixture::{
+    Etcd, assert_failed, etcdctl, etcdutl, json, restore_all, run, status, succeeded, text, tree,
+};
+
+/// Keys that protect nothing but these tests.
+const RECIPIENT: &str = "age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qwszfzk9w";
+const IDENTITY: &str = "AGE-SECRET-KEY-1KGDLX4W73GT89HY5K68UDC8WMY56UT7UUEUC022DWY58UJMLYMSS6RG0YP";
+const OTHER: &str = "AGE-SECRET-KEY-1DS65XUTU0DXCCLP7UJ3S7R30YYMPQ5KS2TNYMULXFCX4SP7QKN4SM9NCF2";
+
+/// A backup with full snapshots at the revisions 1 and 3, and a log for each revision from 2 to 5.
+struct Sample {
+    folder: Folder,
+    /// For each of those revisions, a time in milliseconds at which it was the newest.
+    times: Vec<(i64, u64)>,
+}
+
+impl Sample {
+    fn empty() -> Self {
+        let folder = Folder::new("continuous").unwrap();
+        std::fs::write(folder.path().join("key"), IDENTITY).unwrap();
+        Self { folder, times: Vec::new() }
+    }
+
+    /// A copy of the sample, which is recorded once.
+    fn new(is_encrypted: bool) -> Self {
+        type Recorded = (Vec<(String, Vec<u8>)>, Vec<(i64, u64)>);
+        static RECORDED: [OnceLock<Recorded>; 2] = [const { OnceLock::new() }; 2];
+        let (files, times) = RECORDED[usize::from(is_encrypted)].get_or_init(|| {
+            let sample = Self::record(is_encrypted);
+            let read = |name: String| std::fs::read(sample.path(&name)).ok().map(|it| (name, it));
+            (
+                tree(sample.folder.path()).into_keys().filter_map(read).collect(),
+                sample.times.clone(),
+            )
+        });
+        let copy = Self { times: times.clone(), ..Self::empty() };
+        for (name, bytes) in files {
+            std::fs::create_dir_all(copy.path(name).parent().unwrap()).unwrap();
+            std::fs::write(copy.path(name), bytes).unwrap();
+        }
+        copy
+    }
+
+    fn record(is_encrypted: bool) -> Self {
+        let mut sample = Self::empty();
+        let mut cluster = sample.cluster();
+        let recipient = is_encrypted.then(|| format!("--backup-recipient={RECIPIENT}"));
+        cluster.member(0).options.arguments.extend(recipient);
+        cluster.start().unwrap();
+        let endpoint = cluster.members()[0].endpoint();
+        sample.wait_for(0, 1);
+        for revision in 2..=5 {
+            succeeded(etcdctl(&endpoint, &["put", &format!("key/{revision}"), "value"]));
+            sample.wait_for(0, revision);
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+            sample.times.push((revision, now.as_millis() as u64));
+            if revision == 3 {
+                let words = ["--endpoints", &endpoint, "--command-timeout=60s", "backup", "now"];
+                succeeded(run(&oxetcd().unwrap().join("etcdctl"), &words));
+            }
+        }
+        poll::until("the head has the last hash, and a time after the last write", || {
+            let head = Head::read(&sample.store(), sample.timeline()).unwrap();
+            head.hash.is_some_and(|it| it.revision == 5) && head.time_ms >= sample.times[3].1
+        });
+        sample
+    }
+
+    /// A stopped member that backs up to this store.
+    fn cluster(&self) -> Cluster {
+        let mut cluster = Etcd::Oxetcd37.cluster(1);
+        let flags = [format!("--backup-url={}", self.url()), "--backup-log-interval=100ms".into()];
+        cluster.member(0).options.arguments.extend(flags);
+        cluster
+    }
+
+    /// Waits until the range in this row of the list reaches a revision, and returns the row.
+    fn wait_for(&self, row: usize, revision: i64) -> Value {
+        poll::until("the backup has the revision", || {
+            let listed = etcdutl(&["snapshot", "list", &self.url(), "-w=json"]);
+            let range = serde_json::from_str::<Value>(&listed.out()).ok()?[row].clone();
+            (range["lastRevision"] == revision).then_some(range)
+        })
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn url(&self) -> String {
+        format!("file://{}", text(&self.path("store")))
+    }
+
+    fn store(&self) -> Remote {
+        Remote::new(Location::Directory(self.path("store")), Box::new(|| None)).unwrap()
+    }
+
+    fn timeline(&self) -> Timeline {
+        Timeline::list(&self.store()).unwrap()[0]
+    }
+
+    /// The first object in the folder `full` or `log` that ends at this revision, and its file.
+    fn object(&self, folder: &str, revision: i64) -> (Object, PathBuf) {
+        let timeline = self.path("store").join(self.timeline().folder());
+        let names = tree(&timeline).into_keys().filter(|name| name.starts_with(folder));
+        let object = names.filter_map(|it| Object::parse(&it)).find(|it| it.revision == revision);
+        (object.unwrap(), timeline.join(object.unwrap().to_string()))
+    }
+
+    fn etcdutl(&self, command: &str, flags: &[&str]) -> Finished {
+        let key = format!("--identity-file={}", text(&self.path("key")));
+        etcdutl(&[&["snapshot", command, &self.url(), &key], flags].concat())
+    }
+
+    fn restore(&self, flags: &[&str]) -> Finished {
+        self.etcdutl("restore", &[&["--data-dir", text(&self.path("new/data"))], flags].concat())
+    }
+
+    /// The output of a restore, and the status of its database.
+    #[track_caller]
+    fn restored(&self, flags: &[&str]) -> (Finished, Value) {
+        let finished = succeeded(self.restore(flags));
+        let status = status(&self.path("new/data/member/snap/db"));
+        std::fs::remove_dir_all(self.path("new")).unwrap();
+        (finished, status)
+    }
+
+    /// Asserts that a restore fails with `parts` and leaves nothing, and that the point that it
+    /// offers restores the revision `nearest`.
+    #[track_caller]
+    fn assert_refused(&self, flags: &[&str], parts: &[&str], nearest: i64) {
+        let refused = self.restore(flags);
+        let offer = format!("nearest restorable point is revision {nearest} ");
+        assert_failed(&refused, 1, &[parts, &[&offer]].concat());
+        assert!(!self.path("new").exists());
+        assert_eq!(self.restored(&printed_flags(&refused.err())).1["revision"], nearest);
+    }
+}
+
+fn printed_flags(output: &str) -> Vec<&str> {
+    output[output.find("--timeline=").unwrap()..].lines().next().unwrap().split(' ').collect()
+}
+
+fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = std::fs::read(path).unwrap();
+    change(&mut bytes);
+    std::fs::write(path, bytes).unwrap();
+}
+
+/// The ways to make an object unusable.
+const FAULTS: [fn(&Path); 6] = [
+    |path| std::fs::remove_file(path).unwrap(),
+    |path| edit(path, Vec::clear),
+    |path| edit(path, |bytes| bytes.truncate(bytes.len() - 1)),
+    |path| edit(path, |bytes| bytes.truncate(bytes.len() - 30)),
+    |path| edit(path, |bytes| *bytes.iter_mut().nth_back(2).unwrap() ^= 1),
+    |path| edit(path, |bytes| bytes.extend(b"appended")),
+];
+
+#[test]
+fn revisions_times_and_the_printed_flags_restore_the_same_state() {
+    let sample = Sample::new(true);
+    for (revision, time_ms) in sample.times.clone() {
+        let (finished, status) = sample.restored(&[&format!("--to-revision={revision}")]);
+        assert_eq!(status["revision"], revision);
+        assert_eq!(status["totalKey"], revision - 1);
+        let output = finished.out();
+        assert!(output.starts_with(&format!("Restored revision {revision} ")), "{output}");
+        assert!(output.contains("--bump-revision"), "{output}");
+        assert_eq!(sample.restored(&printed_flags(&output)).1["hash"], status["hash"]);
+        let by_time = sample.restored(&["--to-time", &format_time(time_ms)]).1;
+        assert_eq!(by_time["revision"], revision);
+    }
+    let (finished, status) = sample.restored(&["--bump-revision=100", "--mark-compacted"]);
+    assert_eq!(status["revision"], 105);
+    assert_eq!(sample.restored(&printed_flags(&finished.out())).1["hash"], status["hash"]);
+}
+
+#[test]
+fn an_unusable_log_is_named_with_the_point_before_it() {
+    for (fault, number) in FAULTS.into_iter().zip(0..) {
+        for revision in [4, 5] {
+            let sample = Sample::new((number + revision) % 2 == 0);
+            let (log, path) = sample.object("log", revision);
+            fault(&path);
+            let name = log.link.to_string();
+            sample.assert_refused(&[], &["cannot use file://", &name], revision - 1);
+            assert_failed(&sample.etcdutl("verify", &[]), 1, &[&name]);
+        }
+    }
+}
+
+#[test]
+fn an_unusable_head_fails_only_a_restore_of_the_newest_point() {
+    for fault in FAULTS {
+        let sample = Sample::new(false);
+        let head = sample.timeline().path(Head::NAME);
+        fault(&sample.path("store").join(&head));
+        sample.assert_refused(&[], &[&head], 5);
+        assert_failed(&sample.etcdutl("verify", &[]), 1, &[&head]);
+    }
+}
+
+#[test]
+fn an_older_full_snapshot_replaces_an_unusable_one() {
+    for (fault, number) in FAULTS.into_iter().zip(0..) {
+        let sample = Sample::new(number % 2 == 0);
+        let (full, path) = sample.object("full", 3);
+        fault(&path);
+        assert_eq!(sample.restored(&[]).1["totalKey"], 4);
+        assert_failed(&sample.etcdutl("verify", &[]), 1, &[&full.to_string()]);
+    }
+}
+
+#[test]
+fn a_point_whose_objects_are_lost_is_not_replaced_by_another() {
+    let sample = Sample::new(false);
+    let (log, path) = sample.object("log", 2);
+    std::fs::copy(sample.object("log", 4).1, &path).unwrap();
+    sample.assert_refused(&["--to-revision=2"], &[&log.to_string(), "label"], 1);
+    std::fs::remove_file(path).unwrap();
+    let time = format_time(sample.times[0].1);
+    for flags in [["--to-revision", "2"], ["--to-time", &time]] {
+        sample.assert_refused(&flags, &["gap", &log.link.to_string()], 1);
+    }
+    assert_eq!(sample.wait_for(1, 5)["firstRevision"], 3);
+    assert_failed(&sample.etcdutl("verify", &[]), 1, &[&log.link.to_string()]);
+
+    let (full, path) = sample.object("full", 1);
+    FAULTS[2](&path);
+    sample.assert_refused(&["--to-revision=1"], &[&full.to_string()], 3);
+}
+
+#[test]
+fn a_wrong_key_is_named_and_no_point_is_offered() {
+    let sample = Sample::new(true);
+    let full = sample.object("full", 3).0.to_string();
+    assert_failed(&sample.restore(&["--identity-file="]), 1, &[&full, "is encrypted", "No point"]);
+    std::fs::write(sample.path("key"), OTHER).unwrap();
+    assert_failed(&sample.restore(&[]), 1, &[&full, "no key in --identity-file", "No point"]);
+    assert_failed(&sample.etcdutl("verify", &[]), 1, &["no key in --identity-file"]);
+    std::fs::write(sample.path("key"), &OTHER[..60]).unwrap();
+    let refused = sample.restore(&[]);
+    assert_failed(&refused, 1, &["--identity-file"]);
+    assert!(!refused.err().to_uppercase().contains(&OTHER[20..40]), "{}", refused.err());
+    assert!(!sample.path("new").exists());
+}
+
+#[test]
+fn points_outside_the_backup_and_malformed_flags_are_refused() {
+    let sample = Sample::new(false);
+    sample.assert_refused(&["--to-revision=6"], &["revision 6 is outside"], 5);
+    sample.assert_refused(&["--to-time=2999-01-01T00:00:00Z"], &["outside"], 5);
+    sample.assert_refused(&["--to-time=1000h"], &["outside"], 1);
+    let cases: [(&[&str], _, _); 4] = [
+        (&["--to-time=2026-01-02T03:04:05"], 128, "2026-01-02T03:04:05Z"),
+        (&["--to-revision=0"], 128, "at least 1"),
+        (&["--to-revision=2", "--to-time=1s"], 128, "only one of"),
+        (&["--timeline=7-1"], 1, &*sample.timeline().to_string()),
+    ];
+    for (flags, code, part) in cases {
+        assert_failed(&sample.restore(flags), code, &[part]);
+    }
+    let data = format!("--data-dir={}", text(&sample.path("new")));
+    let restore =
+        |source: &str| etcdutl(&["snapshot", "restore", source, &data, "--to-revision=2"]);
+    assert_failed(&restore("backup.db"), 128, &["--to-revision needs the URL"]);
+    assert_failed(&restore("file://relative"), 128, &["invalid backup URL"]);
+    assert_failed(&restore(&format!("{}/none", sample.url())), 1, &["holds no backup"]);
+    assert!(!sample.path("new").exists() && !sample.path("store/none").exists());
+}
+
+#[test]
+fn verify_compares_with_the_recorded_hash() {
+    let sample = Sample::new(true);
+    assert_eq!(json(sample.etcdutl("verify", &["-w=json"]))[0]["revision"], 5);
+    let mut head = Head::read(&sample.store(), sample.timeline()).unwrap();
+    head.hash.as_mut().unwrap().keys ^= 1;
+    head.write(&sample.store(), sample.timeline()).unwrap();
+    assert_failed(&sample.etcdutl("verify", &[]), 1, &["differs", "revision 5 in its keys"]);
+}
+
+#[test]
+fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
+    let sample = Sample::new(false);
+    let old = tree(&sample.path("store"));
+    let mut cluster = sample.cluster();
+    restore_all(&cluster, Path::new(&sample.url()), &["--to-revision=3"]);
+    cluster.start().unwrap();
+    sample.wait_for(1, 3);
+    succeeded(etcdctl(&cluster.members()[0].endpoint(), &["del", "--prefix", "key/"]));
+    let ranges = [sample.wait_for(0, 5), sample.wait_for(1, 4)];
+    drop(cluster);
+    let all = tree(&sample.path("store"));
+    assert!(old.iter().all(|(name, bytes)| all.get(name) == Some(bytes)));
+
+    let flags = ranges.map(|range| format!("--timeline={}", range["timeline"].as_str().unwrap()));
+    for target in [&[][..], &["--to-revision=4"]] {
+        assert_failed(&sample.restore(target), 1, &["several timelines", &flags[0], &flags[1]]);
+    }
+    assert_eq!(sample.restored(&["--to-revision=4", &flags[0]]).1["totalKey"], 3);
+    assert_eq!(sample.restored(&["--to-revision=4", &flags[1]]).1["totalKey"], 0);
+    assert_eq!(sample.restored(&["--to-revision=5"]).1["totalKey"], 4);
+}
