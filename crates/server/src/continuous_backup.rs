@@ -8,7 +8,7 @@ use backup::store::Location;
 use backup::upload::{Settings, Source};
 use config::Config;
 use env::{Disk, RealClock};
-use node::Node;
+use node::Member;
 use telemetry::Registry;
 
 use crate::Error;
@@ -39,27 +39,33 @@ impl BackupFlags {
         };
         Ok(Some(Self(location, settings)))
     }
+}
 
-    /// Starts the backup of `node`.
-    ///
-    /// # Errors
-    /// If its threads cannot start.
-    pub fn start(
-        self,
-        config: &Config,
-        node: &Node,
-        disk: &Arc<dyn Disk>,
-        registry: &Registry,
-    ) -> Result<Service, Error> {
-        let Self(location, settings) = self;
-        tracing::info!(url = %location, encrypted = settings.recipients.encrypts(),
-            "starting continuous backup");
-        let (clock, disk) = (Arc::new(RealClock::new()), Arc::clone(disk));
-        let source = Source::new(node.clone(), settings, clock, disk, config.wal_path());
-        let service = Service::start(source, location)
-            .map_err(|error| Error::Fatal(format!("start the backup: {error}")))?;
-        service.monitor().register(registry);
-        Ok(service)
+/// Starts the member's backup, if it has one.
+///
+/// # Errors
+/// If its threads cannot start. The member is stopped then.
+pub fn start(
+    flags: Option<BackupFlags>,
+    config: &Config,
+    member: Member,
+    disk: &Arc<dyn Disk>,
+    registry: &Registry,
+) -> Result<(Member, Option<Service>), Error> {
+    let Some(BackupFlags(location, settings)) = flags else { return Ok((member, None)) };
+    tracing::info!(url = %location, encrypted = settings.recipients.encrypts(),
+        "starting continuous backup");
+    let (clock, disk) = (Arc::new(RealClock::new()), Arc::clone(disk));
+    let source = Source::new(member.node().clone(), settings, clock, disk, config.wal_path());
+    match Service::start(source, location) {
+        Ok(service) => {
+            service.monitor().register(registry);
+            Ok((member, Some(service)))
+        }
+        Err(error) => {
+            tokio::task::block_in_place(|| member.stop());
+            Err(Error::Fatal(format!("start the backup: {error}")))
+        }
     }
 }
 

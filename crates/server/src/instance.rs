@@ -12,7 +12,7 @@ use node::{Member, Node};
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
-use crate::continuous_backup::BackupFlags;
+use crate::continuous_backup::{self, BackupFlags};
 use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners, unless_stopped};
 use crate::peers::StartingPeers;
@@ -89,9 +89,8 @@ impl Instance {
             member::start(config, disk, connector, &registry, peer_runtime, joiner.as_deref());
         let (member, transport) =
             peers.during(Box::pin(start), is_first_start, &clients, &metrics).await?;
+        let (member, backup) = continuous_backup::start(backup, config, member, disk, &registry)?;
         let node = member.node().clone();
-        let backup = backup.map(|flags| flags.start(config, &node, disk, &registry)).transpose();
-        let (member, backup) = stop_on_error(member, backup)?;
         let deployment = deployment.with_backup(backup.as_ref());
         let api = api::Server::new(node.clone(), member::api_settings(config));
         let ready = Arc::new(SetOnce::new());
@@ -193,17 +192,6 @@ impl Instance {
 
 fn start_tracer(config: &Config) -> Result<Option<Tracer>, Error> {
     config.diagnostics.tracing.as_ref().map(Tracer::start).transpose().map_err(Error::Start)
-}
-
-/// Stops a member that has just started if the next step of the start has failed.
-fn stop_on_error<T>(member: Member, result: Result<T, Error>) -> Result<(Member, T), Error> {
-    match result {
-        Ok(value) => Ok((member, value)),
-        Err(error) => {
-            tokio::task::block_in_place(|| member.stop());
-            Err(error)
-        }
-    }
 }
 
 /// Refuses a data directory that exists but cannot be listed, and a link to a missing directory,

@@ -66,7 +66,7 @@ impl Subjects {
     /// Finds the reference and builds oxetcd with the `dist` profile, unless `OXETCD_BIN` names a
     /// directory with the binaries.
     pub fn prepare() -> Result<Self> {
-        Self::with_binaries(&release::binaries(&["etcd", "benchmark"])?)
+        Self::with_binaries(&release::binaries(&["etcd", "etcdctl", "benchmark"])?)
     }
 
     /// Finds the reference, and takes oxetcd and the load generator from the directory `built`.

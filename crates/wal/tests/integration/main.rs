@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod clean_shutdown;
+mod committed;
 mod corruption;
 mod crash;
 mod golden;

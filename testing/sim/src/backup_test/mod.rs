@@ -12,7 +12,7 @@ use std::time::Duration;
 use backup::layout::{self, Identities, LogReader, Mark, Timeline};
 use backup::{Catalog, Target};
 use bytes::Bytes;
-use proto::etcdserverpb::InternalRaftRequest;
+use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, InternalRaftRequest};
 
 use self::store::{Bucket, Client};
 use self::world::{FULL_INTERVAL, LOG_INTERVAL, Put, World};
@@ -177,6 +177,34 @@ fn outage_beyond_the_wal_is_reported_and_leaves_a_listed_gap() {
     assert_eq!((catalog.ranges().len(), status.stale, &*status.error), (2, false, ""));
     assert!(replay(&world, &catalog, world.puts()[before + 100].revision).is_none());
     assert_restorable(&world, &catalog, &due_puts(&world, start_ms));
+}
+
+#[test]
+fn slow_full_snapshot_is_given_up_before_the_database_reaches_its_quota() {
+    let quota = apply::Quota::Bytes(2 << 20);
+    let world = World::new(1, &Rc::default(), FOR_EVER, |options| options.settings.quota = quota);
+    world.writes.lock().unwrap().value_bytes = 20_000;
+    world.start(0);
+    world.run(LOG_INTERVAL * 5);
+    let node = world.sim.borrow().node(0).unwrap();
+    let delete_all = async move {
+        let (key, range_end) = ("a".into(), "z".into());
+        let delete_range = Some(DeleteRangeRequest { key, range_end, ..Default::default() });
+        let deleted =
+            node.propose_as_root(InternalRaftRequest { delete_range, ..Default::default() });
+        let revision = deleted.await.unwrap().revision;
+        let compaction = Some(CompactionRequest { revision, physical: false });
+        node.propose_as_root(InternalRaftRequest { compaction, ..Default::default() })
+            .await
+            .unwrap();
+    };
+    world.sim.borrow().kernel.after(LOG_INTERVAL, |sim| sim.spawn(Box::pin(delete_all)));
+    world.bucket.full_delays.set(1000);
+    let error = world.upload_full(0).unwrap_err();
+    assert!(error.ends_with("the database file grew during the upload"), "{error}");
+    world.bucket.full_delays.set(0);
+    assert_eq!(world.upload_full(0), Ok(()));
+    assert_eq!(world.status(0).error, "");
 }
 
 #[test]

@@ -13,6 +13,8 @@ pub struct Bucket {
     pub objects: RefCell<BTreeMap<String, Vec<u8>>>,
     /// The chance of a failure before a request's effect, and again after it.
     pub failure_percent: Cell<u64>,
+    /// How many delays pass before the store takes the first byte of a full snapshot.
+    pub full_delays: Cell<u32>,
 }
 
 /// One thread's client. `delay` lets time pass, and returns a random number below 100.
@@ -40,6 +42,9 @@ impl Client {
 
 impl Store for Client {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
+        if path.contains("/full/") {
+            (0..self.bucket.full_delays.get()).try_for_each(|_| self.travel())?;
+        }
         Ok(Box::new(Writer(self, path.to_owned(), Vec::new())))
     }
 

@@ -39,6 +39,7 @@ pub enum Row {
     Save,
     Killed,
     Restart,
+    Backup,
     CatchUp,
     Defrag,
     Members,
@@ -49,7 +50,7 @@ impl Row {
     /// The rows in the order in which they run. The kill precedes the graceful restart, which could
     /// leave it less to recover. Defragmentation is the last on its store, because it changes the
     /// layout and cannot be cancelled at the time limit.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Fill,
         Self::Updates,
         Self::Compaction,
@@ -57,6 +58,7 @@ impl Row {
         Self::Save,
         Self::Killed,
         Self::Restart,
+        Self::Backup,
         Self::CatchUp,
         Self::Defrag,
         Self::Members,
@@ -72,6 +74,7 @@ impl Row {
             Self::Save => "save",
             Self::Killed => "killed",
             Self::Restart => "restart",
+            Self::Backup => "backup",
             Self::CatchUp => "catch-up",
             Self::Defrag => "defrag",
             Self::Members => "members",
@@ -81,10 +84,10 @@ impl Row {
 
     /// Whether `self` cannot be measured without `other`.
     fn needs(self, other: Self) -> bool {
-        use Row::{CatchUp, Compaction, Defrag, List, Save};
+        use Row::{Backup, CatchUp, Compaction, Defrag, List, Save};
         match other {
             Self::Fill => self <= Defrag,
-            Self::Updates => matches!(self, Compaction | List | Save | CatchUp | Defrag),
+            Self::Updates => matches!(self, Compaction | List | Save | Backup | CatchUp | Defrag),
             _ => false,
         }
     }
@@ -107,7 +110,7 @@ pub fn usage() -> String {
   --time-limit N    seconds after which save, catch-up and defrag are abandoned (default 60)
   --etcdctl FILE    the program that requests maintenance (default Go's etcdctl)
 
-OXETCD_BIN names a folder with etcd and benchmark to use instead of a dist build.
+OXETCD_BIN names a folder with etcd, etcdctl and benchmark to use instead of a dist build.
 
 Rows: {}
 ",
@@ -192,6 +195,7 @@ impl Options {
     /// current build has them by default.
     pub fn selects(&self, row: Row, build: Build) -> bool {
         match &self.only {
+            _ if row == Row::Backup && build != Build::Current => false,
             Some(rows) => rows.iter().any(|named| *named == row || named.needs(row)),
             None => row != Row::Sizes || build == Build::Current,
         }

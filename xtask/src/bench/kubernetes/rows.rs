@@ -32,6 +32,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(250);
 const LAG_GROWTH_MIN_MS: f64 = 100.0;
 
 const TIME: &str = "time, s";
+const CPU: &str = "CPU per update, µs";
 const MEMORY: &str = "peak anonymous memory, MiB";
 /// The latencies of updates and events: each label, and its name in the generator's report.
 const LATENCIES: [(&str, &str); 6] = [
@@ -81,6 +82,7 @@ impl<'a> Run<'a> {
             Row::Save => Self::save,
             Row::Killed => Self::killed,
             Row::Restart => Self::restart,
+            Row::Backup => Self::backup,
             Row::CatchUp => Self::catch_up,
             Row::Defrag => Self::defrag,
         };
@@ -155,7 +157,7 @@ impl<'a> Run<'a> {
         let (updates, memory) = with_peak_memory(store.member().server()?.pid(), run);
         let updates = updates?;
         self.record("updates per second", updates.per_second());
-        self.record("CPU per update, µs", updates.cpu_micros());
+        self.record(CPU, updates.cpu_micros());
         self.record_updates(&updates);
         self.record(MEMORY, memory);
         Ok(updates)
@@ -234,6 +236,41 @@ impl<'a> Run<'a> {
         };
         self.record("time / cp and sync", ratio);
         Ok(())
+    }
+
+    /// Restarts the member with a continuous backup, and then without it.
+    fn backup(&mut self, store: &mut Store) -> Result<()> {
+        let folder = store.subject.cluster.folder().join("continuous");
+        let restart = |store: &mut Store, arguments: Vec<String>| {
+            let member = store.subject.cluster.member(0);
+            member.terminate()?;
+            member.options.arguments = arguments;
+            member.spawn()?;
+            member.wait_ready_within(WAIT_MAX)
+        };
+        let plain = store.member().options.arguments.clone();
+        let url = format!("--backup-url=file://{}", folder.display());
+        restart(store, [plain.clone(), vec![url]].concat())?;
+        let measured = self.with_backup(store);
+        restart(store, plain)?;
+        measured.and(remove(&folder))
+    }
+
+    fn with_backup(&mut self, store: &mut Store) -> Result<()> {
+        let etcdctl = self.program.with_file_name("etcdctl");
+        let backup = |store: &Store, which| store.control(&etcdctl, &["backup", which], WAIT_MAX);
+        while !backup(store, "status")?.unwrap_or_default().contains(": ok") {
+            std::thread::sleep(COMMIT_WAIT);
+        }
+        let Options { rate, updates, .. } = *self.options;
+        self.prepare_cache(store)?;
+        let logged = store.updates(rate, Some(f64::from(updates) / f64::from(rate)))?.finish()?;
+        let plain = self.column.get(Row::Updates, CPU).map(|it| it.value);
+        self.record(
+            "CPU per update with log backup, µs",
+            Figure::relative(logged.cpu_micros(), plain),
+        );
+        self.disturbed(store, |store| backup(store, "now")).map(drop)
     }
 
     fn defrag(&mut self, store: &mut Store) -> Result<()> {

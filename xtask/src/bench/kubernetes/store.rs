@@ -160,7 +160,17 @@ impl Store {
 
     /// Runs `etcdctl` against the first member. Returns its output, or `None` at `limit`.
     pub fn etcdctl(&self, arguments: &[&str], limit: Duration) -> Result<Option<String>> {
-        let mut command = Command::new(&self.etcdctl);
+        self.control(&self.etcdctl, arguments, limit)
+    }
+
+    /// Like [`etcdctl`](Self::etcdctl), with another build of that program.
+    pub fn control(
+        &self,
+        etcdctl: &Path,
+        arguments: &[&str],
+        limit: Duration,
+    ) -> Result<Option<String>> {
+        let mut command = Command::new(etcdctl);
         command.arg(format!("--endpoints={}", self.member().endpoint()));
         command.args(["--dial-timeout=1m", "--command-timeout=24h", "--keepalive-timeout=24h"]);
         command.args(arguments);
