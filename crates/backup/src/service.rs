@@ -1,7 +1,8 @@
 //! Runs a member's backup: the sampler as a task, and the rounds and the jobs on a thread each.
 
 use std::io;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -23,19 +24,22 @@ const ABORT_JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Jobs compress and hash the whole database, and yield the CPU to requests.
 const JOB_NICENESS: i32 = 10;
+/// The most requests that can arrive during one round.
+const EVENTS_MAX: usize = 64;
 const STOPPING: &str = "the member is stopping";
 
 enum Event {
-    Ready,
+    /// The member is ready, or is stopping. A full queue wakes the thread as well.
+    Wake,
     Requested(Reply),
     Finished(Done),
-    Stop,
 }
 
 struct Shared {
     source: Arc<Source>,
     location: Location,
     runtime: Handle,
+    is_ready: AtomicBool,
     /// Set by a stop: when the last round must be over.
     deadline: OnceLock<Instant>,
 }
@@ -52,7 +56,7 @@ pub struct Service {
 #[derive(Clone)]
 pub struct Monitor {
     shared: Arc<Shared>,
-    events: Sender<Event>,
+    events: SyncSender<Event>,
 }
 
 impl Service {
@@ -62,9 +66,11 @@ impl Service {
     /// If a thread cannot be started. The store is not contacted yet.
     pub fn start(source: Source, location: Location) -> io::Result<Self> {
         let (source, runtime, deadline) = (Arc::new(source), Handle::current(), OnceLock::new());
-        let shared = Arc::new(Shared { source, location, runtime, deadline });
-        let ((events, inbox), (jobs, queue)) = (mpsc::channel(), mpsc::channel::<Job>());
-        let (alive, running) = mpsc::channel();
+        let is_ready = AtomicBool::new(false);
+        let shared = Arc::new(Shared { source, location, runtime, is_ready, deadline });
+        let ((events, inbox), (jobs, queue)) =
+            (mpsc::sync_channel(EVENTS_MAX), mpsc::sync_channel::<Job>(1));
+        let (alive, running) = mpsc::sync_channel(0);
         let finished = events.clone();
         shared.spawn("backup-job", true, alive.clone(), move |mut context, _| {
             // Linux applies this to the calling thread only.
@@ -76,15 +82,9 @@ impl Service {
         shared.spawn("backup", false, alive, move |context, shared| {
             shared.run_rounds(Uploader::new(context), &inbox, &jobs);
         })?;
-        let (source, ready) = (Arc::clone(&shared.source), events.clone());
-        let sampler = tokio::spawn(async move {
-            source.node.ready().await;
-            let _ = ready.send(Event::Ready);
-            loop {
-                tokio::time::sleep(source.sample().await).await;
-            }
-        });
-        Ok(Self { monitor: Monitor { shared, events }, sampler, running: Mutex::new(running) })
+        let monitor = Monitor { shared, events };
+        let sampler = tokio::spawn(monitor.clone().sample());
+        Ok(Self { monitor, sampler, running: Mutex::new(running) })
     }
 
     /// The handle for the API.
@@ -105,7 +105,7 @@ impl Service {
 
     fn stop_within(&self, last_round: Duration, join: Duration) {
         self.monitor.shared.deadline.get_or_init(|| Instant::now() + last_round);
-        let _ = self.monitor.events.send(Event::Stop);
+        let _ = self.monitor.events.try_send(Event::Wake);
         self.sampler.abort();
         let _ = lock(&self.running).recv_timeout(last_round + join);
     }
@@ -130,7 +130,7 @@ impl Shared {
         self: &Arc<Self>,
         name: &str,
         is_job: bool,
-        alive: Sender<()>,
+        alive: SyncSender<()>,
         run: impl FnOnce(Context, &Self) + Send + 'static,
     ) -> io::Result<()> {
         let (shared, guarded, waiting) = (Arc::clone(self), Arc::clone(self), Arc::clone(self));
@@ -146,7 +146,7 @@ impl Shared {
     }
 
     fn wait(&self, task: env::Task, limit: Duration, is_job: bool) {
-        let ((alive, running), start) = (mpsc::channel::<()>(), Instant::now());
+        let ((alive, running), start) = (mpsc::sync_channel::<()>(0), Instant::now());
         let task = self.runtime.spawn(async move {
             task.await;
             drop(alive);
@@ -158,18 +158,18 @@ impl Shared {
         }
     }
 
-    fn run_rounds(&self, mut uploader: Uploader, inbox: &Receiver<Event>, jobs: &Sender<Job>) {
-        let (mut is_ready, mut wait) = (false, Duration::MAX);
+    fn run_rounds(&self, mut uploader: Uploader, inbox: &Receiver<Event>, jobs: &SyncSender<Job>) {
+        let mut wait = Duration::MAX;
         loop {
             for event in inbox.recv_timeout(wait).into_iter().chain(inbox.try_iter()) {
                 match event {
-                    Event::Ready => is_ready = true,
                     Event::Requested(reply) => uploader.request_full(reply),
                     // A job that the stop interrupted has not failed.
                     Event::Finished(done) if self.deadline.get().is_none() => uploader.finish(done),
-                    Event::Finished(_) | Event::Stop => {}
+                    Event::Finished(_) | Event::Wake => {}
                 }
             }
+            let is_ready = self.is_ready.load(Ordering::SeqCst);
             if self.deadline.get().is_some() {
                 if is_ready && self.interruption(false).is_none() {
                     uploader.last_round();
@@ -186,6 +186,15 @@ impl Shared {
 }
 
 impl Monitor {
+    async fn sample(self) {
+        self.shared.source.node.ready().await;
+        self.shared.is_ready.store(true, Ordering::SeqCst);
+        let _ = self.events.try_send(Event::Wake);
+        loop {
+            tokio::time::sleep(self.shared.source.sample().await).await;
+        }
+    }
+
     /// The state of the backup now.
     #[must_use]
     pub fn status(&self) -> v1::Backup {
@@ -200,7 +209,9 @@ impl Monitor {
     /// Why the upload failed.
     pub async fn upload_full(&self) -> Result<(), String> {
         let (reply, outcome) = oneshot::channel();
-        let _ = self.events.send(Event::Requested(reply));
+        if let Err(TrySendError::Full(_)) = self.events.try_send(Event::Requested(reply)) {
+            return Err("too many requests are waiting for the store".to_owned());
+        }
         outcome.await.unwrap_or_else(|_| Err(STOPPING.to_owned()))
     }
 

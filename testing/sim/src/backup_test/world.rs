@@ -144,7 +144,10 @@ impl World {
         let wait = move |task: env::Task, limit| {
             let (world, (sender, mut finished)) = (waiting.upgrade().unwrap(), oneshot::channel());
             let mut sim = world.sim.borrow_mut();
-            sim.spawn(Box::pin(async move { _ = sender.send(task.await) }));
+            sim.spawn(Box::pin(async move {
+                task.await;
+                let _ = sender.send(());
+            }));
             sim.run_until(world.kernel.now() + limit, |_| finished.try_recv().is_ok());
         };
         let store = Client { bucket: Rc::clone(&self.bucket), delay: Some(Box::new(delay)) };
