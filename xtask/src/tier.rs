@@ -20,6 +20,7 @@ pub enum Tier {
 
 /// Variables that size tests, with their values in the quick and the full tier.
 const COUNTS: &[(&str, &str, &str)] = &[
+    ("OXETCD_BACKUP_KILLS", "1", "2"),
     ("OXETCD_CATCHUP_MIB", "8", "64"),
     ("OXETCD_FLAG_STRIDE", "40", "5"),
     ("OXETCD_FLOOD", "1000", "5000"),

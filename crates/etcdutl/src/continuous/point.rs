@@ -126,6 +126,7 @@ pub fn with_nearest(
     target: Target,
     problem: &str,
 ) -> Failure {
+    let has_keys = catalog.objects().any(|object| object.encrypted);
     while let Some(point) = catalog.nearest(target) {
         let Some(plan) = catalog.plan(Target::Index(point.index)) else { break };
         let mut ends = [&plan.base].into_iter().chain(plan.logs.last());
@@ -140,7 +141,8 @@ pub fn with_nearest(
             }
         }
     }
-    failure(format!("{problem}\nNo point of timeline {} is restorable.", catalog.timeline))
+    let keys = if has_keys { " with the given keys" } else { "" };
+    failure(format!("{problem}\nNo point of timeline {} is restorable{keys}.", catalog.timeline))
 }
 
 #[cfg(test)]

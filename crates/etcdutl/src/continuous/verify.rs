@@ -44,22 +44,27 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     report::print(arguments, || {
         let source = Source::new(url)?.with_keys(arguments)?;
         catch_interrupts()?;
+        let catalogs = source.catalogs(arguments)?;
+        // Members that start at once may leave empty timelines beside the one that they all use.
+        let mut unverified = catalogs.last().map(|newest| newest.timeline.generation);
         let mut rows = Vec::new();
-        for mut catalog in source.catalogs(arguments)? {
+        for mut catalog in catalogs {
             let (timeline, objects) = (catalog.timeline.to_string(), catalog.objects().count());
-            match verify(&source, &mut catalog)? {
-                None => tracing::warn!(timeline, "skipped a timeline that has no recorded hash"),
-                Some(StateHash { revision, keys, .. }) => rows.push(vec![
-                    Cell::of(timeline),
-                    Cell::of(objects),
-                    Cell::of(revision),
-                    Cell::of(keys),
-                ]),
-            }
+            let Some(StateHash { revision, keys, .. }) = verify(&source, &mut catalog)? else {
+                tracing::warn!(timeline, "skipped a timeline that has no recorded hash");
+                continue;
+            };
+            unverified.take_if(|generation| *generation == catalog.timeline.generation);
+            rows.push(vec![
+                Cell::of(timeline),
+                Cell::of(objects),
+                Cell::of(revision),
+                Cell::of(keys),
+            ]);
         }
-        if rows.is_empty() {
+        if unverified.is_some() {
             let url = &source.location;
-            return Err(failure(format!("no member has recorded a hash in {url} yet")));
+            return Err(failure(format!("the newest timeline of {url} has no recorded hash yet")));
         }
         Ok(Report::of_rows(HEAD, HEAD, rows))
     })

@@ -1,10 +1,13 @@
 //! `snapshot restore`, `list` and `verify` on the continuous backup of one member, intact and with
 //! unusable objects.
 
-use backup::layout::{Head, Object, Timeline, format_time};
+use backup::layout::{
+    self, Head, Identities, LogReader, Object, Recipients, Timeline, format_time,
+};
 use backup::store::{Location, Remote};
 use harness::{Cluster, Finished, Folder, oxetcd, poll};
 use serde_json::Value;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -144,7 +147,7 @@ impl Sample {
         let offer = format!("nearest restorable point is revision {nearest} ");
         assert_failed(&refused, 1, &[parts, &[&offer]].concat());
         assert!(!self.path("new").exists());
-        assert_eq!(self.restored(&printed_flags(&refused.err())).1["revision"], nearest);
+        assert_eq!(self.restored(&printed_flags(&refused.err())).1["totalKey"], nearest - 1);
     }
 }
 
@@ -282,6 +285,29 @@ fn points_outside_the_backup_and_malformed_flags_are_refused() {
 }
 
 #[test]
+fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
+    let sample = Sample::new(false);
+    let (log, path) = sample.object("log", 5);
+    let store = sample.store();
+    let content = layout::open(&store, sample.timeline(), &log, &Identities::default());
+    let mut reader = LogReader::new(&log, content.unwrap()).unwrap();
+    let entries: Vec<_> = std::iter::from_fn(|| reader.next_entry().unwrap()).collect();
+    // The same entries, as if they were uploaded after a restart an hour later.
+    let late = Object { time_ms: log.time_ms + 3_600_000, ..log };
+    reader.header.marks.iter_mut().for_each(|mark| mark.time_ms = late.time_ms);
+    let mut fill = |out: &mut dyn Write| {
+        reader.header.write(out)?;
+        entries.iter().try_for_each(|entry| layout::write_entry(out, entry))
+    };
+    let name = sample.timeline().path(late);
+    layout::write(&store, &name, &Recipients::default(), &mut fill).unwrap();
+    std::fs::remove_file(path).unwrap();
+    let (finished, status) = sample.restored(&["--to-time", &format_time(late.time_ms - 1)]);
+    assert_eq!(status["revision"], 4);
+    assert!(finished.err().contains("no exact times"), "{}", finished.err());
+}
+
+#[test]
 fn verify_compares_with_the_recorded_hash() {
     let sample = Sample::new(true);
     assert_eq!(json(sample.etcdutl("verify", &["-w=json"]))[0]["revision"], 5);
@@ -289,6 +315,11 @@ fn verify_compares_with_the_recorded_hash() {
     head.hash.as_mut().unwrap().keys ^= 1;
     head.write(&sample.store(), sample.timeline()).unwrap();
     assert_failed(&sample.etcdutl("verify", &[]), 1, &["differs", "revision 5 in its keys"]);
+    head.hash.as_mut().unwrap().keys ^= 1;
+    head.write(&sample.store(), sample.timeline()).unwrap();
+    let newer = Timeline { generation: 2, id: 1 };
+    Head { log: None, full: None, hash: None, ..head }.write(&sample.store(), newer).unwrap();
+    assert_failed(&sample.etcdutl("verify", &[]), 1, &["newest timeline", "no recorded hash"]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod doctor;
 mod inspect;
 mod live_top;
 mod memory;
+mod restore;
 
 use std::path::PathBuf;
 
