@@ -7,7 +7,7 @@ use proto::error::Error as EtcdError;
 use tokio::sync::oneshot;
 
 use super::ApplyContext;
-use super::core::{ApplyAction, Cost, Delay, Origin};
+use super::events::{ApplyAction, Cost, Delay, Origin};
 use crate::metrics::Slow;
 use crate::pipeline::commit::{CommitTask, compaction_task};
 use crate::pipeline::raft::RaftEvent;

@@ -7,7 +7,8 @@ use apply::Waiter;
 use env::Monotonic;
 
 use super::ApplyContext;
-use super::core::{ApplyCore, ApplyEvent};
+use super::core::ApplyCore;
+use super::events::ApplyEvent;
 use crate::pipeline::{Intervals, Lifecycle, Owners, PendingRequests, Queues, SnapshotWaiter};
 use crate::snapshot::Installer;
 use crate::state::Context;

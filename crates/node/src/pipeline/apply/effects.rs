@@ -14,7 +14,7 @@ use raft::confchange::ConfChangeEntry;
 use types::{Index, Term};
 
 use super::ApplyContext;
-use super::core::ApplyEvent;
+use super::events::ApplyEvent;
 use crate::peer_api::Database;
 use crate::pipeline::commit::save_snapshot_task;
 use crate::pipeline::raft::RaftEvent;

@@ -5,9 +5,11 @@ mod actions;
 mod core;
 mod driver;
 mod effects;
+mod events;
 
-pub(crate) use self::core::{ApplyCore, ApplyEvent};
+pub(crate) use self::core::ApplyCore;
 pub(crate) use self::driver::{ApplyDriver, Step};
+pub(crate) use self::events::ApplyEvent;
 
 use std::sync::Arc;
 
