@@ -26,7 +26,7 @@ const USAGE: &str = "Usage: cargo xtask <command>
   test         the quick tier: formatting, tidy and every test that needs no root
   test --full  adds clippy, cargo-deny, network faults, third-party programs, longer runs; needs root
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
-  dist         writes a release tarball and a Debian package to target/dist
+  dist         writes a release tarball, a Debian package and a container image to target/dist
   hunt         plants each known bug, or the named ones, and reports how soon it is found
   tidy         checks layers, module cycles, sizes, headers and calls that are reserved for `env`
   reference    installs Go etcd 3.5.16 under target/ if it is missing, and prints its directory

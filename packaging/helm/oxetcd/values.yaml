@@ -1,7 +1,7 @@
 # See docs/kubernetes.md.
 
 image:
-  # No image is published. Build the Containerfile, and push it to your registry.
+  # No image is published. Build it with `cargo xtask dist`, and push it to your registry.
   repository: oxetcd
   # Defaults to the chart's appVersion.
   tag: ""

@@ -6,6 +6,7 @@
 //! them. [`run`] runs a command to completion. [`Masks`] makes the output of two servers
 //! comparable, and [`Sequence`] is a script of `etcdctl` commands to compare them with. [`Pins`]
 //! lists the cases in which they differ, with oxetcd's responses. [`poll`] waits for a condition.
+//! [`image`] builds and unpacks the container image.
 //!
 //! For tests only. Without a reference, tests fail rather than skip their checks.
 //!
@@ -15,6 +16,7 @@
 mod cluster;
 mod folder;
 mod http;
+pub mod image;
 mod install;
 mod log_line;
 mod mask;

@@ -18,3 +18,4 @@ pub use cuts::Cuts;
 pub use namespaces::{Namespaces, Proxies};
 pub use proxy::{LinkDelay, Proxy, Route};
 pub use tool::Tool;
+pub(crate) use tool::run_checked;

@@ -77,6 +77,24 @@ fn packages_have_the_paths_of_go_etcd() {
 }
 
 #[test]
+fn the_image_has_the_official_paths_and_its_own_libraries() {
+    let folder = unpacked();
+    let run = |script: &str| shell(folder.path(), script);
+    let archive = folder.path().join(run("ls out/*.oci.tar").trim());
+    let (_, config) = image::unpack(&archive, folder.path()).unwrap();
+    assert_eq!(config["Cmd"][0], "/usr/local/bin/etcd");
+    assert_eq!(config["WorkingDir"], "/var/lib/etcd/");
+    run("cd layout/blobs/sha256; for blob in *; do echo $blob $blob; done | sha256sum -c");
+    assert_eq!(
+        run("cd root; stat -c '%n %a' usr/local/bin/* var/etcd var/lib/etcd tmp"),
+        "usr/local/bin/etcd 755\nusr/local/bin/etcdctl 755\nusr/local/bin/etcdutl 755\n\
+         var/etcd 755\nvar/lib/etcd 755\ntmp 1777\n"
+    );
+    run("for library in $(ldd etcd | grep -o '/[^ ]*'); do cmp $library root$library; done");
+    run("grep -q 'BEGIN CERTIFICATE' root/etc/ssl/certs/ca-certificates.crt");
+}
+
+#[test]
 fn a_missing_program_is_named_and_leaves_no_package() {
     let folder = Folder::new("dist-test").unwrap();
     let output = folder.path().join("out");

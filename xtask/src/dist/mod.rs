@@ -1,7 +1,9 @@
-//! `cargo xtask dist`: makes the tarball and the Debian package (`docs/install.md`).
+//! `cargo xtask dist`: makes the tarball, the Debian package and the container image
+//! (`docs/install.md`).
 //!
 //! Each is staged as a directory tree and then archived by `tar` or `dpkg-deb`. The files that are
-//! not generated come from `packaging/`.
+//! not generated come from `packaging/`. The image is made by [`harness::image`], because the
+//! tests also run it.
 
 mod deb;
 #[cfg(test)]
@@ -10,8 +12,9 @@ mod files;
 mod tarball;
 
 use crate::{release, workspace};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use harness::Folder;
+use harness::image::{self, architecture};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -29,8 +32,8 @@ pub fn run() -> Result<()> {
     Ok(())
 }
 
-/// Packages the programs in `binaries`, and returns the paths of the tarball and the `.deb`.
-fn package(binaries: &Path, output: &Path) -> Result<[PathBuf; 2]> {
+/// Packages the programs in `binaries`, and returns the paths of the packages.
+fn package(binaries: &Path, output: &Path) -> Result<[PathBuf; 3]> {
     let architecture = architecture()?;
     let staging = Folder::new("dist")?;
     let stripped = staging.path();
@@ -43,6 +46,7 @@ fn package(binaries: &Path, output: &Path) -> Result<[PathBuf; 2]> {
     let packages = [
         tarball::build(stripped, staging.path(), architecture)?,
         deb::build(stripped, staging.path(), architecture)?,
+        image::build(stripped, staging.path())?,
     ];
     // Moved only now, so that a failure leaves no partial package in `output`.
     let published = packages.clone().map(|path| output.join(path.file_name().unwrap_or_default()));
@@ -51,13 +55,4 @@ fn package(binaries: &Path, output: &Path) -> Result<[PathBuf; 2]> {
         std::fs::rename(from, to).with_context(|| format!("move to {}", to.display()))?;
     }
     Ok(published)
-}
-
-/// This machine's architecture, by the name that etcd's releases and Debian both use.
-fn architecture() -> Result<&'static str> {
-    Ok(match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => bail!("packages can be made on x86_64 and aarch64, not on {other}"),
-    })
 }

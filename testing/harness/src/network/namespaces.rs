@@ -166,7 +166,7 @@ impl Namespaces {
     ///
     /// # Errors
     /// If `member` is beyond the network's capacity.
-    pub(crate) fn address(&self, member: usize) -> Result<Address> {
+    pub fn address(&self, member: usize) -> Result<Address> {
         let namespace = self.members.get(member);
         let namespace =
             namespace.with_context(|| format!("the network has no room for member {member}"))?;
