@@ -1,42 +1,27 @@
-//! The cluster's client API, reached with the `--join-*` credentials.
+//! What the cluster's client URLs show.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
-use client::messages::{self, StatusResponse};
-use client::{Client, EtcdError, Tls, User};
-use config::{Config, Join};
-use env::{Disk, OpenMode};
 use futures_util::future::join_all;
 use membership::{Attributes, Member, Url};
+use proto::error::Error as EtcdError;
+use proto::etcdserverpb::{self as pb, MemberListResponse, StatusResponse};
 use types::MemberId;
 
 use crate::Error;
 use crate::decide::View;
+use crate::host::{CallError, Connection, Host, Login};
 
-/// The limit on the password file's size.
-const PASSWORD_BYTES_MAX: u64 = 4096;
-
-/// The settings of all connections.
+/// The `--join` endpoints.
 pub struct Endpoints {
-    pub join: Join,
-    disk: Arc<dyn Disk>,
-    options: client::Options,
-    timeout: Duration,
+    pub urls: Vec<Url>,
+    pub host: Box<dyn Host>,
 }
 
-/// The credentials, as read for one attempt, so that the files can be corrected or renewed.
-pub struct Dialer<'a> {
-    endpoints: &'a Endpoints,
-    tls: Option<Tls>,
-    user: Option<User>,
-}
-
-/// What the `--join` endpoints have shown, and a client of one that has a quorum.
+/// What the `--join` endpoints have shown, and a connection to one that has a quorum.
 pub struct Survey {
     pub view: View,
-    pub client: Option<Client>,
+    pub client: Option<Box<dyn Connection>>,
 }
 
 /// Why one endpoint provided no member list.
@@ -47,55 +32,15 @@ enum Failure {
 }
 
 impl Endpoints {
-    pub fn new(config: &Config, join: &Join, disk: &Arc<dyn Disk>) -> Self {
-        let dial_timeout = client::DIAL_TIMEOUT.max(Duration::from_secs(1) + config.election);
-        Self {
-            join: join.clone(),
-            disk: Arc::clone(disk),
-            options: client::Options { dial_timeout, ..client::Options::default() },
-            timeout: config.request_timeout(),
-        }
-    }
-
-    /// The timeout of a request that needs no quorum.
-    pub const fn probe_timeout(&self) -> Duration {
-        self.options.dial_timeout
-    }
-
     /// Whether the credentials may be sent to `url`: never in plain text if `--join` uses TLS.
     pub fn may_use(&self, url: &str) -> bool {
-        !self.join.urls.iter().any(Url::is_tls) || url.parse().is_ok_and(|url: Url| url.is_tls())
+        !self.urls.iter().any(Url::is_tls) || url.parse().is_ok_and(|url: Url| url.is_tls())
     }
 
-    /// Reads the files that the flags name.
-    pub fn dialer(&self) -> Result<Dialer<'_>, Error> {
-        let has_tls = self.join.urls.iter().any(Url::is_tls) || self.join.tls != Default::default();
-        let tls = has_tls.then(|| Tls::load(self.join.tls.clone())).transpose();
-        let tls = tls.map_err(|error| Error(error.to_string()))?;
-        let mut user = None;
-        if let Some((name, path)) = &self.join.user {
-            let read = || {
-                let file = self.disk.open(path, OpenMode::Read)?;
-                let len = usize::try_from(file.len()?.min(PASSWORD_BYTES_MAX)).unwrap_or(0);
-                let mut text = vec![0; len];
-                file.read_exact_at(&mut text, 0)?;
-                String::from_utf8(text).map_err(std::io::Error::other)
-            };
-            let text = read().map_err(|error| {
-                Error(format!("read --join-password-file {}: {error}", path.display()))
-            })?;
-            let password = text.trim_end_matches(['\r', '\n']).to_owned();
-            user = Some(User { name: name.clone(), password });
-        }
-        Ok(Dialer { endpoints: self, tls, user })
-    }
-}
-
-impl Dialer<'_> {
     /// Reads the members through every `--join` endpoint at once.
     pub async fn survey(&self) -> Result<Survey, Error> {
-        let urls: Vec<String> = self.endpoints.join.urls.iter().map(Url::to_string).collect();
-        let results = join_all(urls.iter().map(|url| Box::pin(self.list(url)))).await;
+        let urls: Vec<String> = self.urls.iter().map(Url::to_string).collect();
+        let results = join_all(urls.iter().map(|url| self.list(url))).await;
         let (mut silent, mut no_quorum, mut lists) = (Vec::new(), Vec::new(), Vec::new());
         for (url, result) in urls.iter().zip(results) {
             match result {
@@ -105,7 +50,7 @@ impl Dialer<'_> {
                 Err(Failure::Denied(error)) => return Err(error),
             }
         }
-        let cluster = |list: &messages::MemberListResponse| list.header.map(|it| it.cluster_id);
+        let cluster = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
         if lists.iter().map(|(_, list)| cluster(list)).collect::<BTreeSet<_>>().len() > 1 {
             return Err(Error("the URLs of --join belong to different clusters".to_owned()));
         }
@@ -117,27 +62,24 @@ impl Dialer<'_> {
         Ok(Survey { view, client })
     }
 
-    async fn list(&self, url: &str) -> Result<(Client, messages::MemberListResponse), Failure> {
-        match self.anonymous_status(url).await {
+    async fn list(&self, url: &str) -> Result<(Box<dyn Connection>, MemberListResponse), Failure> {
+        match self.status_as(url, Login::Anonymous).await {
             Ok(status) if status.leader == 0 => return Err(Failure::NoQuorum("no leader".into())),
             Ok(status) if status.is_learner => return Err(Failure::NoQuorum("a learner".into())),
-            Err(error) if denial(&error).is_none() => return Err(Failure::Silent(cause(&error))),
+            Err(error) if denial(&error).is_none() => return Err(Failure::Silent(error.cause)),
             _ => {}
         }
-        let listed = async {
-            let client = self.connect(url).await?;
-            let list = client.member_list().await?;
-            Ok((client, list))
-        };
-        listed.await.map_err(|error| {
-            denial(&error).map_or_else(|| Failure::NoQuorum(cause(&error)), Failure::Denied)
-        })
+        let failure =
+            |error| denial(&error).map_or(Failure::NoQuorum(error.cause), Failure::Denied);
+        let client = self.host.connect(url, Login::User).await.map_err(failure)?;
+        let list = client.member_list().await.map_err(failure)?;
+        Ok((client, list))
     }
 
     /// The status of the member at `url`. Logs in only if that member demands it.
-    pub async fn status(&self, url: &str) -> Result<StatusResponse, client::Error> {
-        match self.anonymous_status(url).await {
-            Err(error) if denial(&error).is_some() => self.connect(url).await?.status(url).await,
+    pub async fn status(&self, url: &str) -> Result<StatusResponse, CallError> {
+        match self.status_as(url, Login::Anonymous).await {
+            Err(error) if denial(&error).is_some() => self.status_as(url, Login::User).await,
             result => result,
         }
     }
@@ -147,58 +89,31 @@ impl Dialer<'_> {
         Some(MemberId(self.status(url).await.ok()?.header?.member_id))
     }
 
-    /// Fails at once if the endpoint is down, whereas a login redials until its timeout.
-    async fn anonymous_status(&self, url: &str) -> Result<StatusResponse, client::Error> {
-        let client = self.client(url, None).await?;
-        client.with_timeout(self.endpoints.probe_timeout()).status(url).await
-    }
-
-    /// A client of the one endpoint `url`, logged in if there is a user.
-    pub async fn connect(&self, url: &str) -> Result<Client, client::Error> {
-        self.client(url, self.user.clone()).await
-    }
-
-    async fn client(&self, url: &str, user: Option<User>) -> Result<Client, client::Error> {
-        let mut options = self.endpoints.options.clone();
-        if user.is_some() {
-            // This also limits the login, which hashes a password and needs a quorum.
-            options.dial_timeout = self.endpoints.timeout;
-        }
-        let config = client::Config { endpoints: vec![url.to_owned()], options, user };
-        let client = match &self.tls {
-            Some(tls) => Box::pin(Client::with_tls(config, tls.clone())).await?,
-            None => Box::pin(Client::new(config)).await?,
-        };
-        Ok(client.with_timeout(self.endpoints.timeout))
+    async fn status_as(&self, url: &str, login: Login) -> Result<StatusResponse, CallError> {
+        let connection = self.host.connect(url, login).await?;
+        connection.status().await
     }
 }
 
 /// The fatal error for a request that the cluster refused because of the credentials.
-pub fn denial(error: &client::Error) -> Option<Error> {
+pub fn denial(error: &CallError) -> Option<Error> {
     use EtcdError::{AuthFailed, PermissionDenied, UserEmpty, UserNotFound};
     // Go 3.5 does not translate all of these.
     let is_denied =
-        matches!(error.known(), Some(AuthFailed | PermissionDenied | UserEmpty | UserNotFound))
-            || error.to_string().contains("desc = auth: ");
+        matches!(error.known, Some(AuthFailed | PermissionDenied | UserEmpty | UserNotFound))
+            || error.text.contains("desc = auth: ");
     is_denied.then(|| {
         Error(format!(
-            "{error}; joining needs a user with the root role: set --join-user and \
-             --join-password-file, or a --join-cert with that user's name"
+            "{}; joining needs a user with the root role: set --join-user and \
+             --join-password-file, or a --join-cert with that user's name",
+            error.text
         ))
     })
 }
 
-/// The text of an error, without the endpoint and the gRPC code.
-pub fn cause(error: &client::Error) -> String {
-    match error {
-        client::Error::Status(status) if !error.is_temporary() => status.message().to_owned(),
-        other => other.to_string(),
-    }
-}
-
 /// Converts a response's members.
-pub fn members(members: Vec<messages::Member>) -> Vec<Member> {
-    let convert = |member: messages::Member| Member {
+pub fn members(members: Vec<pb::Member>) -> Vec<Member> {
+    let convert = |member: pb::Member| Member {
         id: MemberId(member.id),
         peer_urls: member.peer_urls,
         is_learner: member.is_learner,

@@ -3,20 +3,21 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use client::{Client, EtcdError};
-use config::{Config, Join};
-use env::{Disk, RealRng, Rng as _};
+use env::Disk;
 use futures_util::future::join_all;
-use membership::{InitialCluster, Member, Url};
+use membership::{InitialCluster, Member};
 use node::data_dir::{self, Paths};
 use node::peer_api::{Method, Network, PeerRequest};
-use node::{Admission, Node};
+use node::{ClusterState, Node, Options};
+use proto::error::Error as EtcdError;
 use types::MemberId;
 
 use crate::Error;
 use crate::decide::{Identity, Initial, Probe, Round, Step, View};
-use crate::endpoints::{self, Dialer, Endpoints, Survey};
+use crate::endpoints::{self, Endpoints, Survey};
+use crate::host::{CallError, Connection, Host, Settings};
 use crate::record::{Record, Report};
 use crate::waiting::Waiting;
 
@@ -28,6 +29,8 @@ pub struct Joiner {
     identity: Identity,
     client_urls: Vec<String>,
     endpoints: Endpoints,
+    as_learner: bool,
+    probe_timeout: Duration,
     disk: Arc<dyn Disk>,
     paths: Paths,
     /// `None` until [`Self::first_start`] has stored one.
@@ -39,26 +42,30 @@ impl Joiner {
     ///
     /// # Errors
     /// If the record cannot be read, or `--initial-cluster` is invalid.
-    pub fn new(config: &Config, join: &Join, disk: &Arc<dyn Disk>) -> Result<Self, Error> {
-        let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
-        let name = config.name.trim().to_owned();
-        let initial = join.initial_cluster.as_ref();
-        let initial = initial.map(|it| initial_of(it, &name, &config.initial_cluster_token));
+    pub fn new(
+        settings: Settings,
+        host: Box<dyn Host>,
+        disk: Arc<dyn Disk>,
+    ) -> Result<Self, Error> {
+        let name = settings.name.trim().to_owned();
+        let initial = settings.initial_cluster.map(|(it, token)| initial_of(&it, &name, &token));
         let joiner = Self {
             identity: Identity {
-                process: RealRng.next_u64(),
+                process: host.random(),
                 name,
-                peer_urls: texts(&config.advertise_peer_urls),
+                peer_urls: settings.peer_urls,
                 initial: initial.transpose()?,
             },
-            client_urls: texts(&config.advertise_client_urls),
-            endpoints: Endpoints::new(config, join, disk),
-            disk: Arc::clone(disk),
-            paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
+            client_urls: settings.client_urls,
+            endpoints: Endpoints { urls: settings.urls, host },
+            as_learner: settings.as_learner,
+            probe_timeout: settings.probe_timeout,
+            disk,
+            paths: settings.paths,
             record: Mutex::default(),
         };
         let path = joiner.path();
-        *joiner.record() = Record::load(&**disk, &path)
+        *joiner.record() = Record::load(&*joiner.disk, &path)
             .map_err(|error| Error(format!("read {}: {error}", path.display())))?;
         Ok(joiner)
     }
@@ -71,32 +78,33 @@ impl Joiner {
         serde_json::to_string(&Report { process, name, initial_cluster, record }).ok()
     }
 
-    /// The identity that the cluster gave to this data directory, if it joined.
-    #[must_use]
-    pub fn admission(&self) -> Option<Admission> {
-        self.record().as_ref()?.admission()
+    /// Sets the identity that the cluster gave to this data directory, if it joined.
+    pub fn configure(&self, options: &mut Options) {
+        options.admission = self.record().as_ref().and_then(Record::admission);
+        if options.admission.is_some() {
+            options.cluster_state = ClusterState::Existing;
+        }
     }
 
-    /// For a member without a WAL: waits until it is added, and has an
-    /// [`admission`](Self::admission), or else until it may bootstrap. Dropping the future is as
-    /// safe as a crash.
+    /// For a member without a WAL: waits until it is added, or else until it may bootstrap.
+    /// Dropping the future is as safe as a crash.
     ///
     /// # Errors
     /// If the credentials are refused, or another member is in the way.
     pub async fn first_start(&self, network: &dyn Network) -> Result<(), Error> {
-        self.endpoints.dialer()?;
+        let host = &*self.endpoints.host;
+        host.read_credentials().map_err(Error)?;
         let created = data_dir::create(&*self.disk, &self.paths)
             .and_then(|()| data_dir::sync_names(&*self.disk, &self.paths));
         created.map_err(|error| Error(error.to_string()))?;
         let stored = self.record().clone();
-        let mut record =
-            stored.unwrap_or(Record::Empty { directory: RealRng.next_u64() }).without_wal();
+        let mut record = stored.unwrap_or(Record::Empty { directory: host.random() }).without_wal();
         self.store(&record)?;
         let mut waiting = Waiting::default();
         loop {
-            let dialer = self.endpoints.dialer()?;
-            let Survey { view, client } = dialer.survey().await?;
-            let round = self.observe(view, &dialer, network).await;
+            host.read_credentials().map_err(Error)?;
+            let Survey { view, client } = self.endpoints.survey().await?;
+            let round = self.observe(view, network).await;
             let failure = match (self.identity.decide(&record, &round), client) {
                 (Step::Wait(reason), _) => Some(reason),
                 (Step::Fail(reason), _) => return Err(Error(reason)),
@@ -108,15 +116,15 @@ impl Joiner {
                     tracing::info!("all initial members confirm that the cluster is new");
                     return Ok(());
                 }
-                (Step::Remove(id), Some(client)) => remove(&client, id).await?,
-                (Step::Add, Some(client)) => match self.add(&client, &round.view).await? {
+                (Step::Remove(id), Some(client)) => remove(&*client, id).await?,
+                (Step::Add, Some(client)) => match self.add(&*client, &round.view).await? {
                     None => return Ok(()),
                     failure => failure,
                 },
                 (Step::Remove(_) | Step::Add, None) => unreachable!("a change needs a member list"),
             };
             if let Some(reason) = failure {
-                waiting.pause("waiting to join the cluster", reason).await;
+                waiting.pause(host, "waiting to join the cluster", reason).await;
             }
         }
     }
@@ -139,12 +147,12 @@ impl Joiner {
 
     /// Has the member promoted if it is a learner, unless it is to stay one.
     pub async fn promote(&self, node: &Node) {
-        if !self.endpoints.join.as_learner {
+        if !self.as_learner {
             crate::promote::promote(&self.endpoints, node).await;
         }
     }
 
-    async fn observe(&self, view: View, dialer: &Dialer<'_>, network: &dyn Network) -> Round {
+    async fn observe(&self, view: View, network: &dyn Network) -> Round {
         let probe = async |url: String| (url.clone(), self.probe(network, url).await);
         let probes = join_all(self.identity.targets(&view).into_iter().map(probe)).await;
         let mut running = BTreeSet::new();
@@ -153,7 +161,7 @@ impl Joiner {
             let former = members.iter().filter(|member| self.identity.shares_url(member));
             for url in former.flat_map(|member| &member.attributes.client_urls) {
                 if !self.client_urls.contains(url) && self.endpoints.may_use(url) {
-                    running.extend(Box::pin(dialer.member_at(url)).await);
+                    running.extend(self.endpoints.member_at(url).await);
                 }
             }
         }
@@ -168,7 +176,7 @@ impl Joiner {
             cluster: None,
             token: None,
             body: None,
-            timeout: self.endpoints.probe_timeout(),
+            timeout: self.probe_timeout,
         };
         match network.request(request).await {
             Ok(response) if response.status >= 500 => {
@@ -182,12 +190,12 @@ impl Joiner {
     }
 
     /// Adds the local member and stores its admission, or returns the reason to try again.
-    async fn add(&self, client: &Client, view: &View) -> Result<Option<String>, Error> {
-        let response = match client.member_add_learner(&self.identity.peer_urls).await {
+    async fn add(&self, client: &dyn Connection, view: &View) -> Result<Option<String>, Error> {
+        let response = match client.add_learner(self.identity.peer_urls.clone()).await {
             Ok(response) => response,
             Err(error) => {
                 let reason = retry_reason("add this member", &error)?;
-                return Ok(Some(match (error.known(), view) {
+                return Ok(Some(match (error.known, view) {
                     (Some(EtcdError::TooManyLearners), View::Members(members)) => {
                         format!("{reason}: {}", learners(members))
                     }
@@ -232,9 +240,9 @@ fn initial_of(cluster: &InitialCluster, name: &str, token: &str) -> Result<Initi
 }
 
 /// Removes the former member, or returns the reason to try again.
-async fn remove(client: &Client, id: MemberId) -> Result<Option<String>, Error> {
-    match client.member_remove(id).await {
-        Ok(_) => {
+async fn remove(client: &dyn Connection, id: MemberId) -> Result<Option<String>, Error> {
+    match client.remove(id).await {
+        Ok(()) => {
             tracing::warn!("removed-member-id" = %id,
                 "removed the member that had these peer URLs: it is not running, and its data is \
                  not here");
@@ -245,12 +253,12 @@ async fn remove(client: &Client, id: MemberId) -> Result<Option<String>, Error> 
 }
 
 /// The reason to try again after a failed change, unless the failure is permanent.
-fn retry_reason(action: &str, error: &client::Error) -> Result<String, Error> {
+fn retry_reason(action: &str, error: &CallError) -> Result<String, Error> {
     if let Some(denial) = endpoints::denial(error) {
         return Err(denial);
     }
-    let reason = format!("failed to {action}: {}", endpoints::cause(error));
-    if error.known() == Some(EtcdError::MemberBadUrls) { Err(Error(reason)) } else { Ok(reason) }
+    let reason = format!("failed to {action}: {}", error.cause);
+    if error.known == Some(EtcdError::MemberBadUrls) { Err(Error(reason)) } else { Ok(reason) }
 }
 
 /// Names the learners that are in the way.

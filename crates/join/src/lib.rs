@@ -3,7 +3,8 @@
 //!
 //! `decide` is the core, without I/O. [`Joiner`] gathers its input in rounds, through `endpoints`
 //! and the peers' [`REPORT_PATH`], and carries out its steps. `record` is the state on disk, and
-//! `promote` makes the running learner a voter.
+//! `promote` makes the running learner a voter. All connections, timers and randomness come from a
+//! [`Host`], so the simulator runs this crate unchanged.
 //!
 //! Invariants:
 //! - A member ID is used by one data directory only. A joiner never adopts an existing entry.
@@ -14,14 +15,16 @@
 //! - No file is removed.
 
 mod decide;
-mod endpoints;
-mod joiner;
 #[cfg(test)]
-mod model_test;
+mod decide_test;
+mod endpoints;
+mod host;
+mod joiner;
 mod promote;
 mod record;
 mod waiting;
 
+pub use host::{Call, CallError, Connection, Host, Login, Settings};
 pub use joiner::{Joiner, REPORT_PATH};
 
 /// Why a member cannot join. The text says what to do.

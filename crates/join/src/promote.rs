@@ -1,10 +1,11 @@
 //! Has the running local learner promoted.
 
-use client::EtcdError;
 use membership::Url;
 use node::Node;
+use proto::error::Error as EtcdError;
 
-use crate::endpoints::{Endpoints, cause, denial};
+use crate::endpoints::{Endpoints, denial};
+use crate::host::Login;
 use crate::waiting::Waiting;
 
 /// Returns once the member is promoted. It keeps serving as a learner whatever fails here.
@@ -18,7 +19,7 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
     while node.is_learner() {
         let Err(reason) = Box::pin(attempt(endpoints, node)).await else { break };
         if node.is_learner() {
-            waiting.pause("waiting to be promoted", reason).await;
+            waiting.pause(&*endpoints.host, "waiting to be promoted", reason).await;
         }
     }
     tracing::info!("local-member-id" = %node.ids().1, "joined the cluster as a voter");
@@ -37,20 +38,21 @@ async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
     // The leader comes first, because a follower cannot forward the user of a certificate.
     let leader = cluster.members().find(|member| member.id == node.raft().leader);
     let of_leader = leader.iter().flat_map(|leader| leader.attributes.client_urls.clone());
-    let given = endpoints.join.urls.iter().map(Url::to_string);
+    let given = endpoints.urls.iter().map(Url::to_string);
     let urls: Vec<String> = of_leader.filter(|url| endpoints.may_use(url)).chain(given).collect();
-    let dialer = endpoints.dialer().map_err(|error| error.to_string())?;
+    endpoints.host.read_credentials()?;
     let mut causes = Vec::new();
     for url in urls {
         let promoted = async {
-            dialer.status(&url).await?;
-            dialer.connect(&url).await?.member_promote(me).await
+            endpoints.status(&url).await?;
+            let connection = endpoints.host.connect(&url, Login::User).await?;
+            connection.promote(me).await
         };
         let Err(error) = Box::pin(promoted).await else { return Ok(()) };
-        if error.known() == Some(EtcdError::LearnerNotReady) {
+        if error.known == Some(EtcdError::LearnerNotReady) {
             return Err("this learner is still catching up".to_owned());
         }
-        let text = denial(&error).map_or_else(|| cause(&error), |denial| denial.0);
+        let text = denial(&error).map_or(error.cause, |denial| denial.0);
         causes.push(format!("{url}: {text}"));
     }
     Err(causes.join("; "))

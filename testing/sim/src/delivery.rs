@@ -78,7 +78,7 @@ impl Sim {
         if let Owner::Process(number, _) = from {
             self.net.learn(to, MemberId(message.from), number);
         }
-        match self.node(to) {
+        match self.node(to).filter(|_| !self.machines[to].has_replaced(id)) {
             Some(node) => node.receive(Incoming::Message(Box::new(message))),
             None => {
                 let wait = self.net.latency();
@@ -104,7 +104,7 @@ impl Sim {
         // crash could leave an impossible state.
         machine.receiving.retain(|_, done| *done > self.kernel.now());
         let begin = machine.receiving.get(&index).copied().unwrap_or(self.kernel.now());
-        let arrived = machine.running().is_some() && {
+        let arrived = machine.running().is_some() && !machine.has_replaced(id) && {
             machine.disk.begin_at(begin);
             let disk: Arc<dyn Disk> = Arc::new(machine.disk.clone());
             let dir = &machine.options.paths.snap;
@@ -149,6 +149,9 @@ impl Sim {
         question: PeerRequest,
         sender: oneshot::Sender<PeerResponse>,
     ) {
+        if question.path == join::REPORT_PATH {
+            return self.deliver_report(from, to, sender);
+        }
         let machine = self.machines.get(to);
         let Some(node) = machine.and_then(|machine| Some(machine.running()?.node())) else {
             return;

@@ -26,6 +26,7 @@ mod forced_cluster;
 #[cfg(feature = "planted-bugs")]
 mod hunt;
 mod images;
+mod joining;
 mod kernel;
 mod leaders;
 mod load;
@@ -64,6 +65,7 @@ pub use faults::{FaultCounts, FaultEvent, FaultKind, Faults};
 #[cfg(feature = "planted-bugs")]
 pub use hunt::{Hunt, hunt};
 pub use images::{Images, Recording, Workload};
+pub use joining::{JoinOutcome, Wiped, run_joins};
 pub use memory::{PEAK_MEMORY_MAX, bounded};
 pub use minimize::{Minimized, kind_of, minimize};
 pub use network::TrafficCounts;

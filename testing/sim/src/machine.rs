@@ -13,13 +13,14 @@ use types::{Index, MemberId};
 
 use crate::corruption::FileKind;
 use crate::executor::{Local, TaskId};
+use crate::joining::Joining;
 use crate::kernel::{Kernel, Owner};
 use crate::members::Role;
 use crate::network::SimNetwork;
 use crate::tasks::SimTasks;
 
 /// The slot that receives the result of a start-up.
-type StartResult = Arc<Mutex<Option<Result<SteppedNode, node::Error>>>>;
+type StartResult = Arc<Mutex<Option<Result<SteppedNode, String>>>>;
 
 /// The lifecycle stage of a process.
 pub(crate) enum Stage {
@@ -37,6 +38,8 @@ pub(crate) enum Stage {
 pub struct Machine {
     pub(crate) number: usize,
     pub(crate) options: Options,
+    /// Set if the member has `--join`.
+    pub(crate) joining: Option<Joining>,
     pub(crate) disk: SimDisk,
     pub(crate) latency: Latency,
     /// The disk's error count when the process started.
@@ -84,6 +87,7 @@ impl Machine {
         Self {
             number,
             options,
+            joining: None,
             disk,
             latency: Latency::default(),
             errors_before: 0,
@@ -144,6 +148,12 @@ impl Machine {
         }
     }
 
+    /// Whether the machine has joined under another ID than `id`. A real transport rejects the
+    /// messages for that former member.
+    pub(crate) fn has_replaced(&self, id: MemberId) -> bool {
+        self.joining.is_some() && self.id != Some(id)
+    }
+
     /// Whether there is no process.
     #[must_use]
     pub const fn is_down(&self) -> bool {
@@ -194,8 +204,16 @@ impl Machine {
         let slot = Arc::clone(&outcome);
         self.registry = Registry::new();
         let registry = self.registry.clone();
+        let owner = self.owner();
+        let joining = self.joining.as_mut().map(|joining| joining.for_process(owner));
         let task = Box::pin(async move {
-            let started = SteppedNode::start(&world, &registry, &options).await;
+            let started = match joining {
+                Some(joining) => Box::pin(joining.start(&world, &registry, options)).await,
+                None => {
+                    let started = SteppedNode::start(&world, &registry, &options).await;
+                    started.map_err(|error| error.to_string())
+                }
+            };
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
         });
         (task, outcome)

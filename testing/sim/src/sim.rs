@@ -413,7 +413,9 @@ impl Sim {
         let joins = machine.options.cluster_state == ClusterState::Existing && !machine.has_run;
         let is_removed = machine.role == Role::Removed;
         let is_wiped = self.wiped == Some(number) || self.oracles.corrupted == Some(number);
-        if !machine.has_failed_disk() && !joins && !is_removed && !is_wiped && !is_premature {
+        let is_refused = machine.joining.as_ref().is_some_and(|it| it.expects_exit(reason));
+        let is_expected = joins || is_removed || is_wiped || is_premature || is_refused;
+        if !machine.has_failed_disk() && !is_expected {
             self.oracles.report(format!("{name} {reason}"));
         }
         self.exits.failures += 1;

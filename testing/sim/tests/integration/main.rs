@@ -4,6 +4,7 @@
 mod arguments;
 mod corruption;
 mod images;
+mod joining;
 mod memory;
 mod minimize;
 mod page;

@@ -1,22 +1,40 @@
 //! Connects `--join` to the start of a member.
 
+mod host;
+
 use std::sync::Arc;
 
 use config::Config;
 use env::{Disk, RealClock};
 use join::Joiner;
+use membership::Url;
+use node::data_dir::Paths;
 use node::peer_api::Network;
 use node::{ClusterState, Node, Options};
 use telemetry::Registry;
 use tokio::sync::watch;
 
+use self::host::GrpcHost;
 use crate::Error;
 use crate::listeners::unless_stopped;
 
 /// The join state of a member with `--join`.
 pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner>>, Error> {
-    let joiner = config.join.as_ref().map(|join| Joiner::new(config, join, disk));
-    Ok(joiner.transpose()?.map(Arc::new))
+    let Some(join) = &config.join else { return Ok(None) };
+    let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
+    let host = GrpcHost::new(config, join, disk);
+    let token = config.initial_cluster_token.clone();
+    let settings = join::Settings {
+        name: config.name.clone(),
+        peer_urls: texts(&config.advertise_peer_urls),
+        client_urls: texts(&config.advertise_client_urls),
+        paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
+        urls: join.urls.clone(),
+        as_learner: join.as_learner,
+        initial_cluster: join.initial_cluster.clone().map(|cluster| (cluster, token)),
+        probe_timeout: host.probe_timeout,
+    };
+    Ok(Some(Arc::new(Joiner::new(settings, Box::new(host), Arc::clone(disk))?)))
 }
 
 /// Waits until a member without a WAL may start, and sets its identity in `options`.
@@ -37,10 +55,7 @@ pub async fn prepare(
         check_database(disk, network, options).await?;
         Box::pin(joiner.first_start(&**network)).await?;
     }
-    options.admission = joiner.admission();
-    if options.admission.is_some() {
-        options.cluster_state = ClusterState::Existing;
-    }
+    joiner.configure(options);
     Ok(())
 }
 

@@ -1,0 +1,126 @@
+//! The start of a member with `--join`, in the order of the server's.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use join::{Joiner, Settings};
+use node::peer_api::PeerResponse;
+use node::stepped::SteppedNode;
+use node::{ClusterState, Env, Options};
+use telemetry::Registry;
+use tokio::sync::oneshot;
+
+use super::host::SimHost;
+use super::{Shared, faults};
+use crate::kernel::Owner;
+use crate::sim::Sim;
+
+/// The reasons for which a member may exit, and the name of each one's counter.
+const EXITS: [(&str, &str); 3] = [
+    ("cannot join the cluster: the cluster has member", "refused: the name is taken"),
+    ("cannot join the cluster: another server is running", "refused: the URL is taken"),
+    ("and is running: stop it", "refused: the URL is taken"),
+];
+
+/// The `--join` state of a machine.
+#[derive(Clone)]
+pub(crate) struct Joining {
+    pub(super) settings: Settings,
+    pub(super) shared: Arc<Shared>,
+    pub(super) owner: Owner,
+    /// The joiner of the current process.
+    pub(super) joiner: Arc<OnceLock<Joiner>>,
+}
+
+impl Joining {
+    /// Resets the state for a new process, and returns that process's handle.
+    pub(crate) fn for_process(&mut self, owner: Owner) -> Self {
+        (self.owner, self.joiner) = (owner, Arc::default());
+        self.clone()
+    }
+
+    /// Joins if there is no WAL, and starts the member.
+    pub(crate) async fn start(
+        self,
+        env: &Env,
+        registry: &Registry,
+        mut options: Options,
+    ) -> Result<SteppedNode, String> {
+        let Self { settings, shared, owner, joiner: slot } = self;
+        let host = Box::new(SimHost { shared, owner, tasks: Arc::clone(&env.tasks) });
+        let joiner = Joiner::new(settings, host, Arc::clone(&env.disk));
+        let joiner = joiner.map_err(|error| error.to_string())?;
+        let joiner = slot.get_or_init(|| joiner);
+        if node::data_dir::is_first_start(&*env.disk, &options.paths) {
+            check_database(env, &options).await?;
+            joiner.first_start(&*env.network).await.map_err(|error| error.to_string())?;
+        }
+        joiner.configure(&mut options);
+        let started = SteppedNode::start(env, registry, &options).await;
+        let stepped = started.map_err(|error| error.to_string())?;
+        joiner.started().map_err(|error| error.to_string())?;
+        let node = stepped.node();
+        env.tasks.spawn(Box::pin(async move {
+            if let Some(joiner) = slot.get() {
+                joiner.promote(&node).await;
+            }
+        }));
+        Ok(stepped)
+    }
+
+    /// Whether a duplicate or an unreachable cluster explains an exit.
+    pub(crate) fn expects_exit(&self, reason: &str) -> bool {
+        if reason.ends_with(&node::Error::Incompatible.to_string()) {
+            self.shared.count("exits: no peer reports its version");
+            return true;
+        }
+        let exit = EXITS.iter().find(|(text, _)| reason.contains(text));
+        exit.inspect(|(_, counter)| self.shared.count(counter)).is_some()
+    }
+
+    /// The report that the process serves.
+    pub(super) fn report(&self) -> Option<String> {
+        self.joiner.get()?.report()
+    }
+}
+
+/// The server's check of a database without a WAL, which an interrupted first start leaves.
+async fn check_database(env: &Env, options: &Options) -> Result<(), String> {
+    if !env.disk.exists(&options.paths.database()).unwrap_or(true) {
+        return Ok(());
+    }
+    let (initial_cluster, cluster_state) = (String::new(), ClusterState::Existing);
+    let options = Options { initial_cluster, cluster_state, ..options.clone() };
+    match Box::pin(SteppedNode::start(env, &Registry::new(), &options)).await {
+        Err(node::Error::InitialCluster(_)) => Ok(()),
+        Err(error) => Err(error.to_string()),
+        Ok(_) => Err("started without a cluster".to_owned()),
+    }
+}
+
+impl Sim {
+    /// Responds to a request for [`join::REPORT_PATH`], which a member serves before it runs.
+    pub(crate) fn deliver_report(
+        &self,
+        from: usize,
+        to: usize,
+        sender: oneshot::Sender<PeerResponse>,
+    ) {
+        let machine = &self.machines[to];
+        if machine.is_down() || faults::is_cut(self, from, to) {
+            return;
+        }
+        // The joiner already has a record whose write takes until then.
+        if machine.disk_until > self.kernel.now() {
+            let retry = move |sim: &mut Self| sim.deliver_report(from, to, sender);
+            return self.kernel.at(machine.disk_until, retry);
+        }
+        let (status, body) = match machine.joining.as_ref().map(Joining::report) {
+            Some(Some(report)) => (200, report.into()),
+            Some(None) => (503, Bytes::new()),
+            None => (404, Bytes::new()),
+        };
+        let response = PeerResponse { status, cluster: None, content_type: None, body };
+        self.kernel.after(self.net.latency(), move |_| drop(sender.send(response)));
+    }
+}
