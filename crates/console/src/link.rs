@@ -6,6 +6,9 @@ pub(crate) const OVERVIEW: &str = "/ui/";
 pub(crate) const KEYS: &str = "/ui/keys";
 pub(crate) const KEY: &str = "/ui/key";
 pub(crate) const DOWNLOAD: &str = "/ui/download";
+pub(crate) const LEASES: &str = "/ui/leases";
+pub(crate) const LEASE: &str = "/ui/lease";
+pub(crate) const USERS: &str = "/ui/users";
 pub(crate) const ACTIVITY: &str = "/ui/activity";
 pub(crate) const EVENTS: &str = "/ui/events";
 pub(crate) const LOGIN: &str = "/ui/login";
@@ -34,6 +37,11 @@ pub(crate) fn key(path: &str, key: &[u8], revision: i64) -> String {
     if revision == 0 { url } else { format!("{url}&revision={revision}") }
 }
 
+/// The first page of a lease's keys.
+pub(crate) fn lease(id: i64) -> String {
+    format!("{LEASE}?id={id:x}")
+}
+
 /// The login form, which continues to `next`.
 pub(crate) fn login(next: &str) -> String {
     format!("{LOGIN}?next={}", percent_encode(next.as_bytes(), ENCODED))
@@ -42,7 +50,7 @@ pub(crate) fn login(next: &str) -> String {
 /// `next` if it is one of the console's pages, and the first page otherwise.
 pub(crate) fn after_login(next: &str) -> &str {
     let path = next.split('?').next().unwrap_or_default();
-    let is_page = [KEYS, KEY, ACTIVITY, EVENTS].contains(&path);
+    let is_page = [KEYS, KEY, LEASES, LEASE, USERS, ACTIVITY, EVENTS].contains(&path);
     if is_page && next.bytes().all(|byte| byte.is_ascii_graphic()) { next } else { OVERVIEW }
 }
 

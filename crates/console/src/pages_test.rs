@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
-use proto::etcdserverpb::{Member, ResponseHeader, StatusResponse};
+use proto::authpb;
+use proto::etcdserverpb::{HashKvResponse, Member, ResponseHeader, StatusResponse};
 use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{self, ActivityResponse, ReportResponse};
 use service::{Caller, Child, Children, Error, KeyHistory, KeyRevision, Remote, Sample, User};
 
-use crate::{Console, Outage, Source};
+use crate::{Console, Lease, Outage, Source};
 
 const MARKUP: &str = "\"><img src=x>\u{202e}";
 const NOW_MS: i64 = 1_800_000_000_000;
@@ -55,6 +56,46 @@ impl Source for Samples {
             now_unix_ms: NOW_MS,
             ..Default::default()
         })
+    }
+
+    async fn members(&self, caller: &Caller) -> Result<Vec<Member>, Error> {
+        Ok(self.report(caller).await?.members)
+    }
+
+    /// An invalid endpoint, so nothing is dialed and the reason has markup.
+    fn client_urls(&self, _: &Caller, _: &Member) -> Vec<String> {
+        vec![MARKUP.into()]
+    }
+
+    fn tls(&self) -> Option<&client::Tls> {
+        None
+    }
+
+    async fn status(&self, caller: &Caller) -> Result<StatusResponse, Error> {
+        Ok(StatusResponse { header: self.report(caller).await?.header, ..Default::default() })
+    }
+
+    async fn hash(&self, _: &Caller, _: i64) -> Result<HashKvResponse, Error> {
+        Ok(HashKvResponse::default())
+    }
+
+    async fn leases(&self, by: &Caller, _: usize, _: usize) -> Result<(usize, Vec<Lease>), Error> {
+        Ok((2000, Vec::from_iter(self.lease(by, -1, 0, 1).await?)))
+    }
+
+    async fn lease(&self, _: &Caller, id: i64, _: usize, _: usize) -> Result<Option<Lease>, Error> {
+        Ok(Some(Lease { id, granted_ttl: 60, key_count: 300, keys: vec![MARKUP.into()] }))
+    }
+
+    async fn remaining(&self, _: &Caller, _: i64) -> Result<i64, Error> {
+        Err(proto::error::Error::NoLeader.into())
+    }
+
+    async fn accounts(&self, _: &Caller) -> Result<(Vec<authpb::User>, Vec<authpb::Role>), Error> {
+        let (name, roles) = (Bytes::from(MARKUP), vec![MARKUP.to_owned(); 31]);
+        let range = authpb::Permission { perm_type: 0, key: name.clone(), range_end: name.clone() };
+        let role = authpb::Role { name: name.clone(), key_permission: vec![range] };
+        Ok((vec![authpb::User { name, roles, ..Default::default() }], vec![role; 51]))
     }
 
     async fn samples(&self, _: &Caller) -> Result<Vec<Sample>, Error> {
@@ -117,6 +158,11 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
     let console = Console::new(Samples, 1, MARKUP.to_owned());
     for (path, expected) in [
         ("/ui/", "member-down"),
+        ("/ui/?hashes=on", "Could not query"),
+        ("/ui/leases", "/ui/lease?id=ffffffffffffffff"),
+        ("/ui/lease?id=ffffffffffffffff&skip=100", "skip=200"),
+        ("/ui/lease?id=1&skip=18446744073709551615", "Only the leader knows"),
+        ("/ui/users", "users=0&amp;roles=50"),
         ("/ui/keys?prefix=%22%3E%3Cimg", "1,000,000 keys"),
         ("/ui/key?key=%3Cimg%20src=x%3E/a", "Change from revision 2"),
         ("/ui/activity", "1,234/s"),

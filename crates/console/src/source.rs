@@ -1,6 +1,9 @@
 //! The data that the console shows.
 
 use bytes::Bytes;
+use client::Tls;
+use proto::authpb;
+use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
 use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{ActivityResponse, ReportResponse, SelfCheckResponse};
 use service::{Caller, Children, Error, KeyHistory, Sample, User};
@@ -10,6 +13,18 @@ use service::{Caller, Children, Error, KeyHistory, Sample, User};
 pub struct Outage {
     /// The IDs of the members to which there is no connection.
     pub unconnected: Vec<u64>,
+}
+
+/// A lease, with a part of its keys.
+pub struct Lease {
+    /// The lease's ID.
+    pub id: i64,
+    /// In seconds.
+    pub granted_ttl: i64,
+    /// The number of all attached keys.
+    pub key_count: usize,
+    /// In key order.
+    pub keys: Vec<Bytes>,
 }
 
 /// The local state of one member. Each method checks the caller's permissions.
@@ -26,6 +41,56 @@ pub trait Source: Send + Sync + 'static {
 
     /// The user that the caller's token or certificate names.
     fn user(&self, caller: &Caller) -> impl Future<Output = Result<User, Error>> + Send;
+
+    /// The member list. Fails unless the caller may inspect every member.
+    fn members(&self, caller: &Caller) -> impl Future<Output = Result<Vec<Member>, Error>> + Send;
+
+    /// The URLs at which another member may be queried with the caller's token.
+    fn client_urls(&self, caller: &Caller, member: &Member) -> Vec<String>;
+
+    /// The settings for those of them that use TLS.
+    fn tls(&self) -> Option<&Tls>;
+
+    /// The member's raft indexes and sizes.
+    fn status(&self, caller: &Caller)
+    -> impl Future<Output = Result<StatusResponse, Error>> + Send;
+
+    /// The hash of the member's keys up to a revision.
+    fn hash(
+        &self,
+        caller: &Caller,
+        revision: i64,
+    ) -> impl Future<Output = Result<HashKvResponse, Error>> + Send;
+
+    /// The number of leases that the caller may see, and a page of them, each with its first key.
+    fn leases(
+        &self,
+        caller: &Caller,
+        skip: usize,
+        limit: usize,
+    ) -> impl Future<Output = Result<(usize, Vec<Lease>), Error>> + Send;
+
+    /// A lease with a page of its keys.
+    fn lease(
+        &self,
+        caller: &Caller,
+        id: i64,
+        skip: usize,
+        limit: usize,
+    ) -> impl Future<Output = Result<Option<Lease>, Error>> + Send;
+
+    /// A lease's remaining seconds; -1 if it is gone. Fails at once without a leader.
+    fn remaining(
+        &self,
+        caller: &Caller,
+        id: i64,
+    ) -> impl Future<Output = Result<i64, Error>> + Send;
+
+    /// The users and roles that the caller may see, by name.
+    fn accounts(
+        &self,
+        caller: &Caller,
+    ) -> impl Future<Output = Result<(Vec<authpb::User>, Vec<authpb::Role>), Error>> + Send;
 
     /// The member's status, peers and events.
     fn report(&self, caller: &Caller)

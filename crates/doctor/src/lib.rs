@@ -1,12 +1,14 @@
 //! The rules of `etcdctl doctor` and of the console's overview: [`Facts`] in, a [`Report`] out.
 //!
-//! The caller gathers the facts. `etcdctl` queries every member; the console has the report of its
-//! own member, which includes a view of the peers. Of a Go member, only the status and the metrics
-//! are known.
+//! The caller gathers the facts. A member that it could not query is known through its peers'
+//! reports. Of a Go member, only the status and the metrics are known. The two programs also share
+//! [`kubernetes`], which explains stored objects.
 //!
 //! Invariants: there is no I/O and no clock; a missing fact never causes a finding, and is listed
 //! as [`Unchecked`]; all text in a report is printable, and quoted in commands; the names
 //! of findings are stable.
+
+pub mod kubernetes;
 
 mod facts;
 mod metrics;

@@ -24,6 +24,7 @@ mod starting;
 mod stream_login;
 mod watch;
 
+pub use self::browse::LeaseKeys;
 pub use self::inspect::Deployment;
 
 use std::sync::Arc;

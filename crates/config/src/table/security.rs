@@ -12,7 +12,7 @@ pub const FLAGS: &[Flag] = &[
     flag("cipher-suites", Kind::List, "", Status::Supported, "Allowed TLS cipher names, Go naming"),
     flag("client-cert-allowed-hostname", Kind::List, "", Status::Supported, "Accepted SAN hosts in client certificates"),
     flag("client-cert-auth", Kind::Bool, "false", Status::Supported, "Require verified client certificates"),
-    flag("client-cert-file", Kind::Text, "", Status::Supported, "Checked at start only: the JSON gateway runs in process and dials nothing"),
+    flag("client-cert-file", Kind::Text, "", Status::Supported, "Certificate that the console presents to other members, instead of --cert-file"),
     flag("client-crl-file", Kind::Text, "", Status::Supported, "Revocation list for client certificates"),
     flag("client-key-file", Kind::Text, "", Status::Supported, "Key of --client-cert-file"),
     flag("cors", Kind::Origins, "*", Status::Supported, "Origins allowed for cross-site HTTP"),

@@ -1,15 +1,18 @@
-//! Activity: the recent traffic by client, user or prefix, slow requests and lagging watchers.
+//! Activity: every member's recent traffic, and for one member its traffic by client, user or prefix,
+//! its slow requests and its lagging watchers.
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use maud::{Markup, html};
 use proto::oxetcd::v1::{ActivityCounts, ActivityResponse, ActivityRow, RequestWaits, SlowRequest};
 use service::Caller;
 
-use super::{Frame, Problem};
-use crate::Source;
+use super::{Frame, Problem, members};
+use crate::cluster::{Cluster, Contact};
 use crate::reply::Reply;
 use crate::widgets::{empty, meter, name, rate, timestamp};
+use crate::{Source, link};
 
 const ROWS_MAX: u32 = 15;
 
@@ -25,24 +28,74 @@ pub(super) async fn serve(
     frame: &Frame<'_>,
     caller: &Caller,
 ) -> Result<Reply, Problem> {
-    Ok(frame.page("Activity", &content(frame, &source.activity(caller, ROWS_MAX).await?)))
+    let cluster = Cluster::contact(source, caller).await?;
+    let all = join_all(cluster.members.iter().map(|it| cluster.activity(it, ROWS_MAX))).await;
+    let rows: Vec<_> = cluster.members.iter().zip(&all).collect();
+    let by_url = rows.iter().find(|(member, _)| Some(member.info.id) == frame.member_id());
+    let selected = by_url.or_else(|| rows.iter().find(|(member, _)| member.is_local()));
+    let activities = || all.iter().map(|activity| activity.as_ref().ok());
+    let content = html! {
+        div.heading {
+            div {
+                h1 { "Activity" }
+                p #total {
+                    "The whole cluster: requests " (members::total(activities(), |it| it.requests))
+                    ", writes " (members::total(activities(), |it| it.writes)) "."
+                }
+            }
+            (frame.refresh_switch())
+        }
+        @if let Some((member, activity)) = selected {
+            @if rows.len() > 1 { (member_table(&rows, member.info.id)) }
+            @if let Ok(activity) = activity { (details(member, activity)) }
+        }
+    };
+    Ok(frame.page("Activity", &content))
 }
 
-fn content(frame: &Frame<'_>, activity: &ActivityResponse) -> Markup {
+fn member_table(rows: &[(&Contact, &Result<ActivityResponse, String>)], selected: u64) -> Markup {
+    html! {
+        section.card {
+            table #members {
+                thead {
+                    tr {
+                        th.wide { "Member" } th.number { "Requests/s" } th.number { "Writes/s" }
+                        th.number { "Failed/s" } th.number { "Mean latency" } th.number { "Watchers" }
+                    }
+                }
+                tbody {
+                    @for (Contact { info, .. }, activity) in rows {
+                        tr aria-current=[(info.id == selected).then_some("true")] {
+                            @match activity {
+                                Ok(it) => {
+                                    @let url = format!("{}?member={:x}", link::ACTIVITY, info.id);
+                                    td.wide { a href=(url) { (members::title(info)) } }
+                                    td.number { (rate(members::per_second(it, |it| it.requests))) }
+                                    td.number { (rate(members::per_second(it, |it| it.writes))) }
+                                    td.number { (rate(members::per_second(it, |it| it.failed))) }
+                                    td.number { (mean_latency(&it.total.unwrap_or_default())) }
+                                    td.number { (display::count(it.watcher_count)) }
+                                }
+                                Err(reason) => td.wide colspan="6" {
+                                    (members::title(info)) " " span.unknown { "unknown: " (reason) }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn details(member: &Contact, activity: &ActivityResponse) -> Markup {
     let total = activity.total.unwrap_or_default();
     let window = Window(Duration::from_nanos(activity.window_nanos.max(1)));
     let has_users = activity.users.iter().any(|row| !row.user.is_empty());
     let clients: &[Label] = if has_users { &[CLIENT, USER, PREFIX] } else { &[CLIENT, PREFIX] };
     html! {
         div.heading {
-            div {
-                h1 { "Activity" }
-                p {
-                    "The requests that this member served in the last "
-                    (display::duration(window.0)) "."
-                }
-            }
-            (frame.refresh_switch())
+            h2 { "The last " (display::duration(window.0)) " on " (members::title(&member.info)) }
         }
         dl.card.facts.totals {
             div { dt { "Requests" } dd { (window.rate(total.requests)) "/s" } }

@@ -43,17 +43,23 @@ impl<'a> Frame<'a> {
         Form(self.head.uri.query().unwrap_or_default().as_bytes())
     }
 
-    fn is_refreshing(&self) -> bool {
+    /// The member that the URL selects.
+    pub(super) fn member_id(&self) -> Option<u64> {
+        u64::from_str_radix(&self.query().text("member"), 16).ok()
+    }
+
+    pub(super) fn is_refreshing(&self) -> bool {
         self.visitor.is_some() && self.query().bytes("refresh").is_some()
     }
 
     /// A link that switches auto-refresh on or off.
     pub(super) fn refresh_switch(&self) -> Markup {
+        let member = self.member_id().map(|id| format!("member={id:x}&")).unwrap_or_default();
         html! {
             @if self.is_refreshing() {
-                a.button.on href=(self.path()) { "Stop auto-refresh" }
+                a.button.on href={ (self.path()) "?" (member) } { "Stop auto-refresh" }
             } @else {
-                a.button href={ (self.path()) "?refresh=on" } { "Auto-refresh" }
+                a.button href={ (self.path()) "?" (member) "refresh=on" } { "Auto-refresh" }
             }
         }
     }
@@ -128,14 +134,20 @@ impl<'a> Frame<'a> {
         let tabs = [
             ("Overview", link::OVERVIEW),
             ("Keys", link::KEYS),
+            ("Leases", link::LEASES),
+            ("Users", link::USERS),
             ("Activity", link::ACTIVITY),
             ("Events", link::EVENTS),
         ];
-        let current = if self.path() == link::KEY { link::KEYS } else { self.path() };
+        let current = match self.path() {
+            link::KEY => link::KEYS,
+            link::LEASE => link::LEASES,
+            path => path,
+        };
         html! {
             nav aria-label="Pages" {
                 @for (label, path) in tabs {
-                    @if visitor.user.is_root || path == link::KEYS {
+                    @if visitor.user.is_root || [link::KEYS, link::LEASES, link::USERS].contains(&path) {
                         a href=(path) aria-current=[(path == current).then_some("page")] { (label) }
                     }
                 }

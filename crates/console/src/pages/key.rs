@@ -1,6 +1,7 @@
 //! One key: a revision's value, its change from the revision before, and the key's history.
 
 use bytes::Bytes;
+use doctor::kubernetes::Secrets;
 use http::StatusCode;
 use maud::{Markup, html};
 use service::{Caller, KeyHistory, KeyRevision};
@@ -32,14 +33,17 @@ pub(super) async fn serve(
     let newest = revision_field(frame, "history")?;
     let history = source.history(caller, selected.key.clone(), newest, HISTORY_ROWS).await?;
     let Selected { key, entry, value, previous } = &selected;
+    let is_requested = frame.query().text("secret") == "show";
+    let secrets = if is_requested { Secrets::Shown } else { Secrets::Hidden };
     let change = previous.as_ref().zip(value.as_ref());
-    let change = change.and_then(|((revision, old), new)| Some((revision, value::diff(old, new)?)));
+    let change =
+        change.and_then(|((revision, old), new)| Some((revision, value::diff(old, new, secrets)?)));
     let content = html! {
         (breadcrumbs(parent(key)))
         div.heading { h1.key { (display::line(key, TITLE_CHARS_MAX)) } }
         div.split {
             div.stack {
-                (value_card(key, entry, value.as_deref()))
+                (value_card(key, entry, value.as_deref(), secrets))
                 @if let Some((revision, diff)) = change {
                     section.card { header { h2 { "Change from revision " (revision) } } (diff) }
                 }
@@ -97,16 +101,16 @@ async fn select(
     Ok(Selected { key, entry, value, previous: values.next() })
 }
 
-fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>) -> Markup {
+fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>, secrets: Secrets) -> Markup {
     html! {
         section.card {
             header {
                 h2 { "Value at revision " (entry.revision) }
                 @if let Some(value) = value {
                     (value::object_badges(value))
-                    a.button.end href=(link::key(link::DOWNLOAD, key, entry.revision)) {
-                        "Download"
-                    }
+                    span.end {}
+                    @if value::is_secret(value) { (secret_switch(key, entry.revision, secrets)) }
+                    a.button href=(link::key(link::DOWNLOAD, key, entry.revision)) { "Download" }
                 }
             }
             @if let Some(value) = value {
@@ -117,15 +121,26 @@ fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>) -> Markup {
                     div {
                         dt { "Lease" }
                         dd {
-                            @if entry.lease == 0 { "none" } @else { (format!("{:x}", entry.lease)) }
+                            @if entry.lease == 0 { "none" } @else {
+                                a #lease href=(link::lease(entry.lease)) { (format!("{:x}", entry.lease)) }
+                            }
                         }
                     }
                 }
-                (value::value(value))
+                (value::value(value, secrets))
             } @else {
                 (empty("The key was deleted at this revision."))
             }
         }
+    }
+}
+
+/// No other link keeps the choice, so the next page hides the data again.
+fn secret_switch(key: &[u8], revision: i64, secrets: Secrets) -> Markup {
+    let url = link::key(link::KEY, key, revision);
+    html! {
+        @if secrets == Secrets::Shown { a.button.on #secret href=(url) { "Hide the data" } }
+        @else { a.button #secret href={ (url) "&secret=show" } { "Show the data" } }
     }
 }
 

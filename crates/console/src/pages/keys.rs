@@ -9,7 +9,7 @@ use super::{Frame, Problem, Visitor};
 use crate::Source;
 use crate::link::{self, KEY_BYTES_MAX};
 use crate::reply::Reply;
-use crate::widgets::{breadcrumbs, empty, meter, name, parent};
+use crate::widgets::{breadcrumbs, empty, key_link, meter, name, parent};
 
 const PAGE_ROWS: usize = 100;
 
@@ -105,14 +105,12 @@ fn table(prefix: &[u8], page: &Children) -> Markup {
 fn child_link(shared: usize, child: &Child) -> Markup {
     let path = &child.path[..];
     // The key that equals the prefix has no name of its own.
-    let label = name(path.get(shared..).filter(|rest| !rest.is_empty()).unwrap_or(path));
+    let label = path.get(shared..).filter(|rest| !rest.is_empty()).unwrap_or(path);
     html! {
-        @if path.len() > KEY_BYTES_MAX {
-            span.key { (label) } " " span.badge { "name too long to open" }
-        } @else if child.is_prefix {
-            a.key.prefix href=(link::keys(path)) { (label) }
+        @if child.is_prefix && path.len() <= KEY_BYTES_MAX {
+            a.key.prefix href=(link::keys(path)) { (name(label)) }
         } @else {
-            a.key.leaf href=(link::key(link::KEY, path, 0)) { (label) }
+            (key_link(path, label))
         }
     }
 }

@@ -5,9 +5,12 @@ mod events;
 mod frame;
 mod key;
 mod keys;
+mod leases;
 mod login;
+mod members;
 mod overview;
 mod trends;
+mod users;
 
 use std::borrow::Cow;
 
@@ -59,6 +62,9 @@ pub(crate) async fn serve(source: &impl Source, frame: Frame<'_>, visitor: &Visi
         link::KEYS => keys::serve(source, frame, visitor).await,
         link::KEY => key::serve(source, frame, caller).await,
         link::DOWNLOAD => key::download(source, frame, caller).await,
+        link::LEASES => leases::list(source, frame, visitor).await,
+        link::LEASE => leases::one(source, frame, caller).await,
+        link::USERS => users::serve(source, frame, visitor).await,
         link::ACTIVITY => activity::serve(source, frame, caller).await,
         link::EVENTS => events::serve(source, frame, caller).await,
         _ => Err(Problem::new(StatusCode::NOT_FOUND, "The console has no such page.")),

@@ -1,12 +1,12 @@
-//! Shows the beginning of a value, as text, indented JSON or a hex dump, and the difference between
-//! two values.
+//! Shows the beginning of a value, as text, indented JSON, a Kubernetes object's fields or a hex
+//! dump, and the difference between two values.
 
 use std::time::{Duration, Instant};
 
 use display::{Change, indented_json};
+use doctor::kubernetes::{self, Encoding, Object, Secrets};
 use maud::{Markup, html};
 
-use super::kubernetes::{self, Object};
 use super::name;
 
 const TEXT_BYTES_MAX: usize = 64 * 1024;
@@ -17,36 +17,44 @@ const DIFF_TIME: Duration = Duration::from_millis(50);
 /// Badges with the kind and version of a Kubernetes object; nothing for other values.
 pub(crate) fn object_badges(value: &[u8]) -> Markup {
     html! {
-        @match kubernetes::recognize(value) {
-            Some(Object::Plain { meta, encoding }) => {
-                span.badge.accent { (name(&meta.kind)) }
-                span.badge { (name(&meta.api_version)) }
-                span.badge { "Kubernetes " (encoding) }
+        @if let Some(object) = Object::parse(value) {
+            span.badge.accent { (name(&object.kind)) }
+            span.badge { (name(&object.api_version)) }
+            span.badge {
+                (if object.encoding == Encoding::Json { "Kubernetes JSON" } else { "Kubernetes protobuf" })
             }
-            Some(Object::Encrypted(provider)) => {
-                span.badge.accent { "Encrypted by Kubernetes" }
-                span.badge { (name(provider)) }
-            }
-            None => {}
+        } @else if let Some(provider) = kubernetes::encryption_provider(value) {
+            span.badge.accent { "Encrypted by Kubernetes" }
+            span.badge { (name(provider)) }
         }
     }
 }
 
-pub(crate) fn value(value: &[u8]) -> Markup {
+pub(crate) fn is_secret(value: &[u8]) -> bool {
+    Object::parse(value).is_some_and(|object| object.is_secret())
+}
+
+pub(crate) fn value(value: &[u8], secrets: Secrets) -> Markup {
     if value.is_empty() {
         return super::empty("The value is empty.");
     }
-    let (class, excerpt) = match display::as_text(value) {
-        Some(text) => match indented_json(text) {
+    let encoding = Object::parse(value).map(|object| object.encoding);
+    let (class, excerpt) = match (kubernetes::text(value, secrets), encoding) {
+        (Some(text), Some(Encoding::Protobuf)) => ("tree", display::block(&text, TEXT_BYTES_MAX)),
+        (Some(text), Some(Encoding::Json)) => ("object", display::block(&text, TEXT_BYTES_MAX)),
+        (Some(text), None) => match indented_json(&text) {
             Some(json) => ("json", display::block(&json, 4 * TEXT_BYTES_MAX)),
-            None => ("text", display::block(text, TEXT_BYTES_MAX)),
+            None => ("text", display::block(&text, TEXT_BYTES_MAX)),
         },
-        None => ("hex", display::hex_dump(value, BINARY_BYTES_MAX)),
+        (None, _) => ("hex", display::hex_dump(value, BINARY_BYTES_MAX)),
     };
     html! {
         // HTML drops the first newline of a `pre`.
         pre #value .(class) tabindex="0" { "\n" (excerpt.text) }
         @if class == "json" { p.note { "Indented for reading. The stored JSON is on one line." } }
+        @if class == "tree" {
+            p.note { "A number is a protobuf field of Kubernetes' generated.proto. Its type is a guess." }
+        }
         @if excerpt.omitted_bytes > 0 {
             p.note {
                 (display::count(excerpt.omitted_bytes as u64))
@@ -56,12 +64,15 @@ pub(crate) fn value(value: &[u8]) -> Markup {
     }
 }
 
-/// `None` unless both values are text.
-pub(crate) fn diff(old: &[u8], new: &[u8]) -> Option<Markup> {
-    let (old, new) = (display::as_text(old)?, display::as_text(new)?);
-    let diff = display::diff(old, new, Instant::now() + DIFF_TIME);
+/// `None` unless both values are text or Kubernetes objects.
+pub(crate) fn diff(old: &[u8], new: &[u8], secrets: Secrets) -> Option<Markup> {
+    let (before, after) = kubernetes::texts(old, new, secrets)?;
+    let diff = display::diff(&before, &after, Instant::now() + DIFF_TIME);
     if old == new || diff.is_same_json {
         return Some(super::empty("The value did not change."));
+    }
+    if before == after {
+        return Some(super::empty("The change is in a part of the value that is not shown."));
     }
     Some(html! {
         pre #diff tabindex="0" {
@@ -86,7 +97,7 @@ mod tests {
     fn the_markup_of_a_large_value_is_bounded() {
         let nested = ["[".repeat(32_000), "]".repeat(32_000)].concat().into_bytes();
         for large in [vec![b'"'; 1_500_000], vec![0x1b; 1_500_000], vec![0xff; 1_500_000], nested] {
-            let bytes = value(&large).into_string().len();
+            let bytes = value(&large, Secrets::Hidden).into_string().len();
             assert!(bytes < 500_000, "{bytes}");
         }
     }

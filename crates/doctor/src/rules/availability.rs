@@ -87,6 +87,15 @@ impl Voters {
     }
 }
 
+impl Facts {
+    /// How many more voters can fail before the quorum is lost; `None` if it is lost.
+    #[must_use]
+    pub fn failures_tolerated(&self) -> Option<usize> {
+        let voters = Voters::count(self);
+        voters.up.checked_sub(voters.quorum)
+    }
+}
+
 pub fn no_leader(facts: &Facts) -> Finding {
     let mut evidence = facts.evidence(|observation| {
         let term = observation.status.raft_term;

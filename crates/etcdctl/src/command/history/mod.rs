@@ -11,6 +11,7 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
 use client::{Client, EtcdError, StreamExt, WatchStream};
+use doctor::kubernetes::Secrets;
 use proto::etcdserverpb::WatchResponse;
 use proto::mvccpb::Event;
 use std::time::Duration;
@@ -20,6 +21,8 @@ use crate::context::Context;
 use print::Printer;
 
 const REV: Flag<i64> = Flag::new("rev", "with --prefix, the first revision to list");
+
+const SHOW_SECRETS: Flag<bool> = Flag::new("show-secrets", "show the data of a Kubernetes Secret");
 
 const COMPACTED_MEANWHILE: &str =
     "the history was compacted while it was read; run the command again";
@@ -39,8 +42,11 @@ An update of a text value is shown as a diff, and a binary value in hexadecimal.
 cut, and control characters are escaped; -w json has the complete values. The server searches its
 whole history, so there is no timeout for that unless --command-timeout is given.
 
+A Kubernetes object is shown and compared as a tree of fields. A Secret's data is hidden, unless
+--show-secrets, --hex or -w json is given.
+
 With --prefix, each change of a key with that prefix is one line. `revert` undoes changes.",
-        flags: flags![PREFIX, REV],
+        flags: flags![PREFIX, REV, SHOW_SECRETS],
         ..Spec::default()
     }
 }
@@ -61,6 +67,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let key = context.positional(0);
     let mut printer = Printer::new(&key, context.is_json()?, context.globals.hex);
+    if context.arguments.get(SHOW_SECRETS) {
+        printer.secrets = Secrets::Shown;
+    }
     let client = context.client().await?;
     let current = context.timed(client.get(&key[..]).into_future()).await?;
     let end = End {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use cli::failure::Failure;
 use cli::write_out;
 use display::{Change, Excerpt, count, size};
+use doctor::kubernetes::{self, Secrets};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use std::time::{Duration, Instant};
@@ -13,6 +14,8 @@ use crate::print::json::{Object, base64, string};
 /// The bytes that are shown of a text value and of a binary one.
 const TEXT_BYTES_MAX: usize = 2048;
 const BINARY_BYTES_MAX: usize = 64;
+/// The bytes that are shown of a Kubernetes object's text.
+const OBJECT_BYTES_MAX: usize = 16 * 1024;
 
 /// The time after which a diff becomes coarser.
 const DIFF_TIME_MAX: Duration = Duration::from_millis(200);
@@ -23,6 +26,8 @@ pub struct Printer {
     is_json: bool,
     /// Every value is shown as a binary one.
     is_hex: bool,
+    /// Set before the first event.
+    pub secrets: Secrets,
     /// 0 if the history is complete. Set before the first event.
     pub compact_revision: i64,
     /// The last event that was printed.
@@ -32,7 +37,14 @@ pub struct Printer {
 impl Printer {
     /// Prints nothing yet.
     pub fn new(key: &Bytes, is_json: bool, is_hex: bool) -> Self {
-        Self { key: key.clone(), is_json, is_hex, compact_revision: 0, previous: None }
+        Self {
+            key: key.clone(),
+            is_json,
+            is_hex,
+            secrets: Secrets::Hidden,
+            compact_revision: 0,
+            previous: None,
+        }
     }
 
     /// The revision of the last event that was printed; 0 before the first.
@@ -89,17 +101,22 @@ impl Printer {
     /// A value, or its difference from the one before. Each line starts with a mark and a space, so
     /// that no value can pass for a heading.
     fn value(&self, old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
-        let as_text = |bytes| display::as_text(bytes).filter(|_| !self.is_hex);
-        match (old.and_then(as_text), as_text(new)) {
-            _ if old == Some(new) => vec!["(same value)".to_owned()],
-            (Some(old), Some(new)) => diff(old, new),
-            (None, Some(new)) => excerpt(&display::block(new, TEXT_BYTES_MAX)),
-            (_, None) => {
-                let common = old.map(|old| old.iter().zip(new).take_while(|(a, b)| a == b).count());
-                let mut lines = excerpt(&display::hex_dump(new, BINARY_BYTES_MAX));
-                lines.extend(common.map(|at| format!("(first difference at offset {at:#x})")));
-                lines
+        if old == Some(new) {
+            return vec!["(same value)".to_owned()];
+        }
+        let Some(text) = kubernetes::text(new, self.secrets).filter(|_| !self.is_hex) else {
+            let common = old.map(|old| old.iter().zip(new).take_while(|(a, b)| a == b).count());
+            let mut lines = excerpt(&display::hex_dump(new, BINARY_BYTES_MAX));
+            lines.extend(common.map(|at| format!("(first difference at offset {at:#x})")));
+            return lines;
+        };
+        match old.and_then(|old| kubernetes::texts(old, new, self.secrets)) {
+            Some((old, new)) if old == new => vec!["(changed in a part that is not shown)".into()],
+            Some((old, new)) => diff(&old, &new),
+            None if kubernetes::Object::parse(new).is_some() => {
+                excerpt(&display::block(&text, OBJECT_BYTES_MAX))
             }
+            None => excerpt(&display::block(&text, TEXT_BYTES_MAX)),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The console of `--enable-ui`: over plain HTTP requests, and in headless Chromium.
 
 mod browser;
+mod cluster;
 mod requests;
 mod webdriver;
 
@@ -39,4 +40,30 @@ async fn enable_auth(client: &Client, user: &str) {
         client.user_grant_role(user, role).await.unwrap();
     }
     client.auth_enable().await.unwrap();
+}
+
+/// A length-delimited protobuf field of less than 16 KiB.
+fn field(number: u8, content: impl AsRef<[u8]>) -> Vec<u8> {
+    let length = content.as_ref().len();
+    [&[number << 3 | 2, length as u8 | 0x80, (length >> 7) as u8], content.as_ref()].concat()
+}
+
+fn pair(number: u8, first: &str, second: &str) -> Vec<u8> {
+    field(number, [field(1, first), field(2, second)].concat())
+}
+
+/// A Kubernetes object named `web`, as the API server stores it. `rest` follows the metadata.
+fn object(kind: &str, rest: &[u8]) -> Vec<u8> {
+    let created = field(8, b"\x08\x80\xa4\xa7\xda\x06");
+    let metadata = [field(1, "web"), field(3, "default"), created, pair(11, "app", "web")];
+    let body = [&field(1, metadata.concat()), rest].concat();
+    [b"k8s\0".to_vec(), pair(1, "v1", kind), field(2, body)].concat()
+}
+
+pub fn pod(image: &str) -> Vec<u8> {
+    object("Pod", &field(2, [pair(2, "server", image), field(3, "Always")].concat()))
+}
+
+pub fn secret(password: &str) -> Vec<u8> {
+    object("Secret", &[pair(2, "password", password), field(3, "Opaque")].concat())
 }

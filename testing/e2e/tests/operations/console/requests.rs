@@ -9,15 +9,27 @@ use http::{Method, Response};
 
 use super::{PASSWORD, connect, enable_auth, member};
 
-const PAGES: [&str; 5] = ["/ui/", "/ui/keys", "/ui/key?key=/shared", "/ui/activity", "/ui/events"];
+const PAGES: [&str; 7] = [
+    "/ui/",
+    "/ui/leases",
+    "/ui/users",
+    "/ui/keys",
+    "/ui/key?key=/shared",
+    "/ui/activity",
+    "/ui/events",
+];
 
 /// A visitor that sends the same headers with each request.
 #[derive(Clone)]
-struct Visitor(HttpClient);
+pub struct Visitor(pub HttpClient);
 
 impl Visitor {
     fn of(member: &Member) -> Self {
-        Self(HttpClient::new(member.endpoint().parse().unwrap(), None))
+        Self::at(&member.endpoint())
+    }
+
+    pub fn at(endpoint: &str) -> Self {
+        Self(HttpClient::new(endpoint.parse().unwrap(), None))
     }
 
     fn with(&self, name: &'static str, value: &str) -> Self {
@@ -31,11 +43,11 @@ impl Visitor {
         response.map(|body| String::from_utf8_lossy(&body).into_owned())
     }
 
-    async fn get(&self, path: &str) -> Response<String> {
+    pub async fn get(&self, path: &str) -> Response<String> {
         self.send(Method::GET, path, "").await
     }
 
-    async fn page(&self, path: &str) -> String {
+    pub async fn page(&self, path: &str) -> String {
         let response = self.get(path).await;
         assert_eq!(response.status(), 200, "{path}: {}", response.body());
         response.into_body()
@@ -46,7 +58,7 @@ impl Visitor {
         self.send(Method::POST, "/ui/login", &form).await
     }
 
-    async fn logged_in(&self, name: &str) -> Self {
+    pub async fn logged_in(&self, name: &str) -> Self {
         let response = self.post_login(name, "").await;
         self.with("cookie", header(&response, "set-cookie").split(';').next().unwrap())
     }
@@ -198,6 +210,40 @@ async fn a_user_sees_only_readable_keys_and_only_root_sees_the_rest() {
     assert_eq!(alice.get("/ui/key?key=/app/mine/a").await.status(), 403);
     admin.user_delete("alice").await.unwrap();
     assert_eq!(alice.get("/ui/keys").await.status(), 303);
+}
+
+#[tokio::test]
+async fn a_user_sees_only_leases_of_readable_keys_and_its_own_account() {
+    let mut member = member("ui-lists", &[]);
+    member.start();
+    let (client, mut urls) = (connect(&member).await, Vec::new());
+    for keys in [&["/app/mine/x"][..], &["/app/mine/y", "/vault/z"], &[]] {
+        let id = client.lease_grant(3600).await.unwrap().id;
+        for key in keys {
+            client.put(key, "").lease(id).await.unwrap();
+        }
+        urls.push(format!("/ui/lease?id={id:x}"));
+    }
+    client.role_add("auditors").await.unwrap();
+    enable_auth(&client, "alice").await;
+    let guest = Visitor::of(&member);
+    let (alice, root) = (guest.logged_in("alice").await, guest.logged_in("root").await);
+    assert_eq!(links(&root.page("/ui/leases").await, "class=\"key\""), urls);
+    assert!(root.page(&urls[1]).await.contains("/vault/z"));
+    let page = alice.page("/ui/leases").await;
+    assert_eq!(links(&page, "class=\"key\""), urls[..1]);
+    assert!(page.contains("1 lease whose keys") && !page.contains("vault"), "{page}");
+    assert!(alice.page(&urls[0]).await.contains("/app/mine/x"));
+    assert_eq!(alice.get(&urls[1]).await.status(), 403);
+    assert_eq!(guest.get(&urls[0]).await.status(), 303);
+    assert_eq!(root.get("/ui/lease?id=1").await.status(), 404);
+    assert_eq!(root.get("/ui/lease?id=x").await.status(), 400);
+
+    let page = root.page("/ui/users").await;
+    assert!(page.contains("alice") && page.contains("auditors") && !page.contains("$2"), "{page}");
+    let page = alice.page("/ui/users").await;
+    assert!(page.contains("limited") && page.contains("/app/theirs/"), "{page}");
+    assert!(!page.contains("root") && !page.contains("auditors"), "{page}");
 }
 
 #[tokio::test]

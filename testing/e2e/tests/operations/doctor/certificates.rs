@@ -87,7 +87,9 @@ fn expired_or_untrusted_certificate_of_one_member_is_critical() {
     let line = format!("m3: CN=server at {} expired", url(&port));
     assert!(code == 11 && text.contains(&line) && text.contains("Renew"), "{report}");
     assert!(!report.to_string().contains("advertise-client-urls"), "{report}");
-    page_with(&endpoints[2], "/ui/", &["has expired, so", "Renew", "critical problem"]);
+    for endpoint in [&endpoints[2], &endpoints[0]] {
+        page_with(endpoint, "/ui/", &["has expired, so", "Renew", "critical problem"]);
+    }
 
     ca.issue("server", &server().hosts(&["elsewhere"])).unwrap();
     assert_eq!(diagnose(&first, &trusting(&ca), &["certificate-rejected"]).0, 11);

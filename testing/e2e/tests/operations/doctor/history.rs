@@ -4,6 +4,7 @@ use e2e::{Member, runtime};
 use std::path::PathBuf;
 
 use super::{connect, go, json, oxetcd, succeed};
+use crate::operations::console::{pod, secret};
 
 const LIVES: &str = "\
 revision 2: created, version 1, 3 B
@@ -59,4 +60,27 @@ fn history_on_oxetcd() {
 #[test]
 fn history_on_go() {
     history_has_every_life_of_a_key(go());
+}
+
+#[test]
+fn kubernetes_objects_are_compared_by_field_and_secrets_are_hidden() {
+    let member = Member::started("objects", oxetcd(), &["--unsafe-no-fsync"]);
+    let endpoint = &member.endpoint();
+    runtime().block_on(async {
+        let client = connect(endpoint).await;
+        for version in ["one", "two"] {
+            client.put("pod", pod(version)).await.unwrap();
+            client.put("secret", secret(&format!("hunter-{version}"))).await.unwrap();
+        }
+    });
+    let text = succeed(endpoint, "history pod");
+    assert!(text.contains("  | kind: Pod\n  | metadata:\n  |   name: \"web\"\n"), "{text}");
+    assert!(text.contains("  -     2: \"one\"\n  +     2: \"two\"\n"), "{text}");
+    let text = succeed(endpoint, "history secret");
+    assert!(
+        text.contains("password: (hidden, 10 B, changed)") && !text.contains("hunter"),
+        "{text}"
+    );
+    let text = succeed(endpoint, "history secret --show-secrets");
+    assert!(text.contains("+   password: \"hunter-two\""), "{text}");
 }

@@ -4,6 +4,8 @@
 //! Invariant: listings, counts and sizes cover only keys that the caller may read in the view that
 //! is read.
 
+mod lists;
+
 use ::auth::Access;
 use bytes::Bytes;
 use mvcc::ReadView;
@@ -11,6 +13,7 @@ use proto::error::Error as EtcdError;
 use service::{Caller, Children, Error, KeyHistory, Rule, Sample, User};
 use types::KeyRange;
 
+pub use self::lists::LeaseKeys;
 use crate::server::Server;
 use crate::server::read::read_error;
 
@@ -83,15 +86,8 @@ impl Server {
         + Send
         + 'static,
     ) -> Result<T, Error> {
-        self.check_ready()?;
-        let principal = self.authorize(caller, Rule::LearnerToo).await?;
-        let (node, identity) = (self.node.clone(), principal.identity.clone());
-        let work = move || {
-            let view = node.view();
-            read(view.auth.access(&identity), &view.read)
-        };
-        let result = self.spawn_large_read(work).await?.map_err(EtcdError::from)?;
-        self.check_unchanged(&principal)?;
+        let work = self.read_view(caller, |view, user| read(view.auth.access(user), &view.read));
+        let result = work.await?;
         result.map_err(|error| read_error(&self.node, error))
     }
 }

@@ -1,0 +1,129 @@
+//! Leases: the list, and one lease with its keys.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http::StatusCode;
+use maud::{Markup, html};
+use service::Caller;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Frame, Problem, Visitor};
+use crate::reply::Reply;
+use crate::widgets::{Pager, empty, key_link, meter, unknown};
+use crate::{Lease, Source, link};
+
+const LEASE_ROWS: usize = 50;
+const KEY_ROWS: usize = 100;
+/// The wait for a page's remaining TTLs, which a follower requests from the leader.
+const TTL_TIMEOUT: Duration = Duration::from_secs(5);
+const TTL_REQUESTS_MAX: usize = 10;
+
+pub(super) async fn list(
+    source: &impl Source,
+    frame: &Frame<'_>,
+    visitor: &Visitor,
+) -> Result<Reply, Problem> {
+    let pager = Pager::new(frame.query(), "skip", LEASE_ROWS);
+    let (count, leases) = source.leases(&visitor.caller, pager.skip, LEASE_ROWS).await?;
+    let ttls = remaining(source, &visitor.caller, &leases).await;
+    let content = html! {
+        div.heading {
+            div {
+                h1 { "Leases" }
+                p #count {
+                    (display::count(count as u64)) (if count == 1 { " lease" } else { " leases" })
+                    @if !visitor.user.is_root { " whose keys you may read" }
+                }
+            }
+        }
+        section.card {
+            @if leases.is_empty() { (empty("No leases here.")) } @else {
+                table #leases {
+                    thead {
+                        tr {
+                            th { "ID" } th.number { "Granted TTL" } th.number { "Remaining" } td {}
+                            th.number { "Keys" } th.wide { "First key" }
+                        }
+                    }
+                    tbody { @for (lease, ttl) in leases.iter().zip(&ttls) { (row(lease, *ttl)) } }
+                }
+            }
+            @if ttls.contains(&None) { (no_ttl_note()) }
+            (pager.links(&format!("{}?", link::LEASES), count))
+        }
+    };
+    Ok(frame.page("Leases", &content))
+}
+
+fn row(lease: &Lease, ttl: Option<i64>) -> Markup {
+    html! {
+        tr {
+            td { a.key href=(link::lease(lease.id)) { (format!("{:016x}", lease.id)) } }
+            td.number { (seconds(Some(lease.granted_ttl))) }
+            td.number { (seconds(ttl)) }
+            td { @if let Some(ttl) = ttl { (meter(ttl as f64, lease.granted_ttl as f64)) } }
+            td.number { (display::count(lease.key_count as u64)) }
+            td.wide { @if let Some(key) = lease.keys.first() { (key_link(key, key)) } }
+        }
+    }
+}
+
+pub(super) async fn one(
+    source: &impl Source,
+    frame: &Frame<'_>,
+    caller: &Caller,
+) -> Result<Reply, Problem> {
+    let id = u64::from_str_radix(&frame.query().text("id"), 16).map_err(|_| {
+        Problem::new(StatusCode::BAD_REQUEST, "The URL's id is not a hexadecimal lease ID.")
+    })?;
+    let pager = Pager::new(frame.query(), "skip", KEY_ROWS);
+    let lease = source.lease(caller, id.cast_signed(), pager.skip, KEY_ROWS).await?;
+    let lease = lease.ok_or_else(|| {
+        Problem::new(StatusCode::NOT_FOUND, "The lease has expired, was revoked, or never existed.")
+    })?;
+    let ttl = remaining(source, caller, std::slice::from_ref(&lease)).await[0];
+    let content = html! {
+        nav.crumbs { a href=(link::LEASES) { "All leases" } }
+        div.heading { h1 { "Lease " (format!("{id:016x}")) } }
+        dl.card.facts.totals {
+            div { dt { "Granted TTL" } dd { (seconds(Some(lease.granted_ttl))) } }
+            div { dt { "Remaining" } dd #remaining { (seconds(ttl)) } }
+            div { dt { "Keys" } dd { (display::count(lease.key_count as u64)) } }
+        }
+        section.card {
+            header { h2 { "Attached keys" } }
+            @if lease.keys.is_empty() { (empty("No keys here.")) } @else {
+                table #keys {
+                    tbody { @for key in &lease.keys { tr { td.wide { (key_link(key, key)) } } } }
+                }
+            }
+            @if ttl.is_none() { (no_ttl_note()) }
+            (pager.links(&format!("{}&", link::lease(lease.id)), lease.key_count))
+        }
+    };
+    Ok(frame.page("Lease", &content))
+}
+
+/// Each lease's remaining seconds, if the leader supplies them in time.
+async fn remaining(source: &impl Source, caller: &Caller, leases: &[Lease]) -> Vec<Option<i64>> {
+    let (deadline, mut ttls) = (Instant::now() + TTL_TIMEOUT, Vec::new());
+    for batch in leases.chunks(TTL_REQUESTS_MAX) {
+        let requests = batch.iter().map(|it| timeout_at(deadline, source.remaining(caller, it.id)));
+        ttls.extend(join_all(requests).await.into_iter().map(|ttl| ttl.ok()?.ok()));
+    }
+    ttls
+}
+
+fn seconds(ttl: Option<i64>) -> Markup {
+    match ttl.map(u64::try_from) {
+        Some(Ok(0)) => html! { "0 s" },
+        Some(Ok(ttl)) => html! { (display::duration(Duration::from_secs(ttl))) },
+        Some(Err(_)) => html! { "expired" },
+        None => unknown(),
+    }
+}
+
+fn no_ttl_note() -> Markup {
+    html! { p.note { "Only the leader knows the remaining time, and only a voter can request it." } }
+}

@@ -1,0 +1,97 @@
+//! The Overview's table of members, and the traffic figures that it shares with Activity.
+
+use maud::{Markup, html};
+use proto::etcdserverpb::Member;
+use proto::oxetcd::v1::{ActivityCounts, ActivityResponse};
+
+use crate::cluster::{Row, Survey};
+use crate::widgets::{micros, name, rate, unknown};
+
+/// Requests or writes per second.
+pub(super) fn per_second(activity: &ActivityResponse, count: fn(ActivityCounts) -> u64) -> f64 {
+    count(activity.total.unwrap_or_default()) as f64 * 1e9 / activity.window_nanos.max(1) as f64
+}
+
+/// The sum over all members. It is a lower bound if a member's activity is unknown.
+pub(super) fn total<'a>(
+    activities: impl Iterator<Item = Option<&'a ActivityResponse>> + Clone,
+    count: fn(ActivityCounts) -> u64,
+) -> String {
+    let bound = if activities.clone().any(|it| it.is_none()) { "≥ " } else { "" };
+    format!("{bound}{}/s", rate(activities.flatten().map(|it| per_second(it, count)).sum()))
+}
+
+/// A member's name, or a note that it has none yet.
+pub(super) fn title(member: &Member) -> String {
+    if member.name.is_empty() { "not started".to_owned() } else { name(&member.name) }
+}
+
+pub(super) fn table(survey: &Survey) -> Markup {
+    html! {
+        section.card {
+            header { h2 { "Members" } }
+            table #members {
+                thead {
+                    tr {
+                        th.wide { "Name" } th { "Role" } th { "Connection" } th { "Version" }
+                        th.number { "Round trip" } th.number { "Entries behind" }
+                        th.number { "Database" } th.number { "Requests/s" } th.number { "Writes/s" }
+                    }
+                }
+                tbody { @for each in &survey.rows { (row(survey, each)) } }
+            }
+        }
+    }
+}
+
+fn row(survey: &Survey, row: &Row) -> Markup {
+    let (member, report, status) = (&row.info, &survey.report, row.status.as_ref().ok());
+    let is_local = report.header.is_some_and(|header| header.member_id == member.id);
+    let peer = report.peers.iter().find(|peer| peer.id == member.id);
+    let is_silent = survey.check.as_ref().is_ok_and(|it| it.silent_peers.contains(&member.id));
+    let lag = applied_index(survey, row).map(|it| survey.facts.commit_index.saturating_sub(it));
+    let traffic = |count| row.activity.as_ref().map(|it| rate(per_second(it, count)));
+    let cell = |text: Option<String>| text.map_or_else(unknown, |text| html! { (text) });
+    html! {
+        tr {
+            td.wide { b { (title(member)) } " " code.muted { (format!("{:x}", member.id)) } }
+            td {
+                @if member.id == leader(survey) { span.badge.accent { "Leader" } }
+                @else if member.is_learner { span.badge { "Learner" } }
+                @else { span.badge { "Follower" } }
+            }
+            td {
+                @if is_local { span.state.good { "This member" } }
+                @else if is_silent { span.state.critical { "Not responding" } }
+                @else if peer.is_some_and(|peer| peer.connected) { span.state.good { "Connected" } }
+                @else { span.state.critical { "Unreachable" } }
+            }
+            td { (cell(status.map(|status| name(&status.version)))) }
+            td.number {
+                @if is_local { "–" } @else { (cell(peer.and_then(|it| it.round_trip_us).map(micros))) }
+            }
+            td.number { (cell(lag.map(display::count))) }
+            td.number { (cell(status.map(|status| display::human_size(status.db_size)))) }
+            td.number { (cell(traffic(|counts| counts.requests))) }
+            td.number { (cell(traffic(|counts| counts.writes))) }
+        }
+    }
+}
+
+/// The leader of the highest term in which a member has one; 0 if there is none.
+fn leader(survey: &Survey) -> u64 {
+    let statuses = survey.rows.iter().filter_map(|row| row.status.as_ref().ok());
+    let newest = statuses.filter(|status| status.leader != 0).max_by_key(|it| it.raft_term);
+    newest.map_or(0, |status| status.leader)
+}
+
+/// Of a member that did not respond, the last index that the leader knows it to have.
+fn applied_index(survey: &Survey, row: &Row) -> Option<u64> {
+    if let Ok(status) = &row.status {
+        return Some(status.raft_applied_index);
+    }
+    let reports = survey.rows.iter().filter_map(|row| row.report.as_ref());
+    let views = reports.flat_map(|report| &report.peers).filter(|peer| peer.id == row.info.id);
+    // A new leader starts from 0.
+    views.filter_map(|peer| peer.match_index).find(|index| *index > 0)
+}

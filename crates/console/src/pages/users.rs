@@ -1,0 +1,119 @@
+//! Users: each user's roles, and each role's permissions.
+
+use maud::{Markup, html};
+use proto::authpb::permission::Type;
+use proto::authpb::{Permission, Role, User};
+
+use super::{Frame, Problem, Visitor};
+use crate::reply::Reply;
+use crate::widgets::{Pager, empty, name};
+use crate::{Source, link};
+
+const PAGE_ROWS: usize = 50;
+/// The roles that are shown of a user, and the permissions of a role.
+const CELL_ITEMS_MAX: usize = 30;
+
+pub(super) async fn serve(
+    source: &impl Source,
+    frame: &Frame<'_>,
+    visitor: &Visitor,
+) -> Result<Reply, Problem> {
+    let (users, roles) = source.accounts(&visitor.caller).await?;
+    let [user_pager, role_pager] =
+        ["users", "roles"].map(|field| Pager::new(frame.query(), field, PAGE_ROWS));
+    let content = html! {
+        div.heading {
+            div {
+                h1 { "Users and roles" }
+                p #scope {
+                    @if visitor.user.name.is_none() {
+                        "Authentication is off, so these permissions do not apply."
+                    } @else if visitor.user.is_root { "Authentication is on." }
+                    @else { "Your own user and its roles." }
+                }
+            }
+        }
+        section.card {
+            header { h2 { "Users" } span.badge { (display::count(users.len() as u64)) } }
+            @if users.is_empty() { (empty("No users.")) } @else {
+                table #users {
+                    thead { tr { th.user { "Name" } th { "Password" } th.wide { "Roles" } } }
+                    tbody { @for each in user_pager.page(&users) { (user(each)) } }
+                }
+            }
+            (user_pager.links(&format!("{}?roles={}&", link::USERS, role_pager.skip), users.len()))
+        }
+        section.card {
+            header { h2 { "Roles" } span.badge { (display::count(roles.len() as u64)) } }
+            @if roles.is_empty() { (empty("No roles.")) } @else {
+                table #roles {
+                    thead { tr { th.user { "Name" } th.wide { "Permissions" } } }
+                    tbody { @for each in role_pager.page(&roles) { (role(each)) } }
+                }
+            }
+            (role_pager.links(&format!("{}?users={}&", link::USERS, user_pager.skip), roles.len()))
+        }
+    };
+    Ok(frame.page("Users and roles", &content))
+}
+
+fn user(user: &User) -> Markup {
+    html! {
+        tr {
+            td.user { b.key { (name(&user.name)) } }
+            td { (if user.options.is_some_and(|it| it.no_password) { "none" } else { "set" }) }
+            td.wide {
+                @for role in user.roles.iter().take(CELL_ITEMS_MAX) {
+                    span.badge.accent[role == "root"] { (name(role)) } " "
+                }
+                (rest(user.roles.len(), "user"))
+            }
+        }
+    }
+}
+
+fn role(role: &Role) -> Markup {
+    html! {
+        tr {
+            td.user { b.key { (name(&role.name)) } }
+            td.wide {
+                @for each in role.key_permission.iter().take(CELL_ITEMS_MAX) { (permission(each)) }
+                (rest(role.key_permission.len(), "role"))
+            }
+        }
+    }
+}
+
+/// Stands in for the items that a cell lacks.
+fn rest(items: usize, command: &str) -> Markup {
+    html! {
+        @if items == 0 { span.muted { "none" } }
+        @if items > CELL_ITEMS_MAX {
+            span.muted {
+                (items - CELL_ITEMS_MAX) " more, which " code { "etcdctl " (command) " get" } " lists"
+            }
+        }
+    }
+}
+
+fn permission(permission: &Permission) -> Markup {
+    let (key, end) = (&permission.key[..], &permission.range_end[..]);
+    let access = match permission.perm_type() {
+        Type::Read => "read",
+        Type::Write => "write",
+        Type::Readwrite => "read, write",
+    };
+    let shown = |key| html! { span.key { (name(key)) } };
+    html! {
+        p.permission {
+            span.badge { (access) } " "
+            @match (key, end) {
+                (_, []) => { span.muted { "the key " } (shown(key)) }
+                ([] | [0], [0]) => span.muted { "all keys" },
+                (_, [0]) => { span.muted { "all keys from " } (shown(key)) }
+                _ if client::end_of_prefix(key) == end => { span.muted { "the prefix " } (shown(key)) }
+                _ => { span.muted { "from " } (shown(key)) span.muted { " to before " } (shown(end)) }
+            }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Objects in both encodings, Secrets, and malformed values.
+
+use super::*;
+
+fn field(number: u64, content: impl AsRef<[u8]>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for mut value in [number << 3 | 2, content.as_ref().len() as u64] {
+        while value >= 0x80 {
+            bytes.push(value as u8 | 0x80);
+            value >>= 7;
+        }
+        bytes.push(value as u8);
+    }
+    [&bytes[..], content.as_ref()].concat()
+}
+
+fn entry(number: u64, key: &str, value: &str) -> Vec<u8> {
+    field(number, [field(1, key), field(2, value)].concat())
+}
+
+fn object(kind: &str, body: &[Vec<u8>]) -> Vec<u8> {
+    [b"k8s\0".to_vec(), entry(1, "v1", kind), field(2, body.concat())].concat()
+}
+
+fn secrets(password: &str) -> [Vec<u8>; 2] {
+    let metadata = field(1, [field(1, "db"), entry(12, "applied", password)].concat());
+    let body = [metadata, entry(2, "password", password), entry(2, "user", "admin")];
+    let json = serde_json::json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": { "name": "db", "annotations": { "applied": password } },
+        "data": { "password": password, "user": "admin" },
+    });
+    [object("Secret", &body), json.to_string().into_bytes()]
+}
+
+#[test]
+fn metadata_has_names_and_other_fields_have_numbers() {
+    let created = field(8, b"\x08\x80\xa4\xa7\xda\x06\x10\x00");
+    let labels = [entry(11, "app", "web"), entry(11, "a\nb", "\x1b")].concat();
+    let metadata = [field(1, "web"), field(2, ""), created, labels].concat();
+    // "pi" is also a valid message.
+    let container = [field(1, "pi"), field(3, "a\nb\n"), field(4, b"\xff\0")].concat();
+    let spec = [field(2, container), b"\x20\x1e".to_vec()].concat();
+    let expected = r#"apiVersion: v1
+kind: Pod
+metadata:
+  name: "web"
+  creationTimestamp: 2027-01-15T08:00:00Z
+  labels:
+    app: "web"
+    a\nb: "\u001b"
+spec:
+  2:
+    1: "pi"
+    3: |
+      a
+      b
+    4: 0xff00 (2 B)
+  4: 30"#;
+    let pod = object("Pod", &[field(1, metadata), field(2, spec)]);
+    assert_eq!(text(&pod, Secrets::Hidden).unwrap(), expected);
+}
+
+#[test]
+fn secret_is_hidden_until_requested_and_its_changes_are_marked() {
+    for (old, new) in secrets("hunter2").iter().zip(secrets("hunter3")) {
+        let (before, after) = texts(old, &new, Secrets::Hidden).unwrap();
+        let both = format!("{before}{after}");
+        assert!(!both.contains("hunter") && !both.contains("admin"), "{both}");
+        assert!(after.contains("\"db\"") && after.contains("(hidden, 5 B)"), "{after}");
+        assert_eq!(both.matches("(hidden, 7 B, changed)").count(), 2, "{both}");
+        assert!(!texts(old, b"plain", Secrets::Hidden).unwrap().0.contains("hunter"));
+        assert_eq!(text(&new, Secrets::Shown).unwrap().matches("hunter3").count(), 2);
+    }
+}
+
+#[test]
+fn malformed_secret_reveals_nothing() {
+    let deep = ["[".repeat(200), "]".repeat(200)].join("\"hunter2\"");
+    let json = |rest: &str| format!(r#"{{"apiVersion":"v1","kind":"Secret",{rest}}}"#).into_bytes();
+    for value in [
+        object("Secret", &[entry(2, "password", "hunter2"), vec![0xff]]),
+        object("Secret", &[field(2, "hunter2"), field(9, "hunter2")]),
+        json(r#""data":"hunter2","other":["hunter2"]"#),
+        json(&format!(r#""data":{deep}"#)),
+    ] {
+        let text = text(&value, Secrets::Hidden).unwrap();
+        assert!(text.contains("(hidden, ") && !text.contains("hunter"), "{text}");
+    }
+}
+
+#[test]
+fn text_of_a_deep_or_large_object_is_bounded() {
+    let deep = (0..2000).fold(vec![8, 1], |inner, _| field(1, inner));
+    assert!(text(&object("A", &[field(2, deep)]), Secrets::Hidden).unwrap().len() < 2000);
+    let text = text(&object("A", &[[0x10, 1].repeat(700_000)]), Secrets::Hidden).unwrap();
+    assert!(text.len() < 300_000 && text.ends_with("(the rest is not shown)"));
+}
+
+#[test]
+fn only_objects_are_recognized() {
+    let custom = br#"{"spec":{"kind":"no"},"apiVersion":"a.io/v2","kind":"Widget"}"#;
+    let object = Object::parse(custom).unwrap();
+    assert_eq!((&*object.api_version, &*object.kind), ("a.io/v2", "Widget"));
+    assert_eq!(encryption_provider(b"k8s:enc:aescbc:v1:key1:\x80"), Some(&b"aescbc"[..]));
+    let nested = [&b"{\"a\":"[..], &[b'['; 100_000]].concat();
+    let groups = [&b"k8s\0\x0a\xa0\x8d\x06"[..], &[0x1b; 100_000]].concat();
+    let cut = b"k8s\0\x0a\x09\x0a\x02v1";
+    for value in [&b""[..], b"k8s\0", cut, b"k8s:enc:", br#"{"kind":"A"}"#, &nested, &groups] {
+        assert!(Object::parse(value).is_none() && encryption_provider(value).is_none());
+    }
+}

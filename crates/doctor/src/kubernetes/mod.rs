@@ -1,0 +1,142 @@
+//! Explains the values in which Kubernetes stores its objects, for the console and for
+//! `etcdctl history`.
+//!
+//! Invariants: unless [`Secrets::Shown`] is given, no text has a Secret's data or the values of its
+//! annotations, in which `kubectl apply` repeats the data, nor anything derived from them but their
+//! lengths and whether they changed; the length of a text and the depth of recursion are bounded.
+
+mod json;
+mod schema;
+mod tree;
+mod wire;
+
+use std::collections::BTreeMap;
+
+use wire::Value;
+
+const PROVIDER_BYTES_MAX: usize = 32;
+
+/// Whether a text has the data of a Secret.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Secrets {
+    /// Each value is replaced by its length.
+    Hidden,
+    /// A Secret is shown like any other object.
+    Shown,
+}
+
+/// How an object is stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Encoding {
+    /// A `runtime.Unknown` after the prefix `k8s\0`: the built-in kinds.
+    Protobuf,
+    /// Custom resources, and all kinds with `--storage-media-type=application/json`.
+    Json,
+}
+
+/// A stored object. Its strings are untrusted.
+#[derive(Debug)]
+pub struct Object<'a> {
+    /// The group and version, such as `apps/v1`.
+    pub api_version: String,
+    /// Never empty.
+    pub kind: String,
+    /// The encoding of the value.
+    pub encoding: Encoding,
+    /// The object's own message, or the whole JSON.
+    body: &'a [u8],
+}
+
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TypeMeta {
+    api_version: String,
+    kind: String,
+}
+
+/// The provider, such as `aescbc`, if Kubernetes encrypted the value at rest.
+#[must_use]
+pub fn encryption_provider(value: &[u8]) -> Option<&[u8]> {
+    let rest = value.strip_prefix(b"k8s:enc:")?;
+    Some(&rest[..rest.iter().take(PROVIDER_BYTES_MAX).position(|byte| *byte == b':')?])
+}
+
+/// A value as text that is not escaped yet: an object's fields, or any other value that is text.
+#[must_use]
+pub fn text(value: &[u8], secrets: Secrets) -> Option<String> {
+    render(value, secrets, &mut Mask::default())
+}
+
+/// The [`text`] of two values, for a diff. A hidden value that differs is marked in the second.
+#[must_use]
+pub fn texts(old: &[u8], new: &[u8], secrets: Secrets) -> Option<(String, String)> {
+    let mut mask = Mask::default();
+    let old = render(old, secrets, &mut mask)?;
+    Some((old, render(new, secrets, &mut Mask { before: mask.seen, seen: BTreeMap::new() })?))
+}
+
+fn render(value: &[u8], secrets: Secrets, mask: &mut Mask) -> Option<String> {
+    let Some(object) = Object::parse(value) else {
+        return display::as_text(value).map(str::to_owned);
+    };
+    let mask = (object.is_secret() && secrets == Secrets::Hidden).then_some(mask);
+    Some(match object.encoding {
+        Encoding::Protobuf => tree::render(&object, mask),
+        Encoding::Json => json::render(object.body, mask),
+    })
+}
+
+impl<'a> Object<'a> {
+    /// `None` if the value is not an object, or is encrypted.
+    #[must_use]
+    pub fn parse(value: &'a [u8]) -> Option<Self> {
+        let object = if let Some(unknown) = value.strip_prefix(b"k8s\0") {
+            let meta = wire::bytes_of(unknown, 1)?;
+            let text = |number| Some(str::from_utf8(wire::bytes_of(meta, number)?).ok()?.into());
+            let body = wire::bytes_of(unknown, 2).unwrap_or_default();
+            Self { api_version: text(1)?, kind: text(2)?, encoding: Encoding::Protobuf, body }
+        } else if value.starts_with(b"{") {
+            let TypeMeta { api_version, kind } = serde_json::from_slice(value).ok()?;
+            Self { api_version, kind, encoding: Encoding::Json, body: value }
+        } else {
+            return None;
+        };
+        (!object.kind.is_empty()).then_some(object)
+    }
+
+    /// Whether [`Secrets`] makes a difference.
+    #[must_use]
+    pub fn is_secret(&self) -> bool {
+        self.kind == "Secret"
+    }
+}
+
+/// Replaces a Secret's values, and remembers them by section and name.
+#[derive(Default)]
+struct Mask {
+    before: BTreeMap<(String, Vec<u8>), Vec<u8>>,
+    seen: BTreeMap<(String, Vec<u8>), Vec<u8>>,
+}
+
+impl Mask {
+    fn hide(&mut self, section: &str, name: &[u8], value: &[u8]) -> String {
+        let place = (section.to_owned(), name.to_owned());
+        let has_changed = self.before.get(&place).is_some_and(|before| before != value);
+        self.seen.insert(place, value.to_owned());
+        let changed = if has_changed { ", changed" } else { "" };
+        format!("(hidden, {}{changed})", display::size(value.len() as u64))
+    }
+
+    fn hide_field(&mut self, label: &str, value: Value<'_>) -> String {
+        match value {
+            Value::Bytes(bytes) => self.hide(label, b"", bytes),
+            Value::Varint(number) | Value::Fixed(number) => {
+                self.hide(label, b"", &number.to_le_bytes())
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "kubernetes_test.rs"]
+mod tests;
