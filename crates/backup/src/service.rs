@@ -32,7 +32,7 @@ enum Event {
     /// The member is ready, or is stopping. A full queue wakes the thread as well.
     Wake,
     Requested(Reply),
-    Finished(Done),
+    Finished(Box<Done>),
 }
 
 struct Shared {
@@ -76,7 +76,7 @@ impl Service {
             // Linux applies this to the calling thread only.
             let _ = rustix::process::nice(JOB_NICENESS);
             for job in queue {
-                let _ = finished.send(Event::Finished(job.run(&mut context)));
+                let _ = finished.send(Event::Finished(Box::new(job.run(&mut context))));
             }
         })?;
         shared.spawn("backup", false, alive, move |context, shared| {
@@ -165,7 +165,9 @@ impl Shared {
                 match event {
                     Event::Requested(reply) => uploader.request_full(reply),
                     // A job that the stop interrupted has not failed.
-                    Event::Finished(done) if self.deadline.get().is_none() => uploader.finish(done),
+                    Event::Finished(done) if self.deadline.get().is_none() => {
+                        uploader.finish(*done)
+                    }
                     Event::Finished(_) | Event::Wake => {}
                 }
             }

@@ -6,9 +6,10 @@ use backend::Committed;
 use sha2::{Digest as _, Sha256};
 use wal::EntryId;
 
+use super::schedule::{Cause, Checked};
 use super::{Context, Source};
 use crate::layout::{self, Head, Object, Timeline};
-use crate::{Catalog, StateHash};
+use crate::{Catalog, StateHash, Target};
 
 /// The size of one read from the database file.
 const BLOCK_BYTES: usize = 512 << 10;
@@ -22,6 +23,8 @@ pub enum Kind {
     Expire,
     /// Hashes the state, so that `snapshot verify` checks the logs too.
     Hash,
+    /// Lists the timeline, and plans a restore of its newest point.
+    Check,
 }
 
 /// Work that the uploader has handed out. It hands out no more until it has the result.
@@ -29,6 +32,8 @@ pub struct Job {
     pub(super) kind: Kind,
     pub(super) timeline: Timeline,
     pub(super) head: Head,
+    /// Set for a full snapshot that no client requested.
+    pub(super) cause: Option<Cause>,
 }
 
 /// The result of a [`Job`].
@@ -37,14 +42,17 @@ pub struct Done {
     pub(super) timeline: Timeline,
     pub(super) full: Option<Object>,
     pub(super) hash: Option<StateHash>,
+    pub(super) cause: Option<Cause>,
+    pub(super) checked: Option<Checked>,
     pub(super) error: Option<String>,
 }
 
 impl Job {
     /// Blocks until the job has finished or failed.
     pub fn run(self, context: &mut Context) -> Done {
-        let Self { kind, timeline, .. } = self;
-        let mut done = Done { kind, timeline, full: None, hash: None, error: None };
+        let Self { kind, timeline, cause, .. } = self;
+        let mut done =
+            Done { kind, timeline, full: None, hash: None, cause, checked: None, error: None };
         let hash = |context: &Context, done: &mut Done| {
             done.hash = Some(StateHash::of(&context.source.node.view()).map_err(io::Error::other)?);
             Ok(())
@@ -59,11 +67,15 @@ impl Job {
             ),
             Kind::Expire => ("remove expired objects", self.expire(context)),
             Kind::Hash => ("hash the state", hash(context, &mut done)),
+            Kind::Check => ("check the backup", self.check(context, &mut done)),
         };
         Done { error: result.err().map(|error| format!("{action}: {error}")), ..done }
     }
 
     fn upload_full(&self, context: &mut Context) -> io::Result<Object> {
+        if let Some(Cause::Extra(reason)) = self.cause {
+            tracing::info!(reason, "uploading a full backup before its interval is over");
+        }
         let state = context.committed()?;
         let (start, time_ms) = (context.source.clock.now(), context.source.time_ms());
         let last = EntryId { index: state.position().index, term: state.position().term };
@@ -90,6 +102,21 @@ impl Job {
         tracing::info!(object = path, revision = full.revision, "db-size-bytes" = bytes, %took,
             "uploaded a full backup");
         Ok(full)
+    }
+
+    fn check(&self, context: &Context, done: &mut Done) -> io::Result<()> {
+        let catalog = Catalog::load(&*context.store, self.timeline)?;
+        // A listing during uploads may hold a log without its predecessor, so a plan for the job's
+        // own head suffices. Another member's retention may have removed that older point.
+        let target = Target::Index(self.head.link.index);
+        let is_broken = catalog.plan(target).is_none() && catalog.plan(Target::Newest).is_none();
+        let objects = catalog.objects().count() as u32;
+        done.checked = Some(Checked { objects, broken: self.head.full.filter(|_| is_broken) });
+        if !is_broken {
+            return Ok(());
+        }
+        let object = catalog.missing(target).unwrap_or_else(|| "an object".to_owned());
+        Err(io::Error::other(format!("the newest point is not restorable: {object} is missing")))
     }
 
     fn expire(&self, context: &Context) -> io::Result<()> {

@@ -3,7 +3,7 @@
 //! * [`Source`] is the member as the uploader sees it, and samples when entries were applied.
 //! * [`Uploader`] runs a round per log interval: it finds the timeline, uploads the committed
 //!   entries from the WAL files, and writes the head. It stands by while another member does that.
-//! * A [`Job`] is the work that may take minutes: a full snapshot, a hash, or retention.
+//! * A [`Job`] is the work that may take minutes: a full snapshot, a hash, a check, or retention.
 //!
 //! Nothing here has a thread, a timer or a socket, so the simulator runs the same code.
 //!
@@ -13,6 +13,7 @@
 mod job;
 mod log;
 mod marks;
+mod schedule;
 mod source;
 mod status;
 mod timeline;

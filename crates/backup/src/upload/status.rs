@@ -23,6 +23,8 @@ pub struct Status {
     /// member's start while there is none.
     time_ms: u64,
     full_time_ms: u64,
+    /// Whether the newest full snapshot is not encrypted.
+    has_plain_full: bool,
     /// Why the member's last attempt at any part of the backup failed.
     pub error: Option<String>,
     /// How many of the member's attempts have failed.
@@ -38,7 +40,7 @@ impl Status {
         (self.timeline, self.uploader) = (Some(timeline), head.member);
         // Logs restore nothing without a full snapshot.
         if let Some(full) = head.full {
-            self.revision = head.revision;
+            (self.revision, self.has_plain_full) = (head.revision, !full.encrypted);
             (self.time_ms, self.full_time_ms) = (head.time_ms, full.time_ms);
         }
     }
@@ -53,7 +55,7 @@ impl Status {
         backup.stale = Duration::from_millis(backup.age_ms) > age_max
             || Duration::from_millis(backup.full_age_ms) > settings.full_interval * 2 + age_max;
         backup.error = self.error.clone().unwrap_or_default();
-        backup.encrypted = settings.recipients.encrypts();
+        backup.encrypted = settings.recipients.encrypts() && !self.has_plain_full;
         backup
     }
 }

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::io;
 
 use super::Context;
+use super::marks::Sample;
 use crate::layout::{Head, Link, Timeline};
 use crate::store::Failure;
 
@@ -35,6 +36,37 @@ pub struct Finder {
     generation: u32,
     /// The timelines that the member must not continue; `None` until the first listing.
     excluded: Option<Vec<Timeline>>,
+    /// The root whose head the store refused. A retry continues from it, so that a read-only store
+    /// does not cost a raft entry per round.
+    refused: Option<Root>,
+}
+
+/// The start of a sequence of logs.
+#[derive(Clone, Copy)]
+struct Root {
+    /// A request of this member that no other history has.
+    unique: Link,
+    /// The last request from `unique` through `sample`.
+    link: Link,
+    sample: Sample,
+}
+
+impl Root {
+    /// Commits a request. Needs a quorum.
+    fn propose(context: &mut Context) -> io::Result<Self> {
+        let index = context.propose_unique_request()?;
+        let sample = context.durable_sample()?;
+        let unique = context.link_at(index, sample.entry())?;
+        let unique = unique.ok_or_else(|| io::Error::other("the WAL lacks the newest entries"))?;
+        Ok(Self { unique, link: context.last_request(unique, sample.entry())?, sample })
+    }
+
+    /// Moves to the cluster's newest request. `None` without a quorum, or if the WAL lacks entries.
+    fn advance(self, context: &mut Context) -> Option<Self> {
+        let sample = context.linearize().then(|| context.durable_sample())?.ok()?;
+        context.link_at(self.link.index, sample.entry()).ok()??;
+        Some(Self { link: context.last_request(self.link, sample.entry()).ok()?, sample, ..self })
+    }
 }
 
 impl Finder {
@@ -111,11 +143,9 @@ impl Finder {
         timeline: Option<Timeline>,
         after_ms: u64,
     ) -> io::Result<()> {
-        let index = context.propose_unique_request()?;
-        let sample = context.durable_sample()?;
-        let unique = context.link_at(index, sample.entry())?;
-        let unique = unique.ok_or_else(|| io::Error::other("the WAL lacks the newest entries"))?;
-        let link = context.last_request(unique, sample.entry())?;
+        let advanced = self.refused.take().and_then(|root| root.advance(context));
+        let root = advanced.map_or_else(|| Root::propose(context), Ok)?;
+        let Root { unique, link, sample } = root;
         let (cluster, member) = context.source.node.ids();
         let head = Head {
             cluster: cluster.get(),
@@ -132,7 +162,7 @@ impl Finder {
         let generation = self.generation.saturating_add(1);
         let new = Timeline { generation, id: head.time_ms << 16 | unique.digest & 0xffff };
         let timeline = timeline.unwrap_or(new);
-        head.write(&*context.store, timeline)?;
+        head.write(&*context.store, timeline).inspect_err(|_| self.refused = Some(root))?;
         self.adopt(timeline, link);
         self.rounds_until_search = 0;
         Ok(())

@@ -12,14 +12,14 @@ use env::Monotonic;
 use tokio::sync::oneshot;
 
 use super::job::Kind;
+use super::schedule::Schedule;
 use super::timeline::{Finder, Found};
 use super::{Context, Done, Job, log};
 use crate::StateHash;
 use crate::layout::{Head, Object, Timeline};
 
-/// The longest wait after a failed round, and after a failed job.
+/// The longest wait after a failed round.
 const ROUND_RETRY_MAX: Duration = Duration::from_secs(5);
-const JOB_RETRY_MAX: Duration = Duration::from_mins(10);
 /// How many log intervals another member has to upload entries that this member's WAL lacks.
 const GAP_INTERVALS: u32 = 3;
 /// The same for a timeline that may be another history's. Longer, so that a member that knows the
@@ -63,9 +63,7 @@ pub struct Uploader {
     hash: Option<(Timeline, StateHash)>,
     is_expiry_due: bool,
     hash_at: Monotonic,
-    /// The earliest time of the next full snapshot, and the wait that led to it.
-    retry_at: Monotonic,
-    backoff: Duration,
+    schedule: Schedule,
     /// The callers whose full snapshot has yet to start, and those whose has started.
     requested: Vec<Reply>,
     started: Vec<Reply>,
@@ -85,8 +83,7 @@ impl Uploader {
             hash: None,
             is_expiry_due: false,
             hash_at: Monotonic(0),
-            retry_at: Monotonic(0),
-            backoff: Duration::ZERO,
+            schedule: Schedule::default(),
             requested: Vec::new(),
             started: Vec::new(),
         }
@@ -100,20 +97,25 @@ impl Uploader {
 
     /// Takes the result of the job that a round returned.
     pub fn finish(&mut self, done: Done) {
-        let Done { kind, timeline, full, hash, error } = done;
+        let Done { kind, timeline, full, hash, cause, checked, error } = done;
         self.is_job_running = false;
         self.full = full.map(|full| (timeline, full)).or(self.full);
         self.hash = hash.map(|hash| (timeline, hash)).or(self.hash);
-        let size = self.context.source.node.maintenance().sizes().referenced();
-        let hash_interval = Duration::from_secs(size / HASHED_BYTES_PER_SECOND);
-        self.hash_at = self.now() + hash_interval.max(self.interval());
-        if kind == Kind::Full {
-            let doubled = (self.backoff * 2).max(self.interval()).min(JOB_RETRY_MAX);
-            self.backoff = if full.is_some() { Duration::ZERO } else { doubled };
-            self.retry_at = self.now() + self.backoff;
-            if let (None, Some(error)) = (full, &error) {
-                respond(&mut self.started, &Err(error.clone()));
+        let (now, settings) = (self.now(), &self.context.source.settings);
+        match (kind, full) {
+            (Kind::Full, Some(_)) => self.schedule.full_uploaded(settings, cause, now),
+            (Kind::Full, None) => {
+                self.schedule.full_failed(settings, now);
+                respond(&mut self.started, &Err(error.clone().unwrap_or_default()));
             }
+            (Kind::Check, _) => self.schedule.checked(settings, checked, now),
+            (Kind::Expire | Kind::Hash, _) => {}
+        }
+        // Checks may be more frequent than hashes, and must not put them off.
+        if kind != Kind::Check {
+            let size = self.context.source.node.maintenance().sizes().referenced();
+            let hash_interval = Duration::from_secs(size / HASHED_BYTES_PER_SECOND);
+            self.hash_at = now + hash_interval.max(self.interval());
         }
         self.report(Some(kind), error);
     }
@@ -244,6 +246,9 @@ impl Uploader {
         }
         // Before a caller of `backup now` reads the status.
         self.report(None, None);
+        if self.schedule.take_repair(&next) {
+            self.report(Some(Kind::Check), None);
+        }
         self.settle_results(&next);
         Ok(Next { wait: interval, job: self.next_job(timeline, next) })
     }
@@ -274,23 +279,24 @@ impl Uploader {
 
     fn next_job(&mut self, timeline: Timeline, head: Head) -> Option<Job> {
         let source = &self.context.source;
-        let age =
-            |full: Object| Duration::from_millis(source.time_ms().saturating_sub(full.time_ms));
-        let is_full_due = head.full.is_none_or(|full| age(full) >= source.settings.full_interval);
+        let due = self.schedule.full_due(&source.settings, &head, self.now(), source.time_ms());
+        let cause = due.filter(|_| self.requested.is_empty());
         let is_hashed = head.hash.is_some_and(|hash| hash.index >= head.link.index);
         let kind = if self.is_job_running {
             return None;
         } else if self.requested.is_empty() && std::mem::take(&mut self.is_expiry_due) {
             Kind::Expire
-        } else if !self.requested.is_empty() || is_full_due && self.now() >= self.retry_at {
+        } else if !self.requested.is_empty() || cause.is_some() {
             self.started.append(&mut self.requested);
             Kind::Full
+        } else if head.full.is_some() && self.schedule.is_check_due(self.now()) {
+            Kind::Check
         } else if head.full.is_some() && !is_hashed && self.now() >= self.hash_at {
             Kind::Hash
         } else {
             return None;
         };
-        Some(Job { kind, timeline, head })
+        Some(Job { kind, timeline, head, cause })
     }
 
     /// The time left until `head` has been unchanged for `wait(its age when it was first read)`.

@@ -2,6 +2,7 @@
 //!
 //! Each put creates one revision, so a backup is checked by counting the puts in its logs.
 
+mod recovery;
 mod store;
 mod world;
 

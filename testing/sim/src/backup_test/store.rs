@@ -15,6 +15,12 @@ pub struct Bucket {
     pub failure_percent: Cell<u64>,
     /// How many delays pass before the store takes the first byte of a full snapshot.
     pub full_delays: Cell<u32>,
+    /// Refuses every upload.
+    pub is_read_only: Cell<bool>,
+    /// Acknowledges full snapshots without keeping them.
+    pub loses_fulls: Cell<bool>,
+    /// How many uploads of full snapshots have started.
+    pub full_uploads: Cell<u32>,
 }
 
 /// One thread's client. `delay` lets time pass, and returns a random number below 100.
@@ -42,7 +48,11 @@ impl Client {
 
 impl Store for Client {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
+        if self.bucket.is_read_only.get() {
+            return Err(Failure::error("read-only"));
+        }
         if path.contains("/full/") {
+            self.bucket.full_uploads.update(|count| count + 1);
             (0..self.bucket.full_delays.get()).try_for_each(|_| self.travel())?;
         }
         Ok(Box::new(Writer(self, path.to_owned(), Vec::new())))
@@ -87,6 +97,9 @@ impl Write for Writer<'_> {
 impl Upload for Writer<'_> {
     fn finish(self: Box<Self>) -> io::Result<()> {
         let Self(client, path, content) = *self;
+        if client.bucket.loses_fulls.get() && path.contains("/full/") {
+            return client.travel();
+        }
         client.request(|objects| drop(objects.insert(path, content)))
     }
 }

@@ -65,6 +65,9 @@ pub struct World {
     pub writes: Arc<Mutex<Writes>>,
     /// The most that a request or a response to the store takes.
     pub latency: Cell<Duration>,
+    /// `--backup-full-interval` and `--backup-recipient` of the members that start from now on.
+    pub full_interval: Cell<Duration>,
+    pub recipient: Cell<&'static str>,
     /// How many calls of [`run`](Self::run) are in progress.
     depth: Cell<u32>,
     retention: Duration,
@@ -89,6 +92,8 @@ impl World {
             bucket: Rc::clone(bucket),
             writes,
             latency: Duration::from_millis(20).into(),
+            full_interval: FULL_INTERVAL.into(),
+            recipient: "".into(),
             depth: Cell::new(0),
             retention,
             processes: RefCell::new(vec![None; members]),
@@ -103,10 +108,10 @@ impl World {
         let sim = self.sim.borrow();
         let (machine, node) = (&sim.machines[number], sim.node(number).unwrap());
         let settings = Settings {
-            full_interval: FULL_INTERVAL,
+            full_interval: self.full_interval.get(),
             log_interval: LOG_INTERVAL,
             retention: self.retention,
-            recipients: Recipients::default(),
+            recipients: Recipients::parse(self.recipient.get()).unwrap(),
             starts_timeline: machine.options.force_new_cluster,
         };
         let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));

@@ -1,0 +1,136 @@
+//! When a full snapshot is due, and when to check that the store still restores the newest point.
+//!
+//! The head does not show that an object was removed, for example by a lifecycle rule, so the
+//! uploader lists its timeline now and then. A loss or a change of encryption makes an extra full
+//! snapshot due. Extra snapshots back off, since a store that keeps losing objects, or two uploaders
+//! with different flags, would cause them without limit.
+
+use std::time::Duration;
+
+use env::Monotonic;
+
+use super::Settings;
+use crate::layout::{Head, Object};
+
+/// The longest wait after a failed job.
+const RETRY_MAX: Duration = Duration::from_mins(10);
+/// The time between checks, in log intervals and at most.
+const CHECK_INTERVALS: u32 = 60;
+const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(5);
+/// A large timeline is checked less often: on average, 1,000 names are listed in 5 seconds.
+const CHECK_WAIT_PER_OBJECT: Duration = Duration::from_millis(5);
+
+/// The result of a check that could list the timeline.
+#[derive(Clone, Copy)]
+pub struct Checked {
+    /// How many objects the timeline has.
+    pub objects: u32,
+    /// The head's full snapshot, if the newest point is not restorable.
+    pub broken: Option<Object>,
+}
+
+/// Why a full snapshot is due.
+#[derive(Clone, Copy)]
+pub enum Cause {
+    /// The head has none, or it is a full interval old.
+    Regular,
+    /// The head's snapshot is recent, but does not serve for this reason.
+    Extra(&'static str),
+}
+
+/// A wait that doubles.
+#[derive(Default)]
+struct Backoff {
+    wait: Duration,
+    until: Option<Monotonic>,
+}
+
+impl Backoff {
+    fn extend(&mut self, now: Monotonic, min: Duration, max: Duration) {
+        self.wait = (self.wait * 2).max(min).min(max);
+        self.until = Some(now + self.wait);
+    }
+
+    fn is_over(&self, now: Monotonic) -> bool {
+        self.until.is_none_or(|until| now >= until)
+    }
+}
+
+/// The times of one member's full snapshots and checks. The first check is due at once.
+#[derive(Default)]
+pub struct Schedule {
+    full_retry: Backoff,
+    extra: Backoff,
+    check_retry: Backoff,
+    check_at: Option<Monotonic>,
+    broken: Option<Object>,
+}
+
+impl Schedule {
+    /// Why a full snapshot is due, if one is. `now_ms` counts from 1970.
+    pub fn full_due(
+        &self,
+        settings: &Settings,
+        head: &Head,
+        now: Monotonic,
+        now_ms: u64,
+    ) -> Option<Cause> {
+        let age = |full: &Object| Duration::from_millis(now_ms.saturating_sub(full.time_ms));
+        if !self.full_retry.is_over(now) {
+            return None;
+        }
+        let Some(full) = head.full.filter(|full| age(full) < settings.full_interval) else {
+            return Some(Cause::Regular);
+        };
+        let reason = if self.broken == Some(full) {
+            "the newest point is not restorable"
+        } else if full.encrypted != settings.recipients.encrypts() {
+            "the encryption of the last one differs from --backup-recipient"
+        } else {
+            return None;
+        };
+        self.extra.is_over(now).then_some(Cause::Extra(reason))
+    }
+
+    /// Records an uploaded full snapshot. A requested one has no cause.
+    pub fn full_uploaded(&mut self, settings: &Settings, cause: Option<Cause>, now: Monotonic) {
+        self.full_retry = Backoff::default();
+        match cause {
+            Some(Cause::Regular) => self.extra = Backoff::default(),
+            Some(Cause::Extra(_)) => {
+                self.extra.extend(now, check_interval(settings), settings.full_interval);
+            }
+            None => {}
+        }
+    }
+
+    pub fn full_failed(&mut self, settings: &Settings, now: Monotonic) {
+        self.full_retry.extend(now, settings.log_interval, RETRY_MAX);
+    }
+
+    pub fn is_check_due(&self, now: Monotonic) -> bool {
+        self.check_retry.is_over(now) && self.check_at.is_none_or(|at| now >= at)
+    }
+
+    /// Records a check; `None` if the store failed.
+    pub fn checked(&mut self, settings: &Settings, checked: Option<Checked>, now: Monotonic) {
+        let Some(Checked { objects, broken }) = checked else {
+            return self.check_retry.extend(now, settings.log_interval, RETRY_MAX);
+        };
+        let wait = check_interval(settings).max(CHECK_WAIT_PER_OBJECT * objects);
+        (self.check_retry, self.check_at) = (Backoff::default(), Some(now + wait));
+        self.broken = broken;
+    }
+
+    /// True once, when `head` has another full snapshot than the one that failed the last check. A
+    /// check is then due.
+    pub fn take_repair(&mut self, head: &Head) -> bool {
+        let is_repaired = self.broken.take_if(|broken| head.full != Some(*broken)).is_some();
+        self.check_at = self.check_at.filter(|_| !is_repaired);
+        is_repaired
+    }
+}
+
+fn check_interval(settings: &Settings) -> Duration {
+    settings.log_interval.saturating_mul(CHECK_INTERVALS).min(CHECK_INTERVAL_MAX)
+}
