@@ -18,6 +18,10 @@ static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 
 /// Runs the server until it exits.
 pub fn run(config: Config, environment: Environment, signals: StopSignals) -> ExitCode {
+    if let Err(reason) = server::check_backup_flags(&config) {
+        reason.log();
+        return ExitCode::FAILURE;
+    }
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         HAS_PANICKED.store(true, Ordering::SeqCst);

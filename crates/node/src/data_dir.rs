@@ -9,6 +9,8 @@ use env::{Disk, OpenMode};
 const MEMBER: &str = "member";
 /// The subdirectory of a v2 proxy.
 const PROXY: &str = "proxy";
+/// The subdirectory in which `etcdutl` builds a member.
+const RESTORING: &str = "member.restoring";
 
 /// The locations of a member's files.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -85,12 +87,19 @@ pub enum Error {
     /// The directory has both a member's and a proxy's data.
     #[error("invalid datadir; both member and proxy directories exist")]
     Both,
+    /// The directory has only an unfinished restore, so a start would bootstrap an empty cluster.
+    #[error(
+        "{} is an unfinished restore, and there is no member data; wait for etcdutl if it is still \
+         running, or else remove that directory and restore again",
+        .0.display()
+    )]
+    Restoring(PathBuf),
 }
 
 /// Detects what a data directory holds. A missing directory counts as empty.
 ///
 /// # Errors
-/// If it cannot be listed, or holds both kinds of data.
+/// If it cannot be listed, holds both kinds of data, or holds only an unfinished restore.
 pub fn identify(disk: &dyn Disk, data: &Path) -> Result<Kind, Error> {
     let entries = match disk.list(data) {
         Ok(entries) => entries,
@@ -111,6 +120,7 @@ pub fn identify(disk: &dyn Disk, data: &Path) -> Result<Kind, Error> {
         (true, true) => Err(Error::Both),
         (true, false) => Ok(Kind::Member),
         (false, true) => Ok(Kind::Proxy),
+        (false, false) if has(RESTORING) => Err(Error::Restoring(data.join(RESTORING))),
         (false, false) => Ok(Kind::Empty),
     }
 }

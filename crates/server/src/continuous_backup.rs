@@ -1,5 +1,6 @@
 //! Connects the `--backup-*` flags to the `backup` crate.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use backup::Service;
@@ -20,7 +21,7 @@ impl BackupFlags {
     /// `None` without `--backup-url`. Does not contact the store.
     ///
     /// # Errors
-    /// If the URL or a recipient is malformed.
+    /// If the URL or a recipient is malformed, or the URL is inside the member's directories.
     pub fn parse(config: &Config) -> Result<Option<Self>, Error> {
         let invalid = |flag, reason| Error::Start(format!("invalid --{flag}: {reason}"));
         let recipients = Recipients::parse(&config.backup_recipient)
@@ -30,6 +31,17 @@ impl BackupFlags {
         }
         let location =
             Location::parse(&config.backup_url).map_err(|reason| invalid("backup-url", reason))?;
+        if let Location::Directory(path) = &location {
+            for (name, own) in [("data", &config.data_dir), ("WAL", &config.wal_path())] {
+                if resolve(path).starts_with(resolve(own)) {
+                    let own = own.display();
+                    let reason = format!(
+                        "it is inside the {name} directory {own}, and would be lost with the member"
+                    );
+                    return Err(invalid("backup-url", reason));
+                }
+            }
+        }
         let settings = Settings {
             full_interval: config.backup_full_interval,
             log_interval: config.backup_log_interval,
@@ -39,6 +51,22 @@ impl BackupFlags {
         };
         Ok(Some(Self(location, settings)))
     }
+}
+
+/// Checks `--backup-url` and `--backup-recipient`, which `config` keeps as text. A start checks them
+/// too; this lets a program report them like other invalid flags.
+///
+/// # Errors
+/// What is wrong with one of them.
+pub fn check_backup_flags(config: &Config) -> Result<(), config::Error> {
+    BackupFlags::parse(config).map(drop).map_err(|error| config::Error::Invalid(error.to_string()))
+}
+
+/// The absolute path, without symbolic links as far as it exists.
+fn resolve(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let through = |part: &Path| Some(part.canonicalize().ok()?.join(path.strip_prefix(part).ok()?));
+    path.ancestors().find_map(through).unwrap_or_else(|| path.clone())
 }
 
 /// Starts the member's backup, if it has one.

@@ -39,6 +39,7 @@ mod startup_log;
 mod supervisor;
 mod transport_security;
 
+pub use continuous_backup::check_backup_flags;
 pub use discovery::ServiceError as DiscoveryError;
 pub use environment::Environment;
 pub use error::Error;

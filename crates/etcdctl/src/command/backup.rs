@@ -12,8 +12,6 @@ use crate::context::{Context, Dialer};
 use crate::print::json::{self, Object};
 use crate::print::{Hex, Output, Reply};
 
-const NO_BACKUP: &str = "no endpoint that responded runs with --backup-url";
-
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
     Spec {
@@ -54,30 +52,44 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         requests.push(status_of(context, context.dialer(vec![endpoint.clone()])?, endpoint));
     }
     let results = join_all(requests).await;
-    let (mut statuses, count) = (Vec::new(), endpoints.len());
+    let (mut statuses, mut errors) = (Vec::new(), Vec::new());
     for (endpoint, result) in endpoints.into_iter().zip(results) {
         match result {
             Ok(backup) => statuses.push(Status { endpoint, backup }),
             Err(error) => {
-                errln!("Failed to get the backup status of endpoint {endpoint} ({error})")
+                errln!("Failed to get the backup status of endpoint {endpoint} ({error})");
+                errors.push(format!("{endpoint}: {error}"));
             }
         }
     }
     let first = statuses.iter().find(|status| status.backup.is_some());
     let first = first.map(|status| status.endpoint.clone());
+    let first = first.ok_or_else(|| no_backup(context, &errors));
     if which == "now" {
-        return now(context, first.ok_or_else(|| Failure::new(ERROR, NO_BACKUP))?, is_json).await;
+        return now(context, first?, is_json).await;
     }
     let mut backups = statuses.iter().filter_map(|status| status.backup.as_ref());
-    let problem = if first.is_none() {
-        Some(NO_BACKUP)
-    } else if backups.any(|backup| backup.stale || !backup.error.is_empty()) {
+    let problem = if backups.any(|backup| backup.stale || !backup.error.is_empty()) {
         Some("the backup is stale or failing")
     } else {
-        (statuses.len() < count).then_some("not all endpoints responded")
+        (!errors.is_empty()).then_some("not all endpoints responded")
     };
     context.print(&Statuses(statuses))?;
+    first?;
     problem.map_or(Ok(()), |problem| Err(Failure::new(ERROR, problem)))
+}
+
+/// Why no endpoint reported a backup. An endpoint with an error may have one.
+fn no_backup(context: &Context, errors: &[String]) -> Failure {
+    let message = match errors.first() {
+        Some(error) => &format!("cannot get the backup status of {error}"),
+        None if context.arguments.get(CLUSTER) => "no member runs with --backup-url",
+        None => {
+            "no endpoint runs with --backup-url; if another member does, such as the oxetcd \
+             learner of a Go cluster, add --cluster or use that member's endpoint"
+        }
+    };
+    Failure::new(ERROR, message)
 }
 
 /// `None` for a member without `--backup-url`, which includes Go members.

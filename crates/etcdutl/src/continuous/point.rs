@@ -109,13 +109,12 @@ pub fn why_unrestorable(source: &Source, catalog: &Catalog, target: Target) -> S
     if catalog.ranges().is_empty() {
         return format!("timeline {timeline} of {} has no full snapshot", source.location);
     }
-    match catalog.break_before(target).filter(|_| catalog.spans(target)) {
-        Some(link) => format!(
-            "{name} is in a gap of the backup: {} is missing, or was never uploaded",
-            source.url(&catalog.log_pattern(link))
-        ),
-        None => format!("{name} is outside the restorable ranges of {}", source.location),
+    if !catalog.spans(target) {
+        return format!("{name} is outside the restorable ranges of {}", source.location);
     }
+    let log = catalog.break_before(target).map(|link| source.url(&catalog.log_pattern(link)));
+    let object = log.unwrap_or_else(|| format!("an object of {}", source.url(&timeline.folder())));
+    format!("{name} is in a gap of the backup: {object} is missing, or was never uploaded")
 }
 
 /// Adds the nearest restorable point to a problem. A point counts only if its first and last

@@ -13,7 +13,7 @@ use super::source::{IDENTITY_FILE, Meter, Source, TIMELINE, Unusable};
 use super::{point, replay};
 use crate::database::Database;
 use crate::error::{Result, failure};
-use crate::progress::{Progress, catch_interrupts};
+use crate::progress::{Progress, catch_interrupts, check_interrupt};
 use crate::report::{self, Cell, Report};
 use crate::restore::{Destination, Staging};
 
@@ -44,30 +44,49 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     report::print(arguments, || {
         let source = Source::new(url)?.with_keys(arguments)?;
         catch_interrupts()?;
-        let catalogs = source.catalogs(arguments)?;
-        // Members that start at once may leave empty timelines beside the one that they all use.
-        let mut unverified = catalogs.last().map(|newest| newest.timeline.generation);
-        let mut rows = Vec::new();
-        for mut catalog in catalogs {
-            let (timeline, objects) = (catalog.timeline.to_string(), catalog.objects().count());
-            let Some(StateHash { revision, keys, .. }) = verify(&source, &mut catalog)? else {
-                tracing::warn!(timeline, "skipped a timeline that has no recorded hash");
-                continue;
-            };
-            unverified.take_if(|generation| *generation == catalog.timeline.generation);
-            rows.push(vec![
-                Cell::of(timeline),
-                Cell::of(objects),
-                Cell::of(revision),
-                Cell::of(keys),
-            ]);
-        }
-        if unverified.is_some() {
-            let url = &source.location;
-            return Err(failure(format!("the newest timeline of {url} has no recorded hash yet")));
-        }
-        Ok(Report::of_rows(HEAD, HEAD, rows))
+        verify_all(&source, source.catalogs(arguments)?)
     })
+}
+
+/// Goes on after a timeline fails. The failure then has the outcome of each.
+fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
+    // Members that start at once may leave empty timelines beside the one that they all use.
+    let mut unverified = catalogs.last().map(|newest| newest.timeline.generation);
+    let (count, mut failed) = (catalogs.len(), 0);
+    let (mut rows, mut outcomes) = (Vec::new(), Vec::new());
+    for mut catalog in catalogs {
+        let (timeline, objects) = (catalog.timeline.to_string(), catalog.objects().count());
+        let outcome = match verify(source, &mut catalog) {
+            Ok(Some(StateHash { revision, keys, .. })) => {
+                unverified.take_if(|generation| *generation == catalog.timeline.generation);
+                let name = Cell::of(timeline.clone());
+                rows.push(vec![name, Cell::of(objects), Cell::of(revision), Cell::of(keys)]);
+                format!("verified at revision {revision}")
+            }
+            Ok(None) => {
+                tracing::warn!(timeline, "skipped a timeline that has no recorded hash");
+                "skipped, since it has no recorded hash".to_owned()
+            }
+            Err(error) if count == 1 => return Err(error),
+            Err(error) => {
+                check_interrupt()?;
+                failed += 1;
+                error.message().replace('\n', "\n  ")
+            }
+        };
+        outcomes.push(format!("timeline {timeline}: {outcome}"));
+    }
+    let url = &source.location;
+    if failed > 0 {
+        return Err(failure(format!(
+            "{failed} of the {count} timelines of {url} failed; --timeline verifies only one\n{}",
+            outcomes.join("\n")
+        )));
+    }
+    if unverified.is_some() {
+        return Err(failure(format!("the newest timeline of {url} has no recorded hash yet")));
+    }
+    Ok(Report::of_rows(HEAD, HEAD, rows))
 }
 
 /// Returns the hash that matched, or `None` if the timeline has none.

@@ -113,6 +113,13 @@ struct Job<'a> {
 
 impl Job<'_> {
     fn restore_file(&self, path: &Path) -> Result<()> {
+        if let Some(directory) = path.canonicalize().ok().filter(|it| it.is_dir()) {
+            return Err(failure(format!(
+                "{} is not a regular file; if it holds a continuous backup, restore file://{}",
+                path.display(),
+                directory.display()
+            )));
+        }
         let source = Database::open(path, self.arguments.get(TIMEOUT))?;
         let checks_digest = !self.arguments.get(SKIP_HASH_CHECK);
         if checks_digest && !digest::is_present(source.len) {

@@ -46,10 +46,16 @@ impl Destination {
             Err(error) => error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty(),
         };
         if !is_free {
-            return Err(failure(format!(
-                "{data_flag} {} not empty or could not be read",
-                quoted(&data)
-            )));
+            let mut message =
+                format!("{data_flag} {} not empty or could not be read", quoted(&data));
+            let staged = member.0.with_added_extension(EXTENSION);
+            if staged.exists() {
+                message += &format!(
+                    ": {} is an unfinished restore; remove it, unless that restore is still running",
+                    quoted(&staged)
+                );
+            }
+            return Err(failure(message));
         }
         if fs::symlink_metadata(&wal).is_ok() {
             return Err(failure(format!("{wal_flag} {} exists", quoted(&wal))));

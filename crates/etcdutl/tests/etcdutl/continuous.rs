@@ -344,3 +344,93 @@ fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
     assert_eq!(sample.restored(&["--to-revision=4", &flags[1]]).1["totalKey"], 0);
     assert_eq!(sample.restored(&["--to-revision=5"]).1["totalKey"], 4);
 }
+
+#[test]
+fn verify_reports_the_timelines_after_one_that_fails() {
+    let sample = Sample::new(false);
+    let (intact, old) = (sample.timeline(), Timeline { generation: 0, id: 1 });
+    let (full, path) = sample.object("full", 1);
+    let copy = sample.path("store").join(old.path(full));
+    std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
+    std::fs::copy(path, copy).unwrap();
+    let parts =
+        [format!("timeline {old}: cannot use"), format!("{intact}: verified at revision 5")];
+    assert_failed(&sample.etcdutl("verify", &[]), 1, &["1 of the 2", &parts[0], &parts[1]]);
+    succeeded(sample.etcdutl("verify", &[&format!("--timeline={intact}")]));
+}
+
+#[test]
+fn a_point_between_snapshots_with_no_later_log_is_in_a_gap() {
+    let sample = Sample::new(false);
+    std::fs::remove_dir_all(sample.path("store").join(sample.timeline().path("log"))).unwrap();
+    sample.assert_refused(&["--to-revision=2"], &["revision 2 is in a gap"], 1);
+}
+
+#[test]
+fn a_directory_in_place_of_its_url_is_refused_with_the_url() {
+    let sample = Sample::new(false);
+    let (store, data) = (sample.path("store").canonicalize().unwrap(), sample.path("new"));
+    let refused = etcdutl(&["snapshot", "restore", text(&store), "--data-dir", text(&data)]);
+    assert_failed(&refused, 1, &[&format!("restore file://{}", text(&store))]);
+}
+
+/// The log of a server that must refuse these flags. Its listener cannot start in any case.
+fn refused_start(flags: &[&str]) -> String {
+    let listener = "--listen-peer-urls=https://127.0.0.1:0";
+    let finished = run(&oxetcd().unwrap().join("etcd"), &[flags, &[listener]].concat());
+    assert_eq!(finished.code, 1, "{}", finished.err());
+    finished.err().lines().last().unwrap().to_owned()
+}
+
+#[test]
+fn a_killed_restore_is_named_by_the_server_and_by_the_next_restore() {
+    let sample = Sample::new(false);
+    let staged = sample.path("new/data/member.restoring");
+    std::fs::create_dir_all(staged.join("snap")).unwrap();
+    let log = refused_start(&["--data-dir", text(&sample.path("new/data"))]);
+    assert!(log.contains(&format!("{} is an unfinished restore", text(&staged))), "{log}");
+    assert_failed(&sample.restore(&[]), 1, &["not empty or could not be read: ", text(&staged)]);
+    std::fs::remove_dir_all(staged).unwrap();
+    succeeded(sample.restore(&[]));
+}
+
+#[test]
+fn unusable_backup_flags_fail_the_verification_of_flags() {
+    let sample = Sample::empty();
+    let (data, wal) = (sample.path("data"), sample.path("wal"));
+    std::fs::create_dir(&data).unwrap();
+    std::os::unix::fs::symlink(&data, sample.path("link")).unwrap();
+    let url = |name| format!("--backup-url=file://{}", text(&sample.path(name)));
+    for (flag, cause) in [
+        ("--backup-url=/dir".to_owned(), "it has no scheme"),
+        ("--backup-recipient=key".to_owned(), "not an age public key"),
+        (url("data"), "inside the data directory"),
+        (url("link/backup"), "inside the data directory"),
+        (url("wal/backup"), "inside the WAL directory"),
+    ] {
+        let log = refused_start(&["--data-dir", text(&data), "--wal-dir", text(&wal), &flag]);
+        assert!(log.contains("failed to verify flags") && log.contains(cause), "{log}");
+    }
+}
+
+#[test]
+fn etcdctl_names_the_reason_that_it_finds_no_backup() {
+    let mut cluster = Etcd::Oxetcd37.cluster(1);
+    cluster.member(0).options.arguments.push("--bcrypt-cost=4".to_owned());
+    cluster.start().unwrap();
+    let (endpoint, program) = (cluster.members()[0].endpoint(), oxetcd().unwrap().join("etcdctl"));
+    let ctl = |line: &str| {
+        let flags = ["--endpoints", &endpoint, "--dial-timeout=60s", "--command-timeout=60s"];
+        run(&program, &flags.into_iter().chain(line.split(' ')).collect::<Vec<_>>())
+    };
+    assert_failed(&ctl("backup now"), 1, &["no endpoint runs with", "learner", "--cluster"]);
+    assert_failed(&ctl("backup now --cluster"), 1, &["no member runs with --backup-url"]);
+    for line in ["user add root:root", "user add alice:alice", "auth enable"] {
+        succeeded(ctl(line));
+    }
+    for which in ["status", "now"] {
+        let refused = ctl(&format!("--user=alice:alice backup {which}"));
+        assert_failed(&refused, 1, &["permission denied"]);
+        assert!(!refused.err().contains("--backup-url"), "{}", refused.err());
+    }
+}
