@@ -15,6 +15,8 @@ use crate::state::{Context, PublishedState};
 
 /// The pause between two chunks of the database, which limits the scrub to 10 MiB/s.
 const CHUNK_PAUSE: Duration = Duration::from_millis(25);
+/// The interval divided by the wait for the first pass over an unchecked database: 30 s by default.
+const EARLY_DIVISOR: u32 = 20;
 
 /// The background task that scrubs.
 pub(crate) struct Scrubber {
@@ -36,7 +38,10 @@ impl Scrubber {
 
     /// Scrubs the database and the WAL periodically. Corruption fails the member.
     pub(crate) async fn run(self, interval: Duration) {
-        self.context.sleep(interval).await;
+        // The start has checked a small database. A large one may have loaded its index file instead.
+        let size = self.state.view().read.committed().size();
+        let is_checked = size < self.context.limits().index_file_bytes_min;
+        self.context.sleep(if is_checked { interval } else { interval / EARLY_DIVISOR }).await;
         self.context.sleep(self.turn(interval)).await;
         loop {
             self.wal_scrub.request();
