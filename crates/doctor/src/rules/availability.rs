@@ -154,7 +154,8 @@ fn replace(facts: &Facts, down: &[(&Member, Down, String)]) -> Remedy {
     });
     Remedy {
         advice: "If a member's data is lost for good, replace it. After each addition, start the \
-                 member with an empty data directory and the settings that the command prints.",
+                 member with an empty data directory and the settings that the command prints. An \
+                 oxetcd member with --join needs no command: start it with an empty directory.",
         command: shell::lines(removals.chain(additions).map(|words| facts.etcdctl(&words))),
     }
 }
@@ -264,7 +265,7 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
         ),
         None => (
             "Grow to three voters: add each with etcdctl member add --learner, start it, and \
-             promote it.",
+             promote it. An oxetcd member with --join does all that itself.",
             facts.etcdctl("member list -w table"),
         ),
     };

@@ -109,10 +109,7 @@ fn verdict(survivors: &[Survivor], missing: &BTreeSet<u64>) -> String {
     }
     if best.index > best.applied {
         let count = best.index - best.applied;
-        let _ = writeln!(
-            text,
-            "Entries after that revision, which are only in its WAL and are kept: {count}."
-        );
+        let _ = writeln!(text, "The restore keeps the entries that are only in its WAL: {count}.");
     }
     if best.has_v2_data {
         text.push_str("Its v2 data is left out. To keep that, use --force-new-cluster instead.\n");

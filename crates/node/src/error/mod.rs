@@ -15,7 +15,8 @@ use crate::data_dir;
 
 /// The advice for a member that has lost its data.
 const REJOIN: &str = "run `etcdctl member remove` and `etcdctl member add`, then start it with an \
-                      empty data directory and --initial-cluster-state=existing";
+                      empty data directory and --initial-cluster-state=existing; or only empty the \
+                      data directory and start it with --join";
 
 /// Why a member cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -70,8 +71,8 @@ pub enum Error {
     Removed { member: MemberId },
     #[error(
         "unknown member {leader} leads the cluster that this member {member} bootstrapped: either \
-         this member lost its data after others joined, and must be removed and added again; or \
-         it was restored while the old members are still running"
+         this member lost its data after others joined, and must start with an empty data \
+         directory and --join, or be removed and added again; or it was restored while the old members are still running"
     )]
     StrangeLeader { member: MemberId, leader: MemberId },
     #[error("{member} found data inconsistency with peers")]
