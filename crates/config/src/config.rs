@@ -90,12 +90,12 @@ declare_config! {
         /// Where the continuous backup is stored; empty for none. The server checks it at its start.
         backup_url: String = flag(Backup, "backup-url", "",
             "Back up continuously to file:///dir or s3://bucket/prefix"),
-        /// The interval between full snapshots; positive.
+        /// The interval between full snapshots; zero for the default.
         backup_full_interval: Duration = flag(Backup, "backup-full-interval", "6h",
-            "Interval between full snapshots"),
-        /// The interval between uploads of committed entries; positive.
+            "Interval between full snapshots (0 = 6h)"),
+        /// The interval between uploads of committed entries; zero for the default.
         backup_log_interval: Duration = flag(Backup, "backup-log-interval", "5s",
-            "Interval between uploads of committed entries"),
+            "Interval between uploads of committed entries (0 = 5s)"),
         /// How long a point stays restorable; zero for ever.
         backup_retention: Duration = flag(Backup, "backup-retention", "168h",
             "How long a point stays restorable (0 = remove nothing)"),

@@ -77,9 +77,10 @@ pub fn check(
 
 fn check_backup(settings: Settings<'_>) -> Result<(), Error> {
     for name in ["backup-full-interval", "backup-log-interval"] {
-        if settings.duration_or_zero(name) < BACKUP_INTERVAL_MIN {
-            let read = settings.go_duration(name).to_string();
-            return refuse(format!("--{name} is too short"), &read, "at least 10ms");
+        let read = settings.go_duration(name);
+        if read.0 != 0 && settings.duration_or_zero(name) < BACKUP_INTERVAL_MIN {
+            let expected = "0 or at least 10ms";
+            return refuse(format!("--{name} is too short"), &read.to_string(), expected);
         }
     }
     let retention = settings.go_duration("backup-retention");

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use backup::Service;
 use backup::layout::Recipients;
@@ -42,9 +43,13 @@ impl BackupFlags {
                 }
             }
         }
+        let or_seconds = |interval: Duration, default| match interval {
+            Duration::ZERO => Duration::from_secs(default),
+            interval => interval,
+        };
         let settings = Settings {
-            full_interval: config.backup_full_interval,
-            log_interval: config.backup_log_interval,
+            full_interval: or_seconds(config.backup_full_interval, 6 * 3600),
+            log_interval: or_seconds(config.backup_log_interval, 5),
             retention: config.backup_retention,
             recipients,
             starts_timeline: config.force_new_cluster,
@@ -103,6 +108,18 @@ mod tests {
 
     fn error(flag: &str) -> String {
         BackupFlags::parse(&config::from_flags([flag]).unwrap()).err().unwrap().to_string()
+    }
+
+    #[test]
+    fn zero_intervals_are_the_defaults() {
+        let intervals = |flags: &[&str]| {
+            let flags = [&["--backup-url=file:///backup"], flags].concat();
+            let parsed = BackupFlags::parse(&config::from_flags(flags).unwrap());
+            let BackupFlags(_, settings) = parsed.unwrap().unwrap();
+            (settings.full_interval, settings.log_interval)
+        };
+        let zeros = ["--backup-full-interval=0", "--backup-log-interval=0"];
+        assert_eq!(intervals(&zeros), intervals(&[]));
     }
 
     #[test]
