@@ -3,7 +3,7 @@
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 use proto::etcdserverpb::{
-    DowngradeRequest, MemberAddRequest, MemberListRequest, MemberPromoteRequest,
+    AlarmRequest, DowngradeRequest, MemberAddRequest, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest, MoveLeaderRequest,
 };
 
@@ -21,14 +21,17 @@ pub async fn members(calls: &mut Calls) {
     calls.fails("a member with an invalid URL", EtcdError::MemberBadUrls, bad);
     let taken = cluster.member_add(add(&me.peer_urls, false)).await;
     calls.fails("a member with a URL in use", EtcdError::PeerUrlExist, taken);
+    settle(calls).await;
     let unknown = cluster.member_remove(MemberRemoveRequest { id: 1 }).await;
     calls.fails("remove an unknown member", EtcdError::MemberNotFound, unknown);
+    settle(calls).await;
     let unknown = MemberUpdateRequest { id: 1, peer_urls: urls("http://127.0.0.1:1") };
     calls.fails(
         "update an unknown member",
         EtcdError::MemberNotFound,
         cluster.member_update(unknown).await,
     );
+    settle(calls).await;
     let last = cluster.member_remove(MemberRemoveRequest { id: me.id }).await;
     calls.fails("the last member removed", EtcdError::MemberNotEnoughStarted, last);
     let voter = cluster.member_promote(MemberPromoteRequest { id: me.id }).await;
@@ -39,10 +42,18 @@ pub async fn members(calls: &mut Calls) {
 
     let learner = cluster.member_add(add(&urls("http://127.0.0.1:2"), true)).await.unwrap();
     let learner = learner.into_inner().member.unwrap();
+    settle(calls).await;
     let second = cluster.member_add(add(&urls("http://127.0.0.1:3"), true)).await;
     calls.fails("a second learner", EtcdError::TooManyLearners, second);
+    settle(calls).await;
     let lagging = cluster.member_promote(MemberPromoteRequest { id: learner.id }).await;
     calls.fails("a learner that lags", EtcdError::LearnerNotReady, lagging);
+}
+
+/// Passes an entry through raft. Go 3.5 responds to a membership change before its raft counts it as
+/// applied, ignores the next change until then, and never responds to that one.
+async fn settle(calls: &Calls) {
+    calls.api.maintenance.clone().alarm(AlarmRequest::default()).await.unwrap();
 }
 
 pub async fn downgrades(calls: &mut Calls) {
