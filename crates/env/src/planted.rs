@@ -32,10 +32,15 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 55] = [
+pub const BUGS: [Bug; 57] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
+    bug(
+        "backup-expires-base",
+        "oxetcd",
+        "retention removes a snapshot that a retained point needs",
+    ),
     bug(
         "campaign-with-unapplied-change",
         "etcd-raft 59c5110",
@@ -83,6 +88,7 @@ pub const BUGS: [Bug; 55] = [
         "#13766",
         "the stored consistent index is ahead of the applied entry",
     ),
+    bug("join-ignores-silence", "oxetcd", "a silent initial member counts as empty"),
     bug("joint-half-not-restored", "#11003", "the old half of a joint configuration is lost"),
     bug(
         "late-answer-confirms",
