@@ -72,7 +72,7 @@ pub use passwords::PasswordService;
 pub use pipeline::ApplyResult;
 pub use pipeline::THREAD_STACK_BYTES;
 pub use pipeline::watch::{WatchRequests, WatchStream};
-pub use state::{Leadership, RaftStatus, Reservation};
+pub use state::{Leadership, Outages, RaftStatus, Reservation};
 pub use tokens::TokenService;
 pub use v2::{V2Error, V2Service};
 pub use wal::SEGMENT_BYTES;

@@ -13,6 +13,7 @@
 pub mod access;
 pub mod error;
 pub mod inspection;
+pub mod outage;
 pub mod raftpb;
 pub mod raw;
 pub mod redacted;

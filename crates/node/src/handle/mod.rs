@@ -26,7 +26,7 @@ use crate::pipeline::watch::{WatchRequests, WatchStream, WatchStreams};
 use crate::pipeline::{ApplyResult, Lifecycle, Owners};
 use crate::raft_client::{MEMBER, RaftClient};
 use crate::repair::RepairSource;
-use crate::state::{Context, Leadership, PublishedState, RaftStatus, Standing};
+use crate::state::{Context, Leadership, Outages, PublishedState, RaftStatus, Standing};
 use crate::tokens::TokenService;
 use crate::v2::V2Service;
 
@@ -212,6 +212,12 @@ impl Node {
             () = self.0.state.leaderless_for(duration) => {}
             () = self.0.context.disk_space().wait_for(|now| *now == Standing::Paused) => {}
         }
+    }
+
+    /// The reasons for which the member is out of service.
+    #[must_use]
+    pub fn outages(&self) -> &Outages {
+        self.0.context.outages()
     }
 
     /// Whether this member is a learner.

@@ -10,6 +10,7 @@ use telemetry::Registry;
 use types::{ClusterId, MemberId};
 
 use super::disk_space::DiskSpace;
+use super::outages::Outages;
 use super::request_id::RequestIds;
 use super::watch_backlog::WatchBacklog;
 use crate::environment::Env;
@@ -30,6 +31,7 @@ pub(crate) struct Context {
     env: Env,
     request_ids: RequestIds,
     disk_space: DiskSpace,
+    outages: Outages,
     metrics: Metrics,
     activity: Arc<Activity>,
     wal_write_start: Mutex<Option<Monotonic>>,
@@ -51,6 +53,7 @@ impl Context {
             limits: options.limits,
             env: env.clone(),
             disk_space: DiskSpace::default(),
+            outages: Outages::new(registry),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             wal_write_start: Mutex::default(),
             watch_backlog: WatchBacklog::default(),
@@ -99,6 +102,10 @@ impl Context {
 
     pub(crate) const fn disk_space(&self) -> &DiskSpace {
         &self.disk_space
+    }
+
+    pub(crate) const fn outages(&self) -> &Outages {
+        &self.outages
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {

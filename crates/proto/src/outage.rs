@@ -1,0 +1,75 @@
+//! The reasons for which a running member is out of service.
+//!
+//! Invariant: a text never changes, because clients find it in errors and in `StatusResponse.errors`.
+
+use crate::error::{Code, Status};
+
+/// Why a running member serves no clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
+#[non_exhaustive]
+pub enum Outage {
+    /// It is replacing corrupt or lost data with another member's.
+    Repairing,
+    /// Its data differs from that of a majority of the voters.
+    Diverged,
+    /// It has no disk space for the leader's entries, and a quorum of other members serves.
+    DiskFull,
+    /// It has not caught up with a quorum since its start.
+    NotReady,
+    /// It is new or restored, and no quorum is known to hold the same data yet.
+    Unconfirmed,
+}
+
+impl Outage {
+    /// Every reason. Of several that apply, clients are given the first.
+    pub const ALL: &[Self] =
+        &[Self::Repairing, Self::Diverged, Self::DiskFull, Self::NotReady, Self::Unconfirmed];
+
+    /// The label in metrics and logs.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Repairing => "repairing",
+            Self::Diverged => "diverged",
+            Self::DiskFull => "disk_full",
+            Self::NotReady => "not_ready",
+            Self::Unconfirmed => "unconfirmed",
+        }
+    }
+
+    /// The error text.
+    #[must_use]
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Repairing => "etcdserver: out of service: the member is repairing its data",
+            Self::Diverged => {
+                "etcdserver: out of service: the member's data differs from the majority's"
+            }
+            Self::DiskFull => "disk full: this member stores no more entries; use another one",
+            Self::NotReady => {
+                "etcdserver: not ready: the member has not caught up with a quorum since its start"
+            }
+            Self::Unconfirmed => {
+                "etcdserver: not ready: no quorum has confirmed the member's data yet"
+            }
+        }
+    }
+
+    /// Looks up a reason by its exact text.
+    #[must_use]
+    pub fn from_text(text: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|outage| outage.text() == text)
+    }
+
+    /// Whether it is a normal part of a start, which calls wait for.
+    #[must_use]
+    pub const fn is_startup(self) -> bool {
+        matches!(self, Self::NotReady | Self::Unconfirmed)
+    }
+}
+
+impl From<Outage> for Status {
+    fn from(outage: Outage) -> Self {
+        Self::new(Code::Unavailable, outage.text())
+    }
+}
