@@ -25,9 +25,7 @@ impl Applier {
             Ok(AlarmAction::Deactivate) => alarms.deactivate(backend, member, request.alarm),
             Ok(AlarmAction::Activate) | Err(_) => None,
         };
-        if changed.is_some() {
-            effects.push(Effect::AlarmsChanged);
-        }
+        effects.extend(changed.map(Effect::AlarmChanged));
         Ok(Response::Alarms(changed.into_iter().collect()))
     }
 }

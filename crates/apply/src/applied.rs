@@ -116,8 +116,8 @@ pub enum Effect {
     Compact(ScheduledCompaction),
     /// The database exceeds its quota: raise the NOSPACE alarm.
     NoSpace,
-    /// An alarm was activated or deactivated.
-    AlarmsChanged,
+    /// This alarm was activated, perhaps again, or deactivated.
+    AlarmChanged(pb::AlarmMember),
     /// The cluster version was set.
     ClusterVersion {
         /// The previous version, or `None` if it was undecided.

@@ -30,7 +30,7 @@ impl Sizes {
     /// reuses them. If a view still holds them, the file grows by one buffer before the size does.
     #[must_use]
     pub fn size(&self) -> u64 {
-        self.committed().max(self.referenced() + self.numbers.buffered.load(Ordering::Relaxed))
+        self.committed().max(self.referenced() + self.buffered())
     }
 
     /// The high-water mark in bytes as of the last commit, a multiple of the page size.
@@ -50,6 +50,12 @@ impl Sizes {
     #[must_use]
     pub fn referenced(&self) -> u64 {
         self.numbers.referenced.load(Ordering::Relaxed)
+    }
+
+    /// The bytes of the writes that are not committed yet.
+    #[must_use]
+    pub fn buffered(&self) -> u64 {
+        self.numbers.buffered.load(Ordering::Relaxed)
     }
 
     /// The size of the index file; `None` if there is none that is kept up to date.

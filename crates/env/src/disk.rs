@@ -128,11 +128,21 @@ pub trait Disk: Send + Sync + 'static {
         })
     }
 
-    /// The bytes available on the file system that holds a path; `u64::MAX` if unknown.
+    /// The bytes that this process can still use on the file system that holds a path; `u64::MAX` if
+    /// unknown.
     ///
     /// # Errors
     /// Any OS error.
     fn available(&self, _path: &Path) -> io::Result<u64> {
+        Ok(u64::MAX)
+    }
+
+    /// The number of files that can still be created on the file system that holds a path;
+    /// `u64::MAX` if unknown.
+    ///
+    /// # Errors
+    /// Any OS error.
+    fn available_inodes(&self, _path: &Path) -> io::Result<u64> {
         Ok(u64::MAX)
     }
 
@@ -248,9 +258,9 @@ pub trait File: Send + Sync + 'static {
         self.read_at(buffer, offset)
     }
 
-    /// Declares that the content is not needed once this handle is closed. If the file is large and
-    /// has no name by then, its space is freed in small steps in the background: freeing gigabytes
-    /// at once blocks the closing thread, and the syncs of other files.
+    /// Declares that the content is not needed once this handle is closed. If the file is large, is
+    /// locked by this handle, and has no name and no other reader by then, its space is freed in
+    /// small steps in the background: freeing gigabytes at once delays the syncs of other files.
     fn free_gradually(&self) {}
 
     /// Writes all bytes at an offset.

@@ -6,22 +6,23 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, FsWord};
 
 use crate::disk::{DirEntry, Disk, File, Lock, Metadata, OpenMode, Volume};
+use crate::gradual_free::GradualFree;
+use crate::reserved_blocks;
 
 /// The maximum number of buffers per system call (`IOV_MAX` is 1024 on Linux).
 const BUFFERS_PER_CALL_MAX: usize = 1024;
 /// The most bytes in one request to read ahead. Linux ignores what exceeds the device's limit, which
 /// is at least this by default.
 const READ_AHEAD_BYTES_MAX: u64 = 128 << 10;
-/// The size up to which a file is freed at once.
-const FREE_AT_ONCE_BYTES_MAX: u64 = 128 << 20;
-/// The bytes of a larger file that are freed in one step.
-const FREE_STEP_BYTES: u64 = 8 << 20;
+/// File system types, from `statfs(2)`.
+const EXT4: FsWord = 0xef53;
+const XFS: FsWord = 0x5846_5342;
+const TMPFS: FsWord = 0x0102_1994;
+const OVERLAY: FsWord = 0x794c_7630;
 
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,7 +39,7 @@ impl Disk for RealDisk {
             OpenMode::CreateNew => options.write(true).create_new(true),
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
         };
-        Ok(Arc::new(RealFile(options.open(path)?, AtomicBool::new(false))))
+        Ok(Arc::new(RealFile(options.open(path)?, GradualFree::default())))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -86,8 +87,19 @@ impl Disk for RealDisk {
     fn available(&self, path: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(path)?;
         // File systems without a size limit report zero blocks.
-        let is_known = stat.f_blocks > 0;
-        Ok(if is_known { stat.f_bavail.saturating_mul(stat.f_frsize) } else { u64::MAX })
+        if stat.f_blocks == 0 {
+            return Ok(u64::MAX);
+        }
+        Ok(reserved_blocks::usable(path, &stat).saturating_mul(stat.f_frsize))
+    }
+
+    fn available_inodes(&self, path: &Path) -> io::Result<u64> {
+        let stat = rustix::fs::statvfs(path)?;
+        // File systems without a limit report no inodes. Some network and FUSE file systems report
+        // none as free, so only those are believed that are known to count them.
+        let kind = rustix::fs::statfs(path)?.f_type;
+        let is_known = stat.f_files > 0 && matches!(kind, EXT4 | XFS | TMPFS | OVERLAY);
+        Ok(if is_known { stat.f_favail } else { u64::MAX })
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {
@@ -97,36 +109,8 @@ impl Disk for RealDisk {
     }
 }
 
-/// A file, and whether it is [freed gradually](File::free_gradually).
-struct RealFile(fs::File, AtomicBool);
-
-impl Drop for RealFile {
-    fn drop(&mut self) {
-        // A hard link, such as an operator's backup, keeps the content.
-        let is_due = |stat: fs::Metadata| stat.nlink() == 0 && stat.len() > FREE_AT_ONCE_BYTES_MAX;
-        if *self.1.get_mut()
-            && self.0.metadata().is_ok_and(is_due)
-            && let Ok(file) = self.0.try_clone()
-        {
-            // After any failure, closing the file frees the rest.
-            let _ = std::thread::Builder::new().name("free".into()).spawn(move || shrink(&file));
-        }
-    }
-}
-
-/// Truncates a file to nothing in steps, and leaves the device idle for half of the time.
-fn shrink(file: &fs::File) -> io::Result<()> {
-    let mut len = file.metadata()?.len();
-    while len > 0 {
-        let start = Instant::now();
-        len = len.saturating_sub(FREE_STEP_BYTES);
-        file.set_len(len)?;
-        // Otherwise the file system would free the blocks of many steps in one journal commit.
-        file.sync_all()?;
-        std::thread::sleep(start.elapsed());
-    }
-    Ok(())
-}
+/// The fields are dropped in order, and the second needs the first to be closed.
+struct RealFile(fs::File, GradualFree);
 
 impl File for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -162,6 +146,7 @@ impl File for RealFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.1.watch(&self.0, len);
         self.0.set_len(len)
     }
 
@@ -188,6 +173,7 @@ impl File for RealFile {
         use rustix::io::Errno;
         let result = match lock {
             Lock::FlockExclusive => {
+                self.1.watch(&self.0, self.len()?);
                 rustix::fs::flock(&self.0, FlockOperation::NonBlockingLockExclusive)
             }
             Lock::FlockShared => rustix::fs::flock(&self.0, FlockOperation::NonBlockingLockShared),
@@ -225,7 +211,7 @@ impl File for RealFile {
     }
 
     fn free_gradually(&self) {
-        self.1.store(true, Ordering::Relaxed);
+        self.1.arm(&self.0);
     }
 }
 
@@ -315,30 +301,6 @@ mod tests {
         let mut back = [0; 4];
         assert_eq!((file.read_cached_at(&mut back, 1).expect("read"), &back), (4, b"bcde"));
         assert_eq!(file.read_cached_at(&mut back, 4).expect("read the tail"), 2);
-        fs::remove_dir_all(dir).expect("clean up");
-    }
-
-    #[test]
-    fn only_a_marked_file_without_a_name_is_shrunk() {
-        const LEN: u64 = FREE_AT_ONCE_BYTES_MAX + 1;
-        let dir = scratch("free");
-        let close = |name: &str, is_marked, is_removed| {
-            let path = dir.join(name);
-            let file = RealDisk.open(&path, OpenMode::CreateNew).expect("open");
-            let observer = fs::File::open(&path).expect("open again");
-            file.set_len(LEN).expect("extend");
-            if is_marked {
-                file.free_gradually();
-            }
-            if is_removed {
-                fs::remove_file(&path).expect("remove");
-            }
-            move || observer.metadata().expect("stat").len()
-        };
-        let (named, unmarked) = (close("named", true, false), close("unmarked", false, true));
-        let freed = close("freed", true, true);
-        harness::poll::until("the file is empty", || freed() == 0);
-        assert_eq!((named(), unmarked()), (LEN, LEN));
         fs::remove_dir_all(dir).expect("clean up");
     }
 

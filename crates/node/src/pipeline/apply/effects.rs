@@ -76,7 +76,7 @@ impl ApplyContext {
                 self.peers.transport().set_advertised_version(self.state.advertised_version());
             }
             Effect::Compact(_) => unreachable!("the apply core runs compactions itself"),
-            Effect::AlarmsChanged | Effect::DowngradeChanged => {}
+            Effect::AlarmChanged(_) | Effect::DowngradeChanged => {}
         }
     }
 

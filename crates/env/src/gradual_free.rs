@@ -1,0 +1,140 @@
+//! Frees a large, removed file in steps, unless another process may still read it.
+//!
+//! From the time that a file is large, an inotify watch notices any process that opens it, also in
+//! another container. `/proc` shows those that opened it earlier.
+//!
+//! Invariant: in any doubt the file is merely closed, and its last reader frees it at once.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::{LazyLock, OnceLock};
+use std::time::Instant;
+
+use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+
+/// The size up to which a file is freed at once.
+const AT_ONCE_BYTES_MAX: u64 = 128 << 20;
+/// The bytes of a larger file that are freed in one step.
+const STEP_BYTES: u64 = 8 << 20;
+
+/// Shared, because a user may have only few. Its bounded queue of events is never read.
+static INOTIFY: LazyLock<Option<OwnedFd>> =
+    LazyLock::new(|| inotify::init(CreateFlags::CLOEXEC).ok());
+
+/// Frees a file when it is dropped, which must follow closing the file.
+#[derive(Default)]
+pub(crate) struct GradualFree {
+    /// A watch that the kernel removes when the file is opened.
+    watch: OnceLock<Option<i32>>,
+    /// A second descriptor of a file that is no longer needed.
+    doomed: OnceLock<File>,
+}
+
+impl GradualFree {
+    /// Starts to notice other readers, if `len` is large.
+    pub(crate) fn watch(&self, file: &File, len: u64) {
+        if len > AT_ONCE_BYTES_MAX {
+            let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+            let flags = WatchFlags::OPEN | WatchFlags::ONESHOT;
+            self.watch.get_or_init(|| inotify::add_watch(INOTIFY.as_ref()?, path, flags).ok());
+        }
+    }
+
+    /// Declares that the content is no longer needed.
+    pub(crate) fn arm(&self, file: &File) {
+        if self.watch.get().is_some()
+            && let Ok(file) = file.try_clone()
+        {
+            let _ = self.doomed.set(file);
+        }
+    }
+
+    /// Ends the watch. Returns whether it is certain that the file was not opened meanwhile.
+    fn unwatch(&mut self) -> bool {
+        let remove = |watch| inotify::remove_watch(INOTIFY.as_ref()?, watch).ok();
+        self.watch.take().flatten().and_then(remove).is_some()
+    }
+}
+
+impl Drop for GradualFree {
+    fn drop(&mut self) {
+        let is_unopened = self.unwatch();
+        let Some(file) = self.doomed.take() else { return };
+        // Also closing the file takes long.
+        let free = move || is_unopened.then(|| shrink_if_unused(&file));
+        let _ = std::thread::Builder::new().name("free".into()).spawn(free);
+    }
+}
+
+/// The descriptors of a removed file in the processes that this one may inspect.
+fn count_descriptors(file: &fs::Metadata) -> usize {
+    let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten();
+    let is_process = |entry: &fs::DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir());
+    let is_file = |link: &PathBuf| {
+        // The name first, because `stat` can hang on another program's network file system.
+        fs::read_link(link).is_ok_and(|name| name.to_string_lossy().ends_with(" (deleted)"))
+            && fs::metadata(link).is_ok_and(|it| (it.dev(), it.ino()) == (file.dev(), file.ino()))
+    };
+    let links = list("/proc".into()).filter(is_process).flat_map(|it| list(it.path().join("fd")));
+    links.map(|link| link.path()).filter(is_file).count()
+}
+
+/// Truncates a file to nothing in steps, and leaves the device idle for half of the time.
+fn shrink_if_unused(file: &File) -> io::Result<()> {
+    let stat = file.metadata()?;
+    // A hard link, such as an operator's backup, keeps the content.
+    if stat.nlink() > 0 || count_descriptors(&stat) != 1 {
+        return Ok(());
+    }
+    let mut len = stat.len();
+    while len > 0 {
+        let start = Instant::now();
+        len = len.saturating_sub(STEP_BYTES);
+        file.set_len(len)?;
+        // Otherwise the file system would free the blocks of many steps in one journal commit.
+        file.sync_all()?;
+        std::thread::sleep(start.elapsed());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEN: u64 = AT_ONCE_BYTES_MAX + 1;
+
+    fn large_file(name: &str) -> (PathBuf, File) {
+        let path = std::env::temp_dir().join(format!("oxetcd-env-{}-{name}", std::process::id()));
+        let file = File::create(&path).unwrap();
+        file.set_len(LEN).unwrap();
+        (path, file)
+    }
+
+    #[test]
+    fn watch_notices_a_reader_but_not_the_removal() {
+        for is_opened in [false, true] {
+            let ((path, file), mut free) = (large_file("watched"), GradualFree::default());
+            free.watch(&file, LEN);
+            let _reader = is_opened.then(|| File::open(&path).unwrap());
+            fs::remove_file(path).unwrap();
+            assert_eq!(free.unwatch(), !is_opened);
+        }
+    }
+
+    #[test]
+    fn only_a_file_without_a_name_or_a_reader_is_shrunk() {
+        let (path, file) = large_file("shrunk");
+        let left = || shrink_if_unused(&file).and_then(|()| file.metadata()).unwrap().len();
+        assert_eq!(left(), LEN);
+        let reader = File::open(&path).unwrap();
+        fs::remove_file(path).unwrap();
+        assert_eq!(left(), LEN);
+        drop(reader);
+        // Another test's child process may have the descriptor until it executes its program.
+        harness::poll::until("the file is empty", || left() == 0);
+    }
+}
