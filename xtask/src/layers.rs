@@ -36,7 +36,7 @@ const LAYERS: [&[&str]; 10] = [
         "v2http",
         "v2proxy",
     ],
-    &["discovery", "grpc-proxy", "tcp-proxy", "console", "join"],
+    &["discovery", "grpc-proxy", "tcp-proxy", "console", "join", "offline"],
     &["server"],
     &["oxetcd", "etcd", "etcdctl", "etcdutl", "benchmark"],
 ];

@@ -2,9 +2,9 @@
 
 use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Parsed, Spec, flags, write_out};
+use offline::error::Result;
 use std::ffi::OsString;
 
-use crate::error::Result;
 use crate::flags::{DATA_DIR, TIMEOUT, WRITE_OUT};
 use crate::{continuous, defrag, hashkv, migrate, restore, status, v2};
 

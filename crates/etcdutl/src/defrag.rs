@@ -3,14 +3,14 @@
 use backend::{Committer, DefragProgress};
 use cli::{Arguments, Spec, flags, human_size};
 use env::RealDisk;
+use offline::data_dir::MemberDir;
+use offline::error::{IoContext as _, Result, failure};
+use offline::lock;
+use offline::progress::{Progress, catch_interrupts, check_interrupt};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::data_dir::MemberDir;
-use crate::error::{IoContext as _, Result, failure};
-use crate::flags::{DATA_DIR, TIMEOUT};
-use crate::lock;
-use crate::progress::{Progress, catch_interrupts, check_interrupt};
+use crate::flags::{DATA_DIR, TIMEOUT, member_dir};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -25,7 +25,7 @@ pub fn spec() -> Spec {
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
     catch_interrupts()?;
-    defragment(&MemberDir::of(arguments), arguments.get(TIMEOUT)).map_err(|cause| {
+    defragment(&member_dir(arguments), arguments.get(TIMEOUT)).map_err(|cause| {
         let (dir, cause) = (arguments.display(DATA_DIR), cause.message());
         let failed = || failure(format!("Failed to defragment etcd data[{dir}] ({cause})"));
         check_interrupt().err().unwrap_or_else(failed)

@@ -1,7 +1,11 @@
 //! The global flags, and the flags that several commands share.
 
 use bytes::Bytes;
-use cli::Flag;
+use cli::{Arguments, Flag};
+use offline::data_dir::MemberDir;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
 use std::time::Duration;
 
 pub const TIMEOUT: Flag<Duration> =
@@ -15,3 +19,18 @@ pub const WRITE_OUT: Flag<String> =
 pub const DATA_DIR: Flag<Bytes> = Flag::new("data-dir", "the member's data directory (required)");
 pub const WAL_DIR: Flag<Bytes> =
     Flag::new("wal-dir", "the member's separate WAL directory, if it has one");
+
+/// Converts a word of the command line, which need not be UTF-8.
+pub fn path_of(word: &[u8]) -> PathBuf {
+    OsStr::from_bytes(word).into()
+}
+
+/// The path in a flag, unless it is empty.
+pub fn path_flag(arguments: &Arguments, flag: Flag<Bytes>) -> Option<PathBuf> {
+    Some(arguments.get(flag)).filter(|word| !word.is_empty()).map(|word| path_of(&word))
+}
+
+/// The `member` directory in `--data-dir`.
+pub fn member_dir(arguments: &Arguments) -> MemberDir {
+    MemberDir(path_of(&arguments.get(DATA_DIR)).join("member"))
+}

@@ -2,12 +2,11 @@
 
 use cli::{Arguments, Flag, Spec, Table, flags};
 use mvcc::{KvHash, Store};
+use offline::database::Database;
+use offline::error::Result;
+use offline::progress::Progress;
 
-use crate::data_dir::path_of;
-use crate::database::Database;
-use crate::error::Result;
-use crate::flags::TIMEOUT;
-use crate::progress::Progress;
+use crate::flags::{TIMEOUT, path_of};
 use crate::report::{self, Report};
 
 const REV: Flag<i64> = Flag::new("rev", "highest revision to hash; 0 means the latest");

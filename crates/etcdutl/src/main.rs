@@ -1,25 +1,19 @@
 //! `etcdutl`: works on backups, and on the data directories of stopped members.
 //!
 //! Messages, output formats and exit codes match Go's `etcdutl` 3.7, and 3.5 for the commands in
-//! `v2`. `command` declares the command line, `database` opens and verifies a file, and each command
-//! has a module of its own.
+//! `v2`. `command` declares the command line, and each command has a module of its own. The crate
+//! `offline` opens, verifies and restores the files.
 //!
 //! Invariants: a file that fails verification is not modified; a command that fails leaves nothing
 //! partial, and removes only what it created.
 
 mod command;
 mod continuous;
-mod data_dir;
-mod database;
 mod defrag;
-mod digest;
-mod error;
 mod flags;
 mod hashkv;
 mod live_keys;
-mod lock;
 mod migrate;
-mod progress;
 mod recover;
 mod report;
 mod restore;

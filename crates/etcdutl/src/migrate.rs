@@ -12,15 +12,16 @@ use cli::{Arguments, Flag, Spec, flags};
 use env::RealDisk;
 use go_format::quote;
 use go_format::strconv::parse_int;
+use offline::data_dir::MemberDir;
+use offline::error::{IoContext as _, Result, failure};
+use offline::lock;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType};
 use proto::version::{V3_5, V3_6, Version};
 use std::path::Path;
 
-use crate::data_dir::MemberDir;
-use crate::error::{IoContext as _, Result, failure};
-use crate::flags::{DATA_DIR, TIMEOUT};
-use crate::{lock, v2};
+use crate::flags::{DATA_DIR, TIMEOUT, member_dir};
+use crate::v2;
 
 pub const TARGET_VERSION: Flag<String> =
     Flag::new("target-version", "storage version as X.Y, at least 3.5 (required)");
@@ -45,7 +46,7 @@ pub fn spec() -> Spec {
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
     let target = parse_target(&arguments.get(TARGET_VERSION)).map_err(Failure::arguments)?;
-    let (member, timeout) = (MemberDir::of(arguments), arguments.get(TIMEOUT));
+    let (member, timeout) = (member_dir(arguments), arguments.get(TIMEOUT));
     let path = member.database();
     let checksums = member.prepare_for_writing(timeout)?.map_or(Checksums::Off, Checksums::At);
     let before = std::fs::metadata(&path).context("stat", &path)?;

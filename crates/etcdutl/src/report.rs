@@ -2,9 +2,9 @@
 
 use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Table, write_out};
+use offline::error::Result;
 use serde_json::{Map, Value};
 
-use crate::error::Result;
 use crate::flags::WRITE_OUT;
 
 /// A result in each of its forms.

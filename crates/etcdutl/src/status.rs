@@ -4,13 +4,12 @@ use backend::Bucket;
 use backend::schema::storage_version;
 use cli::failure::Failure;
 use cli::{Arguments, Spec, Table, human_size};
+use offline::database::{Database, Summary};
+use offline::error::Result;
+use offline::progress::Progress;
 
-use crate::data_dir::path_of;
-use crate::database::{Database, Summary};
-use crate::error::Result;
-use crate::flags::TIMEOUT;
+use crate::flags::{TIMEOUT, path_of};
 use crate::live_keys::{FINGERPRINTS_MAX, LiveKeys};
-use crate::progress::Progress;
 use crate::report::{self, Report};
 
 /// Declares the command.

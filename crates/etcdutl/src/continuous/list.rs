@@ -4,10 +4,11 @@ use backup::layout::{Head, format_time};
 use backup::{Catalog, Range, Target};
 use cli::failure::Failure;
 use cli::{Arguments, Spec, flags, human_size};
+use offline::continuous::source::Source;
+use offline::error::{Result, failure};
 use serde_json::json;
 
-use super::source::{Source, TIMELINE};
-use crate::error::{Result, failure};
+use super::arguments::{self, TIMELINE};
 use crate::report::{self, Cell, Report};
 
 const HEAD: &[&str] = &[
@@ -44,7 +45,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     report::print(arguments, || {
         let source = Source::new(url)?;
         let mut rows = Vec::new();
-        for catalog in source.catalogs(arguments)? {
+        for catalog in arguments::catalogs(&source, arguments)? {
             warn_of_losses(&source, &catalog);
             rows.extend(catalog.ranges().into_iter().map(|range| row(&catalog, range)));
         }

@@ -5,17 +5,18 @@ use backup::layout::{Head, LogReader, Object};
 use backup::{Catalog, StateHash, Target};
 use cli::failure::Failure;
 use cli::{Arguments, Spec, flags};
+use offline::continuous::source::{Meter, Source, Unusable};
+use offline::continuous::{point, replay};
+use offline::database::Database;
+use offline::error::{Result, failure};
+use offline::progress::{Progress, catch_interrupts, check_interrupt};
+use offline::restore::{Destination, Staging};
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use super::source::{IDENTITY_FILE, Meter, Source, TIMELINE, Unusable};
-use super::{point, replay};
-use crate::database::Database;
-use crate::error::{Result, failure};
-use crate::progress::{Progress, catch_interrupts, check_interrupt};
+use super::arguments::{self, IDENTITY_FILE, TIMELINE};
 use crate::report::{self, Cell, Report};
-use crate::restore::{Destination, Staging};
 
 const HEAD: &[&str] = &["timeline", "objects", "revision", "hash"];
 /// Reading stops after this many problems, since a wrong key makes one of every object.
@@ -42,9 +43,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(Failure::arguments("snapshot verify requires exactly one argument"));
     };
     report::print(arguments, || {
-        let source = Source::new(url)?.with_keys(arguments)?;
+        let source = arguments::source(url, arguments)?;
         catch_interrupts()?;
-        verify_all(&source, source.catalogs(arguments)?)
+        verify_all(&source, arguments::catalogs(&source, arguments)?)
     })
 }
 

@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use membership::{Member, Url};
+use offline::error::{Result, failure};
 use proto::version;
 
 use super::survivor::Survivor;
-use crate::error::{Result, failure};
 
 /// More than the revisions that can be lost, so that no client sees a revision twice.
 const REVISION_BUMP: u64 = 1_000_000_000;

@@ -13,11 +13,10 @@ use std::fmt::Write as _;
 use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Spec, Table, write_out};
 use go_format::quote;
+use offline::error::{Result, failure};
 
 use self::survivor::Survivor;
-use crate::data_dir::path_of;
-use crate::error::{Result, failure};
-use crate::flags::{TIMEOUT, WRITE_OUT};
+use crate::flags::{TIMEOUT, WRITE_OUT, path_of};
 
 /// Declares the command and its subcommand.
 pub fn spec() -> Spec {

@@ -8,15 +8,14 @@ use apply::{Replayed, snapshot_data};
 use env::RealDisk;
 use go_format::quote;
 use membership::Cluster;
+use offline::data_dir::MemberDir;
+use offline::database::Database;
+use offline::error::{IoContext as _, Result, failure};
+use offline::progress::Progress;
+use offline::raft_log::{RaftLog, Subject};
 use proto::etcdserverpb::Metadata;
 use proto::raftpb::ConfState;
 use types::{ClusterId, MemberId};
-
-use crate::data_dir::MemberDir;
-use crate::database::Database;
-use crate::error::{IoContext as _, Result, failure};
-use crate::progress::Progress;
-use crate::v2::raft_log::{RaftLog, Subject};
 
 /// The highest `--max-learners` that is recognized.
 const LEARNERS_TRIED_MAX: usize = 8;

@@ -11,6 +11,11 @@ use bytes::Bytes;
 use cli::{Arguments, Flag, Spec, flags};
 use env::{Clock, RealClock, RealDisk};
 use membership::{Attributes, Member};
+use offline::database::Database;
+use offline::error::{Result, failure};
+use offline::progress::{catch_interrupts, check_interrupt};
+use offline::raft_log::{RaftLog, Subject};
+use offline::restore::{Destination, Staging, add_entry, v2_member};
 use proto::etcdserverpb::Metadata;
 use proto::raftpb::{ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata};
 use proto::walpb;
@@ -20,13 +25,7 @@ use types::MemberId;
 use wal::{Marking, Wal};
 
 use super::backup_database;
-use super::raft_log::{RaftLog, Subject};
-use crate::data_dir::{MemberDir, path_flag, path_of};
-use crate::database::Database;
-use crate::error::{Result, failure};
-use crate::flags::{DATA_DIR, TIMEOUT, WAL_DIR};
-use crate::progress::{catch_interrupts, check_interrupt};
-use crate::restore::{Destination, Staging, add_entry, v2_member};
+use crate::flags::{DATA_DIR, TIMEOUT, WAL_DIR, member_dir, path_flag, path_of};
 
 const WITH_V3: Flag<bool> =
     Flag::new("with-v3", "copy the v3 data too; the member must be stopped").default("true");
@@ -50,7 +49,7 @@ pub fn spec() -> Spec {
 
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let source = MemberDir::of(arguments);
+    let source = member_dir(arguments);
     let source_wal = path_flag(arguments, WAL_DIR).unwrap_or_else(|| source.wal());
     let destination = Destination::new(
         (BACKUP_DIR.name(), path_of(&arguments.get(BACKUP_DIR))),

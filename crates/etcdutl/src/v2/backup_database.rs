@@ -5,14 +5,13 @@ use backend::schema::{cluster, conf_state, consistent_index, term};
 use bolt::Writer;
 use bytes::Bytes;
 use membership::Member;
+use offline::data_dir::MemberDir;
+use offline::database::Database;
+use offline::error::{Result, failure};
+use offline::raft_log::RaftLog;
+use offline::restore::{copy_verified, open_copy, put, replace_members};
 use proto::raftpb::ConfState;
 use types::Index;
-
-use super::raft_log::RaftLog;
-use crate::data_dir::MemberDir;
-use crate::database::Database;
-use crate::error::{Result, failure};
-use crate::restore::{copy_verified, open_copy, put, replace_members};
 
 /// The index of the last entry that the database has applied. Fails unless `log` includes it.
 pub fn applied_index(source: &Database, log: &RaftLog) -> Result<Index> {

@@ -2,12 +2,12 @@
 //! same search for their warnings.
 
 use cli::{Arguments, Spec, flags, write_out};
+use offline::data_dir::MemberDir;
+use offline::database::Database;
+use offline::error::{Result, failure};
+use offline::raft_log::{RaftLog, Subject};
 
-use super::raft_log::{RaftLog, Subject};
-use crate::data_dir::{MemberDir, path_flag};
-use crate::database::Database;
-use crate::error::{Result, failure};
-use crate::flags::{DATA_DIR, TIMEOUT, WAL_DIR};
+use crate::flags::{DATA_DIR, TIMEOUT, WAL_DIR, member_dir, path_flag};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -21,7 +21,7 @@ pub fn spec() -> Spec {
 
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let member = MemberDir::of(arguments);
+    let member = member_dir(arguments);
     let wal = path_flag(arguments, WAL_DIR).unwrap_or_else(|| member.wal());
     let (database, timeout) = (member.database(), arguments.get(TIMEOUT));
     // Only its lock is needed.

@@ -10,7 +10,7 @@ use types::MemberId;
 
 use crate::error::Result;
 use crate::progress::check_interrupt;
-use crate::v2::raft_log::Subject;
+use crate::raft_log::Subject;
 
 /// A server's minimum lease TTL at the default election timeout, in seconds.
 const LEASE_TTL_MIN: i64 = 2;

@@ -1,39 +1,19 @@
 //! The layout of a data directory, and the steps before and after its database is modified.
 
-use bytes::Bytes;
-use cli::{Arguments, Flag};
 use env::RealDisk;
-use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
-use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::database::Database;
 use crate::error::{IoContext as _, Result};
-use crate::flags::DATA_DIR;
 use crate::progress::Progress;
-
-/// Converts a word of the command line, which need not be UTF-8.
-pub fn path_of(word: &[u8]) -> PathBuf {
-    OsStr::from_bytes(word).into()
-}
-
-/// The path in a flag, unless it is empty.
-pub fn path_flag(arguments: &Arguments, flag: Flag<Bytes>) -> Option<PathBuf> {
-    Some(arguments.get(flag)).filter(|word| !word.is_empty()).map(|word| path_of(&word))
-}
 
 /// The `member` directory of a data directory.
 pub struct MemberDir(pub PathBuf);
 
 impl MemberDir {
-    /// The one in `--data-dir`.
-    pub fn of(arguments: &Arguments) -> Self {
-        Self(path_of(&arguments.get(DATA_DIR)).join("member"))
-    }
-
     /// The one whose database is at `path`, if any.
     pub fn of_database(path: &Path) -> Option<Self> {
         let path = std::path::absolute(path).ok().filter(|it| it.ends_with("member/snap/db"))?;

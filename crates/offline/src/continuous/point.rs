@@ -1,58 +1,12 @@
-//! The point to restore: its flags, the timeline that holds it, and the errors if none does.
+//! The point to restore: the timeline that holds it, and the errors if none does.
 
-use backup::layout::{Head, Point, format_time, parse_time};
+use backup::layout::{Head, Point, format_time};
 use backup::{Catalog, Target};
 use cli::failure::Failure;
-use cli::{Arguments, Flag};
-use env::{Clock as _, RealClock};
-use go_format::parse_duration;
 use std::fmt::Write as _;
-use std::time::Duration;
 
 use super::source::{Source, Unusable};
 use crate::error::{Result, failure};
-
-pub const TO_REVISION: Flag<i64> =
-    Flag::new("to-revision", "restore a continuous backup to this revision");
-pub const TO_TIME: Flag<String> =
-    Flag::new("to-time", "restore it to this time: RFC 3339, or a duration ago such as 15m");
-pub const TO_INDEX: Flag<u64> =
-    Flag::new("to-index", "restore it to this raft index, as printed by an earlier restore");
-
-/// The target that the flags name.
-pub fn target(arguments: &Arguments) -> Result<Target> {
-    let revision = arguments.get(TO_REVISION);
-    match (arguments.changed(TO_REVISION), arguments.changed(TO_TIME), arguments.changed(TO_INDEX))
-    {
-        (false, false, false) => Ok(Target::Newest),
-        (true, false, false) if revision > 0 => Ok(Target::Revision(revision)),
-        (true, false, false) => Err(Failure::arguments("--to-revision must be at least 1")),
-        (false, true, false) => {
-            let now = Duration::from_nanos(RealClock::new().wall().0);
-            time_ms(&arguments.get(TO_TIME), now).map(Target::Time).map_err(Failure::arguments)
-        }
-        (false, false, true) => Ok(Target::Index(arguments.get(TO_INDEX))),
-        _ => Err(Failure::arguments("set only one of --to-revision, --to-time and --to-index")),
-    }
-}
-
-/// Parses `--to-time`. `now` counts from 1970.
-fn time_ms(text: &str, now: Duration) -> Result<u64, String> {
-    let duration = text.strip_suffix(" ago").unwrap_or(text);
-    if let Some(ago) = parse_duration(duration).ok().filter(|_| !text.starts_with('-')) {
-        return Ok(now.saturating_sub(ago.or_zero()).as_millis() as u64);
-    }
-    parse_time(text).ok_or_else(|| match parse_time(&format!("{text}Z")) {
-        Some(_) => format!(
-            "--to-time={text:?} has no time zone; add Z for UTC or an offset, as in \
-             \"{text}Z\" or \"{text}+01:00\""
-        ),
-        None => format!(
-            "--to-time={text:?} is neither a time with a zone, such as 2026-01-31T09:30:00Z, nor \
-             a duration ago, such as 15m"
-        ),
-    })
-}
 
 /// The target in words.
 fn describe(target: Target) -> String {
@@ -142,38 +96,4 @@ pub fn with_nearest(
     }
     let keys = if has_keys { " with the given keys" } else { "" };
     failure(format!("{problem}\nNo point of timeline {} is restorable{keys}.", catalog.timeline))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: Duration = Duration::from_secs(3600);
-
-    #[test]
-    fn a_time_is_rfc_3339_or_a_duration_ago() {
-        let cases = [
-            ("1970-01-01T00:00:01.5Z", 1500),
-            ("1970-01-01T01:00:02+01:00", 2000),
-            ("15m", 2_700_000),
-            ("59m30s ago", 30_000),
-            ("2h", 0),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(time_ms(text, NOW), Ok(expected), "{text}");
-        }
-    }
-
-    #[test]
-    fn other_times_are_refused_with_an_example() {
-        let error = time_ms("2026-03-01T10:00:00", NOW).unwrap_err();
-        assert!(
-            error.contains("no time zone") && error.contains("2026-03-01T10:00:00Z"),
-            "{error}"
-        );
-        for text in ["", "15", "-15m", "yesterday", "2026-03-01", "2026-13-01T10:00:00Z"] {
-            let error = time_ms(text, NOW).unwrap_err();
-            assert!(error.contains("2026-01-31T09:30:00Z"), "{error}");
-        }
-    }
 }

@@ -1,37 +1,23 @@
 //! `snapshot restore`: makes the data directory of one member of a new cluster from a backup
 //! (`docs/formats/snapshot.md`).
-//!
-//! `cluster` derives the members from the flags, `contents` writes the database, `raft_state` the
-//! WAL and the raft snapshot, and `staging` keeps them out of sight until all are durable.
-//! `wal_tail` adds the writes that a member's own database lacks, through `state`. `backup` builds
-//! its directory with the same parts, and `continuous` supplies the database of a restore from a URL.
-
-mod cluster;
-mod contents;
-mod raft_state;
-mod staging;
-mod state;
-mod wal_tail;
 
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
+use membership::Url;
+use offline::data_dir::MemberDir;
+use offline::database::{Database, Summary};
+use offline::digest;
+use offline::error::{Result, failure};
+use offline::progress::{Progress, catch_interrupts};
+use offline::restore::{self, Destination, NewCluster, Staging, wal_tail};
 use std::fmt::Display;
 use std::path::Path;
 use std::time::Duration;
 
-use self::cluster::NewCluster;
-pub use self::contents::{copy_verified, open_copy, put, replace_members};
-pub use self::raft_state::{add_entry, v2_member};
-pub use self::staging::{Destination, Staging};
-pub use self::state::{State, without_foreign};
-use crate::continuous::{self, Restore};
-use crate::data_dir::{MemberDir, path_flag, path_of};
-use crate::database::{Database, Summary};
-use crate::error::{Result, failure};
-use crate::flags::TIMEOUT;
-use crate::progress::{Progress, catch_interrupts, check_interrupt};
-use crate::{digest, v2};
+use crate::continuous;
+use crate::flags::{TIMEOUT, path_flag, path_of};
+use crate::v2;
 
 const DATA_DIR: Flag<Bytes> =
     Flag::new("data-dir", "a missing or empty directory; <name>.etcd if not given");
@@ -90,7 +76,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     if (arguments.get(BUMP_REVISION) > 0) != arguments.get(MARK_COMPACTED) {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
-    let cluster = NewCluster::of(arguments)?;
+    let cluster = NewCluster::new(
+        &arguments.get(NAME),
+        &Url::parse_list(&arguments.get(INITIAL_ADVERTISE_PEER_URLS))?,
+        &arguments.get(INITIAL_CLUSTER).parse()?,
+        &arguments.get(INITIAL_CLUSTER_TOKEN),
+    )?;
     let default = || format!("{}.etcd", arguments.get(NAME)).into();
     let destination = Destination::new(
         (DATA_DIR.name(), path_flag(arguments, DATA_DIR).unwrap_or_else(default)),
@@ -136,9 +127,9 @@ impl Job<'_> {
         let member = MemberDir::of_database(path);
         member.iter().for_each(|member| v2::check::warn_of_data(member, V2_WARNING));
         let staging = self.stage(&path.display())?;
-        let mut summary = contents::copy_verified(&source, &staging.member, checks_digest)?;
+        let mut summary = restore::copy_verified(&source, &staging.member, checks_digest)?;
         if let Some(member) = &member {
-            contents::verify_pages(member, &staging.member)?;
+            restore::verify_pages(member, &staging.member)?;
             let recovered = wal_tail::recover(member, &source, &staging.member, &self.cluster)?;
             summary = recovered.unwrap_or(summary);
         }
@@ -146,14 +137,14 @@ impl Job<'_> {
     }
 
     fn restore_url(&self, url: &[u8]) -> Result<()> {
-        let mut restore = Restore::new(url, self.arguments)?;
+        let mut restore = continuous::open(url, self.arguments)?;
         let staging = self.stage(&restore.url())?;
         let point = restore.build(&staging.member.database())?;
         let database = Database::open(&staging.member.database(), Duration::ZERO)?;
         let summary = database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
         drop(database);
         self.publish(staging, summary, &restore.url())?;
-        restore.report(point, self.arguments.get(BUMP_REVISION))
+        continuous::report(&restore, point, self.arguments.get(BUMP_REVISION))
     }
 
     fn stage(&self, source: &dyn Display) -> Result<Staging> {
@@ -165,11 +156,7 @@ impl Job<'_> {
 
     /// Makes a member of the staged database, and moves it into place.
     fn publish(&self, staging: Staging, summary: Summary, source: &dyn Display) -> Result<()> {
-        let bump = self.arguments.get(BUMP_REVISION);
-        contents::rewrite(&staging.member, summary, &self.cluster, bump)?;
-        raft_state::write(&self.cluster, &staging.wal, &staging.member.snap())?;
-        check_interrupt()?;
-        staging.publish()?;
+        restore::publish(staging, summary, &self.cluster, self.arguments.get(BUMP_REVISION))?;
         // Scripts wait for these lines, so they follow the rename.
         self.cluster.log_members();
         self.log(source, "restored snapshot");

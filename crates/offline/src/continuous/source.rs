@@ -3,21 +3,13 @@
 use backup::Catalog;
 use backup::layout::{self, Identities, Object, Timeline};
 use backup::store::{Failure as StoreFailure, Location, Remote, Store, Upload};
-use bytes::Bytes;
 use cli::failure::Failure;
-use cli::{Arguments, Flag};
 use std::cell::Cell;
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read};
 
-use crate::data_dir::path_flag;
-use crate::error::{IoContext as _, Result, failure};
+use crate::error::{Result, failure};
 use crate::progress::{Progress, check_interrupt};
-
-pub const IDENTITY_FILE: Flag<Bytes> =
-    Flag::new("identity-file", "a file with the age private keys of an encrypted backup");
-pub const TIMELINE: Flag<String> =
-    Flag::new("timeline", "use only this timeline of the backup; `snapshot list` shows them");
 
 /// An object that is missing, corrupt or encrypted to other keys. As the cause of a failure, it
 /// lets the caller go on with other objects.
@@ -58,16 +50,14 @@ impl Source {
         Ok(Self { location, store, identities: Identities::default() })
     }
 
-    /// Adds the keys of `--identity-file`.
-    pub fn with_keys(mut self, arguments: &Arguments) -> Result<Self> {
-        if let Some(path) = path_flag(arguments, IDENTITY_FILE) {
-            self.identities = Identities::read(&path).context("read --identity-file", &path)?;
-        }
-        Ok(self)
+    /// Sets the keys that decrypt the objects.
+    #[must_use]
+    pub fn with_keys(self, identities: Identities) -> Self {
+        Self { identities, ..self }
     }
 
-    /// Lists all timelines, oldest first, or the one of `--timeline`. The result is not empty.
-    pub fn catalogs(&self, arguments: &Arguments) -> Result<Vec<Catalog>> {
+    /// Lists all timelines, oldest first, or only `wanted`. The result is not empty.
+    pub fn catalogs(&self, wanted: Option<&str>) -> Result<Vec<Catalog>> {
         let mut timelines = match Timeline::list(&self.store) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             listed => listed.map_err(|error| self.unreadable(&self.location, &error))?,
@@ -75,8 +65,7 @@ impl Source {
         if timelines.is_empty() {
             return Err(failure(format!("{} holds no backup", self.location)));
         }
-        let wanted = arguments.get(TIMELINE);
-        if arguments.changed(TIMELINE) {
+        if let Some(wanted) = wanted {
             let all: Vec<String> = timelines.iter().map(Timeline::to_string).collect();
             timelines.retain(|timeline| timeline.to_string() == wanted);
             if timelines.is_empty() {

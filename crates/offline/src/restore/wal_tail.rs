@@ -14,7 +14,7 @@ use crate::data_dir::MemberDir;
 use crate::database::{Database, Summary};
 use crate::error::{Result, failure};
 use crate::progress::{Progress, check_interrupt};
-use crate::v2::raft_log::{RaftLog, Subject};
+use crate::raft_log::{RaftLog, Subject};
 
 /// Applies the entries that `source` lacks to its copy, or logs why not. Returns the copy's new
 /// summary if it has changed.

@@ -15,8 +15,8 @@ use std::path::Path;
 
 use super::source::{Meter, Source};
 use crate::error::{IoContext as _, Result};
+use crate::raft_log::Subject;
 use crate::restore::{State, without_foreign};
-use crate::v2::raft_log::Subject;
 
 const DIGEST_BYTES: usize = 32;
 const CHUNK_BYTES: u64 = 1 << 20;

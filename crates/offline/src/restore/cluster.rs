@@ -1,11 +1,9 @@
 //! The members and IDs of the new cluster, derived from the flags as at a first start.
 
-use cli::Arguments;
 use membership::{InitialCluster, Member, Url};
 use std::net::ToSocketAddrs as _;
 use types::{ClusterId, Index, MemberId, Term};
 
-use super::{INITIAL_ADVERTISE_PEER_URLS, INITIAL_CLUSTER, INITIAL_CLUSTER_TOKEN, NAME};
 use crate::error::Result;
 
 /// The term of the entries that add the members.
@@ -22,13 +20,16 @@ pub struct NewCluster {
 }
 
 impl NewCluster {
-    /// Reads the flags, and checks that they agree with each other.
-    pub fn of(arguments: &Arguments) -> Result<Self> {
-        let name = arguments.get(NAME).trim().to_owned();
-        let advertised = Url::parse_list(&arguments.get(INITIAL_ADVERTISE_PEER_URLS))?;
-        let initial: InitialCluster = arguments.get(INITIAL_CLUSTER).parse()?;
-        initial.verify_bootstrap(&name, &advertised, &resolve)?;
-        let members = initial.members(&arguments.get(INITIAL_CLUSTER_TOKEN))?;
+    /// Checks that the flags of the member `name` agree with each other.
+    pub fn new(
+        name: &str,
+        advertised: &[Url],
+        initial: &InitialCluster,
+        token: &str,
+    ) -> Result<Self> {
+        let name = name.trim();
+        initial.verify_bootstrap(name, advertised, &resolve)?;
+        let members = initial.members(token)?;
         let local = members.iter().find(|member| member.attributes.name == name);
         let local = local.expect("the name was verified").id;
         Ok(Self { id: membership::ids::cluster_id(&members), local, members })

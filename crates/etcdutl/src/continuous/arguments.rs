@@ -1,0 +1,106 @@
+//! The flags that select a backup's keys, timeline and point.
+
+use backup::layout::{Identities, parse_time};
+use backup::{Catalog, Target};
+use bytes::Bytes;
+use cli::failure::Failure;
+use cli::{Arguments, Flag};
+use env::{Clock as _, RealClock};
+use go_format::parse_duration;
+use offline::continuous::source::Source;
+use offline::error::{IoContext as _, Result};
+use std::time::Duration;
+
+use crate::flags::path_flag;
+
+pub const IDENTITY_FILE: Flag<Bytes> =
+    Flag::new("identity-file", "a file with the age private keys of an encrypted backup");
+pub const TIMELINE: Flag<String> =
+    Flag::new("timeline", "use only this timeline of the backup; `snapshot list` shows them");
+pub const TO_REVISION: Flag<i64> =
+    Flag::new("to-revision", "restore a continuous backup to this revision");
+pub const TO_TIME: Flag<String> =
+    Flag::new("to-time", "restore it to this time: RFC 3339, or a duration ago such as 15m");
+pub const TO_INDEX: Flag<u64> =
+    Flag::new("to-index", "restore it to this raft index, as printed by an earlier restore");
+
+/// The target that the flags name.
+pub fn target(arguments: &Arguments) -> Result<Target> {
+    let revision = arguments.get(TO_REVISION);
+    match (arguments.changed(TO_REVISION), arguments.changed(TO_TIME), arguments.changed(TO_INDEX))
+    {
+        (false, false, false) => Ok(Target::Newest),
+        (true, false, false) if revision > 0 => Ok(Target::Revision(revision)),
+        (true, false, false) => Err(Failure::arguments("--to-revision must be at least 1")),
+        (false, true, false) => {
+            let now = Duration::from_nanos(RealClock::new().wall().0);
+            time_ms(&arguments.get(TO_TIME), now).map(Target::Time).map_err(Failure::arguments)
+        }
+        (false, false, true) => Ok(Target::Index(arguments.get(TO_INDEX))),
+        _ => Err(Failure::arguments("set only one of --to-revision, --to-time and --to-index")),
+    }
+}
+
+/// Parses `--to-time`. `now` counts from 1970.
+fn time_ms(text: &str, now: Duration) -> Result<u64, String> {
+    let duration = text.strip_suffix(" ago").unwrap_or(text);
+    if let Some(ago) = parse_duration(duration).ok().filter(|_| !text.starts_with('-')) {
+        return Ok(now.saturating_sub(ago.or_zero()).as_millis() as u64);
+    }
+    parse_time(text).ok_or_else(|| match parse_time(&format!("{text}Z")) {
+        Some(_) => format!(
+            "--to-time={text:?} has no time zone; add Z for UTC or an offset, as in \
+             \"{text}Z\" or \"{text}+01:00\""
+        ),
+        None => format!(
+            "--to-time={text:?} is neither a time with a zone, such as 2026-01-31T09:30:00Z, nor \
+             a duration ago, such as 15m"
+        ),
+    })
+}
+
+/// The backup at `url`, with the keys of `--identity-file`.
+pub fn source(url: &[u8], arguments: &Arguments) -> Result<Source> {
+    let source = Source::new(url)?;
+    let Some(path) = path_flag(arguments, IDENTITY_FILE) else { return Ok(source) };
+    Ok(source.with_keys(Identities::read(&path).context("read --identity-file", &path)?))
+}
+
+/// All timelines, or the one of `--timeline`.
+pub fn catalogs(source: &Source, arguments: &Arguments) -> Result<Vec<Catalog>> {
+    source.catalogs(arguments.changed(TIMELINE).then(|| arguments.get(TIMELINE)).as_deref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Duration = Duration::from_secs(3600);
+
+    #[test]
+    fn a_time_is_rfc_3339_or_a_duration_ago() {
+        let cases = [
+            ("1970-01-01T00:00:01.5Z", 1500),
+            ("1970-01-01T01:00:02+01:00", 2000),
+            ("15m", 2_700_000),
+            ("59m30s ago", 30_000),
+            ("2h", 0),
+        ];
+        for (text, expected) in cases {
+            assert_eq!(time_ms(text, NOW), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn other_times_are_refused_with_an_example() {
+        let error = time_ms("2026-03-01T10:00:00", NOW).unwrap_err();
+        assert!(
+            error.contains("no time zone") && error.contains("2026-03-01T10:00:00Z"),
+            "{error}"
+        );
+        for text in ["", "15", "-15m", "yesterday", "2026-03-01", "2026-13-01T10:00:00Z"] {
+            let error = time_ms(text, NOW).unwrap_err();
+            assert!(error.contains("2026-01-31T09:30:00Z"), "{error}");
+        }
+    }
+}

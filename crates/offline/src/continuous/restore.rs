@@ -1,0 +1,73 @@
+//! Builds the database of one point, from whichever objects are usable.
+
+use backup::layout::{Point, format_time};
+use backup::{Catalog, Target};
+use std::path::Path;
+
+use super::point;
+use super::replay::{self, Replayed};
+use super::source::{Source, Unusable};
+use crate::error::Result;
+
+/// A restore of one point of one timeline.
+pub struct Restore {
+    source: Source,
+    catalog: Catalog,
+    target: Target,
+}
+
+impl Restore {
+    /// Finds the timeline of `target` among `catalogs`, which is not empty.
+    pub fn new(source: Source, catalogs: Vec<Catalog>, target: Target) -> Result<Self> {
+        let catalog = point::timeline(&source, catalogs, target)?;
+        Ok(Self { source, catalog, target })
+    }
+
+    /// The backup's URL.
+    pub fn url(&self) -> String {
+        self.source.location.to_string()
+    }
+
+    /// Writes the database, without syncing it. Goes around unusable objects where others hold the
+    /// same history.
+    pub fn build(&mut self, database: &Path) -> Result<Point> {
+        let Self { source, catalog, target } = self;
+        let mut first_problem = None;
+        while let Some(plan) = catalog.plan(*target) {
+            let error = match replay::run(source, catalog, &plan, database) {
+                Ok(replayed) => return Ok(finish(replayed)),
+                Err(error) => error,
+            };
+            let Some(unusable) = error.cause::<Unusable>() else { return Err(error) };
+            catalog.discard(&unusable.object);
+            if catalog.plan(*target).is_some() {
+                tracing::warn!(error = error.message(), "trying other objects of the backup");
+            }
+            first_problem.get_or_insert_with(|| error.message().to_owned());
+        }
+        let problem =
+            first_problem.unwrap_or_else(|| point::why_unrestorable(source, catalog, *target));
+        Err(point::with_nearest(source, catalog, *target, &problem))
+    }
+
+    /// The flags of `etcdutl` that restore exactly this point.
+    pub fn flags_for(&self, point: Point) -> String {
+        point::flags_for(&self.catalog, point)
+    }
+}
+
+/// Closes the database, and warns of what the replay left out.
+fn finish(Replayed { point, has_v2_writes, imprecise, .. }: Replayed) -> Point {
+    if has_v2_writes {
+        tracing::warn!("the cluster had v2 data, which a restore leaves out");
+    }
+    if let Some(mark) = imprecise {
+        tracing::warn!(
+            from = format_time(mark.since_ms),
+            to = format_time(mark.time_ms),
+            "the backup has no exact times for the writes in this period, so all are left out; \
+             --to-revision selects among them"
+        );
+    }
+    point
+}

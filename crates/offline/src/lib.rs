@@ -1,0 +1,18 @@
+//! Databases and data directories that no member has open: verifies them, and builds them from a
+//! snapshot or a continuous backup. `etcdutl` and the server's restore share this code.
+//!
+//! `database` opens and verifies a file, `continuous` builds a database from a backup, and `restore`
+//! makes a member of a database. All calls block.
+//!
+//! Invariants: a file that fails verification is not modified; a call that fails leaves nothing
+//! partial, and removes only what it created.
+
+pub mod continuous;
+pub mod data_dir;
+pub mod database;
+pub mod digest;
+pub mod error;
+pub mod lock;
+pub mod progress;
+pub mod raft_log;
+pub mod restore;

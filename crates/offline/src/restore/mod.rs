@@ -1,0 +1,30 @@
+//! Makes the data directory of one member of a new cluster from a database
+//! (`docs/formats/snapshot.md`).
+//!
+//! `cluster` derives the members, `contents` writes the database, `raft_state` the WAL and the raft
+//! snapshot, and `staging` keeps them out of sight until all are durable. `wal_tail` adds the writes
+//! that a member's own database lacks, through `state`.
+
+mod cluster;
+mod contents;
+mod raft_state;
+mod staging;
+mod state;
+pub mod wal_tail;
+
+pub use self::cluster::NewCluster;
+pub use self::contents::{copy_verified, open_copy, put, replace_members, verify_pages};
+pub use self::raft_state::{add_entry, v2_member};
+pub use self::staging::{Destination, Staging};
+pub use self::state::{State, without_foreign};
+use crate::database::Summary;
+use crate::error::Result;
+use crate::progress::check_interrupt;
+
+/// Makes a member of the staged database, raises its revision by `bump`, and moves it into place.
+pub fn publish(staging: Staging, summary: Summary, cluster: &NewCluster, bump: u64) -> Result<()> {
+    contents::rewrite(&staging.member, summary, cluster, bump)?;
+    raft_state::write(cluster, &staging.wal, &staging.member.snap())?;
+    check_interrupt()?;
+    staging.publish()
+}
