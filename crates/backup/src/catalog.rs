@@ -130,6 +130,12 @@ impl Catalog {
         self.objects.get(object).copied().unwrap_or(0)
     }
 
+    /// Tells the store that these objects will be opened, in this order.
+    pub fn prefetch<'a>(&self, store: &dyn Store, objects: impl IntoIterator<Item = &'a Object>) {
+        let describe = |object| (self.timeline.path(object), self.bytes(object));
+        store.prefetch(&objects.into_iter().map(describe).collect::<Vec<_>>());
+    }
+
     /// The logs that a full snapshot leads to, in index order.
     fn restorable_logs(&self) -> impl Iterator<Item = &Object> {
         self.reached.values().map(|(log, _)| log)
@@ -301,9 +307,20 @@ mod tests {
         let (log, full) = (logs.last().copied(), fulls.last().copied());
         let Object { link, revision, time_ms, .. } = log.unwrap();
         let (cluster, member, root, applied, hash) = (1, 1, 0, link.index, None);
-        let time_ms = time_ms + 100;
-        let head =
-            Head { cluster, member, root, link, applied, revision, time_ms, log, full, hash };
+        let (time_ms, continues) = (time_ms + 100, None);
+        let head = Head {
+            cluster,
+            member,
+            root,
+            link,
+            applied,
+            revision,
+            time_ms,
+            log,
+            full,
+            hash,
+            continues,
+        };
         let objects = fulls.into_iter().chain(logs).map(|object| (object, 1)).collect();
         Catalog::new(Timeline { generation: 1, id: 1 }, Ok(head), objects)
     }

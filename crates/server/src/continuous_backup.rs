@@ -53,6 +53,7 @@ impl BackupFlags {
             retention: config.backup_retention,
             recipients,
             starts_timeline: config.force_new_cluster,
+            continues: None,
         };
         Ok(Some(Self(location, settings)))
     }

@@ -36,6 +36,8 @@ pub struct Head {
     pub full: Option<Object>,
     /// The newest hash of the live state, at an index from `root` through `applied`.
     pub hash: Option<StateHash>,
+    /// The timeline that this history was restored from, or otherwise replaces.
+    pub continues: Option<Timeline>,
 }
 
 impl Head {

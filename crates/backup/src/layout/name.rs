@@ -19,7 +19,7 @@ const VERSION: &str = "v1";
 const ENCRYPTED: &str = ".age";
 
 /// One history of one cluster.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Timeline {
     /// One more than the highest generation in the store when the timeline was started.
     pub generation: u32,

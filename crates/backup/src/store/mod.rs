@@ -27,6 +27,15 @@ pub trait Store {
 
     /// Removes objects. A missing one is not an error.
     fn delete(&self, paths: &[String]) -> io::Result<()>;
+
+    /// Fails unless the directory or the bucket exists. A missing directory lists as empty.
+    fn check_exists(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Announces the objects that will be opened next, in order, with their sizes in bytes. It
+    /// replaces an earlier announcement.
+    fn prefetch(&self, _objects: &[(String, u64)]) {}
 }
 
 /// An object that is being written. Dropping it discards the object.

@@ -56,6 +56,14 @@ impl Remote {
         Ok(Self { location, guard, client: OnceCell::new(), runtime: Some(builder.build()?) })
     }
 
+    /// The store for a restore.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub fn for_restore(location: Location, guard: Guard) -> io::Result<Self> {
+        Self::new(location, guard)
+    }
+
     fn runtime(&self) -> &Runtime {
         self.runtime.as_ref().expect("the store is not dropped")
     }

@@ -26,7 +26,7 @@ pub use self::uploader::{Next, Reply, Uploader};
 
 use std::time::Duration;
 
-use crate::layout::Recipients;
+use crate::layout::{Recipients, Timeline};
 
 /// The `--backup-*` flags, except for the URL.
 pub struct Settings {
@@ -40,4 +40,6 @@ pub struct Settings {
     pub recipients: Recipients,
     /// Continues no timeline that exists already, as after `--force-new-cluster`.
     pub starts_timeline: bool,
+    /// The timeline that the member was restored from.
+    pub continues: Option<Timeline>,
 }

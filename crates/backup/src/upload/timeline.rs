@@ -158,6 +158,7 @@ impl Finder {
             log: None,
             full: None,
             hash: None,
+            continues: context.source.settings.continues,
         };
         let generation = self.generation.saturating_add(1);
         let new = Timeline { generation, id: head.time_ms << 16 | unique.digest & 0xffff };

@@ -113,6 +113,7 @@ impl World {
             retention: self.retention,
             recipients: Recipients::parse(self.recipient.get()).unwrap(),
             starts_timeline: machine.options.force_new_cluster,
+            continues: None,
         };
         let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));
         let wal_dir = machine.options.paths.wal.clone();
