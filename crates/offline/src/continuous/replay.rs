@@ -38,7 +38,7 @@ pub struct Replayed {
 
 /// Writes the plan's state to a new database at `path`, replacing any file there.
 pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Result<Replayed> {
-    let mut meter = source.meter(catalog, plan.logs.iter().chain([&plan.base]));
+    let mut meter = source.meter(catalog, [&plan.base].into_iter().chain(&plan.logs));
     let (timeline, base) = (catalog.timeline, plan.base);
     let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
     let mut file = created.context("create", path)?;

@@ -46,8 +46,13 @@ impl Source {
             .and_then(Location::parse)
             .map_err(|reason| Failure::arguments(format!("invalid backup URL: {reason}")))?;
         let guard = Box::new(|| check_interrupt().err().map(|it| it.message().to_owned()));
-        let store = Metered { remote: Remote::new(location.clone(), guard)?, bytes: Cell::new(0) };
-        Ok(Self { location, store, identities: Identities::default() })
+        Ok(Self::over(Box::new(Remote::for_restore(location.clone(), guard)?), location))
+    }
+
+    /// Reads `store`. `location` names it in messages.
+    pub fn over(store: Box<dyn Store>, location: Location) -> Self {
+        let store = Metered { inner: store, bytes: Cell::new(0) };
+        Self { location, store, identities: Identities::default() }
     }
 
     /// Sets the keys that decrypt the objects.
@@ -112,10 +117,12 @@ impl Source {
         check_interrupt().err().unwrap_or_else(|| failure(format!("cannot read {url}: {error}")))
     }
 
-    /// Starts a progress bar for reading these objects.
+    /// Starts fetching the objects that will be read in this order, and a progress bar for them.
     pub fn meter<'a>(&self, catalog: &Catalog, all: impl Iterator<Item = &'a Object>) -> Meter<'_> {
         self.store.bytes.set(0);
-        let total = all.map(|object| catalog.bytes(object)).sum();
+        let all: Vec<&Object> = all.collect();
+        catalog.prefetch(&self.store, all.iter().copied());
+        let total = all.into_iter().map(|object| catalog.bytes(object)).sum();
         Meter { bytes: &self.store.bytes, progress: Progress::new(total) }
     }
 }
@@ -135,7 +142,7 @@ impl Meter<'_> {
 
 /// A read-only store that counts the bytes read, since only an object's stored size is known.
 struct Metered {
-    remote: Remote,
+    inner: Box<dyn Store>,
     bytes: Cell<u64>,
 }
 
@@ -145,15 +152,23 @@ impl Store for Metered {
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {
-        Ok(Box::new(Counting(self.remote.open(path)?, &self.bytes)))
+        Ok(Box::new(Counting(self.inner.open(path)?, &self.bytes)))
     }
 
     fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
-        self.remote.list(folder)
+        self.inner.list(folder)
     }
 
     fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
-        self.remote.folders(folder)
+        self.inner.folders(folder)
+    }
+
+    fn check_exists(&self) -> io::Result<()> {
+        self.inner.check_exists()
+    }
+
+    fn prefetch(&self, objects: &[(String, u64)]) {
+        self.inner.prefetch(objects);
     }
 
     fn delete(&self, _: &[String]) -> io::Result<()> {
