@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 
 use harness::{Cluster, ClusterOptions, Folder, Namespaces, Network};
 use serde_json::Value;
@@ -37,9 +38,35 @@ pub fn open_single_member(archive: Archive) {
     let without_urls: Vec<&str> = all.filter(|flag| !flag.contains("http://")).collect();
     let mut member = Member::new(name, server_under_test(), &without_urls);
     member.options.data_dir = folder.path().join(name);
+    serves(member, &expected, archive.path);
+}
+
+/// Verifies the continuous backup of an archive and restores it, then checks that a member serves
+/// the expected data and accepts a write.
+pub fn restore_backup(archive: Archive) {
+    let (folder, _, mut expected) = unpack(archive);
+    let member = Member::new("restored", server_under_test(), &[]);
+    let url = format!("file://{}", folder.path().join("backup").display());
+    let flags = [
+        "--name=restored".to_owned(),
+        format!("--data-dir={}", member.options.data_dir.display()),
+        format!("--initial-cluster=restored={}", member.peer_url()),
+        format!("--initial-advertise-peer-urls={}", member.peer_url()),
+    ];
+    for (action, flags) in [("verify", &[][..]), ("restore", &flags)] {
+        let mut etcdutl = Command::new(harness::oxetcd().unwrap().join("etcdutl"));
+        let output = etcdutl.args(["snapshot", action, &url]).args(flags).output().unwrap();
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{action} {}: {log}", archive.path);
+    }
+    expected["members"] = Value::from(["restored"]);
+    serves(member, &expected, archive.path);
+}
+
+fn serves(mut member: Member, expected: &Value, what: &str) {
     member.start();
     runtime().block_on(async {
-        compare(&member.endpoint(), &expected, archive.path).await;
+        compare(&member.endpoint(), expected, what).await;
         connect(&member.endpoint()).await.put(b"new", b"written").await.unwrap();
     });
 }
