@@ -20,7 +20,7 @@ const LAYERS: [&[&str]; 10] = [
         "doctor",
         "activity",
     ],
-    &["backend", "snap", "service"],
+    &["backend", "snap", "service", "kv-cli"],
     &["mvcc", "lease", "auth", "membership"],
     &["apply", "watch", "peer"],
     &["node"],

@@ -45,7 +45,7 @@ pub use error::{Error, Result};
 pub use image::Image;
 pub use open::{
     BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, discard_checksums, open,
-    open_read_only, stage_checksums,
+    open_read_only, open_verified, stage_checksums,
 };
 pub use position::{Generation, Position};
 pub use schema::Bucket;

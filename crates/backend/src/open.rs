@@ -104,6 +104,15 @@ pub fn open_read_only(disk: &dyn Disk, path: &Path) -> Result<Committed> {
     Committed::load(view, path.into(), Generation::default())
 }
 
+/// Like [`open_read_only`], but verifies each page that is read against the file `checksums`.
+///
+/// # Errors
+/// As [`open_read_only`].
+pub fn open_verified(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<Committed> {
+    let view = bolt::open_verified(disk, path, checksums)?;
+    Committed::load(view, path.into(), Generation::default())
+}
+
 /// Durably stages checksums for `successor`, which is about to replace the database whose checksums
 /// are at `checksums`. Whichever of the two files [`open`] finds is then verified with its own
 /// checksums.

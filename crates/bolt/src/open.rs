@@ -16,7 +16,7 @@ use crate::create::{create, is_unfinished};
 use crate::error::{Error, Fault, Result};
 use crate::file::PageFile;
 use crate::meta::{PAGE_SIZES, is_page_size};
-use crate::options::{Checksums, Options, Sync};
+use crate::options::{CACHE_BYTES_DEFAULT, Checksums, Options, Sync};
 use crate::page::HEADER_BYTES;
 use crate::page_checksums::{ChecksumState, PageChecksums};
 use crate::raw_file::RawFile;
@@ -51,6 +51,32 @@ pub fn open_read_only(disk: &dyn Disk, path: &Path, options: &Options) -> Result
     let file = disk.open(path, OpenMode::Read).map_err(failed("open"))?;
     lock(&*file, path, Lock::FlockShared)?;
     read(file, path, options, None)
+}
+
+/// Like [`open_read_only`], but verifies each page that is read against the checksum file at
+/// `checksums`, as far as that file is intact and valid for the database. Changes neither file.
+///
+/// # Errors
+/// As [`open_read_only`]; [`Error::Corrupted`] if the database has lost a transaction.
+pub fn open_verified(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<View> {
+    let open = |path| disk.open(path, OpenMode::Read).map_err(|it| Error::io(path, "open", it));
+    let file = open(path)?;
+    lock(&*file, path, Lock::FlockShared)?;
+    let raw = RawFile::of(&*file, path)?;
+    let (meta, page_size) = (raw.meta, raw.meta.page_size as usize);
+    // After an interrupted swap, either checksum file may be the database's.
+    let is_swapping = disk.exists(&checksum_swap::staged_path(checksums)).unwrap_or(false);
+    let sums = match PageChecksums::load(&*open(checksums)?, checksums, &meta)? {
+        _ if is_swapping => None,
+        (_, ChecksumState::Stale) => None,
+        (_, ChecksumState::RolledBack(newer)) => return Err(rolled_back(&raw, newer)),
+        (sums, ChecksumState::Valid { missing, .. }) => {
+            sums.forget(missing.into_iter());
+            Some(sums)
+        }
+    };
+    let pages = PageFile::new(file, path.to_path_buf(), page_size, CACHE_BYTES_DEFAULT, sums);
+    View::read(&Arc::new(pages), meta)
 }
 
 fn lock(file: &dyn File, path: &Path, lock: Lock) -> Result<()> {
@@ -131,19 +157,14 @@ fn read(
 
 /// Opens the checksum file, and recomputes missing checksums from the pages.
 fn checksums(disk: &dyn Disk, path: &Path, raw: &RawFile<'_>) -> Result<PageChecksums> {
-    let RawFile { meta, error_path, .. } = raw;
+    let meta = &raw.meta;
     let (sums, status) = PageChecksums::open(disk, path, raw)?;
-    let page_size = u64::from(meta.page_size);
     let is_stale = status == ChecksumState::Stale;
     let missing = match status {
         ChecksumState::Valid { is_intact: true, .. } => return Ok(sums),
         ChecksumState::Valid { missing, .. } => missing,
         ChecksumState::Stale => std::iter::once(0..meta.high_water).collect(),
-        ChecksumState::RolledBack(newer) => {
-            let expected = format!("the meta page of transaction {newer}");
-            let fault = Fault::new(HEADER_BYTES + 48, expected, "an older one");
-            return Err(fault.at(error_path, newer % 2 * page_size));
-        }
+        ChecksumState::RolledBack(newer) => return Err(rolled_back(raw, newer)),
     };
     for pages in missing {
         raw.read(pages, |first, bytes| sums.adopt(first, bytes))?;
@@ -156,4 +177,11 @@ fn checksums(disk: &dyn Disk, path: &Path, raw: &RawFile<'_>) -> Result<PageChec
         sums.store(meta.state_id(), meta.state_id())?;
     }
     Ok(sums)
+}
+
+/// The error for a file that has lost the transaction `newer`.
+fn rolled_back(raw: &RawFile<'_>, newer: u64) -> Error {
+    let expected = format!("the meta page of transaction {newer}");
+    let fault = Fault::new(HEADER_BYTES + 48, expected, "an older one");
+    fault.at(raw.error_path, newer % 2 * u64::from(raw.meta.page_size))
 }

@@ -151,11 +151,16 @@ impl PageChecksums {
     /// Loads a checksum file and compares it with the state `meta`. The result is not attached to
     /// the file.
     pub(crate) fn read(file: &dyn File, path: &Path, meta: &Meta) -> Result<(Self, ChecksumState)> {
-        let sectors = (meta.high_water as usize).div_ceil(PER_SECTOR) + HEADERS;
-        let mut bytes = vec![0; sectors * SECTOR];
         // The OS page cache may hold data that an earlier process failed to sync, so read from
         // disk.
         file.sync_data().map_err(|source| Error::io(path, "sync", source))?;
+        Self::load(file, path, meta)
+    }
+
+    /// [`Self::read`] without its sync, which a read-only file system may refuse.
+    pub(crate) fn load(file: &dyn File, path: &Path, meta: &Meta) -> Result<(Self, ChecksumState)> {
+        let sectors = (meta.high_water as usize).div_ceil(PER_SECTOR) + HEADERS;
+        let mut bytes = vec![0; sectors * SECTOR];
         let len = file.len().map_err(|source| Error::io(path, "read the size of", source))?;
         file.forget_cached(0, len);
         file.read_at(&mut bytes, 0).map_err(|source| Error::io(path, "read", source))?;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, FlagSpec, Format, errln, flags};
 use client::TlsOptions;
+use kv_cli::HEX;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -20,7 +21,6 @@ pub const WRITE_OUT: Flag<String> =
         .default("simple")
         .choices(&["fields", "json", "protobuf", "simple", "table"]);
 const DEBUG: Flag<bool> = Flag::new("debug", "print the effective settings to standard error");
-const HEX: Flag<bool> = Flag::new("hex", "print bytes in hexadecimal");
 const DIAL_TIMEOUT: Flag<Duration> =
     Flag::new("dial-timeout", "timeout for establishing a connection").default("2s");
 const COMMAND_TIMEOUT: Flag<Duration> =

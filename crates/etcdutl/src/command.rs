@@ -6,7 +6,7 @@ use offline::error::Result;
 use std::ffi::OsString;
 
 use crate::flags::{DATA_DIR, TIMEOUT, WRITE_OUT};
-use crate::{continuous, defrag, hashkv, migrate, restore, status, v2};
+use crate::{continuous, defrag, get, hashkv, migrate, restore, status, v2};
 
 fn root() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
@@ -22,6 +22,7 @@ fn root() -> Spec {
             },
             cli::completion::spec(),
             defrag::spec(),
+            get::spec(),
             hashkv::spec(),
             command("help", "[command]", "Shows the help for a command"),
             migrate::spec(),
@@ -62,6 +63,7 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
         ["check", "v2store"] => v2::check::run(&arguments),
         ["completion"] => cli::completion::run(&root, &arguments),
         ["defrag"] => defrag::run(&arguments),
+        ["get"] => get::run(&arguments),
         ["hashkv"] => hashkv::run(&arguments),
         ["migrate"] => migrate::run(&arguments),
         ["recover", "plan"] => crate::recover::run(&arguments),

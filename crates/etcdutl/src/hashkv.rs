@@ -2,6 +2,7 @@
 
 use cli::{Arguments, Flag, Spec, Table, flags};
 use mvcc::{KvHash, Store};
+use offline::data_dir::open_with_checksums;
 use offline::database::Database;
 use offline::error::Result;
 use offline::progress::Progress;
@@ -26,7 +27,7 @@ pub fn spec() -> Spec {
 pub fn run(arguments: &Arguments) -> Result<()> {
     report::print(arguments, || {
         let path = path_of(&arguments.positional[0]);
-        hash(&Database::open(&path, arguments.get(TIMEOUT))?, arguments.get(REV))
+        hash(&open_with_checksums(&path, arguments.get(TIMEOUT))?, arguments.get(REV))
     })
 }
 

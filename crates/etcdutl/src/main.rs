@@ -11,6 +11,7 @@ mod command;
 mod continuous;
 mod defrag;
 mod flags;
+mod get;
 mod hashkv;
 mod live_keys;
 mod migrate;

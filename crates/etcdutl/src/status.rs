@@ -4,6 +4,7 @@ use backend::Bucket;
 use backend::schema::storage_version;
 use cli::failure::Failure;
 use cli::{Arguments, Spec, Table, human_size};
+use offline::data_dir::open_with_checksums;
 use offline::database::{Database, Summary};
 use offline::error::Result;
 use offline::progress::Progress;
@@ -29,7 +30,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let [file] = &arguments.positional[..] else {
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     };
-    report::print(arguments, || status(&Database::open(&path_of(file), arguments.get(TIMEOUT))?))
+    report::print(arguments, || {
+        status(&open_with_checksums(&path_of(file), arguments.get(TIMEOUT))?)
+    })
 }
 
 fn status(database: &Database) -> Result<Report> {

@@ -10,13 +10,25 @@ use crate::database::Database;
 use crate::error::{IoContext as _, Result};
 use crate::progress::Progress;
 
+/// Opens a snapshot or a database. One in a data directory is read with its page checksums.
+pub fn open_with_checksums(path: &Path, timeout: Duration) -> Result<Database> {
+    let checksums = match MemberDir::of_database(path) {
+        Some(member) if member.has_valid_checksums(&member.wal())? => Some(member.checksums()),
+        _ => None,
+    };
+    Database::open_with(path, timeout, checksums.as_deref())
+}
+
 /// The `member` directory of a data directory.
 pub struct MemberDir(pub PathBuf);
 
 impl MemberDir {
     /// The one whose database is at `path`, if any.
     pub fn of_database(path: &Path) -> Option<Self> {
-        let path = std::path::absolute(path).ok().filter(|it| it.ends_with("member/snap/db"))?;
+        let path = [std::path::absolute(path), path.canonicalize()]
+            .into_iter()
+            .flatten()
+            .find(|it| it.ends_with("member/snap/db"))?;
         path.ancestors().nth(2).map(|member| Self(member.to_owned()))
     }
 
@@ -40,11 +52,15 @@ impl MemberDir {
         self.0.join("db.sums")
     }
 
+    fn has_valid_checksums(&self, wal: &Path) -> Result<bool> {
+        Ok(self.checksums().exists() && !wal::is_written_by_another(&RealDisk, wal)?)
+    }
+
     /// Copies the page checksums to `target`, where they verify a copy of the database. Returns
     /// `false` if there are none, or Go etcd has used the directory since they were written.
     pub fn copy_checksums(&self, wal: &Path, target: &Self) -> Result<bool> {
         let checksums = self.checksums();
-        let is_valid = checksums.exists() && !wal::is_written_by_another(&RealDisk, wal)?;
+        let is_valid = self.has_valid_checksums(wal)?;
         if is_valid {
             fs::copy(&checksums, target.checksums()).context("copy", &checksums)?;
         }

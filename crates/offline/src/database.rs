@@ -40,12 +40,20 @@ pub struct Summary {
 impl Database {
     /// Opens the file, waiting up to `timeout` for a server to close it.
     pub fn open(path: &Path, timeout: Duration) -> Result<Self> {
+        Self::open_with(path, timeout, None)
+    }
+
+    /// Like [`open`](Self::open), but every read also verifies the page checksums in the file
+    /// `checksums`, if one is given.
+    pub fn open_with(path: &Path, timeout: Duration, checksums: Option<&Path>) -> Result<Self> {
         // Opening a FIFO would block.
         if !fs::metadata(path).context("stat", path)?.is_file() {
             return Err(failure(format!("{} is not a regular file", path.display())));
         }
-        let state =
-            lock::open_when_free(path, timeout, || backend::open_read_only(&RealDisk, path))?;
+        let state = lock::open_when_free(path, timeout, || match checksums {
+            Some(checksums) => backend::open_verified(&RealDisk, path, checksums),
+            None => backend::open_read_only(&RealDisk, path),
+        })?;
         let is_missing = |bucket: &Bucket| !state.pages().has_bucket(bucket.as_bytes());
         if let Some(bucket) = [Bucket::Key, Bucket::Meta].into_iter().find(is_missing) {
             let path = path.display();

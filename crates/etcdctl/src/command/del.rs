@@ -3,10 +3,10 @@
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, errln, flags};
 use client::Safety;
+use kv_cli::range::{FROM_KEY, PREFIX, key_range, reject_prefix_with_from_key};
 use proto::etcdserverpb::DeleteRangeRequest;
 use std::time::Duration;
 
-use super::range::{FROM_KEY, PREFIX, key_range, reject_prefix_with_from_key};
 use crate::context::Context;
 use go_format::quote;
 

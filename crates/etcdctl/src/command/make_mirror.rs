@@ -11,6 +11,7 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, Spec, flags, write_out};
 use client::{Client, Safety, TlsOptions, Watch};
+use kv_cli::range::prefix_range;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
@@ -27,7 +28,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::password::prompt_password;
-use super::range::prefix_range;
 use super::retry::retry;
 use crate::context::Context;
 use crate::global::Globals;

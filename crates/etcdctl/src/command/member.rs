@@ -4,12 +4,12 @@ use cli::failure::Failure;
 use cli::{Flag, Format, Spec, flags, write_out};
 use client::Safety;
 use go_format::strconv::parse_uint;
+use kv_cli::get::serializable;
 use proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest,
 };
 
-use super::get::serializable;
 use crate::context::Context;
 use crate::print::{Added, Changed};
 use go_format::quote;

@@ -22,7 +22,6 @@ mod offline;
 pub mod password;
 mod put;
 mod queue;
-mod range;
 mod retry;
 mod revert;
 mod role;

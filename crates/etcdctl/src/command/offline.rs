@@ -8,6 +8,7 @@ use std::ffi::{OsStr, OsString};
 use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::Command;
 
 use crate::global::WRITE_OUT;
@@ -103,20 +104,28 @@ pub fn exec_if_offline(path: &[&str], spec: &Spec, arguments: &Arguments) -> Res
     Err(exec(&words))
 }
 
-fn flag(name: &str, value: &[u8]) -> OsString {
+/// The word `--name=value`.
+pub fn flag(name: &str, value: &[u8]) -> OsString {
     let mut word = OsString::from(format!("--{name}="));
     word.push(OsStr::from_bytes(value));
     word
 }
 
-/// Executes the `etcdutl` in this program's directory, or else the one in `PATH`. Returns only if
-/// that fails.
+/// Executes `etcdutl`. Returns only if that fails.
 fn exec(words: &[OsString]) -> Failure {
+    start_failure(&Command::new(etcdutl()).args(words).exec())
+}
+
+/// The `etcdutl` in this program's directory, or else the one in `PATH`.
+pub fn etcdutl() -> PathBuf {
     let sibling = std::env::current_exe().map(|own| own.with_file_name(ETCDUTL));
-    let sibling = sibling.ok().filter(|sibling| sibling.is_file());
-    let program = sibling.clone().unwrap_or_else(|| ETCDUTL.into());
-    let error = Command::new(&program).args(words).exec();
-    if sibling.is_none() && error.kind() == ErrorKind::NotFound {
+    sibling.ok().filter(|sibling| sibling.is_file()).unwrap_or_else(|| ETCDUTL.into())
+}
+
+/// Explains why [`etcdutl`] did not start.
+pub fn start_failure(error: &std::io::Error) -> Failure {
+    let program = etcdutl();
+    if program.is_relative() && error.kind() == ErrorKind::NotFound {
         let message = "this command needs etcdutl, which is neither in etcdctl's directory nor in \
                        PATH";
         return Failure::new(ERROR, message);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Spec, flags};
 use client::{Safety, end_of_prefix};
+use kv_cli::range::{FROM_KEY, PREFIX};
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb::{
@@ -11,7 +12,6 @@ use proto::etcdserverpb::{
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
 
-use super::range::{FROM_KEY, PREFIX};
 use crate::context::Context;
 use crate::print::{RoleGranted, RoleInfo, RolePlain, RoleRevoked};
 

@@ -95,7 +95,7 @@ fn parse_request(line: &[u8]) -> Result<RequestOp, Failure> {
     let arguments = &parsed.arguments;
     let request = match parsed.path.as_slice() {
         ["put"] => Request::RequestPut(put::request(arguments, || None)?),
-        ["get"] => Request::RequestRange(get::request(arguments)?),
+        ["get"] => Request::RequestRange(kv_cli::get::request(arguments)?),
         ["del"] => Request::RequestDeleteRange(del::request(arguments)?),
         _ => return Err(invalid("request")),
     };

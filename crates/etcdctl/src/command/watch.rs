@@ -4,6 +4,7 @@ use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, ERROR, Failure, INTERRUPTED, INVALID_INPUT};
 use cli::{Arguments, Flag, Spec, errln, flags, parse, write_out};
 use client::{Watch, end_of_prefix, status_text};
+use kv_cli::range::PREFIX;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use std::ffi::{OsStr, OsString};
@@ -15,7 +16,6 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinSet;
 
 use super::lock::{describe, not_started};
-use super::range::PREFIX;
 use crate::argify::argify;
 use crate::context::Context;
 use crate::print::event_type;

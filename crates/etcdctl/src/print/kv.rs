@@ -2,14 +2,14 @@
 
 use super::json::{Object, array_or_null};
 use super::{Hex, Output, Reply, header};
-use go_format::quote;
+use kv_cli::kv::{kv_json, kv_lines, pair};
 use prost::Message;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, TxnResponse, WatchResponse,
 };
+use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
-use proto::mvccpb::{Event, KeyValue};
 
 impl Reply for RangeResponse {
     fn simple(&self, out: &mut Output) {
@@ -208,41 +208,34 @@ pub fn event_type(event: &Event) -> &'static str {
     }
 }
 
-/// Writes a key and its value, each on a line.
-pub fn pair(kv: &KeyValue, out: &mut Output) {
-    bytes(&kv.key, out);
-    bytes(&kv.value, out);
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cli::Format;
+    use kv_cli::{RangeFormat, RangeWriter};
+    use proto::etcdserverpb::ResponseHeader;
+    use proto::mvccpb::KeyValue;
 
-/// Writes bytes as a line.
-pub fn bytes(bytes: &[u8], out: &mut Output) {
-    match out.hex {
-        Hex::On => {
-            let digits: Vec<String> = bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect();
-            out.line(digits.concat());
+    #[test]
+    fn output_in_parts_equals_that_of_the_merged_response() {
+        let header = ResponseHeader { cluster_id: 255, revision: 9, ..ResponseHeader::default() };
+        let kv = |key: &'static str| KeyValue { key: key.into(), lease: 17, ..KeyValue::default() };
+        let kvs = [kv("a"), kv("b\n"), kv("c")];
+        for format in [Format::Simple, Format::Fields, Format::Json, Format::Protobuf] {
+            for (keys, more, count) in [(0, false, 0), (0, false, 5), (1, true, 3), (3, false, 3)] {
+                let kvs = kvs[..keys].to_vec();
+                let whole = RangeResponse { header: Some(header), kvs, more, count };
+                for (cut, hex) in (0..=keys).flat_map(|cut| [(cut, false), (cut, true)]) {
+                    let mut bytes = Vec::new();
+                    let full = RangeFormat::Full(format);
+                    let mut writer = RangeWriter::new(&mut bytes, full, hex, header).unwrap();
+                    writer.keys(&whole.kvs[..cut]).unwrap();
+                    writer.keys(&whole.kvs[cut..]).unwrap();
+                    writer.finish(more, count).unwrap();
+                    let expected = crate::print::render(&whole, format, hex).unwrap();
+                    assert_eq!(bytes, expected, "{format:?} {whole:?}");
+                }
+            }
         }
-        Hex::Off => out.line(bytes),
     }
-}
-
-/// A key-value as a JSON object.
-pub fn kv_json(kv: &KeyValue) -> String {
-    Object::new()
-        .bytes("key", &kv.key)
-        .number("create_revision", kv.create_revision)
-        .number("mod_revision", kv.mod_revision)
-        .number("version", kv.version)
-        .bytes("value", &kv.value)
-        .number("lease", kv.lease)
-        .finish()
-}
-
-/// Writes a key-value in the `fields` format, with `prefix` before each name.
-pub fn kv_lines(prefix: &str, kv: &KeyValue, out: &mut Output) {
-    out.field(&format!("{prefix}Key"), quote(&kv.key));
-    out.field(&format!("{prefix}CreateRevision"), kv.create_revision);
-    out.field(&format!("{prefix}ModRevision"), kv.mod_revision);
-    out.field(&format!("{prefix}Version"), kv.version);
-    out.field(&format!("{prefix}Value"), quote(&kv.value));
-    header::lease_line(&format!("{prefix}Lease"), kv.lease, out);
 }

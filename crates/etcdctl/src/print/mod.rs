@@ -7,23 +7,20 @@
 mod alarm;
 mod auth;
 mod endpoint;
-pub mod header;
-pub mod json;
 mod kv;
 mod lease;
 mod member;
-mod range;
 
 pub use auth::{RoleGranted, RoleInfo, RolePlain, RoleRevoked, UserPlain, UserRoles};
 pub use endpoint::{Hashes, Health, HealthList, Statuses};
 pub use kv::event_type;
+pub use kv_cli::{Hex, Output, header, json};
 pub use lease::{Revoked, TimeToLive};
 pub use member::{Added, Changed};
-pub use range::{RangeFormat, RangeWriter};
 
 use cli::Format;
 use cli::failure::{BAD_FEATURE, Failure};
-use std::fmt::Display;
+use kv_cli::unsupported;
 
 /// The length at which [`key_line`] cuts a key, in characters.
 const KEY_CHARS_MAX: usize = 1024;
@@ -52,44 +49,6 @@ pub trait Reply {
     }
 }
 
-/// Whether bytes and IDs are printed in hexadecimal.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Hex {
-    /// `--hex` was given.
-    On,
-    /// Bytes are printed verbatim and IDs in decimal.
-    Off,
-}
-
-/// A buffer of output lines.
-#[derive(Debug)]
-pub struct Output {
-    bytes: Vec<u8>,
-    /// Whether bytes and IDs are printed in hexadecimal.
-    pub hex: Hex,
-}
-
-impl Output {
-    /// Appends `text` and a newline.
-    pub fn line(&mut self, text: impl AsRef<[u8]>) {
-        self.bytes.extend_from_slice(text.as_ref());
-        self.bytes.push(b'\n');
-    }
-
-    /// Appends a line in the `fields` format.
-    pub fn field(&mut self, name: &str, value: impl Display) {
-        self.line(format!("\"{name}\" : {value}"));
-    }
-
-    /// Appends an ID field, in decimal or hexadecimal.
-    pub fn id(&mut self, name: &str, id: u64) {
-        match self.hex {
-            Hex::On => self.field(name, format_args!("{id:x}")),
-            Hex::Off => self.field(name, id),
-        }
-    }
-}
-
 /// Renders a response in `format`.
 ///
 /// # Errors
@@ -115,8 +74,4 @@ pub fn render(reply: &dyn Reply, format: Format, hex: bool) -> Result<Vec<u8>, F
 /// A key for a list with one key per line, with control characters escaped.
 pub fn key_line(key: &[u8]) -> String {
     display::line(key, KEY_CHARS_MAX)
-}
-
-fn unsupported(format: &str) -> Failure {
-    Failure::new(BAD_FEATURE, format_args!("{format} not supported as output format"))
 }

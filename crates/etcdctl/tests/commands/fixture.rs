@@ -125,6 +125,11 @@ impl Member {
         self.server.take().unwrap().terminate().unwrap();
     }
 
+    /// Stops the server with SIGKILL.
+    pub fn kill(&mut self) {
+        self.server = None;
+    }
+
     /// The client address.
     pub fn endpoint(&self) -> String {
         format!("127.0.0.1:{}", self.ports[0].number())

@@ -19,3 +19,4 @@ mod running;
 mod signals;
 mod surface;
 mod undo;
+mod undo_from_backup;

@@ -16,13 +16,13 @@ fn on_both_servers(flags: &[&str], test: impl Fn(&Member)) {
 }
 
 /// Runs commands that are separated by `; `.
-fn script(member: &Member, lines: &str) {
+pub fn script(member: &Member, lines: &str) {
     for line in lines.split("; ") {
         member.ok(line);
     }
 }
 
-fn grant(member: &Member) -> String {
+pub fn grant(member: &Member) -> String {
     member.ok("lease grant 3600").split(' ').nth(1).unwrap().to_owned()
 }
 
@@ -216,6 +216,10 @@ fn revert_rejects_bad_input() {
         ("a --to-revision=0", 128, "at least 1"),
         ("a --to-revision=-1", 128, "at least 1"),
         ("a --to-revision=1 --from-endpoints=", 128, "empty endpoint"),
+        ("a --from=", 128, "--from is empty"),
+        ("a --from=x --from-endpoints=127.0.0.1:1", 128, "only one of --from and"),
+        ("a --to-time=5m", 128, "need --from"),
+        ("a --from=x --to-time=5m --to-revision=1", 128, "only one of --to-revision and"),
         ("a --to-revision=1 -w table", 4, "simple and json"),
         ("a --to-revision=3", 1, "the cluster has no revision 3; its newest revision is 2"),
     ] {

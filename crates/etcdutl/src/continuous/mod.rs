@@ -1,7 +1,7 @@
 //! The commands on a continuous backup (`docs/backup.md`): `snapshot restore URL`, `snapshot list`
 //! and `snapshot verify`.
 
-mod arguments;
+pub mod arguments;
 pub mod list;
 mod restore;
 pub mod verify;

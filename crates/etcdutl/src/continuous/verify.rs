@@ -10,9 +10,8 @@ use offline::continuous::{point, replay};
 use offline::database::Database;
 use offline::error::{Result, failure};
 use offline::progress::{Progress, catch_interrupts, check_interrupt};
-use offline::restore::{Destination, Staging};
+use offline::restore::Staging;
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use super::arguments::{self, IDENTITY_FILE, TIMELINE};
@@ -105,9 +104,7 @@ fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
     let Some(plan) = catalog.plan(Target::Index(recorded.index.min(link.index))) else {
         return Ok(None);
     };
-    let name = format!("etcdutl-verify-{:016x}", RandomState::new().hash_one(()));
-    let directory = Destination::new(("TMPDIR", std::env::temp_dir().join(name)), ("", None))?;
-    let staging = Staging::create(&directory)?;
+    let staging = Staging::temporary("verify")?;
     let path = staging.member.database();
     let found = StateHash::of(&replay::run(source, catalog, &plan, &path)?.state.view())?;
     let database = Database::open(&path, Duration::ZERO)?;

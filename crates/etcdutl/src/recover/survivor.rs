@@ -8,7 +8,7 @@ use apply::{Replayed, snapshot_data};
 use env::RealDisk;
 use go_format::quote;
 use membership::Cluster;
-use offline::data_dir::MemberDir;
+use offline::data_dir::{MemberDir, open_with_checksums};
 use offline::database::Database;
 use offline::error::{IoContext as _, Result, failure};
 use offline::progress::Progress;
@@ -50,7 +50,7 @@ impl Survivor {
         if member.0.join("lost").exists() || !has_wal && !member.database().exists() {
             return Ok(None);
         }
-        let database = Database::open(&member.database(), timeout)?;
+        let database = open_with_checksums(&member.database(), timeout)?;
         let applied = database.state.position().index.get();
         if !has_wal && applied > 0 {
             let wal = member.wal();

@@ -8,6 +8,7 @@
 use env::{Disk as _, RealDisk};
 use go_format::quote;
 use std::fs::{self, DirBuilder};
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -101,6 +102,12 @@ impl Staging {
             RealDisk.create_dir_all(dir).context("mkdir", dir)?;
         }
         Ok(staging)
+    }
+
+    /// Creates directories in `$TMPDIR` that are never published.
+    pub fn temporary(purpose: &str) -> Result<Self> {
+        let name = format!("etcdutl-{purpose}-{:016x}", RandomState::new().hash_one(()));
+        Self::create(&Destination::new(("TMPDIR", std::env::temp_dir().join(name)), ("", None))?)
     }
 
     /// Creates `staged` and its missing ancestors. Fails if it exists, as during another restore.

@@ -58,7 +58,7 @@ pub fn recover(
 }
 
 /// The entries after `applied`, with those about the old members or the v2 store emptied.
-fn entries_after(member: &MemberDir, applied: Index) -> Result<Vec<Entry>> {
+pub fn entries_after(member: &MemberDir, applied: Index) -> Result<Vec<Entry>> {
     let log = RaftLog::read(&member.snap(), &member.wal())?;
     if applied.get() < log.base.index {
         let first = log.base.index;
@@ -70,7 +70,8 @@ fn entries_after(member: &MemberDir, applied: Index) -> Result<Vec<Entry>> {
     tail.map(|entry| Subject::of(&entry).map(|subject| without_foreign(entry, subject))).collect()
 }
 
-fn apply_all(copy: &MemberDir, entries: &[Entry]) -> Result<()> {
+/// Applies the result of [`entries_after`] to a copy of the database.
+pub fn apply_all(copy: &MemberDir, entries: &[Entry]) -> Result<()> {
     let mut options = backend::Options::new(copy.database());
     options.checksums = Some(copy.checksums());
     let mut state = State::load(options)?;

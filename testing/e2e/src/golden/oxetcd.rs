@@ -53,7 +53,7 @@ pub fn restore_backup(archive: Archive) {
         format!("--initial-cluster=restored={}", member.peer_url()),
         format!("--initial-advertise-peer-urls={}", member.peer_url()),
     ];
-    for (action, flags) in [("verify", &[][..]), ("restore", &flags)] {
+    for (action, flags) in [("verify", &[][..]), ("restore", &flags[..])] {
         let mut etcdutl = Command::new(harness::oxetcd().unwrap().join("etcdutl"));
         let output = etcdutl.args(["snapshot", action, &url]).args(flags).output().unwrap();
         let log = String::from_utf8_lossy(&output.stderr);

@@ -263,8 +263,8 @@ fn opens_members_of_earlier_oxetcd_releases() {
         "oxetcd-5d84b4b/single-sigkill",
         "oxetcd-81c739f/single-sigterm",
         "oxetcd-81c739f/single-sigkill",
-"oxetcd-f47fd99/single-sigterm",
-"oxetcd-f47fd99/single-sigkill",
+        "oxetcd-f47fd99/single-sigterm",
+        "oxetcd-f47fd99/single-sigkill",
     ] {
         oxetcd::open_single_member(Archive { path, made_by: "3.7" });
     }
@@ -278,8 +278,8 @@ fn opens_clusters_of_earlier_oxetcd_releases() {
         "oxetcd-5d84b4b/cluster3-sigkill",
         "oxetcd-81c739f/cluster3-sigterm",
         "oxetcd-81c739f/cluster3-sigkill",
-"oxetcd-f47fd99/cluster3-sigterm",
-"oxetcd-f47fd99/cluster3-sigkill",
+        "oxetcd-f47fd99/cluster3-sigterm",
+        "oxetcd-f47fd99/cluster3-sigkill",
     ] {
         oxetcd::open_cluster(Archive { path, made_by: "3.7" });
     }

@@ -5,6 +5,7 @@ use cli::Progress;
 use cli::failure::{Failure, INVALID_INPUT};
 use client::{Client, Safety};
 use go_format::quote;
+use kv_cli::range::prefix_range;
 use proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest, RangeRequest,
 };
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 
 use super::stats::Stats;
 use super::{AUTO_COMPACT, AUTO_DEFRAG, PREFIX, print_line};
-use crate::command::range::prefix_range;
 use crate::command::signal;
 use crate::context::{Context, Dialer};
 

@@ -12,11 +12,11 @@ use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
 use client::{Client, EtcdError, StreamExt, WatchStream};
 use doctor::kubernetes::Secrets;
+use kv_cli::range::PREFIX;
 use proto::etcdserverpb::WatchResponse;
 use proto::mvccpb::Event;
 use std::time::Duration;
 
-use super::range::PREFIX;
 use crate::context::Context;
 use print::Printer;
 

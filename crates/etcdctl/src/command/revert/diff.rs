@@ -5,7 +5,7 @@ use cli::failure::Failure;
 use proto::mvccpb::KeyValue;
 use std::cmp::Ordering;
 
-use super::source::Source;
+use super::source::{Old, Source};
 
 /// The most changes in a batch: the default of the server's `--max-txn-ops`.
 const BATCH_CHANGES_MAX: usize = 128;
@@ -28,6 +28,8 @@ pub enum Outcome {
     Accepted,
     /// The old lease has expired or was revoked.
     LeaseNotFound,
+    /// The key would be deleted, but is attached to this lease.
+    Leased(i64),
     /// Another client wrote the key after it was read.
     Conflict,
     /// The write and its comparison exceed the limit on the size of a request.
@@ -45,7 +47,7 @@ pub struct Change {
     pub lease: i64,
     /// The key's `mod_revision` when it was read; 0 if it was missing.
     pub mod_revision: i64,
-    /// `None` until the writer has handled the change, and if its request failed.
+    /// `None` until the change is written or skipped, and if its request failed.
     pub outcome: Option<Outcome>,
 }
 
@@ -73,10 +75,13 @@ impl Change {
 
 /// The changes that have not been returned yet.
 pub struct Diff<'a> {
-    pub old: Source<'a>,
+    pub old: Old<'a>,
     pub current: Source<'a>,
     /// Keys that exist are left as they are.
     pub deleted_only: bool,
+    /// Keys with a lease are not deleted. A backup says nothing of who holds a lock now, and on a
+    /// restored member every lease expires, since no client renews it there.
+    pub keeps_leased: bool,
 }
 
 impl Diff<'_> {
@@ -93,11 +98,13 @@ impl Diff<'_> {
                 (None, Some(_)) if !self.deleted_only => Ordering::Greater,
                 (None, _) => break,
             };
-            let old = if order.is_le() { self.old.pop() } else { None };
+            let old = if order.is_le() { self.old.pop().await? } else { None };
             let current = if order.is_ge() { self.current.pop() } else { None };
             if !(self.deleted_only && current.is_some())
-                && let Some(change) = Change::between(old.as_ref(), current.as_ref())
+                && let Some(mut change) = Change::between(old.as_ref(), current.as_ref())
             {
+                let kept = current.filter(|it| self.keeps_leased && old.is_none() && it.lease != 0);
+                change.outcome = kept.map(|kept| Outcome::Leased(kept.lease));
                 bytes += change.key.len() + change.value.len();
                 batch.push(change);
             }

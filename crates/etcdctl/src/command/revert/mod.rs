@@ -1,25 +1,27 @@
 //! `revert`: gives keys the values that they had at an earlier revision.
 //!
-//! `source` reads the old and the current keys in pages, `diff` merges them into changes, and
+//! `source` and `backup` read the old and the current keys, `diff` merges them into changes, and
 //! `writer` writes those in batches. Memory holds one page of each side and one batch.
 //!
 //! The command keeps no state of its own. A key that already has its old value and lease is not a
 //! change, so a second run continues where an interrupted one stopped.
 
+mod backup;
 mod diff;
 mod report;
 mod source;
 mod writer;
 
 use cli::failure::{ERROR, Failure};
-use cli::{Flag, Spec, flags};
+use cli::{Flag, Spec, errln, flags};
+use kv_cli::range::{PREFIX, key_range};
 use proto::etcdserverpb::RangeRequest;
 
-use super::range::{PREFIX, key_range};
 use crate::context::Context;
+use backup::{Backup, FROM, TO_TIME, url_flags};
 use diff::Diff;
 use report::Report;
-use source::Source;
+use source::{Old, Source};
 use writer::Writer;
 
 const TO_REVISION: Flag<i64> = Flag::new("to-revision", "the revision whose values the keys get");
@@ -43,9 +45,10 @@ lists the changes. `history --prefix` shows which revision to choose.
 A key is skipped if another client writes it while the command runs, or if its old lease no longer
 exists. The command is not atomic; after an interruption, run it again.
 
-If the revision is compacted, restore a backup to a separate member and give --from-endpoints.
---to-revision then defaults to that member's newest revision.",
-        flags: flags![PREFIX, TO_REVISION, YES, DELETED_ONLY, FROM_ENDPOINTS],
+If the revision is compacted, give a backup with --from, or a restored member with --from-endpoints.
+--to-revision then defaults to the newest revision there, and keys with a lease are never deleted.",
+        flags: [flags![PREFIX, TO_REVISION, YES, DELETED_ONLY, FROM, FROM_ENDPOINTS], url_flags()]
+            .concat(),
         ..Spec::default()
     }
 }
@@ -62,22 +65,39 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let client = context.connect(dialer.clone()).await?;
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
-    let mut old = match from_endpoints.is_empty() {
-        true => Source::new(context, client.clone(), range.clone()),
-        false => Source::restored(context, dialer, from_endpoints, range.clone()).await?,
+    let keeps_leased = arguments.changed(FROM) || !from_endpoints.is_empty();
+    let mut old = if arguments.changed(FROM) {
+        Old::Backup(Backup::open(arguments, range.revision).await?.into())
+    } else if from_endpoints.is_empty() {
+        Old::Cluster(Source::new(context, client.clone(), range.clone()).into())
+    } else {
+        Old::Cluster(Source::restored(context, dialer, from_endpoints, range.clone()).await?.into())
     };
-    if old.peek().await?.is_none() && !arguments.changed(TO_REVISION) {
-        // A member that was started on an empty directory would have every key deleted.
-        let message = "--from-endpoints has none of the keys; check that it is the restored member";
-        return Err(Failure::new(ERROR, message));
-    }
+    let had_keys = old.peek().await?.is_some();
     let deleted_only = arguments.get(DELETED_ONLY);
     let range = RangeRequest { revision: 0, keys_only: deleted_only, ..range };
     let mut current = Source::new(context, client.clone(), range);
-    current.peek().await?;
+    let is_unknown = current.peek().await?.is_none() && !had_keys && !arguments.get(PREFIX);
+    if is_unknown && (old.has_longer_key().await || current.has_longer_key().await) {
+        errln!("No key has exactly this name. Add --prefix for the keys that start with it.");
+    }
+    if !had_keys && !arguments.changed(TO_REVISION) {
+        // A wrong backup, or a member on an empty directory, would have every key deleted.
+        let message = match old {
+            Old::Cluster(_) => {
+                "--from-endpoints has none of the keys; check that it is the restored member".into()
+            }
+            Old::Backup(it) => format!("--from has none of the keys at revision {}", it.revision),
+        };
+        return Err(Failure::new(ERROR, message));
+    }
+    if arguments.changed(TO_TIME) && is_dry_run {
+        // A duration names a later point in the next run.
+        errln!("For exactly this point, replace --to-time with --to-revision={}.", old.revision());
+    }
 
     let mut report = Report::start(old.revision(), current.revision(), is_dry_run, is_json)?;
-    let diff = Diff { old, current, deleted_only };
+    let diff = Diff { old, current, deleted_only, keeps_leased };
     let outcome = revert(diff, Writer::new(context, &client, is_dry_run), &mut report).await;
     report.finish(outcome)
 }
@@ -86,6 +106,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
     let arguments = &context.arguments;
     let (revision, from_endpoints) = (arguments.get(TO_REVISION), arguments.get(FROM_ENDPOINTS));
+    let has_backup = arguments.changed(FROM);
     let problem = if context.count() != 1 {
         "revert command needs one argument as key"
     } else if context.positional(0).is_empty() && !arguments.get(PREFIX) {
@@ -94,9 +115,17 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
         && (from_endpoints.is_empty() || from_endpoints.contains(&String::new()))
     {
         "--from-endpoints has an empty endpoint"
+    } else if has_backup && arguments.get(FROM).is_empty() {
+        "--from is empty"
+    } else if has_backup && !from_endpoints.is_empty() {
+        "set only one of --from and --from-endpoints"
+    } else if !has_backup && url_flags().iter().any(|flag| arguments.changed(*flag)) {
+        "--to-time, --timeline and --identity-file need --from with the URL of a continuous backup"
+    } else if arguments.changed(TO_TIME) && arguments.changed(TO_REVISION) {
+        "set only one of --to-revision and --to-time"
     } else if arguments.changed(TO_REVISION) && revision < 1 {
         "--to-revision must be at least 1"
-    } else if revision == 0 && from_endpoints.is_empty() {
+    } else if revision == 0 && from_endpoints.is_empty() && !has_backup {
         "revert command needs --to-revision; `etcdctl history` lists the revisions"
     } else {
         let (key, range_end) = key_range(arguments)?;

@@ -130,6 +130,7 @@ fn text(change: &Change, outcome: Outcome) -> String {
     let reason = match outcome {
         Outcome::Accepted => return format!("{} {key}\n", verb(change.action)),
         Outcome::LeaseNotFound => format!("lease {:016x} has expired or was revoked", change.lease),
+        Outcome::Leased(lease) => format!("it is held by lease {lease:016x}"),
         Outcome::Conflict => "another client wrote it meanwhile".to_owned(),
         Outcome::TooLarge => "the request is too large".to_owned(),
     };
@@ -140,6 +141,7 @@ fn json(change: &Change, outcome: Outcome) -> String {
     let skipped = match outcome {
         Outcome::Accepted => "",
         Outcome::LeaseNotFound => "lease_not_found",
+        Outcome::Leased(_) => "leased",
         Outcome::Conflict => "conflict",
         Outcome::TooLarge => "too_large",
     };

@@ -1,16 +1,54 @@
 //! The keys of a range at one revision, in order, and the errors of reading them.
 
 use cli::failure::{BAD_CONNECTION, ERROR, Failure};
-use client::{Client, EtcdError, StreamExt};
+use client::{Client, EtcdError, Safety, StreamExt};
+use kv_cli::range::prefix_range;
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::backup::Backup;
 use crate::context::{Context, Dialer};
 use crate::pages::Pages;
 
-/// A cursor over a range.
+/// A cursor over the old keys, with the methods of [`Source`].
+pub enum Old<'a> {
+    Cluster(Box<Source<'a>>),
+    Backup(Box<Backup>),
+}
+
+impl Old<'_> {
+    pub const fn revision(&self) -> i64 {
+        match self {
+            Self::Cluster(source) => source.revision(),
+            Self::Backup(backup) => backup.revision,
+        }
+    }
+
+    pub async fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
+        match self {
+            Self::Cluster(source) => source.peek().await,
+            Self::Backup(backup) => Ok(backup.next.as_ref()),
+        }
+    }
+
+    pub async fn pop(&mut self) -> Result<Option<KeyValue>, Failure> {
+        match self {
+            Self::Cluster(source) => Ok(source.pop()),
+            Self::Backup(backup) => backup.pop().await,
+        }
+    }
+
+    pub async fn has_longer_key(&self) -> bool {
+        match self {
+            Self::Cluster(source) => source.has_longer_key().await,
+            Self::Backup(backup) => backup.has_longer_key,
+        }
+    }
+}
+
+/// A cursor over a range of a cluster.
 pub struct Source<'a> {
     context: &'a Context,
     client: Arc<Client>,
@@ -77,6 +115,14 @@ impl<'a> Source<'a> {
         self.kvs.pop_front()
     }
 
+    /// Whether the range's key, which is missing, is the prefix of a key that the user may read.
+    pub async fn has_longer_key(&self) -> bool {
+        let (key, range_end) = prefix_range(&self.range.key);
+        let request = RangeRequest { key, range_end, count_only: true, ..self.range.clone() };
+        let response = Box::pin(self.context.timed(self.client.send(Safety::Read, &request)));
+        response.await.is_ok_and(|response| response.count > 0)
+    }
+
     /// Adds the nearest readable revision to an error about the revision.
     async fn failure(&self, error: client::Error) -> Failure {
         let revision = self.range.revision;
@@ -87,7 +133,7 @@ impl<'a> Source<'a> {
                 let oldest = oldest.map(|oldest| format!("; its oldest revision is {oldest}"));
                 let advice = match self.is_restored {
                     true => "",
-                    false => ". For an older one, restore a backup and give --from-endpoints",
+                    false => ". For an older one, restore it from a backup with --from",
                 };
                 let oldest = oldest.unwrap_or_default();
                 format!("{cluster} has compacted revision {revision}{oldest}{advice}")

@@ -47,7 +47,7 @@ impl<'a> Writer<'a> {
     /// If a request fails. Its changes may have been written nevertheless.
     pub async fn write(&mut self, batch: &mut [Change]) -> Result<(), client::Error> {
         let mut pending = Vec::new();
-        for change in batch {
+        for change in batch.iter_mut().filter(|change| change.outcome.is_none()) {
             if !self.lease_exists(change.lease).await? {
                 change.outcome = Some(Outcome::LeaseNotFound);
             } else if self.is_dry_run {

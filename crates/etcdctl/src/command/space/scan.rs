@@ -5,11 +5,11 @@
 
 use bytes::Bytes;
 use client::Client;
+use kv_cli::range::prefix_range;
 use prost::Message;
 use proto::etcdserverpb::RangeRequest;
 use proto::oxetcd::v1::{PrefixUsage, SpaceRequest, SpaceResponse};
 
-use crate::command::range::prefix_range;
 use crate::context::Context;
 use crate::pages::Pages;
 

@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag};
-use client::end_of_prefix;
+use types::prefix_end;
 
+/// Makes the key a prefix.
 pub const PREFIX: Flag<bool> = Flag::new("prefix", "select all keys with the given prefix");
+/// Makes the key a lower bound.
 pub const FROM_KEY: Flag<bool> =
     Flag::new("from-key", "select all keys >= the given key, in byte order");
 
@@ -35,7 +37,7 @@ pub fn key_range(arguments: &Arguments) -> Result<(Bytes, Bytes), Failure> {
 
 /// The key and the range end that select the keys with `prefix`, or all keys if it is empty.
 pub fn prefix_range(prefix: &Bytes) -> (Bytes, Bytes) {
-    if prefix.is_empty() { (ZERO, ZERO) } else { (prefix.clone(), end_of_prefix(prefix)) }
+    if prefix.is_empty() { (ZERO, ZERO) } else { (prefix.clone(), prefix_end(prefix)) }
 }
 
 /// Rejects `--prefix` together with `--from-key`.

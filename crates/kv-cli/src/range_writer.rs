@@ -16,7 +16,7 @@ use super::{Hex, Output, header, kv, unsupported};
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// The field number of `RangeResponse.kvs`.
-const KVS_FIELD: u32 = 2;
+pub const KVS_FIELD: u32 = 2;
 
 /// What is printed for a range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -121,33 +121,5 @@ impl<W: Write> RangeWriter<W> {
         cli::output::write_to(&mut self.sink, &self.out.bytes)?;
         self.out.bytes.clear();
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn output_in_parts_equals_that_of_the_merged_response() {
-        let header = ResponseHeader { cluster_id: 255, revision: 9, ..ResponseHeader::default() };
-        let kv = |key: &'static str| KeyValue { key: key.into(), lease: 17, ..KeyValue::default() };
-        let kvs = [kv("a"), kv("b\n"), kv("c")];
-        for format in [Format::Simple, Format::Fields, Format::Json, Format::Protobuf] {
-            for (keys, more, count) in [(0, false, 0), (0, false, 5), (1, true, 3), (3, false, 3)] {
-                let kvs = kvs[..keys].to_vec();
-                let whole = RangeResponse { header: Some(header), kvs, more, count };
-                for (cut, hex) in (0..=keys).flat_map(|cut| [(cut, false), (cut, true)]) {
-                    let mut bytes = Vec::new();
-                    let full = RangeFormat::Full(format);
-                    let mut writer = RangeWriter::new(&mut bytes, full, hex, header).unwrap();
-                    writer.keys(&whole.kvs[..cut]).unwrap();
-                    writer.keys(&whole.kvs[cut..]).unwrap();
-                    writer.finish(more, count).unwrap();
-                    let expected = crate::print::render(&whole, format, hex).unwrap();
-                    assert_eq!(bytes, expected, "{format:?} {whole:?}");
-                }
-            }
-        }
     }
 }

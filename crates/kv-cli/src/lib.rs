@@ -1,0 +1,15 @@
+//! What `etcdctl get` and `etcdutl get` share: the flags that select keys, and the output of
+//! key-values. It has neither a client nor the storage engine.
+//!
+//! Invariant: the output is byte for byte that of Go's `etcdctl` 3.7.
+
+pub mod get;
+pub mod header;
+pub mod json;
+pub mod kv;
+mod output;
+pub mod range;
+mod range_writer;
+
+pub use output::{HEX, Hex, Output, unsupported};
+pub use range_writer::{KVS_FIELD, RangeFormat, RangeWriter};

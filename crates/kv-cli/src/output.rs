@@ -1,0 +1,52 @@
+//! The buffer that responses are printed into.
+
+use cli::Flag;
+use cli::failure::{BAD_FEATURE, Failure};
+use std::fmt::Display;
+
+/// The flag that selects [`Hex::On`].
+pub const HEX: Flag<bool> = Flag::new("hex", "print bytes in hexadecimal");
+
+/// Whether bytes and IDs are printed in hexadecimal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Hex {
+    /// `--hex` was given.
+    On,
+    /// Bytes are printed verbatim and IDs in decimal.
+    Off,
+}
+
+/// A buffer of output lines.
+#[derive(Debug)]
+pub struct Output {
+    /// The output so far.
+    pub bytes: Vec<u8>,
+    /// Whether bytes and IDs are printed in hexadecimal.
+    pub hex: Hex,
+}
+
+impl Output {
+    /// Appends `text` and a newline.
+    pub fn line(&mut self, text: impl AsRef<[u8]>) {
+        self.bytes.extend_from_slice(text.as_ref());
+        self.bytes.push(b'\n');
+    }
+
+    /// Appends a line in the `fields` format.
+    pub fn field(&mut self, name: &str, value: impl Display) {
+        self.line(format!("\"{name}\" : {value}"));
+    }
+
+    /// Appends an ID field, in decimal or hexadecimal.
+    pub fn id(&mut self, name: &str, id: u64) {
+        match self.hex {
+            Hex::On => self.field(name, format_args!("{id:x}")),
+            Hex::Off => self.field(name, id),
+        }
+    }
+}
+
+/// The failure for a format that a response does not have.
+pub fn unsupported(format: &str) -> Failure {
+    Failure::new(BAD_FEATURE, format_args!("{format} not supported as output format"))
+}
