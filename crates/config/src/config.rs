@@ -102,6 +102,12 @@ declare_config! {
         /// Comma-separated age public keys; empty for no encryption.
         backup_recipient: String = flag(Backup, "backup-recipient", "",
             "Encrypt uploads to these comma-separated age public keys"),
+        /// The age private keys for `restore_from_backup`.
+        backup_identity_file: Option<PathBuf> = flag(Backup, "backup-identity-file", "",
+            "File with the age private keys that --restore-from-backup decrypts with"),
+        /// What a new cluster does if its store holds a backup.
+        restore_from_backup: RestoreFromBackup = flag(Backup, "restore-from-backup", "",
+            "If all initial members are empty beside a backup: restore it (auto), wait, or start empty (never)"),
 
         /// The URLs at which peers reach this member.
         advertise_peer_urls: Vec<Url> =
@@ -249,6 +255,33 @@ impl FlagType for ClusterState {
 
     fn read(settings: Settings<'_>, name: &str) -> Self {
         if settings.text(name) == "existing" { Self::Existing } else { Self::New }
+    }
+}
+
+/// What a new cluster does if the store of `--backup-url` holds a backup.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum RestoreFromBackup {
+    /// Starts empty, and reports that as an error.
+    Unset,
+    /// Restores the newest point.
+    Auto,
+    /// Waits for the operator.
+    Wait,
+    /// Starts empty.
+    Never,
+}
+
+impl FlagType for RestoreFromBackup {
+    const KIND: Kind = Kind::Choice(&["auto", "wait", "never"]);
+
+    fn read(settings: Settings<'_>, name: &str) -> Self {
+        match &*settings.text(name) {
+            "auto" => Self::Auto,
+            "wait" => Self::Wait,
+            "never" => Self::Never,
+            _ => Self::Unset,
+        }
     }
 }
 

@@ -14,7 +14,7 @@ const DEPENDENT: [&str; 5] =
     ["join-cacert", "join-cert", "join-key", "join-user", "join-password-file"];
 
 /// The settings of `--join`.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Join {
     /// Client URLs of the cluster; at least one.
@@ -88,7 +88,24 @@ pub(crate) fn check(settings: Settings<'_>) -> Result<(), Error> {
             _ => None,
         }
     };
+    let fault = fault.or_else(|| restore_fault(settings));
     fault.map_or(Ok(()), |fault| Err(Error::Invalid(fault.to_owned())))
+}
+
+/// Why `--restore-from-backup` could not do what it says.
+fn restore_fault(settings: Settings<'_>) -> Option<&'static str> {
+    if !["auto", "wait"].contains(&&*settings.text("restore-from-backup")) {
+        return None;
+    }
+    if settings.text("backup-url").is_empty() {
+        return Some("--restore-from-backup needs --backup-url");
+    }
+    let has_peers = Discovery::from_settings(settings).is_some()
+        || initial_cluster(settings).ok().flatten().is_some_and(|it| it.urls.len() > 1);
+    (has_peers && settings.urls("join").is_empty()).then_some(
+        "with several initial members, --restore-from-backup needs --join: one of them restores the \
+         backup, and the others join it",
+    )
 }
 
 #[cfg(test)]
@@ -112,7 +129,12 @@ mod tests {
 
     #[test]
     fn incomplete_and_conflicting_flags_are_refused() {
-        let cases: [(&[&str], &str); 8] = [
+        let cases: [(&[&str], &str); 10] = [
+            (&["--restore-from-backup=wait"], "needs --backup-url"),
+            (
+                &["--restore-from-backup=auto", "--backup-url=file:///b", "--name=a", INITIAL],
+                "needs --join",
+            ),
             (&["--join-as-learner"], "need --join"),
             (&[JOIN, "--discovery-srv=a"], "discovery"),
             (&[JOIN, "--socket-reuse-port"], "--socket-reuse-port"),

@@ -35,7 +35,7 @@ mod yaml;
 
 pub use config::{
     AutoCompaction, ClusterState, Config, DEFAULT_NAME, MaxClusterVersion, Pings,
-    QUOTA_DEFAULT_BYTES, Quota, SocketOptions,
+    QUOTA_DEFAULT_BYTES, Quota, RestoreFromBackup, SocketOptions,
 };
 pub use discovery::{Discovery, Password, V3Discovery, redact_arguments, redact_url};
 pub use gates::{FeatureGates, Gate};

@@ -9,14 +9,14 @@ use offline::data_dir::MemberDir;
 use offline::database::{Database, Summary};
 use offline::digest;
 use offline::error::{Result, failure};
-use offline::progress::{Progress, catch_interrupts};
+use offline::progress::catch_interrupts;
 use offline::restore::{self, Destination, NewCluster, Staging, wal_tail};
 use std::fmt::Display;
 use std::path::Path;
-use std::time::Duration;
 
 use crate::continuous;
 use crate::flags::{TIMEOUT, path_flag, path_of};
+use crate::recover::shell_word;
 use crate::v2;
 
 const DATA_DIR: Flag<Bytes> =
@@ -38,6 +38,8 @@ const MARK_COMPACTED: Flag<bool> =
 const INITIAL_MEMORY_MAP_SIZE: Flag<u64> =
     Flag::new("initial-memory-map-size", "no effect: oxetcd maps no files").default("10737418240");
 
+const BUMP_ADVICE: &str = "Clients that have seen later revisions keep stale caches. For them, and \
+    always for Kubernetes, restore with --bump-revision=1000000000 --mark-compacted.";
 /// A member's v2 data is not in its database.
 const V2_WARNING: &str =
     "this member has v2 data, which a restore leaves out; `etcdutl backup` keeps it";
@@ -139,12 +141,38 @@ impl Job<'_> {
     fn restore_url(&self, url: &[u8]) -> Result<()> {
         let mut restore = continuous::open(url, self.arguments)?;
         let staging = self.stage(&restore.url())?;
-        let point = restore.build(&staging.member.database())?;
-        let database = Database::open(&staging.member.database(), Duration::ZERO)?;
-        let summary = database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
-        drop(database);
+        let (point, summary) = restore.stage(&staging.member)?;
         self.publish(staging, summary, &restore.url())?;
-        continuous::report(&restore, point, self.arguments.get(BUMP_REVISION))
+        let next = self.next_steps(restore.flags_for(point))?;
+        cli::write_out(format!("Restored {point}.\n{next}\n").as_bytes())
+    }
+
+    /// How to get the other members into the same cluster. `flags` select the restored point.
+    fn next_steps(&self, mut flags: String) -> Result<String> {
+        let bump = self.arguments.get(BUMP_REVISION);
+        if bump > 0 {
+            flags += &format!(" --bump-revision={bump} --mark-compacted");
+        }
+        let given = |flag: Flag<String>| {
+            shell_word(&self.arguments.get(flag)).map(|value| format!("--{}={value}", flag.name()))
+        };
+        let steps = if self.cluster.members.len() == 1 {
+            format!(
+                "The exact point is: {flags}\nThis is a whole cluster of one member. Start it with {} \
+                 {}.\nDo not restore other members: start them with empty data directories, and with \
+                 --join and this member's client URL.",
+                given(NAME)?,
+                given(INITIAL_ADVERTISE_PEER_URLS)?
+            )
+        } else {
+            format!(
+                "Restore the other members with: {flags} {} {}\nAdd each one's own --name, --data-dir \
+                 and --initial-advertise-peer-urls.",
+                given(INITIAL_CLUSTER)?,
+                given(INITIAL_CLUSTER_TOKEN)?
+            )
+        };
+        Ok(if bump == 0 { format!("{steps}\n{BUMP_ADVICE}") } else { steps })
     }
 
     fn stage(&self, source: &dyn Display) -> Result<Staging> {

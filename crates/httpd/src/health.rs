@@ -99,6 +99,8 @@ enum Check {
     SerializableRead,
     LinearizableRead,
     NonLearner,
+    /// Not one of Go's, so it runs only on request.
+    PeerConnections,
 }
 
 impl Check {
@@ -108,6 +110,7 @@ impl Check {
             Self::SerializableRead => "serializable_read",
             Self::LinearizableRead => "linearizable_read",
             Self::NonLearner => "non_learner",
+            Self::PeerConnections => "peer_connections",
         }
     }
 
@@ -126,6 +129,10 @@ impl Check {
             _ if refuses_reads => read(Err(not_ready())),
             Self::SerializableRead => read(service.try_read(Read::Serializable).await),
             Self::LinearizableRead => read(service.try_read(Read::Linearizable).await),
+            Self::PeerConnections => match &service.health().unconnected_peers[..] {
+                [] => Ok(()),
+                ids => Err(format!("no connection from {} yet", ids.join(", "))),
+            },
         }
     }
 }
@@ -153,6 +160,7 @@ impl Group {
                 Check::SerializableRead,
                 Check::LinearizableRead,
                 Check::NonLearner,
+                Check::PeerConnections,
             ],
         }
     }
@@ -172,6 +180,9 @@ pub(crate) async fn checks<S: Service>(
         .copied()
         .filter(|check| match only {
             Some(name) => check.name() == name,
+            None if *check == Check::PeerConnections => {
+                query.all("include").any(|name| name == check.name())
+            }
             None => !query.all("exclude").any(|name| name == check.name()),
         })
         .collect();

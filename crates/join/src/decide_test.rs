@@ -3,7 +3,8 @@
 use membership::{Attributes, Member};
 use types::MemberId;
 
-use crate::decide::{Identity, Initial, Probe, Round, Step, View};
+use crate::backup::{Holding, Policy};
+use crate::decide::{Earlier, Identity, Initial, Probe, Round, Step, View};
 use crate::record::{Record, Report};
 
 fn url(number: u64) -> String {
@@ -22,22 +23,50 @@ fn member(number: u64) -> Member {
 /// The first of three initial members.
 fn identity() -> Identity {
     let initial = Some(Initial { cluster: 1, others: vec![member(2), member(3)] });
-    Identity { process: 1, name: "m1".to_owned(), peer_urls: vec![url(1)], initial }
+    Identity {
+        process: 1,
+        name: "m1".to_owned(),
+        peer_urls: vec![url(1)],
+        initial,
+        as_learner: false,
+        learners_max: 1,
+        restore: None,
+    }
 }
 
 /// The report of an empty initial member.
 fn report(number: u64) -> Probe {
     let (name, record) = (format!("m{number}"), Record::Empty { directory: number });
-    Probe::Report(Report { process: number, name, initial_cluster: Some(1), record })
+    Probe::Report(Report {
+        process: number,
+        name,
+        initial_cluster: Some(1),
+        record,
+        is_waiting: true,
+        promotes: true,
+        restore: None,
+    })
+}
+
+/// A round in which the three initial members are empty.
+fn round(view: View) -> Round {
+    let probes = (1..=3).map(|number| (url(number), report(number))).collect();
+    Round { view, probes, running: [].into(), holding: None, earlier: Earlier::default() }
+}
+
+fn report_in(round: &mut Round, number: u64) -> &mut Report {
+    let Some(Probe::Report(report)) = round.probes.get_mut(&url(number)) else { unreachable!() };
+    report
+}
+
+#[track_caller]
+fn assert_waits(step: &Step, text: &str) {
+    assert!(matches!(step, Step::Wait(reason) if reason.contains(text)), "{step:?}");
 }
 
 #[test]
 fn a_member_that_was_added_later_prevents_a_second_bootstrap() {
-    let decide = |view| {
-        let probes = [(url(2), report(2)), (url(3), report(3))].into();
-        let round = Round { view, probes, running: [].into() };
-        identity().decide(&Record::Empty { directory: 1 }, &round)
-    };
+    let decide = |view| identity().decide(&Record::Empty { directory: 1 }, &round(view));
     let agreed = Record::Agreed { directory: 1, roster: [1, 2, 3].into(), has_run: false };
     assert_eq!(decide(View::Silent(String::new())), Step::Store(agreed));
     assert_eq!(decide(View::NoQuorum(String::new())), Step::Store(Record::Joining));
@@ -49,10 +78,79 @@ fn a_former_member_is_removed_only_if_it_is_known_not_to_run() {
         let probes = [(url(2), Probe::Other), (url(1), own)].into();
         let view = View::Members((1..=3).map(member).collect());
         let running = running.iter().copied().collect();
-        identity().decide(&Record::Joining, &Round { view, probes, running })
+        identity().decide(&Record::Joining, &Round { probes, running, ..round(view) })
     };
     assert_eq!(decide(report(1), &[]), Step::Remove(MemberId(1)));
     assert!(matches!(decide(report(1), &[MemberId(1)]), Step::Fail(_)));
     assert!(matches!(decide(Probe::Other, &[]), Step::Fail(_)));
     assert!(matches!(decide(Probe::Silent(String::new()), &[]), Step::Wait(_)));
+}
+
+/// A round with `voters`, of which the second and third run, and a stopped learner.
+fn beside_a_learner(voters: &[u64]) -> Round {
+    let learner = Member { is_learner: true, ..member(9) };
+    let mut round =
+        round(View::Members(voters.iter().copied().map(member).chain([learner]).collect()));
+    round.probes.extend([2, 3].map(|number| (url(number), Probe::Other)));
+    round
+}
+
+#[test]
+fn without_a_slot_a_member_joins_as_a_voter_or_removes_nothing() {
+    let decide = |round| identity().decide(&Record::Joining, &round);
+    assert_eq!(decide(beside_a_learner(&[1, 2, 3])), Step::Remove(MemberId(1)));
+    assert_eq!(decide(beside_a_learner(&[2, 3])), Step::Add { is_learner: false });
+    assert_waits(&decide(beside_a_learner(&[1, 2, 3, 4])), "only 2 of 4");
+    let mut round = beside_a_learner(&[1, 2, 3]);
+    let learner = Identity { as_learner: true, ..identity() };
+    assert_waits(&learner.decide(&Record::Joining, &round), "--join-as-learner");
+    round.probes.insert(url(9), report(9));
+    assert_waits(&decide(round), "another member is joining");
+}
+
+#[test]
+fn the_clusters_learner_limit_overrides_a_higher_flag() {
+    let (identity, mut round) =
+        (Identity { learners_max: 2, ..identity() }, beside_a_learner(&[2, 3]));
+    assert_eq!(identity.decide(&Record::Joining, &round), Step::Add { is_learner: true });
+    let View::Members(members) = round.view.clone() else { unreachable!() };
+    round.earlier.refused_among = Some(members);
+    assert_eq!(identity.decide(&Record::Joining, &round), Step::Add { is_learner: false });
+}
+
+#[test]
+fn a_permanent_learner_leaves_a_restored_members_slot_to_a_voter() {
+    let mut round = round(View::Members(vec![member(2)]));
+    report_in(&mut round, 2).record = Record::Restored;
+    let learner = Identity { as_learner: true, ..identity() };
+    assert_waits(&learner.decide(&Record::Joining, &round), "a voter has to join");
+}
+
+/// The step of an empty member beside a backup that it has staged, after `change`.
+fn beside_a_backup(restore: Option<Policy>, change: fn(&mut Round)) -> Step {
+    let mut round = round(View::Silent(String::new()));
+    round.holding = Some(Holding::Restorable { point: "p".to_owned(), choices: String::new() });
+    (round.earlier.built, round.earlier.backup_peers) = (Some("p".to_owned()), vec![url(4)]);
+    change(&mut round);
+    Identity { restore, ..identity() }.decide(&Record::Empty { directory: 1 }, &round)
+}
+
+#[test]
+fn a_restore_is_installed_only_while_all_members_are_empty() {
+    let decide = |change| beside_a_backup(Some(Policy::Auto), change);
+    assert_eq!(decide(|_| {}), Step::Install);
+    assert_eq!(decide(|it| report_in(it, 2).record = Record::Joining), Step::Install);
+    assert_eq!(decide(|it| it.earlier.built = None), Step::Build("p".to_owned()));
+    assert_eq!(decide(|it| it.view = View::NoQuorum(String::new())), Step::Store(Record::Joining));
+    assert_waits(&decide(|it| drop(it.probes.remove(&url(3)))), "does not respond");
+    assert_waits(&decide(|it| drop(it.probes.insert(url(4), Probe::Other))), "responds at");
+    assert_waits(&decide(|it| report_in(it, 2).is_waiting = false), "another initial member");
+}
+
+#[test]
+fn the_most_careful_members_flag_decides() {
+    let set_wait = |it: &mut Round| report_in(it, 3).restore = Some(Policy::Wait);
+    for own in [None, Some(Policy::Auto)] {
+        assert_waits(&beside_a_backup(own, set_wait), "\"m3\" has --restore-from-backup");
+    }
 }

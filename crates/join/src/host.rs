@@ -21,10 +21,12 @@ pub struct Settings {
     pub client_urls: Vec<String>,
     /// The data directory.
     pub paths: Paths,
-    /// `--join`; at least one.
+    /// `--join`; empty for a sole member that only restores itself.
     pub urls: Vec<Url>,
     /// `--join-as-learner`.
     pub as_learner: bool,
+    /// `--max-learners`.
+    pub learners_max: usize,
     /// Set if the member may bootstrap: `--initial-cluster` and its token.
     pub initial_cluster: Option<(InitialCluster, String)>,
     /// The timeout of a request that needs no quorum.
@@ -80,8 +82,8 @@ pub trait Connection: Send + Sync {
     fn status(&self) -> Call<'_, StatusResponse>;
     /// A linearizable `Cluster.MemberList`.
     fn member_list(&self) -> Call<'_, MemberListResponse>;
-    /// `Cluster.MemberAdd` of a learner.
-    fn add_learner(&self, peer_urls: Vec<String>) -> Call<'_, MemberAddResponse>;
+    /// `Cluster.MemberAdd`.
+    fn add(&self, peer_urls: Vec<String>, is_learner: bool) -> Call<'_, MemberAddResponse>;
     /// `Cluster.MemberRemove`.
     fn remove(&self, id: MemberId) -> Call<'_, ()>;
     /// `Cluster.MemberPromote`.

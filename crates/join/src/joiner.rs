@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,22 +15,28 @@ use node::{ClusterState, Node, Options};
 use proto::error::Error as EtcdError;
 use types::MemberId;
 
-use crate::Error;
-use crate::decide::{Identity, Initial, Probe, Round, Step, View};
+use crate::backup::{Backup, Policy};
+use crate::decide::{Earlier, Identity, Initial, Probe, Round, Step, View};
 use crate::endpoints::{self, Endpoints, Survey};
 use crate::host::{CallError, Connection, Host, Settings};
-use crate::record::{Record, Report};
+use crate::record::{FILE_NAME, Record, Report};
 use crate::waiting::Waiting;
+use crate::{Error, files};
 
 /// The path on the peer listener that must serve [`Joiner::report`], from before the member starts.
 pub const REPORT_PATH: &str = "/members/join";
+/// The rounds without any response after which a removed member exits.
+const SILENT_ROUNDS_MAX: u32 = 3;
 
 /// The join state of one start of a member.
 pub struct Joiner {
     identity: Identity,
     client_urls: Vec<String>,
     endpoints: Endpoints,
-    as_learner: bool,
+    /// Set together with the identity's policy.
+    backup: Option<Box<dyn Backup>>,
+    /// True during [`Self::first_start`].
+    is_waiting: AtomicBool,
     probe_timeout: Duration,
     disk: Arc<dyn Disk>,
     paths: Paths,
@@ -38,10 +45,10 @@ pub struct Joiner {
 }
 
 impl Joiner {
-    /// Reads the record in the data directory. Changes nothing.
+    /// Reads the record in the data directory, and finishes any move of files that it calls for.
     ///
     /// # Errors
-    /// If the record cannot be read, or `--initial-cluster` is invalid.
+    /// If the record cannot be read, a file cannot be moved, or `--initial-cluster` is invalid.
     pub fn new(
         settings: Settings,
         host: Box<dyn Host>,
@@ -55,10 +62,14 @@ impl Joiner {
                 name,
                 peer_urls: settings.peer_urls,
                 initial: initial.transpose()?,
+                as_learner: settings.as_learner,
+                learners_max: settings.learners_max,
+                restore: None,
             },
             client_urls: settings.client_urls,
             endpoints: Endpoints { urls: settings.urls, host },
-            as_learner: settings.as_learner,
+            backup: None,
+            is_waiting: AtomicBool::new(false),
             probe_timeout: settings.probe_timeout,
             disk,
             paths: settings.paths,
@@ -67,15 +78,34 @@ impl Joiner {
         let path = joiner.path();
         *joiner.record() = Record::load(&*joiner.disk, &path)
             .map_err(|error| Error(format!("read {}: {error}", path.display())))?;
+        joiner.move_files()?;
         Ok(joiner)
+    }
+
+    /// Sets `--restore-from-backup`.
+    #[must_use]
+    pub fn with_backup(mut self, policy: Policy, backup: Box<dyn Backup>) -> Self {
+        (self.identity.restore, self.backup) = (Some(policy), Some(backup));
+        self
+    }
+
+    /// Whether this directory took part in a bootstrap.
+    #[must_use]
+    pub fn has_bootstrapped(&self) -> bool {
+        matches!(*self.record(), Some(Record::Agreed { .. }))
     }
 
     /// The JSON for [`REPORT_PATH`]; `None` while the directory has no record.
     #[must_use]
     pub fn report(&self) -> Option<String> {
-        let Identity { process, name, initial, .. } = self.identity.clone();
+        let Identity { process, name, initial, restore, .. } = self.identity.clone();
         let (initial_cluster, record) = (initial.map(|it| it.cluster), self.record().clone()?);
-        serde_json::to_string(&Report { process, name, initial_cluster, record }).ok()
+        // `etcdutl` may have restored the directory since the last round.
+        let is_waiting = self.is_waiting.load(Ordering::SeqCst) && !self.has_wal();
+        let promotes = self.promotes();
+        let report =
+            Report { process, name, initial_cluster, record, is_waiting, promotes, restore };
+        serde_json::to_string(&report).ok()
     }
 
     /// Sets the identity that the cluster gave to this data directory, if it joined.
@@ -86,7 +116,7 @@ impl Joiner {
         }
     }
 
-    /// For a member without a WAL: waits until it is added, or else until it may bootstrap.
+    /// For a member without a WAL: waits until it is added or restored, or until it may bootstrap.
     /// Dropping the future is as safe as a crash.
     ///
     /// # Errors
@@ -98,30 +128,57 @@ impl Joiner {
             .and_then(|()| data_dir::sync_names(&*self.disk, &self.paths));
         created.map_err(|error| Error(error.to_string()))?;
         let stored = self.record().clone();
-        let mut record = stored.unwrap_or(Record::Empty { directory: host.random() }).without_wal();
+        let record = stored.unwrap_or(Record::Empty { directory: host.random() }).without_wal();
+        self.discard_staged()?;
+        self.is_waiting.store(true, Ordering::SeqCst);
         self.store(&record)?;
-        let mut waiting = Waiting::default();
+        let outcome = self.run_rounds(record, network).await;
+        self.is_waiting.store(false, Ordering::SeqCst);
+        outcome.and_then(|()| self.discard_staged())
+    }
+
+    async fn run_rounds(&self, mut record: Record, network: &dyn Network) -> Result<(), Error> {
+        let host = &*self.endpoints.host;
+        let (mut waiting, mut earlier) = (Waiting::default(), Earlier::default());
+        let mut holding = None;
         loop {
             host.read_credentials().map_err(Error)?;
             let Survey { view, client } = self.endpoints.survey().await?;
-            let round = self.observe(view, network).await;
-            let failure = match (self.identity.decide(&record, &round), client) {
-                (Step::Wait(reason), _) => Some(reason),
-                (Step::Fail(reason), _) => return Err(Error(reason)),
-                (Step::Store(next), _) => {
+            let mut round = self.observe(view, earlier.clone(), network).await;
+            round.holding = holding.take();
+            if self.has_wal() {
+                tracing::info!("the data directory was restored; starting from it");
+                return self.store(&Record::Restored);
+            }
+            let backup = || self.backup.as_deref().expect("a policy comes with a backup");
+            let client = || client.as_deref().expect("a change needs a member list");
+            let failure = match self.identity.decide(&record, &round) {
+                Step::Wait(reason) => Some(reason),
+                Step::Fail(reason) => return Err(Error(reason)),
+                Step::Store(next) => {
                     record = next;
                     self.store(&record).map(|()| None)?
                 }
-                (Step::Bootstrap, _) => {
+                Step::Bootstrap => {
                     tracing::info!("all initial members confirm that the cluster is new");
                     return Ok(());
                 }
-                (Step::Remove(id), Some(client)) => remove(&*client, id).await?,
-                (Step::Add, Some(client)) => match self.add(&*client, &round.view).await? {
-                    None => return Ok(()),
-                    failure => failure,
-                },
-                (Step::Remove(_) | Step::Add, None) => unreachable!("a change needs a member list"),
+                Step::Remove(id) => remove(client(), id).await?,
+                Step::Add { is_learner } => {
+                    match self.add(client(), is_learner, round.view, &mut earlier).await? {
+                        None => return Ok(()),
+                        failure => failure,
+                    }
+                }
+                Step::Examine => {
+                    holding = Some(backup().examine().await);
+                    None
+                }
+                Step::Build(point) => self.build(backup(), point, &mut earlier).await?,
+                Step::Install => {
+                    self.store(&Record::Restoring)?;
+                    return self.move_files();
+                }
             };
             if let Some(reason) = failure {
                 waiting.pause(host, "waiting to join the cluster", reason).await;
@@ -147,14 +204,96 @@ impl Joiner {
 
     /// Has the member promoted if it is a learner, unless it is to stay one.
     pub async fn promote(&self, node: &Node) {
-        if !self.as_learner {
+        if self.promotes() {
             crate::promote::promote(&self.endpoints, node).await;
         }
     }
 
-    async fn observe(&self, view: View, network: &dyn Network) -> Round {
+    /// For a member that has stopped because it was `removed`: whether a stopped member has its name
+    /// and peer URLs, as after one start with a wrong data directory. If so, the next start sets the
+    /// files aside, and replaces that member.
+    ///
+    /// # Errors
+    /// If the credentials are refused, or the record cannot be written.
+    pub async fn rejoins(&self, removed: MemberId) -> Result<bool, Error> {
+        let host = &*self.endpoints.host;
+        let (mut waiting, mut silent_rounds) = (Waiting::default(), 0);
+        let members = loop {
+            host.read_credentials().map_err(Error)?;
+            let reason = match self.endpoints.survey().await?.view {
+                View::Members(members) => break members,
+                View::NoQuorum(cause) => cause,
+                View::Silent(_) if silent_rounds == SILENT_ROUNDS_MAX => return Ok(false),
+                View::Silent(cause) => {
+                    silent_rounds += 1;
+                    cause
+                }
+            };
+            waiting.pause(host, "waiting to learn whether this member was replaced", reason).await;
+        };
+        let Some(successor) = self.identity.successor(&members, removed) else { return Ok(false) };
+        for url in successor.attributes.client_urls.iter().filter(|it| self.endpoints.may_use(it)) {
+            if self.endpoints.member_at(url).await == Some(successor.id) {
+                return Ok(false);
+            }
+        }
+        self.store(&Record::Removed { member: removed.get() })?;
+        Ok(true)
+    }
+
+    fn promotes(&self) -> bool {
+        !self.identity.as_learner && !self.endpoints.urls.is_empty()
+    }
+
+    fn has_wal(&self) -> bool {
+        wal::exists(&*self.disk, &self.paths.wal).unwrap_or(false)
+    }
+
+    /// Stages a restore, or returns the reason to try again.
+    async fn build(
+        &self,
+        backup: &dyn Backup,
+        point: String,
+        earlier: &mut Earlier,
+    ) -> Result<Option<String>, Error> {
+        tracing::warn!(point, "all initial members are empty; restoring the backup");
+        earlier.built = None;
+        self.discard_staged()?;
+        let token = format!("restored-{:x}", self.endpoints.host.random());
+        let built = backup.build(files::staged(&self.paths), token).await;
+        Ok(built.map(|peers| (earlier.built, earlier.backup_peers) = (Some(point), peers)).err())
+    }
+
+    fn discard_staged(&self) -> Result<(), Error> {
+        files::discard_staged(&*self.disk, &self.paths)
+            .map_err(|error| Error(format!("remove an unfinished restore: {error}")))
+    }
+
+    /// Carries out the move that the record calls for, if any.
+    fn move_files(&self) -> Result<(), Error> {
+        let (disk, paths, record) = (&*self.disk, &self.paths, self.record().clone());
+        let failed = |error| Error(format!("move files in {}: {error}", paths.data.display()));
+        match record {
+            Some(Record::Restoring) => {
+                files::install_staged(disk, paths).map_err(failed)?;
+                tracing::warn!("restored the cluster from its backup");
+                self.store(&Record::Restored)
+            }
+            Some(Record::Removed { member }) => {
+                let aside = files::set_aside(disk, paths, MemberId(member)).map_err(failed)?;
+                tracing::warn!("removed-member-id" = %MemberId(member), path = %aside.display(),
+                    "a stopped member has replaced this one; moved the old data aside to join again");
+                self.store(&Record::Joining)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn observe(&self, view: View, earlier: Earlier, network: &dyn Network) -> Round {
         let probe = async |url: String| (url.clone(), self.probe(network, url).await);
-        let probes = join_all(self.identity.targets(&view).into_iter().map(probe)).await;
+        let mut targets = self.identity.targets(&view);
+        targets.extend(earlier.backup_peers.iter().cloned());
+        let probes = join_all(targets.into_iter().map(probe)).await;
         let mut running = BTreeSet::new();
         if let View::Members(members) = &view {
             // A peer URL can be pointed here while the former member still runs on its old host.
@@ -165,7 +304,7 @@ impl Joiner {
                 }
             }
         }
-        Round { view, probes: probes.into_iter().collect(), running }
+        Round { view, probes: probes.into_iter().collect(), running, holding: None, earlier }
     }
 
     async fn probe(&self, network: &dyn Network, url: String) -> Probe {
@@ -190,23 +329,29 @@ impl Joiner {
     }
 
     /// Adds the local member and stores its admission, or returns the reason to try again.
-    async fn add(&self, client: &dyn Connection, view: &View) -> Result<Option<String>, Error> {
-        let response = match client.add_learner(self.identity.peer_urls.clone()).await {
+    async fn add(
+        &self,
+        client: &dyn Connection,
+        is_learner: bool,
+        view: View,
+        earlier: &mut Earlier,
+    ) -> Result<Option<String>, Error> {
+        let response = match client.add(self.identity.peer_urls.clone(), is_learner).await {
             Ok(response) => response,
             Err(error) => {
-                let reason = retry_reason("add this member", &error)?;
-                return Ok(Some(match (error.known, view) {
-                    (Some(EtcdError::TooManyLearners), View::Members(members)) => {
-                        format!("{reason}: {}", learners(members))
-                    }
-                    _ => reason,
-                }));
+                if let (Some(EtcdError::TooManyLearners), View::Members(members)) =
+                    (error.known, view)
+                {
+                    earlier.refused_among = Some(members);
+                }
+                return retry_reason("add this member", &error).map(Some);
             }
         };
         let (Some(header), Some(added)) = (response.header, response.member) else {
             return Err(Error("the response to MemberAdd lacks the new member".to_owned()));
         };
-        tracing::info!("local-member-id" = %MemberId(added.id), "added this member as a learner");
+        let role = if is_learner { "learner" } else { "voter" };
+        tracing::info!("local-member-id" = %MemberId(added.id), "added this member as a {role}");
         let members = Member::list_to_json(&endpoints::members(response.members));
         self.store(&Record::Joined { cluster: header.cluster_id, member: added.id, members })?;
         Ok(None)
@@ -227,7 +372,7 @@ impl Joiner {
     }
 
     fn path(&self) -> PathBuf {
-        self.paths.snap.with_file_name("join")
+        self.paths.snap.with_file_name(FILE_NAME)
     }
 }
 
@@ -259,11 +404,4 @@ fn retry_reason(action: &str, error: &CallError) -> Result<String, Error> {
     }
     let reason = format!("failed to {action}: {}", error.cause);
     if error.known == Some(EtcdError::MemberBadUrls) { Err(Error(reason)) } else { Ok(reason) }
-}
-
-/// Names the learners that are in the way.
-fn learners(members: &[Member]) -> String {
-    let learners = members.iter().filter(|member| member.is_learner);
-    let ids: Vec<String> = learners.map(|learner| learner.id.to_string()).collect();
-    format!("waiting for the promotion or removal of a learner [{}]", ids.join(" "))
 }

@@ -1,10 +1,11 @@
 //! `--join`: a member without a WAL adds itself to a cluster, replaces its former self there, or
-//! bootstraps the cluster together with the other initial members.
+//! bootstraps the cluster together with the other initial members. With `--restore-from-backup`, one
+//! of them restores the cluster instead, and the others join it.
 //!
 //! `decide` is the core, without I/O. [`Joiner`] gathers its input in rounds, through `endpoints`
-//! and the peers' [`REPORT_PATH`], and carries out its steps. `record` is the state on disk, and
-//! `promote` makes the running learner a voter. All connections, timers and randomness come from a
-//! [`Host`], so the simulator runs this crate unchanged.
+//! and the peers' [`REPORT_PATH`], and carries out its steps. `record` is the state on disk, `files`
+//! moves a member's files, and `promote` makes the running learner a voter. All connections, timers
+//! and randomness come from a [`Host`] and a [`Backup`], so the simulator runs this crate unchanged.
 //!
 //! Invariants:
 //! - A member ID is used by one data directory only. A joiner never adopts an existing entry.
@@ -12,18 +13,24 @@
 //!   peer URLs lead to.
 //! - A cluster is bootstrapped only after every initial member has stored that fact. So there is no
 //!   second cluster unless all of them lose their directories.
-//! - No file is removed.
+//! - A voter is added only if the running voters are a quorum of the larger cluster.
+//! - A backup is restored only while every initial member reports that it has no WAL, and no other
+//!   member responds.
+//! - No member's data is removed.
 
+mod backup;
 mod decide;
 #[cfg(test)]
 mod decide_test;
 mod endpoints;
+mod files;
 mod host;
 mod joiner;
 mod promote;
 mod record;
 mod waiting;
 
+pub use backup::{Backup, Holding, Policy};
 pub use host::{Call, CallError, Connection, Host, Login, Settings};
 pub use joiner::{Joiner, REPORT_PATH};
 

@@ -10,10 +10,14 @@ use node::Admission;
 use serde::{Deserialize, Serialize};
 use types::{ClusterId, MemberId};
 
+use crate::backup::Policy;
+
+/// The name of the file in `member`.
+pub const FILE_NAME: &str = "join";
 /// A longer file is corrupt.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// The state of a data directory. It only moves down this list, or from `Joined` to `Joined`.
+/// The state of a data directory. It never returns to `Empty` or `Agreed`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Record {
@@ -25,6 +29,12 @@ pub enum Record {
     Joining,
     /// Never bootstraps, and was added as `member`. `members` is the JSON of the peer protocol.
     Joined { cluster: u64, member: u64, members: String },
+    /// Holds a complete restore, whose files must be moved into place.
+    Restoring,
+    /// Never bootstraps, and was restored while it waited.
+    Restored,
+    /// Holds the files of the removed `member`, which must be moved aside.
+    Removed { member: u64 },
 }
 
 impl Record {
@@ -57,7 +67,9 @@ impl Record {
     /// The state of a directory that turns out to have no WAL. One that had a WAL has lost it.
     pub fn without_wal(self) -> Self {
         match self {
-            Self::Agreed { has_run: true, .. } | Self::Joined { .. } => Self::Joining,
+            Self::Agreed { has_run: true, .. } | Self::Joined { .. } | Self::Restored => {
+                Self::Joining
+            }
             other => other,
         }
     }
@@ -90,4 +102,11 @@ pub struct Report {
     /// The ID of the cluster that its flags would bootstrap.
     pub initial_cluster: Option<u64>,
     pub record: Record,
+    /// The member has no WAL, and is still waiting to start.
+    #[serde(default)]
+    pub is_waiting: bool,
+    /// As a learner, the member has itself promoted.
+    #[serde(default)]
+    pub promotes: bool,
+    pub restore: Option<Policy>,
 }

@@ -13,6 +13,7 @@ pub mod database;
 pub mod digest;
 pub mod error;
 pub mod lock;
+pub mod origin;
 pub mod progress;
 pub mod raft_log;
 pub mod restore;

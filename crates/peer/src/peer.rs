@@ -118,6 +118,10 @@ impl Peer {
         self.peer_status.active_since()
     }
 
+    pub(crate) fn has_outgoing_stream(&self) -> bool {
+        self.peer_status.has_outgoing_stream()
+    }
+
     pub(crate) fn round_trip(&self) -> Option<Duration> {
         self.peer_status.round_trips().iter().flatten().min().copied()
     }

@@ -85,6 +85,12 @@ impl Transport {
         self.shared.exits.next().await
     }
 
+    /// Whether a stream that the peer has dialed is open, which shows that it reaches this member.
+    #[must_use]
+    pub fn is_dialed_by(&self, id: MemberId) -> bool {
+        self.members.peer(id).is_some_and(|peer| peer.has_outgoing_stream())
+    }
+
     /// The shorter round-trip time of a peer's last two probes; `None` if both failed.
     #[must_use]
     pub fn round_trip(&self, id: MemberId) -> Option<Duration> {

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use backup::Service;
 use backup::layout::Recipients;
-use backup::store::Location;
+use backup::store::{Guard, Location};
 use backup::upload::{Settings, Source};
 use config::Config;
 use env::{Disk, RealClock};
 use node::Member;
+use offline::origin::Origin;
 use telemetry::Registry;
 
 use crate::Error;
@@ -43,13 +44,9 @@ impl BackupFlags {
                 }
             }
         }
-        let or_seconds = |interval: Duration, default| match interval {
-            Duration::ZERO => Duration::from_secs(default),
-            interval => interval,
-        };
         let settings = Settings {
             full_interval: or_seconds(config.backup_full_interval, 6 * 3600),
-            log_interval: or_seconds(config.backup_log_interval, 5),
+            log_interval: log_interval(config),
             retention: config.backup_retention,
             recipients,
             starts_timeline: config.force_new_cluster,
@@ -57,6 +54,26 @@ impl BackupFlags {
         };
         Ok(Some(Self(location, settings)))
     }
+}
+
+fn or_seconds(interval: Duration, default: u64) -> Duration {
+    if interval.is_zero() { Duration::from_secs(default) } else { interval }
+}
+
+/// The interval between uploads of entries.
+pub fn log_interval(config: &Config) -> Duration {
+    or_seconds(config.backup_log_interval, 5)
+}
+
+/// Runs blocking `work` on a store. Its guard fails once this future is dropped.
+pub async fn on_store_thread<T: Send + 'static>(
+    work: impl FnOnce(Guard) -> offline::error::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    let awaited = Arc::new(());
+    let weak = Arc::downgrade(&awaited);
+    let guard = Box::new(move || weak.upgrade().is_none().then(|| "the server stops".to_owned()));
+    let done = tokio::task::spawn_blocking(|| work(guard)).await;
+    done.map_err(|error| error.to_string())?.map_err(|error| error.message().to_owned())
 }
 
 /// Checks `--backup-url` and `--backup-recipient`, which `config` keeps as text. A start checks them
@@ -86,7 +103,11 @@ pub fn start(
     disk: &Arc<dyn Disk>,
     registry: &Registry,
 ) -> Result<(Member, Option<Service>), Error> {
-    let Some(BackupFlags(location, settings)) = flags else { return Ok((member, None)) };
+    let Some(BackupFlags(location, mut settings)) = flags else { return Ok((member, None)) };
+    if let Some(Origin::Restored(timeline)) = Origin::load(&**disk, &config.data_dir.join("member"))
+    {
+        settings.continues = Some(timeline);
+    }
     tracing::info!(url = %location, encrypted = settings.recipients.encrypts(),
         "starting continuous backup");
     let (clock, disk) = (Arc::new(RealClock::new()), Arc::clone(disk));

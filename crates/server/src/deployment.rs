@@ -13,12 +13,17 @@ use proto::oxetcd::v1::{Backup, Certificate, Listener, SelfCheckResponse, TlsDef
 use service::stream::Boxed;
 
 use crate::listeners::{Bound, ClientListeners, Listeners};
+use crate::peers::PeerConnections;
 use crate::transport_security::TransportSecurity;
+use crate::unrestored::Unrestored;
 
 /// The sockets as they were bound, and the TLS files as they are reloaded.
 pub struct Deployment {
     listeners: Vec<Listener>,
     contexts: Arc<[Arc<tls::Context>]>,
+    /// Set once the member runs.
+    peer_connections: Option<PeerConnections>,
+    unrestored: Option<Arc<Unrestored>>,
     disk: Arc<dyn Disk>,
     paths: Paths,
     force_new_cluster: bool,
@@ -42,6 +47,8 @@ impl Deployment {
         Self {
             listeners,
             contexts: security.contexts(),
+            peer_connections: None,
+            unrestored: None,
             disk: Arc::clone(disk),
             paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
             force_new_cluster: config.force_new_cluster,
@@ -52,6 +59,10 @@ impl Deployment {
 
     pub fn with_backup(self, backup: Option<&backup::Service>) -> Self {
         Self { backup: backup.map(backup::Service::monitor), ..self }
+    }
+
+    pub fn with_watches(self, peers: PeerConnections, unrestored: Option<Arc<Unrestored>>) -> Self {
+        Self { peer_connections: Some(peers), unrestored, ..self }
     }
 
     fn volume(&self, directory: &Path) -> Volume {
@@ -86,6 +97,10 @@ impl api::Deployment for Deployment {
         self.listeners.clone()
     }
 
+    fn unconnected_peers(&self) -> Vec<String> {
+        self.peer_connections.as_ref().map(PeerConnections::missing).unwrap_or_default()
+    }
+
     fn certificates(&self) -> Vec<Certificate> {
         // The client side and the peer side often share files.
         let expiries: BTreeSet<_> = self.contexts.iter().flat_map(|it| it.expiries()).collect();
@@ -99,6 +114,8 @@ impl api::Deployment for Deployment {
     }
 
     fn check(&self, check: &mut SelfCheckResponse) {
+        check.unrestored_timelines =
+            self.unrestored.as_ref().map(|it| it.timelines().clone()).unwrap_or_default();
         check.data_dir = absolute(&self.paths.data);
         check.database_volume = Some(self.volume(&self.paths.snap));
         check.wal_volume = Some(self.volume(&self.paths.wal));

@@ -15,10 +15,11 @@ use tokio::task::JoinSet;
 use crate::continuous_backup::{self, BackupFlags};
 use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners, unless_stopped};
-use crate::peers::StartingPeers;
+use crate::peers::{PeerConnections, StartingPeers};
 use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
+use crate::unrestored::Unrestored;
 use crate::{Environment, Error, go_error_text, member, metrics};
 
 /// How long client connections stay in the backlog of a member that is not ready. Most starts take
@@ -79,9 +80,9 @@ impl Instance {
 
         // Start the member.
         let connector = Arc::new(security.peer_connector(config));
+        let joiner = crate::joining::joiner(config, disk)?;
         let is_first_start = member::is_first_start(config, &**disk);
         let deployment = Deployment::new(config, disk, &clients, &peers, &metrics, &security);
-        let joiner = crate::joining::joiner(config, disk)?;
         let (close_others, others_closed) = watch::channel(false);
         let mut peers =
             StartingPeers::new(config, peers, joiner.clone(), others_closed.clone(), peer_runtime);
@@ -91,7 +92,11 @@ impl Instance {
             peers.during(Box::pin(start), is_first_start, &clients, &metrics).await?;
         let (member, backup) = continuous_backup::start(backup, config, member, disk, &registry)?;
         let node = member.node().clone();
-        let deployment = deployment.with_backup(backup.as_ref());
+        let unrestored =
+            Unrestored::new(config, disk, backup.as_ref(), is_first_start, joiner.as_deref());
+        let deployment = deployment
+            .with_backup(backup.as_ref())
+            .with_watches(PeerConnections::new(&node, &transport), unrestored.clone());
         let api = api::Server::new(node.clone(), member::api_settings(config));
         let ready = Arc::new(SetOnce::new());
         let api = Arc::new(api.with_deployment(deployment).starting_until(Arc::clone(&ready)));
@@ -110,6 +115,7 @@ impl Instance {
         let client_limits = Limits { drain_timeout, ready: Some(ready.clone()), ..limits.clone() };
         let serve = clients.serve(routes.clone(), client_limits, clients_closed.clone());
         client_tasks.spawn(crate::joining::promote(joiner, node.clone(), clients_closed.clone()));
+        client_tasks.spawn(crate::unrestored::watch(unrestored, clients_closed.clone()));
         client_tasks.spawn(serve_clients(node, serve, Arc::clone(&ready), clients_closed));
         other_tasks.spawn(metrics.serve_metrics(routes, limits, others_closed));
 
@@ -149,6 +155,11 @@ impl Instance {
             () = stop_requested => ExitReason::Requested,
             never = report_ready => never,
         }
+    }
+
+    /// The member's ID, unless it has been ready.
+    pub fn unready_member(&self) -> Option<types::MemberId> {
+        (!self.ready.initialized()).then(|| self.member.node().ids().1)
     }
 
     /// Transfers leadership, sends GOAWAY, lets calls in flight finish, and stops the member.

@@ -38,6 +38,7 @@ mod runtimes;
 mod startup_log;
 mod supervisor;
 mod transport_security;
+mod unrestored;
 
 pub use continuous_backup::check_backup_flags;
 pub use discovery::ServiceError as DiscoveryError;

@@ -1,5 +1,5 @@
 //! The thread that owns a server: it runs one [`Instance`] after another until one exits for a
-//! reason other than corruption that a peer can repair.
+//! reason other than corruption that a peer can repair, or a replacement that `--join` can undo.
 //!
 //! Invariant: an instance has joined its threads and dropped its runtimes, and with them its files
 //! and sockets, before the next one starts.
@@ -125,8 +125,16 @@ impl Supervisor {
         let next = match reason {
             ExitReason::Requested if self.is_aborted.load(Ordering::SeqCst) => Next::Exit,
             ExitReason::Requested | ExitReason::Removed => {
-                let stopped = instance.stop_gracefully(&reason).await;
-                return stopped.map_or_else(|error| self.fail(error), |()| Next::Exit);
+                // A member that has served was removed on purpose.
+                let removed =
+                    instance.unready_member().filter(|_| matches!(reason, ExitReason::Removed));
+                return match (instance.stop_gracefully(&reason).await, removed) {
+                    (Err(error), _) => self.fail(error),
+                    (Ok(()), Some(removed)) if may_restart(&self.config) => {
+                        self.rejoin(removed).await
+                    }
+                    (Ok(()), _) => Next::Exit,
+                };
             }
             ExitReason::Corrupt(reason) if may_restart(&self.config) => {
                 tracing::error!(error = %reason,
@@ -139,6 +147,15 @@ impl Supervisor {
         };
         instance.abort().await;
         next
+    }
+
+    async fn rejoin(&self, removed: types::MemberId) -> Next {
+        let rejoins = crate::joining::rejoins(&self.config, &self.environment.disk, removed);
+        tokio::select! {
+            biased;
+            () = self.stop_requested() => Next::Exit,
+            rejoins = rejoins => if rejoins { Next::Restart } else { Next::Exit },
+        }
     }
 
     async fn serve_proxy(&self) -> Next {

@@ -22,6 +22,8 @@ pub struct Health {
     pub is_learner: bool,
     /// The member defragments, and clients should prefer other members.
     pub is_defragmenting: bool,
+    /// The IDs of the voters that have yet to connect to the member after its start.
+    pub unconnected_peers: Vec<String>,
 }
 
 /// The consistency of the read that a health check performs.

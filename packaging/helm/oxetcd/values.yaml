@@ -8,12 +8,17 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The number of members; at least 3. The first three bootstrap the cluster, and the others join it.
+# The number of members: at least 3, or 1 for development. The first three bootstrap the cluster, and
+# the others join it.
 replicas: 3
 clusterDomain: cluster.local
 # Further flags, such as --quota-backend-bytes=8589934592.
 extraArgs:
   - --auto-compaction-retention=1h
+# Further variables, volumes and mounts, as in a pod's spec.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # Secrets with the keys tls.crt, tls.key and ca.crt. An empty name leaves that side without TLS.
 tls:
@@ -35,6 +40,10 @@ backup:
   url: ""
   # Comma-separated age public keys to encrypt to.
   recipient: ""
+  # A secret with the age private keys under the key "identity", so that members can restore.
+  identitySecret: ""
+  # --restore-from-backup. Empty means auto, or wait with a recipient and no identitySecret.
+  restore: ""
   # A secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, ...
   credentialsSecret: ""
   # A ReadWriteMany claim, which all members mount at the directory of a file:// URL.

@@ -23,6 +23,11 @@ pub trait Deployment: Send + Sync + 'static {
     /// The URLs that the member listens on.
     fn listeners(&self) -> Vec<v1::Listener>;
 
+    /// The voters that have yet to connect to the member after its start.
+    fn unconnected_peers(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The certificates in use now.
     fn certificates(&self) -> Vec<v1::Certificate>;
 

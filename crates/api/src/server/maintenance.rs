@@ -163,6 +163,8 @@ pub(crate) fn health(server: &Server) -> Health {
     let name = |alarm: &AlarmMember| {
         AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |kind| kind.as_str_name())
     };
+    // A member that is not ready may not know the voters yet.
+    let deployment = server.deployment.as_ref().filter(|_| !server.is_starting());
     Health {
         alarms: alarms.iter().map(name).collect(),
         // With a full disk, the check of a read names the cause.
@@ -170,6 +172,7 @@ pub(crate) fn health(server: &Server) -> Health {
         is_starting: server.is_starting(),
         is_learner: server.node.is_learner(),
         is_defragmenting: *server.node.maintenance().reported_defrag().borrow(),
+        unconnected_peers: deployment.map(|it| it.unconnected_peers()).unwrap_or_default(),
     }
 }
 

@@ -59,6 +59,29 @@ pub fn backup_failing(facts: &Facts) -> Finding {
     }
 }
 
+pub fn backup_not_restored(facts: &Facts) -> Finding {
+    let (evidence, command) = facts.cases(|_, observation| {
+        let timelines = line(&observation.check.unrestored_timelines.join(", "));
+        let backup = observation.check.backup.as_ref().filter(|_| !timelines.is_empty());
+        Vec::from_iter(backup.map(|Backup { url, .. }| {
+            let command = format!("etcdutl snapshot list {} -w table", crate::quote(url));
+            (format!("{} has the older timelines {timelines}", line(url)), command)
+        }))
+    });
+    Finding {
+        name: "backup-not-restored",
+        severity: Severity::Critical,
+        summary: "The cluster started empty, although its store holds a backup.".to_owned(),
+        evidence,
+        advice: "To get the old data back, stop all members, move their data directories aside, and \
+                 start them with --restore-from-backup=wait, and with --join if there are several: \
+                 they log the command that restores a timeline. To keep the new cluster, restart \
+                 each member once with --restore-from-backup=never.",
+        command,
+        last_resort: None,
+    }
+}
+
 pub fn backup_stale(facts: &Facts) -> Finding {
     let evidence = facts.evidence(|observation| {
         let backup = observation.check.backup.as_ref().filter(|it| it.stale)?;

@@ -29,6 +29,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     availability::no_leader,
     flags::force_new_cluster_set,
     flags::initial_cluster_ignored,
+    backup::backup_not_restored,
     consistency::alarm_corrupt,
     consistency::hash_mismatch,
     space::alarm_nospace,

@@ -6,4 +6,4 @@ pub mod list;
 mod restore;
 pub mod verify;
 
-pub use self::restore::{flags, is_url, open, refuse_flags, report};
+pub use self::restore::{flags, is_url, open, refuse_flags};

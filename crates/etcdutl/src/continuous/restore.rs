@@ -1,8 +1,7 @@
-//! The flags and the output of `snapshot restore` for a continuous backup.
+//! The flags of `snapshot restore` for a continuous backup.
 
-use backup::layout::Point;
 use cli::failure::Failure;
-use cli::{Arguments, FlagSpec, write_out};
+use cli::{Arguments, FlagSpec};
 use offline::continuous::Restore;
 use offline::error::Result;
 
@@ -35,19 +34,4 @@ pub fn open(url: &[u8], arguments: &Arguments) -> Result<Restore> {
     let source = arguments::source(url, arguments)?;
     let catalogs = arguments::catalogs(&source, arguments)?;
     Restore::new(source, catalogs, target)
-}
-
-/// Prints the point that was reached, with the flags that reach it again.
-pub fn report(restore: &Restore, point: Point, bump: u64) -> Result<()> {
-    let flags = restore.flags_for(point);
-    let rest = match bump {
-        0 => "\nClients that have seen later revisions keep stale caches. For them, and always \
-                  for Kubernetes, restore every member with --bump-revision=1000000000 \
-                  --mark-compacted."
-            .to_owned(),
-        _ => format!(" --bump-revision={bump} --mark-compacted"),
-    };
-    write_out(
-        format!("Restored {point}.\nRestore the other members with: {flags}{rest}\n").as_bytes(),
-    )
 }

@@ -3,13 +3,11 @@
 use std::net::IpAddr;
 
 use membership::{Member, Url};
+use offline::continuous::newest::REVISION_BUMP;
 use offline::error::{Result, failure};
 use proto::version;
 
 use super::survivor::Survivor;
-
-/// More than the revisions that can be lost, so that no client sees a revision twice.
-const REVISION_BUMP: u64 = 1_000_000_000;
 
 /// A flag without its dashes, and its value; an empty one for a boolean flag.
 type Flag = (&'static str, String);
@@ -130,7 +128,7 @@ fn command(words: &[&str], flags: &[Flag]) -> Result<String> {
 
 /// Quotes a word. A name or URL comes from the data, so it must not reach a shell or a terminal as
 /// anything but text.
-fn shell_word(word: &str) -> Result<String> {
+pub fn shell_word(word: &str) -> Result<String> {
     if word.chars().any(char::is_control) {
         return Err(failure(format!("cannot print a command with {word:?}")));
     }

@@ -6,12 +6,15 @@
 use backup::layout::{Link, LogReader, Mark, Object, Point, Timeline};
 use backup::{Catalog, Plan, Target};
 use cli::failure::Failure;
-use proto::raftpb::Entry;
+use membership::Change;
+use proto::raftpb::{ConfChange, Entry, EntryType};
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use types::MemberId;
 
 use super::source::{Meter, Source};
 use crate::error::{IoContext as _, Result};
@@ -34,6 +37,8 @@ pub struct Replayed {
     /// The mark of the first request that was left out, if it may have preceded the target's time
     /// by more than a second.
     pub imprecise: Option<Mark>,
+    /// The peer URLs of the old cluster's members.
+    pub peer_urls: BTreeMap<MemberId, Vec<String>>,
 }
 
 /// Writes the plan's state to a new database at `path`, replacing any file there.
@@ -52,7 +57,10 @@ pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Resu
         let reason = format!("it holds revision {revision} at index {index}, unlike its name");
         return Err(source.unusable(timeline, base, reason).into());
     }
-    let done = Replayed { state, point: base.point(), has_v2_writes: false, imprecise: None };
+    let peer_urls =
+        state.view().cluster.members().map(|it| (it.id, it.peer_urls.clone())).collect();
+    let done =
+        Replayed { state, point: base.point(), has_v2_writes: false, imprecise: None, peer_urls };
     let mut replay = Replay { source, timeline, plan, meter, done, is_stopped: false };
     plan.logs.iter().try_for_each(|log| replay.log(*log))?;
     replay.done.state.commit()?;
@@ -136,6 +144,9 @@ impl Replay<'_> {
         }
         let subject = Subject::of(&entry).map_err(|error| self.unusable(log, error.message()))?;
         self.done.has_v2_writes |= subject == Subject::V2Write;
+        if entry.entry_type == EntryType::ConfChange {
+            self.follow_members(&entry);
+        }
         let revision =
             self.done.state.apply(&without_foreign(entry, subject)).map_err(|error| match error
                 .cause()
@@ -147,6 +158,16 @@ impl Replay<'_> {
             self.done.point = Point { index, revision, time_ms: mark.time_ms };
         }
         Ok(())
+    }
+
+    fn follow_members(&mut self, entry: &Entry) {
+        let (change, urls) = (ConfChange::decode(entry.data.clone()), &mut self.done.peer_urls);
+        match change.ok().and_then(|change| Change::parse(&change).ok()) {
+            Some(Change::Add(member)) => drop(urls.insert(member.id, member.peer_urls)),
+            Some(Change::Update { id, peer_urls }) => drop(urls.insert(id, peer_urls)),
+            Some(Change::Remove(id)) => drop(urls.remove(&id)),
+            Some(Change::Promote(_)) | None => {}
+        }
     }
 
     fn stops_before(&mut self, entry: &Entry, mark: Mark) -> bool {

@@ -2,25 +2,33 @@
 
 use backup::layout::{Point, format_time};
 use backup::{Catalog, Target};
+use env::RealDisk;
 use std::path::Path;
+use std::time::Duration;
 
 use super::point;
 use super::replay::{self, Replayed};
 use super::source::{Source, Unusable};
-use crate::error::Result;
+use crate::data_dir::MemberDir;
+use crate::database::{Database, Summary};
+use crate::error::{IoContext as _, Result};
+use crate::origin::Origin;
+use crate::progress::Progress;
 
 /// A restore of one point of one timeline.
 pub struct Restore {
     source: Source,
     catalog: Catalog,
     target: Target,
+    /// The peer URLs of the old cluster's members, once the database is built.
+    pub peer_urls: Vec<String>,
 }
 
 impl Restore {
     /// Finds the timeline of `target` among `catalogs`, which is not empty.
     pub fn new(source: Source, catalogs: Vec<Catalog>, target: Target) -> Result<Self> {
         let catalog = point::timeline(&source, catalogs, target)?;
-        Ok(Self { source, catalog, target })
+        Ok(Self { source, catalog, target, peer_urls: Vec::new() })
     }
 
     /// The backup's URL.
@@ -31,11 +39,14 @@ impl Restore {
     /// Writes the database, without syncing it. Goes around unusable objects where others hold the
     /// same history.
     pub fn build(&mut self, database: &Path) -> Result<Point> {
-        let Self { source, catalog, target } = self;
+        let Self { source, catalog, target, peer_urls } = self;
         let mut first_problem = None;
         while let Some(plan) = catalog.plan(*target) {
             let error = match replay::run(source, catalog, &plan, database) {
-                Ok(replayed) => return Ok(finish(replayed)),
+                Ok(replayed) => {
+                    *peer_urls = replayed.peer_urls.values().flatten().cloned().collect();
+                    return Ok(finish(replayed));
+                }
                 Err(error) => error,
             };
             let Some(unusable) = error.cause::<Unusable>() else { return Err(error) };
@@ -48,6 +59,16 @@ impl Restore {
         let problem =
             first_problem.unwrap_or_else(|| point::why_unrestorable(source, catalog, *target));
         Err(point::with_nearest(source, catalog, *target, &problem))
+    }
+
+    /// Builds and verifies the database of a staged member, and records its timeline there.
+    pub fn stage(&mut self, member: &MemberDir) -> Result<(Point, Summary)> {
+        let point = self.build(&member.database())?;
+        let database = Database::open(&member.database(), Duration::ZERO)?;
+        let summary = database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
+        let origin = Origin::Restored(self.catalog.timeline);
+        origin.store(&RealDisk, &member.0).context("write to", &member.0)?;
+        Ok((point, summary))
     }
 
     /// The flags of `etcdutl` that restore exactly this point.

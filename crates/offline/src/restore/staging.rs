@@ -3,7 +3,8 @@
 //! The data directory may be a mount point, so it is neither renamed nor replaced: `member` is
 //! staged inside it. A separate WAL directory is staged next to its final name.
 //!
-//! Invariant: only directories that this process created are removed.
+//! Invariant: only directories that this process created are removed, and those of a member that is
+//! still waiting to join, which hold no data.
 
 use env::{Disk as _, RealDisk};
 use go_format::quote;
@@ -19,6 +20,8 @@ use crate::error::{IoContext as _, Result, failure};
 
 /// Appended to the name of a directory that is being built.
 const EXTENSION: &str = "restoring";
+/// The only file of a member that waits to join.
+const JOIN_RECORD: &str = "join";
 
 /// Where the restored member goes.
 pub struct Destination {
@@ -40,6 +43,7 @@ impl Destination {
         let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
         let is_free = match fs::read_dir(&data) {
+            Ok(_) if is_waiting(&member.0) => true,
             // A new ext4 file system is not empty.
             Ok(mut entries) => {
                 entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
@@ -58,7 +62,7 @@ impl Destination {
             }
             return Err(failure(message));
         }
-        if fs::symlink_metadata(&wal).is_ok() {
+        if fs::symlink_metadata(&wal).is_ok() && !(wal == member.wal() && is_waiting(&member.0)) {
             return Err(failure(format!("{wal_flag} {} exists", quoted(&wal))));
         }
         if absolute(&member.snap())?.starts_with(absolute(&wal)?) {
@@ -136,6 +140,9 @@ impl Staging {
         }
         self.ancestors.iter().try_for_each(|dir| sync_parent(dir))?;
         for (current, target) in &mut self.trees {
+            if is_waiting(target) {
+                vacate(target).context("empty", target)?;
+            }
             fs::rename(&current, &target).context("rename to", target)?;
             current.clone_from(target);
             sync_parent(target)?;
@@ -156,6 +163,26 @@ impl Drop for Staging {
             let _ = fs::remove_dir(dir);
         }
     }
+}
+
+/// Whether `member` holds the record of `--join`, and otherwise only empty directories.
+fn is_waiting(member: &Path) -> bool {
+    let is_empty = |dir: &Path| fs::read_dir(dir).is_ok_and(|mut it| it.next().is_none());
+    let has_no_data = |path: PathBuf| path.ends_with(JOIN_RECORD) || is_empty(&path);
+    member.join(JOIN_RECORD).exists()
+        && fs::read_dir(member)
+            .is_ok_and(|mut all| all.all(|it| it.is_ok_and(|it| has_no_data(it.path()))))
+}
+
+/// Empties the directory of a waiting member. Fails if that member has written data meanwhile.
+fn vacate(member: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(member)? {
+        let path = entry?.path();
+        if !path.ends_with(JOIN_RECORD) {
+            fs::remove_dir(path)?;
+        }
+    }
+    fs::remove_file(member.join(JOIN_RECORD))
 }
 
 /// An absolute path without `.` components or a trailing slash.

@@ -106,8 +106,11 @@ impl Connection for GrpcConnection {
         call(self.client.member_list())
     }
 
-    fn add_learner(&self, peer_urls: Vec<String>) -> Call<'_, MemberAddResponse> {
-        call(self.client.member_add_learner(peer_urls))
+    fn add(&self, peer_urls: Vec<String>, is_learner: bool) -> Call<'_, MemberAddResponse> {
+        match is_learner {
+            true => call(self.client.member_add_learner(peer_urls)),
+            false => call(self.client.member_add(peer_urls)),
+        }
     }
 
     fn remove(&self, id: MemberId) -> Call<'_, ()> {

@@ -1,26 +1,35 @@
-//! Connects `--join` to the start of a member.
+//! Connects `--join` and `--restore-from-backup` to the start of a member.
 
 mod host;
+mod restore;
 
 use std::sync::Arc;
 
-use config::Config;
+use config::{Config, Join, RestoreFromBackup};
 use env::{Disk, RealClock};
-use join::Joiner;
+use join::{Joiner, Policy};
 use membership::Url;
 use node::data_dir::Paths;
 use node::peer_api::Network;
 use node::{ClusterState, Node, Options};
 use telemetry::Registry;
 use tokio::sync::watch;
+use types::MemberId;
 
 use self::host::GrpcHost;
+use self::restore::StoredBackup;
 use crate::Error;
 use crate::listeners::unless_stopped;
 
-/// The join state of a member with `--join`.
+/// The join state of a member with `--join`, or of a sole member that may restore itself.
 pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner>>, Error> {
-    let Some(join) = &config.join else { return Ok(None) };
+    let policy = match config.restore_from_backup {
+        RestoreFromBackup::Auto => Some(Policy::Auto),
+        RestoreFromBackup::Wait => Some(Policy::Wait),
+        _ => None,
+    };
+    let sole = || policy.and_then(|_| as_sole_member(config));
+    let Some(join) = &config.join.clone().or_else(sole) else { return Ok(None) };
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
     let host = GrpcHost::new(config, join, disk);
     let token = config.initial_cluster_token.clone();
@@ -31,10 +40,34 @@ pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner
         paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
         urls: join.urls.clone(),
         as_learner: join.as_learner,
+        learners_max: config.max_learners,
         initial_cluster: join.initial_cluster.clone().map(|cluster| (cluster, token)),
         probe_timeout: host.probe_timeout,
     };
-    Ok(Some(Arc::new(Joiner::new(settings, Box::new(host), Arc::clone(disk))?)))
+    let mut joiner = Joiner::new(settings, Box::new(host), Arc::clone(disk))?;
+    if let Some(policy) = policy {
+        joiner = joiner.with_backup(policy, Box::new(StoredBackup::new(config)?));
+    }
+    Ok(Some(Arc::new(joiner)))
+}
+
+/// The settings of a member that bootstraps alone, and has no URL to join at.
+fn as_sole_member(config: &Config) -> Option<Join> {
+    let mut join = Join::default();
+    join.initial_cluster = Some(config.initial_cluster.parse().ok()?);
+    (config.cluster_state == config::ClusterState::New).then_some(join)
+}
+
+/// Whether a member that has stopped because it was `removed` is to start again and rejoin.
+pub async fn rejoins(config: &Config, disk: &Arc<dyn Disk>, removed: MemberId) -> bool {
+    let check = async {
+        let Some(joiner) = joiner(config, disk)? else { return Ok(false) };
+        Ok(Box::pin(joiner.rejoins(removed)).await?)
+    };
+    check.await.unwrap_or_else(|error: Error| {
+        tracing::warn!(%error, "failed to check whether this removed member was replaced");
+        false
+    })
 }
 
 /// Waits until a member without a WAL may start, and sets its identity in `options`.

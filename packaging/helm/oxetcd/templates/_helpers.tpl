@@ -14,7 +14,7 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
-{{/* The flags. None depends on the number of replicas, so scaling restarts no member. */}}
+{{/* The flags. They are the same from three replicas on, so scaling restarts no member. */}}
 {{- define "oxetcd.args" -}}
 {{- $name := include "oxetcd.name" . -}}
 {{- $suffix := printf "%s.svc.%s" .Release.Namespace .Values.clusterDomain -}}
@@ -23,7 +23,8 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $peer := ternary "http" "https" (empty .Values.tls.peerSecret) -}}
 {{- $initial := list -}}
 {{- $join := list -}}
-{{- range until 3 -}}
+{{- $isSole := eq (int .Values.replicas) 1 -}}
+{{- range until (ternary 1 3 $isSole) -}}
 {{- $initial = append $initial (printf "%s-%d=%s://%s-%d.%s:2380" $name . $peer $name . $domain) -}}
 {{- $join = append $join (printf "%s://%s-%d.%s:2379" $client $name . $domain) -}}
 {{- end -}}
@@ -36,15 +37,23 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - --initial-advertise-peer-urls={{ $peer }}://$(POD_NAME).{{ $domain }}:2380
 - --listen-metrics-urls=http://0.0.0.0:2381
 - --initial-cluster={{ join "," $initial }}
+{{- if not $isSole }}
 - --join={{ join "," $join }}
+{{- if .Values.tls.serverSecret }}
+- --join-cert=/etc/etcd/join/tls.crt
+- --join-key=/etc/etcd/join/tls.key
+- --join-cacert=/etc/etcd/server/ca.crt
+{{- end }}
+{{- if .Values.auth.passwordSecret }}
+- {{ printf "--join-user=%s" .Values.auth.user | quote }}
+- --join-password-file=/etc/etcd/auth/password
+{{- end }}
+{{- end }}
 {{- if .Values.tls.serverSecret }}
 - --cert-file=/etc/etcd/server/tls.crt
 - --key-file=/etc/etcd/server/tls.key
 - --trusted-ca-file=/etc/etcd/server/ca.crt
 - --client-cert-auth
-- --join-cert=/etc/etcd/join/tls.crt
-- --join-key=/etc/etcd/join/tls.key
-- --join-cacert=/etc/etcd/server/ca.crt
 {{- end }}
 {{- if .Values.tls.peerSecret }}
 - --peer-cert-file=/etc/etcd/peer/tls.crt
@@ -52,12 +61,13 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - --peer-trusted-ca-file=/etc/etcd/peer/ca.crt
 - --peer-client-cert-auth
 {{- end }}
-{{- if .Values.auth.passwordSecret }}
-- {{ printf "--join-user=%s" .Values.auth.user | quote }}
-- --join-password-file=/etc/etcd/auth/password
-{{- end }}
 {{- with .Values.backup.url }}
 - {{ printf "--backup-url=%s" . | quote }}
+{{- $canDecrypt := or (empty $.Values.backup.recipient) (not (empty $.Values.backup.identitySecret)) }}
+- --restore-from-backup={{ $.Values.backup.restore | default (ternary "auto" "wait" $canDecrypt) }}
+{{- end }}
+{{- if .Values.backup.identitySecret }}
+- --backup-identity-file=/etc/etcd/identity/identity
 {{- end }}
 {{- with .Values.backup.recipient }}
 - {{ printf "--backup-recipient=%s" . | quote }}
@@ -68,8 +78,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
 {{- define "oxetcd.validate" -}}
-{{- if lt (int .Values.replicas) 3 -}}
-{{- fail "replicas must be at least 3" -}}
+{{- if and (lt (int .Values.replicas) 3) (ne (int .Values.replicas) 1) -}}
+{{- fail "replicas must be at least 3, or 1 for development" -}}
+{{- end -}}
+{{- if not (has (.Values.backup.restore | default "auto") (list "auto" "wait" "never")) -}}
+{{- fail "backup.restore must be auto, wait, never or empty" -}}
 {{- end -}}
 {{- if ne (empty .Values.tls.serverSecret) (empty .Values.tls.joinSecret) -}}
 {{- fail "set both tls.serverSecret and tls.joinSecret, or neither" -}}

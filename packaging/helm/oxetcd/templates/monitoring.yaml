@@ -39,6 +39,10 @@ spec:
         - alert: EtcdQuotaNearlyUsed
           expr: etcd_mvcc_db_total_size_in_bytes{{ $job }} / (etcd_server_quota_backend_bytes{{ $job }} > 0) > 0.8
           for: 5m
+        {{- if .Values.backup.url }}
+        - alert: EtcdBackupStale
+          expr: oxetcd_backup_age_seconds{{ $job }} > 300 or oxetcd_backup_full_age_seconds{{ $job }} > 13 * 3600
+        {{- end }}
         - alert: EtcdCertificateExpiring
           expr: oxetcd_tls_certificate_expiry_timestamp_seconds{{ $job }} - time() < 30 * 86400
 {{- end }}

@@ -1,5 +1,5 @@
 {{- include "oxetcd.validate" . -}}
-{{- $secrets := dict "server" .Values.tls.serverSecret "join" .Values.tls.joinSecret "peer" .Values.tls.peerSecret "auth" .Values.auth.passwordSecret -}}
+{{- $secrets := dict "server" .Values.tls.serverSecret "join" .Values.tls.joinSecret "peer" .Values.tls.peerSecret "auth" .Values.auth.passwordSecret "identity" .Values.backup.identitySecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -11,7 +11,7 @@ spec:
   replicas: {{ .Values.replicas }}
   # No member is ready before a quorum runs.
   podManagementPolicy: Parallel
-  # A replaced member is ready as a learner, shortly before its promotion.
+  # Ignored with Parallel up to Kubernetes 1.33, so the readiness probe must suffice.
   minReadySeconds: 10
   selector:
     matchLabels:
@@ -76,6 +76,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           {{- with .Values.backup.credentialsSecret }}
           envFrom:
             - secretRef:
@@ -85,19 +88,20 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
-          # A member serves no probe while it waits to join, so it gets an hour.
+          # A member serves no probe while it waits to join or restores, so it gets a day.
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 2
-            failureThreshold: 1800
+            failureThreshold: 43200
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+          # The next pod may restart only when the peers have resolved this pod's new address.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?include=peer_connections", port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
@@ -116,6 +120,9 @@ spec:
             {{- if .Values.backup.existingClaim }}
             - {name: backup, mountPath: {{ trimPrefix "file://" .Values.backup.url | quote }}}
             {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         {{- range $volume, $secret := $secrets }}
         {{- if $secret }}
@@ -127,6 +134,9 @@ spec:
         {{- with .Values.backup.existingClaim }}
         - name: backup
           persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

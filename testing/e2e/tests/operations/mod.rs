@@ -7,7 +7,7 @@ mod doctor;
 mod inspect;
 mod live_top;
 mod memory;
-mod restore;
+pub mod restore;
 
 use std::path::PathBuf;
 

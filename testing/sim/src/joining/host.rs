@@ -117,9 +117,11 @@ impl Connection for SimConnection {
         })
     }
 
-    fn add_learner(&self, peer_urls: Vec<String>) -> Call<'_, pb::MemberAddResponse> {
+    fn add(&self, peer_urls: Vec<String>, is_learner: bool) -> Call<'_, pb::MemberAddResponse> {
         let kernel = self.host.shared.kernel.clone();
-        self.call(Some("add"), move |handle| add(handle, peer_urls, WallTime(kernel.now().0)))
+        self.call(Some("add"), move |handle| {
+            add(handle, peer_urls, is_learner, WallTime(kernel.now().0))
+        })
     }
 
     fn remove(&self, id: MemberId) -> Call<'_, ()> {
@@ -141,11 +143,12 @@ impl Connection for SimConnection {
 async fn add(
     handle: ServerHandle,
     peer_urls: Vec<String>,
+    is_learner: bool,
     now: WallTime,
 ) -> Result<pb::MemberAddResponse, Status> {
     let urls = Url::parse_all(&peer_urls).map_err(|_| EtcdError::MemberBadUrls)?;
     let id = membership::ids::added_member_id(&urls, now);
-    let added = Member { id, peer_urls, is_learner: true, ..Member::default() };
+    let added = Member { id, peer_urls, is_learner, ..Member::default() };
     let members = handle.node.cluster().change_members(Change::Add(added.clone())).await?;
     let to_wire = |member: Member| pb::Member {
         id: member.id.get(),

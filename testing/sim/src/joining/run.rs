@@ -119,6 +119,7 @@ fn settings(number: usize, options: &Options, regular: &[Options]) -> join::Sett
         paths: options.paths.clone(),
         urls: urls.filter_map(|url| url.parse().ok()).collect(),
         as_learner: false,
+        learners_max: options.settings.learners_max,
         initial_cluster: initial.map(|initial| (initial, options.initial_cluster_token.clone())),
         probe_timeout: PROBE_TIMEOUT,
     }

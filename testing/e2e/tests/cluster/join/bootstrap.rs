@@ -1,17 +1,12 @@
 //! `--join` with `--initial-cluster`: one command line for a member's whole life.
 
-use e2e::clusters::stopped;
-use harness::oxetcd;
-
-use super::{add_flags, has_wal, join_flag, spawn, voters, wait_for_log};
+use super::{has_wal, initial_members, spawn, voters, wait_for_log};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
 #[test]
 fn members_bootstrap_together_and_never_a_second_time() {
-    let mut cluster = stopped(vec![oxetcd().unwrap().join("etcd"); 3], &[]);
-    let join = [join_flag(&cluster, "http")];
-    (0..3).for_each(|position| add_flags(cluster.member(position), &join));
+    let mut cluster = initial_members();
     let runtime = e2e::runtime();
 
     // A majority is not enough.

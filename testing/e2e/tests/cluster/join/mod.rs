@@ -3,13 +3,17 @@
 mod bootstrap;
 mod recover;
 mod refusals;
+mod replace;
+mod restore;
 mod secure;
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Command;
 
 use client::Client;
 use harness::poll::{self, DEADLINE};
-use harness::{Cluster, Member};
+use harness::{Cluster, Finished, Member, Run, oxetcd};
 
 fn add_flags(member: &mut Member, flags: &[String]) {
     member.options.arguments.extend_from_slice(flags);
@@ -72,4 +76,34 @@ fn assert_refused(member: &mut Member, flags: &[String], text: &str) {
     let (code, log) = (member.wait_exit(DEADLINE).unwrap().code, log_text(member));
     assert!(code == 1 && log.contains(text) && !has_wal(member), "{text}: {code}: {log}");
     member.options.arguments = before;
+}
+
+fn shell(folder: &Path, line: &str) -> Command {
+    let path = format!("{}:{}", oxetcd().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("exec {line}")]).current_dir(folder).env("PATH", path);
+    command
+}
+
+fn run(folder: &Path, line: &str) -> Finished {
+    let command = shell(folder, line);
+    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+}
+
+/// Three stopped members with one command line.
+fn initial_members() -> Cluster {
+    let mut cluster = e2e::clusters::stopped(vec![oxetcd().unwrap().join("etcd"); 3], &[]);
+    let join = [join_flag(&cluster, "http")];
+    (0..3).for_each(|position| add_flags(cluster.member(position), &join));
+    cluster
+}
+
+/// Starts one more member, which joins with `flags`.
+fn join_another(cluster: &mut Cluster, flags: &[String]) {
+    let join = join_flag(cluster, "http");
+    let position = cluster.add(oxetcd().unwrap().join("etcd")).unwrap();
+    let member = cluster.member(position);
+    add_flags(member, &[&[join], flags].concat());
+    spawn(member);
+    wait_for_log(member, "ready to serve client requests");
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use e2e::clusters::stopped;
-use harness::poll::{self, DEADLINE};
-use harness::{Finished, Run, oxetcd, reference};
+use harness::poll;
+use harness::{oxetcd, reference};
 
-use super::voters;
+use super::{run, shell, voters};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -21,18 +21,6 @@ impl Drop for Server {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
-}
-
-fn shell(folder: &Path, line: &str) -> Command {
-    let path = format!("{}:{}", oxetcd().unwrap().display(), std::env::var("PATH").unwrap());
-    let mut command = Command::new("sh");
-    command.args(["-c", &format!("exec {line}")]).current_dir(folder).env("PATH", path);
-    command
-}
-
-fn run(folder: &Path, line: &str) -> Finished {
-    let command = shell(folder, line);
-    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
 }
 
 fn start(folder: &Path, line: &str) -> Server {

@@ -5,7 +5,7 @@
 
 mod contents;
 mod scenario;
-mod seaweedfs;
+pub mod seaweedfs;
 
 use e2e::clusters::Membership;
 use e2e::count;

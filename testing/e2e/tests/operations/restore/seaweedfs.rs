@@ -1,4 +1,4 @@
-//! An S3 server for one test: SeaweedFS on loopback, without telemetry.
+//! An S3 server for one test: SeaweedFS on loopback or in the test's network, without telemetry.
 
 use harness::{Folder, Port, poll};
 use rustix::process::{Pid, Signal, kill_process};
@@ -22,6 +22,7 @@ const S3: usize = 3;
 /// The server. It is killed on drop.
 pub struct SeaweedFs {
     process: Child,
+    ip: Ipv4Addr,
     ports: [[Port; 2]; 4],
     _folder: Folder,
 }
@@ -29,9 +30,19 @@ pub struct SeaweedFs {
 impl SeaweedFs {
     /// Installs and starts the server, and creates the bucket.
     pub fn start() -> Self {
+        Self::start_at(Self::install(), Ipv4Addr::LOCALHOST)
+    }
+
+    /// Installs the server, which a test's own network namespace cannot do.
+    pub fn install() -> Folder {
         let folder = Folder::new("seaweedfs").unwrap();
+        harness::conda_package("seaweedfs=4.18", &folder.path().join("conda")).unwrap();
+        folder
+    }
+
+    /// Starts the server on a local address, and creates the bucket.
+    pub fn start_at(folder: Folder, ip: Ipv4Addr) -> Self {
         let at = |name: &str| folder.path().join(name);
-        harness::conda_package("seaweedfs=4.18", &at("conda")).unwrap();
         let identities = serde_json::json!({"identities": [{
             "name": "test",
             "credentials": [{"accessKey": KEY_ID, "secretKey": SECRET}],
@@ -41,7 +52,13 @@ impl SeaweedFs {
         let ports = SERVICES.map(|_| [Port::take().unwrap(), Port::take().unwrap()]);
         let mut command = Command::new(at("conda/bin/weed"));
         command.current_dir(folder.path()).env_clear().env("HOME", folder.path());
-        command.args(["-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1"]);
+        command.args([
+            "-logtostderr",
+            "server",
+            "-dir=.",
+            &format!("-ip={ip}"),
+            &format!("-ip.bind={ip}"),
+        ]);
         command.args(["-master.telemetry=false", "-master.peers=none", "-s3.port.iceberg=0"]);
         command.args([
             "-master.volumeSizeLimitMB=1024",
@@ -55,7 +72,7 @@ impl SeaweedFs {
             command.arg(format!("-{service}.port.grpc={}", grpc.number()));
         }
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(at("log")).unwrap());
-        let server = Self { process: command.spawn().unwrap(), ports, _folder: folder };
+        let server = Self { process: command.spawn().unwrap(), ip, ports, _folder: folder };
         poll::until("a bucket", || server.request("POST", &format!("/buckets/{BUCKET}/")));
         poll::until("the S3 server listens", || server.connect(S3));
         server
@@ -63,7 +80,7 @@ impl SeaweedFs {
 
     /// The URL and the variables. With static credentials, the client asks no metadata service.
     pub fn backup(&self) -> Backup {
-        let endpoint = self.ports[S3][0].url();
+        let endpoint = format!("http://{}:{}", self.ip, self.ports[S3][0].number());
         let variables = [
             ("AWS_ACCESS_KEY_ID", KEY_ID),
             ("AWS_SECRET_ACCESS_KEY", SECRET),
@@ -101,7 +118,7 @@ impl SeaweedFs {
     }
 
     fn connect(&self, service: usize) -> io::Result<TcpStream> {
-        TcpStream::connect((Ipv4Addr::LOCALHOST, self.ports[service][0].number()))
+        TcpStream::connect((self.ip, self.ports[service][0].number()))
     }
 
     /// Sends a request to the filer, whose API needs no signature. Returns the JSON of a successful

@@ -3,12 +3,19 @@
 //! A bootstrap has two phases. Once all initial members report an empty directory, a member stores
 //! the roster of those directories, or copies a peer's. Once all have stored something, the
 //! directories in the roster bootstrap. A wiped directory is in no roster, so it can only join.
+//!
+//! `seat` decides between joining as a learner and as a voter, and `restore` puts the backup before a
+//! bootstrap.
+
+mod restore;
+mod seat;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use membership::Member;
 use types::MemberId;
 
+use crate::backup::{Holding, Policy};
 use crate::record::{Record, Report};
 
 /// The local member, from its flags.
@@ -19,13 +26,16 @@ pub struct Identity {
     pub peer_urls: Vec<String>,
     /// Set if the member may bootstrap.
     pub initial: Option<Initial>,
+    pub as_learner: bool,
+    pub learners_max: usize,
+    pub restore: Option<Policy>,
 }
 
 /// `--initial-cluster`.
 #[derive(Clone, Debug)]
 pub struct Initial {
     pub cluster: u64,
-    /// The initial members other than the local one; at least one.
+    /// The initial members other than the local one.
     pub others: Vec<Member>,
 }
 
@@ -58,9 +68,24 @@ pub struct Round {
     pub probes: BTreeMap<String, Probe>,
     /// The members that have responded at a client URL.
     pub running: BTreeSet<MemberId>,
+    /// What the store holds, after a [`Step::Examine`].
+    pub holding: Option<Holding>,
+    pub earlier: Earlier,
 }
 
-/// What to do next. All but `Bootstrap`, `Fail` and a successful `Add` lead to another round.
+/// The results of earlier rounds' steps.
+#[derive(Clone, Debug, Default)]
+pub struct Earlier {
+    /// The members at the time that the cluster refused another learner.
+    pub refused_among: Option<Vec<Member>>,
+    /// The point that [`Step::Build`] has staged.
+    pub built: Option<String>,
+    /// The peer URLs of that point's members, which are probed too.
+    pub backup_peers: Vec<String>,
+}
+
+/// What to do next. All but `Bootstrap`, `Install`, `Fail` and a successful `Add` lead to another
+/// round.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     Wait(String),
@@ -69,8 +94,16 @@ pub enum Step {
     Store(Record),
     Bootstrap,
     Remove(MemberId),
-    /// Add the local member as a learner.
-    Add,
+    /// Add the local member.
+    Add {
+        is_learner: bool,
+    },
+    /// Examine the store, and decide again.
+    Examine,
+    /// Stage a restore of this point.
+    Build(String),
+    /// Start from the staged restore.
+    Install,
 }
 
 const NO_QUORUM_ADVICE: &str = "if the quorum is lost for good, run `etcdutl recover plan`";
@@ -95,13 +128,14 @@ impl Identity {
     /// The next step of a member that has `record` and no WAL.
     pub fn decide(&self, record: &Record, round: &Round) -> Step {
         let bootstrap = self.initial.as_ref().and_then(|it| bootstrap_step(it, record, round));
+        let bootstrap = self.restore_step(record, round, bootstrap.as_ref()).or(bootstrap);
         match (&round.view, bootstrap) {
             (View::Members(members), Some(Step::Bootstrap)) if self.is_awaited(members) => {
                 Step::Bootstrap
             }
             (View::Members(members), _) => match self.join_step(members, round) {
                 // A change can leave the cluster without any initial member that knows of it.
-                Step::Add | Step::Remove(_) if *record != Record::Joining => {
+                Step::Add { .. } | Step::Remove(_) if *record != Record::Joining => {
                     Step::Store(Record::Joining)
                 }
                 step => step,
@@ -154,13 +188,15 @@ impl Identity {
                  --peer-* flags"
             ));
         }
+        let add = self.seat(members, former, round);
         match (former, unconfirmed) {
-            (None, None) => Step::Add,
+            (None, None) => add,
             // Otherwise the process that the URL does lead to could replace this one while it runs.
             (None, Some((url, cause))) => Step::Wait(format!(
                 "this member does not reach itself at {url} ({cause}); check \
                  --initial-advertise-peer-urls"
             )),
+            (Some(former), None) if !former.is_learner && matches!(add, Step::Wait(_)) => add,
             (Some(former), None) => Step::Remove(former.id),
             (Some(former), Some((url, cause))) => Step::Wait(format!(
                 "member {id} may still be running, since {url} does not lead to this process \
@@ -168,6 +204,12 @@ impl Identity {
                 id = former.id
             )),
         }
+    }
+
+    /// The member that has taken the name and the peer URLs of the local, removed one.
+    pub fn successor<'a>(&self, members: &'a [Member], removed: MemberId) -> Option<&'a Member> {
+        let mut others = members.iter().filter(|member| member.id != removed);
+        others.find(|it| it.attributes.name == self.name && self.clash(it).is_none())
     }
 
     /// Describes a member that is neither unrelated to the local one nor its former self.
@@ -208,14 +250,14 @@ impl Round {
         Err(causes.join("; "))
     }
 
-    /// The record of an initial member, or why it cannot confirm anything.
-    fn record_of(&self, initial: &Initial, member: &Member) -> Result<Record, String> {
+    /// The report of an initial member, or why it cannot confirm anything.
+    fn report_of(&self, initial: &Initial, member: &Member) -> Result<Report, String> {
         let name = &member.attributes.name;
         match self.reaches_any(member.peer_urls.iter()) {
             Ok(Probe::Report(report))
                 if report.name == *name && report.initial_cluster == Some(initial.cluster) =>
             {
-                Ok(report.record)
+                Ok(report)
             }
             Ok(Probe::Report(_)) => Err(format!(
                 "{name:?} runs with another --name, --initial-cluster or --initial-cluster-token"
@@ -233,10 +275,11 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
     };
     let (mut missing, mut rosters, mut empty) = (Vec::new(), Vec::new(), BTreeSet::new());
     for other in &initial.others {
-        match round.record_of(initial, other) {
+        match round.report_of(initial, other).map(|report| report.record) {
             Ok(Record::Empty { directory }) => drop(empty.insert(directory)),
             Ok(Record::Agreed { roster, .. }) => rosters.push(roster),
-            Ok(Record::Joining | Record::Joined { .. }) => {}
+            Ok(Record::Joining | Record::Joined { .. } | Record::Removed { .. }) => {}
+            Ok(Record::Restoring | Record::Restored) => return Some(Step::Store(Record::Joining)),
             Err(cause) => missing.push(cause),
         }
     }

@@ -1,0 +1,45 @@
+//! Whether a member joins as a learner, as a voter, or not yet.
+
+use membership::Member;
+
+use super::{Identity, Probe, Round, Step};
+use crate::record::{Record, Report};
+
+impl Identity {
+    /// The step that adds the local member once `former` is removed, or a wait.
+    pub(super) fn seat(&self, members: &[Member], former: Option<&Member>, round: &Round) -> Step {
+        let others = members.iter().filter(|member| Some(*member) != former);
+        let (learners, voters): (Vec<_>, Vec<_>) = others.partition(|member| member.is_learner);
+        let probe = |member: &Member| round.reaches_any(member.peer_urls.iter()).ok();
+        let reports = |member: &Member, test: fn(&Report) -> bool| matches!(probe(member), Some(Probe::Report(report)) if test(&report));
+        // A second voter can only come through a learner's slot.
+        let awaits_voters = |it: &Report| it.record == Record::Restored && it.promotes;
+        if self.as_learner && matches!(voters[..], [sole] if reports(sole, awaits_voters)) {
+            return Step::Wait("a voter has to join the restored member first".to_owned());
+        }
+        // The cluster's limit can be lower than the local flag.
+        let was_refused = round.earlier.refused_among.as_deref() == Some(members);
+        if learners.len() < self.learners_max && !was_refused {
+            return Step::Add { is_learner: true };
+        }
+        let is_running =
+            |voter: &Member| probe(voter).is_some() && !reports(voter, |it| it.is_waiting);
+        let running = voters.iter().filter(|voter| is_running(voter)).count();
+        let voters_after = voters.len() + 1;
+        let cause = if self.as_learner {
+            "this member has --join-as-learner".to_owned()
+        } else if learners.iter().any(|learner| reports(learner, |it| it.promotes)) {
+            "another member is joining".to_owned()
+        } else if running <= voters_after / 2 {
+            format!("as a voter, this member would leave only {running} of {voters_after} running")
+        } else {
+            return Step::Add { is_learner: false };
+        };
+        let ids: Vec<String> = learners.iter().map(|learner| learner.id.to_string()).collect();
+        Step::Wait(format!(
+            "too many learner members, and {cause}: waiting for the promotion or removal of a \
+             learner [{}]",
+            ids.join(" ")
+        ))
+    }
+}

@@ -1,0 +1,120 @@
+//! Reports a cluster that started empty beside a backup, without `--restore-from-backup`.
+//!
+//! Such a start must not wait for the store, so the member records it, and looks afterwards. The
+//! report lasts until the older timelines are gone, or a start has `--restore-from-backup=never`.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use backup::Monitor;
+use backup::layout::Timeline;
+use backup::store::{Location, Remote, Store};
+use config::{ClusterState, Config, RestoreFromBackup};
+use env::{Clock as _, Disk, RealClock};
+use join::Joiner;
+use offline::continuous::newest;
+use offline::origin::Origin;
+use tokio::sync::watch;
+
+use crate::continuous_backup::on_store_thread;
+use crate::listeners::unless_stopped;
+
+/// The wait between two looks at the store doubles from the first to the second.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The watch over the store of a cluster that started empty.
+pub struct Unrestored {
+    disk: Arc<dyn Disk>,
+    member_dir: PathBuf,
+    location: Location,
+    monitor: Monitor,
+    /// The time of the empty start, in milliseconds since 1970.
+    start_ms: u64,
+    timelines: Mutex<Vec<String>>,
+}
+
+impl Unrestored {
+    /// For a member that has just started. `None` if there is nothing to watch.
+    pub fn new(
+        config: &Config,
+        disk: &Arc<dyn Disk>,
+        backup: Option<&backup::Service>,
+        is_first_start: bool,
+        joiner: Option<&Joiner>,
+    ) -> Option<Arc<Self>> {
+        let (monitor, location) = (backup?.monitor(), Location::parse(&config.backup_url).ok()?);
+        let (disk, member_dir) = (Arc::clone(disk), config.data_dir.join("member"));
+        let is_new =
+            joiner.map_or(config.cluster_state == ClusterState::New, Joiner::has_bootstrapped);
+        if is_first_start && is_new && config.restore_from_backup == RestoreFromBackup::Unset {
+            let origin = Origin::Empty(RealClock::new().wall().0 / 1_000_000);
+            if let Err(error) = origin.store(&*disk, &member_dir) {
+                tracing::warn!(%error, "failed to record that the cluster started empty");
+            }
+        }
+        let Origin::Empty(start_ms) = Origin::load(&*disk, &member_dir)? else { return None };
+        let watch =
+            Self { disk, member_dir, location, monitor, start_ms, timelines: Mutex::default() };
+        if config.restore_from_backup == RestoreFromBackup::Never {
+            watch.finish();
+            return None;
+        }
+        Some(Arc::new(watch))
+    }
+
+    /// The older timelines at the last look.
+    pub fn timelines(&self) -> MutexGuard<'_, Vec<String>> {
+        self.timelines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns once the store has no older backup.
+    async fn run(&self) {
+        let mut interval = INTERVAL_MIN;
+        loop {
+            tokio::time::sleep(interval).await;
+            // The cluster's own timeline is older than an initial member that starts late.
+            let Some(own) = Timeline::parse(&self.monitor.status().timeline) else { continue };
+            interval = INTERVAL_MAX.min(2 * interval);
+            let (location, start_ms) = (self.location.clone(), self.start_ms);
+            let look = move |guard| Ok(older(&Remote::new(location, guard)?, own, start_ms)?);
+            // The uploader reports a store that fails.
+            let Ok(found) = on_store_thread(look).await else { continue };
+            let before = std::mem::replace(&mut *self.timelines(), found.clone());
+            if found.is_empty() {
+                return self.finish();
+            }
+            if before.is_empty() {
+                tracing::error!(url = %self.location, timelines = found.join(","),
+                    "this cluster started empty, although the store holds a backup; run `etcdctl \
+                     doctor`, and set --restore-from-backup");
+            }
+        }
+    }
+
+    fn finish(&self) {
+        // After a failure, the next start comes to the same result.
+        let _ = Origin::remove(&*self.disk, &self.member_dir);
+    }
+}
+
+/// Runs the watch, if there is one, until `stop` turns true.
+pub async fn watch(unrestored: Option<Arc<Unrestored>>, stop: watch::Receiver<bool>) {
+    if let Some(unrestored) = unrestored {
+        unless_stopped(stop, unrestored.run()).await;
+    }
+}
+
+/// The timelines with a backup that precede both `own` and `start_ms`.
+fn older(store: &dyn Store, own: Timeline, start_ms: u64) -> std::io::Result<Vec<String>> {
+    let is_older =
+        |it: &Timeline| it.generation < own.generation && newest::start_ms(*it) < start_ms;
+    let mut found = Vec::new();
+    for timeline in Timeline::list(store)?.into_iter().filter(is_older) {
+        if !store.list(&timeline.path("full"))?.is_empty() {
+            found.push(timeline.to_string());
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,240 @@
+//! Members that are all empty beside their backup.
+
+use std::fs;
+
+use e2e::ETCDCTL_TIMEOUTS;
+use e2e::clusters::stopped;
+use harness::{Cluster, Finished, Member, oxetcd, poll};
+use serde_json::Value;
+
+use super::{
+    add_flags, has_wal, initial_members, join_another, log_text, run, spawn, wait_for_log,
+};
+
+const AUTO: &str = "--restore-from-backup=auto";
+/// Keys that protect nothing but these tests.
+const RECIPIENT: &str = "age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qwszfzk9w";
+const IDENTITY: &str = "AGE-SECRET-KEY-1KGDLX4W73GT89HY5K68UDC8WMY56UT7UUEUC022DWY58UJMLYMSS6RG0YP";
+
+fn url(cluster: &Cluster) -> String {
+    format!("file://{}/backup", cluster.folder().display())
+}
+
+fn set(cluster: &mut Cluster, flag: &str) {
+    (0..cluster.members().len()).for_each(|it| add_flags(cluster.member(it), &[flag.to_owned()]));
+}
+
+fn with_backup(mut cluster: Cluster) -> Cluster {
+    fs::create_dir(cluster.folder().join("backup")).unwrap();
+    let flag = format!("--backup-url={}", url(&cluster));
+    set(&mut cluster, &flag);
+    set(&mut cluster, "--backup-log-interval=100ms");
+    cluster
+}
+
+fn sole_member() -> Cluster {
+    with_backup(stopped(vec![oxetcd().unwrap().join("etcd")], &[]))
+}
+
+fn etcdctl(cluster: &Cluster, position: usize, words: &str) -> Finished {
+    let (endpoint, timeouts) = (cluster.members()[position].endpoint(), ETCDCTL_TIMEOUTS.join(" "));
+    run(cluster.folder(), &format!("etcdctl --endpoints={endpoint} {timeouts} {words}"))
+}
+
+/// Repeats a command until it succeeds.
+fn json(cluster: &Cluster, position: usize, words: &str) -> Value {
+    poll::until(words, || {
+        let finished = etcdctl(cluster, position, &format!("{words} -w json"));
+        serde_json::from_str::<Value>(&finished.out()).map_err(|_| finished.err())
+    })
+}
+
+/// Writes a key, and waits until the backup has it. Returns the response's header.
+fn put(cluster: &Cluster, key: &str) -> Value {
+    let header = json(cluster, 0, &format!("put {key} value"))["header"].take();
+    poll::until("the backup has the key", || {
+        let list =
+            run(cluster.folder(), &format!("etcdutl snapshot list {} -w json", url(cluster)));
+        let ranges: Vec<Value> = serde_json::from_str(&list.out()).unwrap_or_default();
+        ranges.iter().any(|range| range["lastRevision"] == header["revision"])
+    });
+    header
+}
+
+/// Checks that the first `members` are one cluster with `count` keys. Returns a header.
+fn assert_keys(cluster: &Cluster, members: usize, count: usize) -> Value {
+    let mut responses: Vec<_> =
+        (0..members).map(|it| json(cluster, it, "get '' --prefix")).collect();
+    for response in &responses {
+        assert_eq!(response["kvs"].as_array().map_or(0, Vec::len), count, "{response}");
+        assert_eq!(response["header"]["cluster_id"], responses[0]["header"]["cluster_id"]);
+    }
+    responses[0]["header"].take()
+}
+
+fn wipe(cluster: &mut Cluster, members: usize) {
+    (0..members).for_each(|position| cluster.member(position).kill().unwrap());
+    (0..members).for_each(|position| cluster.member(position).wipe().unwrap());
+}
+
+fn restart_empty(cluster: &mut Cluster, members: usize) {
+    wipe(cluster, members);
+    (0..members).for_each(|position| spawn(cluster.member(position)));
+}
+
+fn assert_waits(member: &Member, reason: &str) {
+    wait_for_log(member, reason);
+    assert!(!has_wal(member));
+}
+
+/// Runs the restore command in a member's log, with further flags.
+fn run_printed(cluster: &Cluster, position: usize, flags: &str) -> Finished {
+    let command = poll::until("a command is logged", || {
+        let log = log_text(&cluster.members()[position]);
+        Some(log[log.find("etcdutl snapshot restore")?..].split_once('"')?.0.to_owned())
+    });
+    run(cluster.folder(), &format!("{command} {flags}"))
+}
+
+#[test]
+fn a_sole_member_restores_itself_each_time_with_new_ids_and_a_higher_revision() {
+    let mut cluster = sole_member();
+    let folder = cluster.folder().to_owned();
+    set(&mut cluster, AUTO);
+    set(&mut cluster, &format!("--backup-recipient={RECIPIENT}"));
+    set(&mut cluster, &format!("--backup-identity-file={}/identity", folder.display()));
+    set(&mut cluster, &format!("--wal-dir={}/m1/data/separate", folder.display()));
+    cluster.start().unwrap();
+    let original = put(&cluster, "a");
+
+    wipe(&mut cluster, 1);
+    fs::rename(folder.join("backup"), folder.join("unmounted")).unwrap();
+    spawn(cluster.member(0));
+    wait_for_log(cluster.member(0), "cannot tell whether");
+    fs::rename(folder.join("unmounted"), folder.join("backup")).unwrap();
+    wait_for_log(cluster.member(0), "the restore failed: read --backup-identity-file");
+    fs::write(folder.join("identity"), IDENTITY).unwrap();
+    let first = assert_keys(&cluster, 1, 1);
+
+    // The restored cluster is lost before its first upload.
+    wipe(&mut cluster, 1);
+    assert_eq!(run(&folder, "rm -rf backup/v1/2-*").code, 0);
+    spawn(cluster.member(0));
+    assert_keys(&cluster, 1, 1);
+    let second = put(&cluster, "b");
+    restart_empty(&mut cluster, 1);
+    let third = assert_keys(&cluster, 1, 2);
+    for pair in [original, first, second, third.clone()].windows(2) {
+        let revision = |header: &Value| header["revision"].as_i64().unwrap();
+        assert!(revision(&pair[1]) - revision(&pair[0]) >= 1_000_000_000, "{pair:?}");
+        assert!(["cluster_id", "member_id"].iter().all(|id| pair[0][id] != pair[1][id]));
+    }
+
+    cluster.member(0).kill().unwrap();
+    cluster.start().unwrap();
+    assert_eq!(assert_keys(&cluster, 1, 2)["cluster_id"], third["cluster_id"]);
+}
+
+#[test]
+fn a_later_member_with_data_prevents_the_restore() {
+    let mut cluster = sole_member();
+    set(&mut cluster, AUTO);
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    join_another(&mut cluster, &["--join-as-learner".to_owned()]);
+    put(&cluster, "b");
+    restart_empty(&mut cluster, 1);
+    wait_for_log(cluster.member(0), "a member of the backup's cluster responds");
+    cluster.member(1).kill().unwrap();
+    assert_keys(&cluster, 1, 2);
+}
+
+#[test]
+fn an_empty_start_is_critical_and_the_printed_command_undoes_it() {
+    let mut cluster = with_backup(initial_members());
+    cluster.start().unwrap();
+    let earlier = put(&cluster, "a");
+    put(&cluster, "b");
+    let is_reported = |it: &Cluster| etcdctl(it, 0, "doctor").out().contains("backup-not-restored");
+    assert!(!is_reported(&cluster));
+    restart_empty(&mut cluster, 3);
+    assert_keys(&cluster, 3, 0);
+    wait_for_log(cluster.member(0), "this cluster started empty");
+    put(&cluster, "c");
+    let restart = |cluster: &mut Cluster| {
+        (0..3).for_each(|position| cluster.member(position).kill().unwrap());
+        cluster.start().unwrap();
+    };
+    restart(&mut cluster);
+    poll::until("the finding outlasts a restart", || is_reported(&cluster));
+    set(&mut cluster, "--restore-from-backup=never");
+    restart(&mut cluster);
+    assert!(!is_reported(&cluster));
+
+    // One member's flag protects the cluster.
+    add_flags(cluster.member(1), &[AUTO.to_owned()]);
+    restart_empty(&mut cluster, 3);
+    assert_waits(cluster.member(0), "has --restore-from-backup");
+    assert_waits(cluster.member(1), "unrelated timelines");
+    let list = run(cluster.folder(), &format!("etcdutl snapshot list {} -w json", url(&cluster)));
+    let timeline = &serde_json::from_str::<Value>(&list.out()).unwrap()[0]["timeline"];
+    let point = format!("--timeline={timeline} --to-revision={}", earlier["revision"]);
+    let restored = run_printed(&cluster, 1, &point);
+    assert_eq!(restored.code, 0, "{}", restored.err());
+    assert_keys(&cluster, 3, 1);
+    assert!(run_printed(&cluster, 1, &point).err().contains("not empty"));
+
+    // That choice settles which timeline is the cluster's.
+    put(&cluster, "d");
+    restart_empty(&mut cluster, 3);
+    assert_eq!(json(&cluster, 1, "get d")["count"], 1);
+}
+
+#[test]
+fn wait_starts_a_first_cluster_and_leaves_a_restore_to_the_operator() {
+    let mut cluster = sole_member();
+    set(&mut cluster, "--restore-from-backup=wait");
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    restart_empty(&mut cluster, 1);
+    assert_waits(cluster.member(0), "--restore-from-backup is wait");
+    assert_eq!(run_printed(&cluster, 0, "").code, 0);
+    assert_keys(&cluster, 1, 1);
+}
+
+#[test]
+fn the_hint_of_a_restore_makes_no_second_cluster() {
+    let mut cluster = sole_member();
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    let restore = |flags: &str| {
+        run(cluster.folder(), &format!("etcdutl snapshot restore {} {flags}", url(&cluster)))
+    };
+    let alone = restore("--data-dir=alone").out();
+    assert!(alone.contains("--join") && !alone.contains("Restore the other"), "{alone}");
+    let first =
+        restore("--name=a --initial-cluster=a=http://localhost:2380,b=http://localhost:1").out();
+    let hint = first.lines().find_map(|it| it.strip_prefix("Restore the other members with: "));
+    assert_ne!(restore(hint.unwrap()).code, 0);
+    let own = "--name=b --initial-advertise-peer-urls=http://localhost:1";
+    assert_eq!(restore(&format!("{} {own}", hint.unwrap())).code, 0);
+}
+
+#[test]
+fn a_restored_cluster_has_none_of_the_old_alarms() {
+    let mut cluster = sole_member();
+    set(&mut cluster, "--quota-backend-bytes=1");
+    cluster.start().unwrap();
+    assert!(etcdctl(&cluster, 0, "put a b").err().contains("database space exceeded"));
+    poll::until("an alarm", || etcdctl(&cluster, 0, "alarm list").out().contains("NOSPACE"));
+    assert_eq!(etcdctl(&cluster, 0, "snapshot save saved.db").code, 0);
+    wipe(&mut cluster, 1);
+    assert_eq!(
+        run(cluster.folder(), "etcdutl snapshot restore saved.db --data-dir=m1/data").code,
+        0
+    );
+    cluster.member(0).options.arguments.pop();
+    spawn(cluster.member(0));
+    assert_keys(&cluster, 1, 0);
+    assert_eq!(etcdctl(&cluster, 0, "put a b").err(), "");
+}
