@@ -135,7 +135,8 @@ impl Shared {
     ) -> io::Result<()> {
         let (shared, guarded, waiting) = (Arc::clone(self), Arc::clone(self), Arc::clone(self));
         let guard = Box::new(move || guarded.interruption(is_job));
-        let store = Remote::new(self.location.clone(), guard)?;
+        let store =
+            Remote::for_uploads(self.location.clone(), guard, self.source.settings.log_interval)?;
         let thread = std::thread::Builder::new().name(name.to_owned());
         let spawned = thread.stack_size(node::THREAD_STACK_BYTES).spawn(move || {
             let wait = Box::new(move |task, limit| waiting.wait(task, limit, is_job));

@@ -27,6 +27,7 @@ mod reload;
 mod suites;
 mod system_roots;
 mod verifier;
+mod web;
 mod x509;
 
 use std::time::Duration;
@@ -42,6 +43,7 @@ pub use options::{Options, Version};
 pub use suites::is_cipher_suite;
 pub use tokio_rustls::client::TlsStream as ClientStream;
 pub use tokio_rustls::server::TlsStream as ServerStream;
+pub use web::WebTrust;
 pub use x509::Certificate;
 
 /// The deadline of a handshake, including the checks that follow it.

@@ -1,8 +1,12 @@
 //! The object store: a blocking interface, and [`Remote`], which implements it for a [`Location`].
 
-mod connect;
+mod backend;
+mod directory;
+mod download;
 mod location;
 mod remote;
+mod retry;
+mod s3;
 
 pub use self::location::Location;
 pub use self::remote::{Guard, Remote};

@@ -1,119 +1,142 @@
-//! [`Store`] on the `object_store` crate, driven by a runtime of its own on the caller's thread.
+//! [`Store`] on a directory or a bucket, driven by a runtime of its own.
 //!
 //! Invariants: an upload holds at most one part in memory; every wait has a timeout, and ends early
 //! when the guard fails.
 
-use std::cell::OnceCell;
-use std::fs::{self, Permissions};
+use std::cell::RefCell;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
-use object_store::path::Path;
-use object_store::{GetResultPayload, MultipartUpload, ObjectStore, ObjectStoreExt as _};
 use tokio::runtime::{Builder, Runtime};
 
-use super::{Failure, Location, Store, Upload, connect};
+use super::backend::{Backend, Call, Listing, Parts};
+use super::directory::Directory;
+use super::download::{Ahead, Download};
+use super::retry::{COMPLETE_TIMEOUT, Policy, TIMEOUT, within};
+use super::s3::Bucket;
+use super::{Failure, Location, Store, Upload};
 
 /// An object up to this size is one request. S3's 10,000 parts then allow 80 GiB.
 const PART_BYTES: usize = 8 << 20;
-/// The limit for one request, or one chunk of a response, and what an uploaded MiB adds to it.
-const TIMEOUT: Duration = Duration::from_secs(15);
+/// The least that a read buffers, which is more than a head.
+const READ_BYTES: usize = 128 << 10;
+const DELETE_OBJECTS_MAX: usize = 1000;
+/// What an uploaded MiB adds to the limit for a request.
 const TIMEOUT_PER_MIB: Duration = Duration::from_secs(5);
-/// The limit for joining or syncing all parts of an object.
-const COMPLETE_TIMEOUT: Duration = Duration::from_mins(5);
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 const GUARD_INTERVAL: Duration = Duration::from_millis(100);
 /// Limits the threads that a hung file system can hold.
-const BLOCKING_THREADS_MAX: usize = 4;
+const BLOCKING_THREADS_MAX: usize = 8;
 
 /// Returns why the store's work must stop, if it must.
 pub type Guard = Box<dyn Fn() -> Option<String> + Send>;
 
 /// A directory or a bucket. Not for use on a thread of another runtime.
 pub struct Remote {
-    location: Location,
+    backend: Arc<dyn Backend>,
+    policy: Arc<Policy>,
     guard: Guard,
-    /// Created on first use, so that a failure is retried like any other.
-    client: OnceCell<Arc<dyn ObjectStore>>,
+    ahead: RefCell<Ahead>,
     /// `None` only during the drop.
     runtime: Option<Runtime>,
 }
 
 impl Remote {
-    /// Sends no request and creates no directory.
+    /// A store that gives a request up within seconds. Sends no request and creates no directory.
     ///
     /// # Errors
     /// If the process is out of file descriptors.
     pub fn new(location: Location, guard: Guard) -> io::Result<Self> {
-        let mut builder = Builder::new_current_thread();
-        builder.enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).thread_name("backup-io");
-        Ok(Self { location, guard, client: OnceCell::new(), runtime: Some(builder.build()?) })
+        Self::for_uploads(location, guard, Duration::MAX)
     }
 
-    /// The store for a restore.
+    /// The same, for an uploader that rewrites the head at this interval.
+    pub(crate) fn for_uploads(
+        location: Location,
+        guard: Guard,
+        interval: Duration,
+    ) -> io::Result<Self> {
+        Self::build(
+            backend(location, interval),
+            Policy::default(),
+            guard,
+            &mut Builder::new_current_thread(),
+        )
+    }
+
+    /// A store that retries for minutes, logs that it does, and fetches ahead on another thread.
     ///
     /// # Errors
     /// As for [`new`](Self::new).
     pub fn for_restore(location: Location, guard: Guard) -> io::Result<Self> {
-        Self::new(location, guard)
+        let (backend, mut runtime) =
+            (backend(location, Duration::MAX), Builder::new_multi_thread());
+        Self::build(backend, Policy::for_restore(), guard, runtime.worker_threads(1))
+    }
+
+    fn build(
+        backend: Arc<dyn Backend>,
+        policy: Policy,
+        guard: Guard,
+        runtime: &mut Builder,
+    ) -> io::Result<Self> {
+        runtime.enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).thread_name("backup-io");
+        let (policy, runtime) = (Arc::new(policy), Some(runtime.build()?));
+        Ok(Self { backend, policy, guard, ahead: RefCell::default(), runtime })
     }
 
     fn runtime(&self) -> &Runtime {
         self.runtime.as_ref().expect("the store is not dropped")
     }
 
-    fn client(&self) -> io::Result<&Arc<dyn ObjectStore>> {
-        if let Some(client) = self.client.get() {
-            return Ok(client);
-        }
-        let client = connect::client(&self.location)?;
-        Ok(self.client.get_or_init(|| client))
-    }
-
-    fn key(&self, path: &str) -> io::Result<Path> {
-        let key = match &self.location {
-            Location::Directory(dir) => Path::parse(format!("{}/{path}", dir.display())),
-            Location::S3 { prefix, .. } => Path::parse(format!("{prefix}/{path}")),
-        };
-        key.map_err(|error| Failure::error(error.to_string()))
-    }
-
-    fn wait<T>(&self, limit: Duration, work: impl Future<Output = T>) -> io::Result<T> {
-        let (mut work, start) = (pin!(work), Instant::now());
+    fn wait<T>(&self, work: impl Future<Output = T>) -> io::Result<T> {
+        let mut work = pin!(work);
         loop {
             if let Some(reason) = (self.guard)() {
                 return Err(Failure::error(reason));
             }
             let step = async { tokio::time::timeout(GUARD_INTERVAL, &mut work).await };
-            match self.runtime().block_on(step) {
-                Ok(result) => return Ok(result),
-                Err(_) if start.elapsed() < limit => {}
-                Err(_) => return Err(Failure::error(format!("no response within {limit:?}"))),
+            if let Ok(result) = self.runtime().block_on(step) {
+                return Ok(result);
             }
         }
     }
 
-    fn request<T>(
-        &self,
-        limit: Duration,
-        request: impl Future<Output = object_store::Result<T>>,
-    ) -> io::Result<T> {
-        self.wait(limit, request)?.map_err(connect::error)
+    /// Only a download can find an object missing, so every error here is a failure.
+    fn request<'a, T>(&self, limit: Duration, attempt: &dyn Fn() -> Call<'a, T>) -> io::Result<T> {
+        self.wait(self.policy.run(limit, attempt))?.map_err(|error| Failure::error(error.text))
     }
 
-    /// Runs `work` on an object's file, if the store is a directory.
-    fn on_file(&self, path: &str, work: fn(&std::path::Path) -> io::Result<()>) -> io::Result<()> {
-        let Location::Directory(dir) = &self.location else { return Ok(()) };
-        let file: PathBuf = dir.join(path);
-        let done =
-            self.wait(TIMEOUT, async { tokio::task::spawn_blocking(move || work(&file)).await });
-        done??.map_err(|error| Failure::error(format!("{}: {error}", dir.join(path).display())))
+    fn download(&self, path: &str) -> Download {
+        Download::new(Arc::clone(&self.backend), Arc::clone(&self.policy), path)
+    }
+
+    fn fetch_ahead(&self) {
+        let _runtime = self.runtime().enter();
+        self.ahead.borrow_mut().start(|path| self.download(path));
+    }
+
+    fn list_pages(&self, folder: &str, of: Listing) -> io::Result<Vec<(String, u64)>> {
+        let (mut all, mut token) = (Vec::new(), None);
+        loop {
+            let limit = self.backend.page_timeout(of);
+            let page = self.request(limit, &|| self.backend.list(folder, of, token.clone()))?;
+            all.extend(page.entries);
+            token = page.next.filter(|next| !next.is_empty());
+            if token.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+}
+
+fn backend(location: Location, rewrite_interval: Duration) -> Arc<dyn Backend> {
+    match location {
+        Location::Directory(root) => Arc::new(Directory(root)),
+        Location::S3 { bucket, prefix } => Arc::new(Bucket::new(bucket, prefix, rewrite_interval)),
     }
 }
 
@@ -126,115 +149,82 @@ impl Drop for Remote {
 
 impl Store for Remote {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
-        self.on_file(path, connect::create_parents)?;
-        let (key, path) = (self.key(path)?, path.to_owned());
-        Ok(Box::new(Writer { store: self, key, path, buffer: Vec::new(), parts: None }))
+        let (parts, buffer) = (self.backend.create(path), Vec::new());
+        Ok(Box::new(Writer { store: self, parts, buffer, has_parts: false, is_stored: false }))
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {
-        let response = self.request(TIMEOUT, self.client()?.get(&self.key(path)?))?;
-        Ok(match response.payload {
-            GetResultPayload::File(file, _) => Box::new(FileReader(self, file)),
-            GetResultPayload::Stream(chunks) => {
-                Box::new(StreamReader { store: self, chunks, chunk: Bytes::new() })
-            }
-        })
+        let started = self.ahead.borrow_mut().take(path);
+        self.fetch_ahead();
+        let mut download = match started {
+            Some(mut started) => self
+                .wait(&mut started.task)?
+                .map_err(|error| Failure::error(error.to_string()))??,
+            None => self.download(path),
+        };
+        self.wait(download.fill(READ_BYTES))??;
+        Ok(Box::new(Reader(self, download)))
     }
 
     fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
-        let folder = self.key(folder)?;
-        let (mut listing, mut all) = (self.client()?.list(Some(&folder)), Vec::new());
-        while let Some(object) = self.request(TIMEOUT, listing.try_next())? {
-            let name = object.location.as_ref().strip_prefix(&format!("{folder}/"));
-            all.extend(name.map(|name| (name.to_owned(), object.size)));
-        }
-        Ok(all)
+        self.list_pages(folder, Listing::Objects)
     }
 
     fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
-        let folder = self.key(folder)?;
-        let listing = self.request(TIMEOUT, self.client()?.list_with_delimiter(Some(&folder)))?;
-        Ok(listing.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())
+        Ok(self.list_pages(folder, Listing::Folders)?.into_iter().map(|(name, _)| name).collect())
     }
 
     fn delete(&self, paths: &[String]) -> io::Result<()> {
-        let keys = paths.iter().map(|path| self.key(path)).collect::<io::Result<Vec<_>>>()?;
-        let mut results = self.client()?.delete_stream(stream::iter(keys).map(Ok).boxed());
-        loop {
-            match self.request(COMPLETE_TIMEOUT, results.try_next()) {
-                Ok(None) => return Ok(()),
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-        }
+        let mut batches = paths.chunks(DELETE_OBJECTS_MAX);
+        batches.try_for_each(|batch| self.request(COMPLETE_TIMEOUT, &|| self.backend.delete(batch)))
+    }
+
+    fn check_exists(&self) -> io::Result<()> {
+        self.request(TIMEOUT, &|| self.backend.check_exists())
+    }
+
+    fn prefetch(&self, objects: &[(String, u64)]) {
+        self.ahead.replace(Ahead::new(objects));
+        self.fetch_ahead();
     }
 }
 
-struct FileReader<'a>(&'a Remote, fs::File);
+struct Reader<'a>(&'a Remote, Download);
 
-impl Read for FileReader<'_> {
+impl Read for Reader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match (self.0.guard)() {
-            Some(reason) => Err(Failure::error(reason)),
-            None => self.1.read(buffer).map_err(|error| Failure::error(error.to_string())),
+        let Self(store, download) = self;
+        if download.buffer.is_empty() {
+            store.wait(download.fill(READ_BYTES))??;
         }
-    }
-}
-
-struct StreamReader<'a> {
-    store: &'a Remote,
-    chunks: BoxStream<'static, object_store::Result<Bytes>>,
-    chunk: Bytes,
-}
-
-impl Read for StreamReader<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() {
-            let Some(chunk) = self.store.request(TIMEOUT, self.chunks.try_next())? else {
-                // A finished stream must not be polled again.
-                self.chunks = stream::empty().boxed();
-                return Ok(0);
-            };
-            self.chunk = chunk;
-        }
-        let len = buffer.len().min(self.chunk.len());
-        buffer[..len].copy_from_slice(&self.chunk.split_to(len));
-        Ok(len)
+        download.buffer.read(buffer)
     }
 }
 
 struct Writer<'a> {
     store: &'a Remote,
-    key: Path,
-    path: String,
+    parts: Box<dyn Parts + 'a>,
     buffer: Vec<u8>,
-    /// Set from the first part until the upload is complete.
-    parts: Option<Box<dyn MultipartUpload>>,
+    has_parts: bool,
+    is_stored: bool,
 }
 
 impl Writer<'_> {
-    fn timeout(&self) -> Duration {
-        TIMEOUT + TIMEOUT_PER_MIB * (self.buffer.len() >> 20) as u32
-    }
-
-    fn send_part(&mut self) -> io::Result<()> {
-        let (store, limit) = (self.store, self.timeout());
-        let parts = match &mut self.parts {
-            Some(parts) => parts,
-            none => {
-                store.on_file(&self.path, connect::remove_abandoned)?;
-                none.insert(store.request(TIMEOUT, store.client()?.put_multipart(&self.key))?)
-            }
-        };
-        let part = std::mem::take(&mut self.buffer);
-        store.request(limit, async { parts.put_part(part.into()).await })
+    /// Sends the buffer, as a part or else as the whole object.
+    fn send(&mut self) -> io::Result<()> {
+        let (bytes, parts) = (Bytes::from(std::mem::take(&mut self.buffer)), &self.parts);
+        let limit = TIMEOUT + TIMEOUT_PER_MIB * (bytes.len() >> 20) as u32;
+        let attempt =
+            || if self.has_parts { parts.append(bytes.clone()) } else { parts.put(bytes.clone()) };
+        self.store.request(limit, &attempt)
     }
 }
 
 impl Write for Writer<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.buffer.len() == PART_BYTES {
-            self.send_part()?;
+            self.has_parts = true;
+            self.send()?;
         }
         // Some services require parts of equal size.
         let len = bytes.len().min(PART_BYTES - self.buffer.len());
@@ -249,26 +239,20 @@ impl Write for Writer<'_> {
 
 impl Upload for Writer<'_> {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
-        let store = self.store;
-        if self.parts.is_some() {
-            self.send_part()?;
+        self.send()?;
+        if self.has_parts {
+            self.store.request(COMPLETE_TIMEOUT, &|| self.parts.complete())?;
         }
-        if let Some(parts) = &mut self.parts {
-            store.request(COMPLETE_TIMEOUT, parts.complete())?;
-            self.parts = None;
-        } else {
-            let (limit, content) = (self.timeout(), std::mem::take(&mut self.buffer));
-            store.request(limit, store.client()?.put(&self.key, content.into()))?;
-        }
-        store.on_file(&self.path, |file| fs::set_permissions(file, Permissions::from_mode(0o600)))
+        self.is_stored = true;
+        Ok(())
     }
 }
 
 impl Drop for Writer<'_> {
     fn drop(&mut self) {
-        let Some(mut parts) = self.parts.take() else { return };
-        // The upload has failed already, and reports that cause.
-        let abort = async move { tokio::time::timeout(ABORT_TIMEOUT, parts.abort()).await };
-        let _ = self.store.runtime().block_on(abort);
+        if !self.is_stored {
+            // The upload has failed already, and reports that cause.
+            let _ = self.store.runtime().block_on(within(ABORT_TIMEOUT, self.parts.abort()));
+        }
     }
 }

@@ -40,7 +40,7 @@ pub type Wait = Box<dyn Fn(env::Task, Duration)>;
 /// A member and its backup settings, shared by the sampler, the uploader and its jobs.
 pub struct Source {
     pub(crate) node: Node,
-    pub(super) settings: Settings,
+    pub(crate) settings: Settings,
     pub(super) clock: Arc<dyn Clock>,
     disk: Arc<dyn Disk>,
     wal_dir: PathBuf,

@@ -1,0 +1,71 @@
+//! The operations that a directory and a bucket have in common.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+
+use super::retry::{Result, TIMEOUT};
+
+pub type Call<'a, T> = BoxFuture<'a, Result<T>>;
+
+/// Each call is one attempt, without a timeout. Paths are relative to the backup's URL.
+pub trait Backend: Send + Sync {
+    /// Reads an object from `offset` on, or else from its start.
+    fn get<'a>(&'a self, path: &'a str, offset: u64) -> Call<'a, Body>;
+
+    /// Starts an object, without a request.
+    fn create<'a>(&'a self, path: &str) -> Box<dyn Parts + 'a>;
+
+    /// One page of a folder's objects, or of its direct subfolders.
+    fn list<'a>(&'a self, folder: &'a str, of: Listing, token: Option<String>) -> Call<'a, Page>;
+
+    /// The limit for one such page.
+    fn page_timeout(&self, _of: Listing) -> Duration {
+        TIMEOUT
+    }
+
+    /// Removes at most 1,000 objects.
+    fn delete<'a>(&'a self, paths: &'a [String]) -> Call<'a, ()>;
+
+    fn check_exists(&self) -> Call<'_, ()>;
+}
+
+/// An object that is being written. A failed call may be repeated.
+pub trait Parts: Sync {
+    /// Stores the whole object.
+    fn put(&self, content: Bytes) -> Call<'_, ()>;
+
+    /// Adds the next part.
+    fn append(&self, part: Bytes) -> Call<'_, ()>;
+
+    /// Stores the object that the parts form.
+    fn complete(&self) -> Call<'_, ()>;
+
+    /// Removes what an unfinished upload has left.
+    fn abort(&self) -> Call<'_, ()>;
+}
+
+/// An object's bytes from `offset` on.
+pub struct Body {
+    pub offset: u64,
+    /// Changes when the object is replaced.
+    pub version: String,
+    /// The size of the whole object.
+    pub size: u64,
+    pub chunks: BoxStream<'static, Result<Bytes>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Listing {
+    Objects,
+    Folders,
+}
+
+/// Paths within the listed folder, with their sizes in bytes.
+pub struct Page {
+    pub entries: Vec<(String, u64)>,
+    /// The token of the next page.
+    pub next: Option<String>,
+}

@@ -1,0 +1,203 @@
+//! Configures `object_store` from the `AWS_*` variables, with oxetcd's verifier for certificates.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use env::{RealClock, RealDisk};
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, HeaderValue};
+use md5::{Digest as _, Md5};
+use object_store::aws::{self, AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
+};
+use object_store::{ClientConfigKey as ClientKey, ClientOptions, RetryConfig};
+use tls::WebTrust;
+
+use super::dialect::{Checksum, Dialect};
+use super::error::convert;
+use crate::store::retry::{Kind, Result};
+use crate::upload::lock;
+
+/// Below the time after which Amazon closes an idle connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The library's client for one dialect.
+pub struct Client {
+    pub s3: AmazonS3,
+    pub dialect: Dialect,
+    builder: AmazonS3Builder,
+    transport: Transport,
+}
+
+impl Client {
+    /// Sends no request.
+    pub fn new(bucket: &str, dialect: Dialect) -> Result<Self> {
+        let mut builder = AmazonS3Builder::from_env();
+        let value = |key| builder.get_config_value(&key);
+        // The library panics on a value that cannot be a header or a URL.
+        let is_printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
+        let mut in_headers =
+            [Key::AccessKeyId, Key::Token, Key::Region].into_iter().filter_map(value);
+        if !in_headers.all(|text| is_printable(&text)) {
+            return Err(Kind::Refused.error("an AWS_* variable holds a space or a line break"));
+        }
+        let endpoint = value(Key::S3Endpoint).or_else(|| value(Key::Endpoint));
+        if endpoint.as_deref().is_some_and(|endpoint| !is_endpoint(endpoint)) {
+            return Err(Kind::Refused.error("AWS_ENDPOINT_URL must be http(s)://host[:port]"));
+        }
+        builder =
+            builder.with_allow_http(endpoint.as_ref().is_some_and(|it| it.starts_with("http://")));
+        if let Some(endpoint) = endpoint.filter(|_| dialect.is_virtual_hosted) {
+            let endpoint =
+                endpoint.trim_end_matches('/').replacen("://", &format!("://{bucket}."), 1);
+            builder = builder
+                .with_config(Key::S3Endpoint, endpoint)
+                .with_virtual_hosted_style_request(true);
+        }
+        if let Some(region) = &dialect.region {
+            builder = builder.with_region(region);
+        }
+        if dialect.checksum == Checksum::Sha256 {
+            builder = builder.with_checksum_algorithm(aws::Checksum::SHA256);
+        }
+        if dialect.lacks_bulk_delete {
+            builder = builder.with_config(Key::DisableBulkDelete, "true");
+        }
+        let transport = Transport::new(&builder).map_err(|text| Kind::Refused.error(text))?;
+        let builder = builder
+            .with_bucket_name(bucket)
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
+            .with_http_connector(transport.clone());
+        Ok(Self { s3: builder.clone().build().map_err(convert)?, dialect, builder, transport })
+    }
+
+    /// The client that uploads `content`. The library signs a `Content-MD5` only as a default header,
+    /// so each upload gets a client, which shares the connections and the credentials.
+    pub fn for_upload(&self, content: &[u8]) -> object_store::Result<AmazonS3> {
+        let value = |key| self.builder.get_config_value(&key);
+        if self.dialect.checksum != Checksum::Md5 || value(Key::Checksum).is_some() {
+            return Ok(self.s3.clone());
+        }
+        let md5 = HeaderValue::try_from(BASE64_STANDARD.encode(Md5::digest(content)));
+        let mut headers = HeaderMap::new();
+        headers.insert("content-md5", md5.expect("base64 is printable"));
+        let allows_http = is_true(value(Key::Client(ClientKey::AllowHttp)));
+        let options =
+            ClientOptions::new().with_allow_http(allows_http).with_default_headers(headers);
+        let builder = self.builder.clone().with_credentials(Arc::clone(self.s3.credentials()));
+        builder.with_client_options(options).build()
+    }
+
+    /// The bucket's region, if a response has named it.
+    pub fn named_region(&self) -> Option<String> {
+        lock(&self.transport.region).clone()
+    }
+}
+
+fn is_endpoint(text: &str) -> bool {
+    let is_http = text.starts_with("http://") || text.starts_with("https://");
+    let parses = text.parse::<http::Uri>().is_ok() && url::Url::parse(text).is_ok();
+    is_http && parses && !text.contains(['@', '?'])
+}
+
+/// The library's spellings.
+fn is_true(value: Option<String>) -> bool {
+    value.is_some_and(|it| matches!(&*it.to_lowercase(), "1" | "true" | "on" | "yes" | "y"))
+}
+
+/// HTTP for the bucket and for the services that give credentials.
+#[derive(Clone, Debug)]
+struct Transport {
+    https_only: reqwest::Client,
+    any_scheme: reqwest::Client,
+    allows_http: bool,
+    /// The library's errors do not have the response's headers.
+    region: Arc<Mutex<Option<String>>>,
+}
+
+impl Transport {
+    fn new(settings: &AmazonS3Builder) -> std::result::Result<Self, String> {
+        let value = |key| settings.get_config_value(&Key::Client(key));
+        let mut trust = WebTrust::new(Arc::new(RealDisk), Arc::new(RealClock::new()));
+        trust.uses_system_roots = !is_true(value(ClientKey::NoSystemCertificates));
+        trust.insecure_skip_verify = is_true(value(ClientKey::AllowInvalidCertificates));
+        if let Some(path) = std::env::var_os("AWS_CA_BUNDLE").filter(|it| !it.is_empty()) {
+            let added = std::fs::read(&path)
+                .map_err(|it| it.to_string())
+                .and_then(|pem| trust.add_roots(&pem));
+            added.map_err(|why| format!("cannot use AWS_CA_BUNDLE={}: {why}", path.display()))?;
+        }
+        if let Some(pem) = value(ClientKey::ProxyCaCertificate) {
+            trust
+                .add_roots(pem.as_bytes())
+                .map_err(|why| format!("cannot use AWS_PROXY_CA_CERTIFICATE: {why}"))?;
+        }
+        let tls = trust.into_config();
+        let duration = |key| Some(go_format::parse_duration(&value(key)?).ok()?.or_zero());
+        let client = |is_https_only| {
+            let mut builder = reqwest::Client::builder()
+                .tls_backend_preconfigured(tls.clone())
+                .https_only(is_https_only)
+                .http1_only()
+                .user_agent(value(ClientKey::UserAgent).unwrap_or_else(|| "oxetcd".to_owned()))
+                .connect_timeout(duration(ClientKey::ConnectTimeout).unwrap_or(CONNECT_TIMEOUT))
+                .pool_idle_timeout(duration(ClientKey::PoolIdleTimeout).unwrap_or(IDLE_TIMEOUT));
+            if let Some(url) = value(ClientKey::ProxyUrl) {
+                let excluded = value(ClientKey::ProxyExcludes)
+                    .and_then(|it| reqwest::NoProxy::from_string(&it));
+                let proxy = reqwest::Proxy::all(url).map_err(|_| "AWS_PROXY_URL is not a URL")?;
+                builder = builder.proxy(proxy.no_proxy(excluded));
+            }
+            builder.build().map_err(|error| format!("create the HTTP client: {error}"))
+        };
+        Ok(Self {
+            https_only: client(true)?,
+            any_scheme: client(false)?,
+            allows_http: false,
+            region: Arc::default(),
+        })
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let allows_http = is_true(options.get_config_value(&ClientKey::AllowHttp));
+        Ok(HttpClient::new(Self { allows_http, ..self.clone() }))
+    }
+}
+
+impl HttpService for Transport {
+    fn call<'a, 'future>(
+        &'a self,
+        request: HttpRequest,
+    ) -> BoxFuture<'future, std::result::Result<HttpResponse, HttpError>>
+    where
+        'a: 'future,
+        Self: 'future,
+    {
+        Box::pin(async move {
+            let client = if self.allows_http { &self.any_scheme } else { &self.https_only };
+            let response = client.call(request).await?;
+            if let Some(region) = response.headers().get("x-amz-bucket-region") {
+                *lock(&self.region) = region.to_str().ok().map(str::to_owned);
+            }
+            Ok(response)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_need_a_scheme_and_hold_no_credentials() {
+        assert!(is_endpoint("http://127.0.0.1:9000") && is_endpoint("https://s3.example/"));
+        for text in ["127.0.0.1:9000", "http://a:b@host", "http://host:port", "http://a b"] {
+            assert!(!is_endpoint(text), "{text}");
+        }
+    }
+}

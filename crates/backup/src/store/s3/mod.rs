@@ -1,0 +1,249 @@
+//! A store in a bucket of Amazon S3 or of a compatible service, on the `object_store` crate.
+
+mod client;
+mod dialect;
+mod error;
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
+use object_store::multipart::{MultipartStore as _, PartId};
+use object_store::path::Path;
+use object_store::{GetOptions, GetRange, ObjectStore as _, ObjectStoreExt as _};
+use tokio::time::Instant;
+
+use self::client::Client;
+use self::dialect::{Dialect, Request};
+use self::error::{Refusal, convert};
+use super::backend::{Backend, Body, Call, Listing, Page, Parts};
+use super::retry::{Error, Kind, Result};
+use crate::upload::lock;
+
+/// R2 and Google Cloud Storage allow one write to a key in this time.
+const REWRITE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A prefix in a bucket.
+pub struct Bucket {
+    name: String,
+    prefix: String,
+    /// The client is created on use, so that a failure is retried like any other.
+    state: Mutex<(Dialect, Option<Arc<Client>>)>,
+    spaces_rewrites: AtomicBool,
+    /// The objects that were written within [`REWRITE_INTERVAL`].
+    written: Mutex<Vec<(Path, Instant)>>,
+}
+
+impl Bucket {
+    /// A caller that asks for a short `rewrite_interval` gets it until the service objects.
+    pub fn new(name: String, prefix: String, rewrite_interval: Duration) -> Self {
+        let spaces_rewrites = AtomicBool::new(rewrite_interval >= REWRITE_INTERVAL);
+        Self { name, prefix, state: Mutex::default(), spaces_rewrites, written: Mutex::default() }
+    }
+
+    fn client(&self) -> Result<Arc<Client>> {
+        match &mut *lock(&self.state) {
+            (_, Some(client)) => Ok(Arc::clone(client)),
+            (dialect, none) => {
+                Ok(Arc::clone(none.insert(Client::new(&self.name, dialect.clone())?.into())))
+            }
+        }
+    }
+
+    fn key(&self, path: &str) -> Result<Path> {
+        Path::parse(format!("{}/{path}", self.prefix))
+            .map_err(|it| Kind::Refused.error(it.to_string()))
+    }
+
+    /// Converts an error, and learns from it.
+    fn failed(&self, client: &Client, request: Request, error: object_store::Error) -> Error {
+        let (refusal, error) = (Refusal::of(&error), convert(error));
+        if request == Request::Upload
+            && (refusal.status == Some(429) || refusal.text.contains("SlowDown"))
+        {
+            self.spaces_rewrites.store(true, Relaxed);
+        }
+        if matches!(error.kind, Kind::Transient | Kind::Unreachable) {
+            return error;
+        }
+        let mut state = lock(&self.state);
+        let Some(next) = client.dialect.after(request, &refusal, client.named_region().as_deref())
+        else {
+            // The next client reads AWS_CA_BUNDLE again.
+            state.1.take_if(|_| refusal.status.is_none());
+            return error;
+        };
+        if state.0 == client.dialect {
+            tracing::info!(
+                reason = error.text,
+                "the backup's store refused a request; using another form"
+            );
+            *state = (next, None);
+        }
+        Error { kind: Kind::Fallback, ..error }
+    }
+
+    async fn space_rewrite(&self, key: &Path) {
+        let last = lock(&self.written).iter().rfind(|it| it.0 == *key).map(|it| it.1);
+        if let Some(last) = last.filter(|_| self.spaces_rewrites.load(Relaxed)) {
+            tokio::time::sleep_until(last + REWRITE_INTERVAL).await;
+        }
+    }
+}
+
+impl Backend for Bucket {
+    fn get<'a>(&'a self, path: &'a str, offset: u64) -> Call<'a, Body> {
+        Box::pin(async move {
+            let (client, key) = (self.client()?, self.key(path)?);
+            let range =
+                (offset > 0 && !client.dialect.lacks_ranges).then_some(GetRange::Offset(offset));
+            let request = if range.is_some() { Request::Range } else { Request::Other };
+            let response =
+                client.s3.get_opts(&key, GetOptions { range, ..GetOptions::default() }).await;
+            let response = response.map_err(|error| self.failed(&client, request, error))?;
+            let (offset, size) = (response.range.start, response.meta.size);
+            let version = response.meta.e_tag.clone().unwrap_or_default();
+            Ok(Body {
+                offset,
+                version,
+                size,
+                chunks: response.into_stream().map_err(convert).boxed(),
+            })
+        })
+    }
+
+    fn create<'a>(&'a self, path: &str) -> Box<dyn Parts + 'a> {
+        Box::new(Upload {
+            bucket: self,
+            path: path.to_owned(),
+            id: Mutex::default(),
+            parts: Mutex::default(),
+        })
+    }
+
+    fn list<'a>(
+        &'a self,
+        folder: &'a str,
+        of: Listing,
+        page_token: Option<String>,
+    ) -> Call<'a, Page> {
+        Box::pin(async move {
+            let (client, prefix) = (self.client()?, format!("{}/", self.key(folder)?));
+            let delimiter = (of == Listing::Folders).then(|| "/".into());
+            let options = PaginatedListOptions { delimiter, page_token, ..Default::default() };
+            let page = client.s3.list_paginated(Some(&prefix), options).await;
+            let page = page.map_err(|error| self.failed(&client, Request::Other, error))?;
+            let entry =
+                |key: &Path, size| Some((key.as_ref().strip_prefix(&prefix)?.to_owned(), size));
+            let (objects, folders) = (page.result.objects, page.result.common_prefixes);
+            let entries = match of {
+                Listing::Objects => {
+                    objects.iter().filter_map(|it| entry(&it.location, it.size)).collect()
+                }
+                Listing::Folders => folders.iter().filter_map(|it| entry(it, 0)).collect(),
+            };
+            Ok(Page { entries, next: page.page_token })
+        })
+    }
+
+    fn delete<'a>(&'a self, paths: &'a [String]) -> Call<'a, ()> {
+        Box::pin(async move {
+            let client = self.client()?;
+            let keys =
+                paths.iter().map(|path| self.key(path).map(Ok)).collect::<Result<Vec<_>>>()?;
+            let mut results = client.s3.delete_stream(stream::iter(keys).boxed());
+            while let Some(result) = results.next().await {
+                match result.map_err(|error| self.failed(&client, Request::Delete, error)) {
+                    Err(error)
+                        if error.kind != Kind::Missing && !error.text.contains("NoSuchKey") =>
+                    {
+                        return Err(error);
+                    }
+                    _ => {}
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn check_exists(&self) -> Call<'_, ()> {
+        // `HeadBucket` would need a permission for the whole bucket.
+        Box::pin(async { self.list("v1", Listing::Folders, None).await.map(drop) })
+    }
+}
+
+struct Upload<'a> {
+    bucket: &'a Bucket,
+    path: String,
+    /// The ID of the multipart upload, once it has started.
+    id: Mutex<Option<String>>,
+    parts: Mutex<Vec<PartId>>,
+}
+
+impl Upload<'_> {
+    fn target(&self) -> Result<(Arc<Client>, Path, Option<String>)> {
+        Ok((self.bucket.client()?, self.bucket.key(&self.path)?, lock(&self.id).clone()))
+    }
+}
+
+impl Parts for Upload<'_> {
+    fn put(&self, content: Bytes) -> Call<'_, ()> {
+        Box::pin(async move {
+            let (client, key, _) = self.target()?;
+            let failed = |error| self.bucket.failed(&client, Request::Upload, error);
+            self.bucket.space_rewrite(&key).await;
+            client
+                .for_upload(&content)
+                .map_err(failed)?
+                .put(&key, content.into())
+                .await
+                .map_err(failed)?;
+            let mut written = lock(&self.bucket.written);
+            written.retain(|it| it.1.elapsed() < REWRITE_INTERVAL);
+            written.push((key, Instant::now()));
+            Ok(())
+        })
+    }
+
+    fn append(&self, part: Bytes) -> Call<'_, ()> {
+        Box::pin(async move {
+            let (client, key, id) = self.target()?;
+            let failed = |error| self.bucket.failed(&client, Request::Upload, error);
+            let id = match id {
+                Some(id) => id,
+                None => client.s3.create_multipart(&key).await.map_err(failed)?,
+            };
+            *lock(&self.id) = Some(id.clone());
+            let (s3, number) = (client.for_upload(&part).map_err(failed)?, lock(&self.parts).len());
+            let sent = s3.put_part(&key, &id, number, part.into()).await.map_err(failed);
+            if number == 0 && sent.as_ref().is_err_and(|error| error.kind == Kind::Fallback) {
+                // The kind of checksum is fixed when an upload starts.
+                let _ = self.abort().await;
+            }
+            sent.map(|part| lock(&self.parts).push(part))
+        })
+    }
+
+    fn complete(&self) -> Call<'_, ()> {
+        Box::pin(async move {
+            let ((client, key, id), parts) = (self.target()?, lock(&self.parts).clone());
+            client
+                .s3
+                .complete_multipart(&key, &id.unwrap_or_default(), parts)
+                .await
+                .map(drop)
+                .map_err(convert)
+        })
+    }
+
+    fn abort(&self) -> Call<'_, ()> {
+        Box::pin(async move {
+            let Some(id) = lock(&self.id).take() else { return Ok(()) };
+            let (client, key, _) = self.target()?;
+            client.s3.abort_multipart(&key, &id).await.map_err(convert)
+        })
+    }
+}
