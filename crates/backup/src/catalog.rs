@@ -223,7 +223,14 @@ impl Catalog {
         // A snapshot at the target's revision may hold later requests that created no revision.
         let offset_max = if matches!(target, Target::Revision(_)) { -1 } else { 0 };
         let is_base = |it: &Object| target.offset(it.point()) <= offset_max;
-        let ends = self.restorable_logs().filter(|log| target.offset(log.point()) >= 0);
+        // After a clock was set back, earlier logs have later times.
+        let before = self
+            .restorable()
+            .filter(|it| matches!(target, Target::Time(time) if it.time_ms < time));
+        let passed = before.max_by_key(|it| it.time_ms).map_or(0, |it| it.link.index);
+        let ends = self
+            .restorable_logs()
+            .filter(|log| log.link.index > passed && target.offset(log.point()) >= 0);
         ends.take(ENDS_MAX).find_map(|mut log| {
             let mut logs = Vec::new();
             loop {
@@ -244,7 +251,9 @@ impl Catalog {
         let head = self.head.as_ref().ok()?;
         let full = head.full.filter(|full| target.offset(full.point()) <= 0)?;
         let is_missing = |object: &Object| !self.objects.contains_key(object);
-        if let Some(object) = [Some(full), head.log].into_iter().flatten().find(is_missing) {
+        // The last log of an idle cluster expires.
+        let log = head.log.filter(|log| log.link.index > full.link.index);
+        if let Some(object) = [Some(full), log].into_iter().flatten().find(is_missing) {
             return Some(self.timeline.path(object));
         }
         let logs = self.objects().filter_map(|object| Some((object.link, object.after?)));
@@ -270,16 +279,17 @@ impl Catalog {
         starts.filter(|link| link.index > restorable.index && !ends.contains(link)).min()
     }
 
-    /// The objects that no point from `cutoff_ms` on needs: those before the newest full snapshot
-    /// that is at least that old. Snapshots come first, so no listing shows a broken range.
+    /// The objects that no point from this index and time on needs: those before the newest full
+    /// snapshot that is later in neither. Snapshots come first, so no listing shows a broken range.
     #[must_use]
-    pub fn expired(&self, cutoff_ms: u64) -> Vec<Object> {
-        let is_old = |object: &&Object| object.time_ms <= cutoff_ms;
+    pub fn expired(&self, index: u64, time_ms: u64) -> Vec<Object> {
+        let is_old = |object: &&Object| object.link.index <= index && object.time_ms <= time_ms;
         let Some(base) = self.fulls.iter().rfind(is_old) else { return Vec::new() };
-        let fulls = self.fulls.iter().filter(|full| *full < base);
+        let named = self.head.as_ref().ok().and_then(|head| head.full);
+        let fulls = self.fulls.iter().filter(|full| *full < base && Some(**full) != named);
         let logs =
             self.objects().filter(|it| it.after.is_some() && it.link.index <= base.link.index);
-        fulls.chain(logs).filter(is_old).copied().collect()
+        fulls.chain(logs).copied().collect()
     }
 }
 
@@ -373,10 +383,17 @@ mod tests {
     }
 
     #[test]
+    fn the_expired_last_log_of_an_idle_cluster_is_not_missing() {
+        let mut catalog = catalog(&[1, 10], &[(1, 10)]);
+        catalog.expired(10, 100).iter().for_each(|object| catalog.discard(object));
+        assert_eq!((catalog.objects().count(), catalog.missing(Target::Newest)), (1, None));
+    }
+
+    #[test]
     fn retention_keeps_every_point_from_the_cutoff_on() {
         for cutoff_ms in (10..=600).step_by(5) {
             let mut catalog = catalog(&[1, 15, 30], &[(1, 10), (10, 20), (20, 30), (30, 40)]);
-            catalog.expired(cutoff_ms).iter().for_each(|object| catalog.discard(object));
+            catalog.expired(u64::MAX, cutoff_ms).iter().for_each(|object| catalog.discard(object));
             let oldest = [30, 15, 1].into_iter().find(|index| index * 10 <= cutoff_ms).unwrap();
             assert_eq!(ranges(&catalog), [(oldest, 40)]);
             assert!((cutoff_ms..=500).all(|time| catalog.plan(Target::Time(time)).is_some()));

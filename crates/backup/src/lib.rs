@@ -7,7 +7,7 @@
 //!   simulator runs it too. [`Service`] runs it in a server.
 //! * [`Catalog`] finds the objects that restore a point, and those that retention may remove.
 //!
-//! Invariants: no object but a timeline's head is ever overwritten; each log names the entry that it
+//! Invariants: of a timeline, only the head is ever overwritten; each log names the entry that it
 //! continues by a digest, so entries of two histories never join; a member's threads never wait for
 //! the store.
 

@@ -64,7 +64,7 @@ pub fn check(
             "a positive duration",
         );
     }
-    check_backup(settings)?;
+    check_backup(settings, notices)?;
     crate::security::check(settings)?;
     check_auth(settings, notices)?;
     let learners = settings.int("max-learners");
@@ -75,7 +75,16 @@ pub fn check(
     Ok(logging)
 }
 
-fn check_backup(settings: Settings<'_>) -> Result<(), Error> {
+fn check_backup(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), Error> {
+    for name in
+        ["backup-full-interval", "backup-log-interval", "backup-retention", "backup-recipient"]
+    {
+        if settings.is_set(name) && settings.text("backup-url").is_empty() {
+            let text =
+                format!("--{name} has no effect without --backup-url; this member makes no backup");
+            notices.push(Notice::Warning(text));
+        }
+    }
     for name in ["backup-full-interval", "backup-log-interval"] {
         let read = settings.go_duration(name);
         if read.0 != 0 && settings.duration_or_zero(name) < BACKUP_INTERVAL_MIN {

@@ -22,7 +22,7 @@ pub use metrics::{HeldBack, Metrics};
 pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shortage};
 pub use report::{Finding, Remedy, Report, Severity, Unchecked};
 pub use rules::{
-    QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backup_state, examine,
-    lacks_quorum, percent,
+    QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backup_state, backups_are_split,
+    examine, lacks_quorum, percent,
 };
 pub use shell::quote;

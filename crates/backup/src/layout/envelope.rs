@@ -3,10 +3,12 @@
 //! The label is a skippable zstd frame, so the standard programs ignore it. It shows that an object
 //! was renamed or replaced by another. The zstd frame's checksum shows any other change.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::Path;
 
 use age::{DecryptError, Decryptor, Encryptor, IdentityFile};
+use sha2::{Digest as _, Sha256};
 
 use super::{Object, Timeline, corrupt};
 use crate::store::Store;
@@ -18,7 +20,7 @@ const BUFFER_BYTES: usize = 128 << 10;
 
 /// The public keys that uploads are encrypted to; none for plain uploads.
 #[derive(Default)]
-pub struct Recipients(Vec<Box<dyn age::Recipient + Send + Sync>>);
+pub struct Recipients(BTreeMap<String, Box<dyn age::Recipient + Send + Sync>>);
 
 impl Recipients {
     /// Parses a comma-separated list of age recipients.
@@ -30,9 +32,9 @@ impl Recipients {
         let mut recipients = Self::default();
         for (position, key) in (1..).zip(list.split(',').map(str::trim)) {
             if let Ok(recipient) = key.parse::<age::x25519::Recipient>() {
-                recipients.0.push(Box::new(recipient));
+                recipients.0.insert(key.to_lowercase(), Box::new(recipient));
             } else if let Ok(recipient) = key.parse::<age::pq::Recipient>() {
-                recipients.0.push(Box::new(recipient));
+                recipients.0.insert(key.to_lowercase(), Box::new(recipient));
             } else if !list.is_empty() {
                 return Err(format!(
                     "key {position} is not an age public key; `age-keygen -y` prints one, which \
@@ -50,8 +52,14 @@ impl Recipients {
         !self.0.is_empty()
     }
 
+    /// Identifies the set of keys; empty for none.
+    pub(crate) fn fingerprint(&self) -> String {
+        let sum = self.0.keys().fold(Sha256::new(), |sum, key| sum.chain_update(key)).finalize();
+        sum[..8].iter().filter(|_| self.encrypts()).map(|byte| format!("{byte:02x}")).collect()
+    }
+
     fn encryptor(&self) -> io::Result<Option<Encryptor>> {
-        let all = self.0.iter().map(|recipient| &**recipient as &dyn age::Recipient);
+        let all = self.0.values().map(|recipient| &**recipient as &dyn age::Recipient);
         let encryptor = self.encrypts().then(|| Encryptor::with_recipients(all));
         encryptor.transpose().map_err(|error| io::Error::other(error.to_string()))
     }

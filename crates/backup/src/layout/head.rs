@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Write as _};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Link, Object, Timeline, corrupt};
+use super::{Ledger, Link, Object, Timeline, corrupt};
 use crate::StateHash;
 use crate::store::Store;
 
@@ -40,6 +40,15 @@ pub struct Head {
     pub continues: Option<Timeline>,
 }
 
+/// The head's JSON.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    #[serde(flatten)]
+    head: Head,
+    #[serde(default)]
+    ledger: serde_json::Value,
+}
+
 impl Head {
     /// The head's name within its timeline.
     pub const NAME: &str = "head";
@@ -49,22 +58,42 @@ impl Head {
     /// # Errors
     /// `NotFound` if it is missing, `InvalidData` if it is corrupt, or the store's failure.
     pub fn read(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+        Ok(Self::read_with_ledger(store, timeline)?.0)
+    }
+
+    pub(crate) fn read_with_ledger(
+        store: &dyn Store,
+        timeline: Timeline,
+    ) -> io::Result<(Self, Ledger)> {
         let mut text = Vec::new();
         store.open(&timeline.path(Self::NAME))?.take(BYTES_MAX).read_to_end(&mut text)?;
         let json = text.split(|byte| *byte == b'\n').next().unwrap_or_default();
         if text != with_checksum(json) {
             return Err(corrupt("the checksum does not match"));
         }
-        serde_json::from_slice(json).map_err(|error| corrupt(error.to_string()))
+        let Stored { head, ledger } =
+            serde_json::from_slice(json).map_err(|error| corrupt(error.to_string()))?;
+        // A later release's ledger must not make the head unusable.
+        Ok((head, serde_json::from_value(ledger).unwrap_or_default()))
     }
 
-    /// Replaces a timeline's head.
+    /// Replaces a timeline's head, and drops its ledger.
     ///
     /// # Errors
     /// If the store fails. The head may have been written.
     pub fn write(&self, store: &dyn Store, timeline: Timeline) -> io::Result<()> {
+        self.write_with_ledger(store, timeline, &Ledger::default())
+    }
+
+    pub(crate) fn write_with_ledger(
+        &self,
+        store: &dyn Store,
+        timeline: Timeline,
+        ledger: &Ledger,
+    ) -> io::Result<()> {
+        let stored = Stored { head: *self, ledger: serde_json::to_value(ledger)? };
         let mut upload = store.create(&timeline.path(Self::NAME))?;
-        upload.write_all(&with_checksum(&serde_json::to_vec(self)?))?;
+        upload.write_all(&with_checksum(&serde_json::to_vec(&stored)?))?;
         upload.finish()
     }
 }

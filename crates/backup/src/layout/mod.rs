@@ -2,12 +2,14 @@
 
 mod envelope;
 mod head;
+mod ledger;
 mod log;
 mod name;
 mod time;
 
 pub use self::envelope::{Identities, Recipients, open, write};
 pub use self::head::Head;
+pub(crate) use self::ledger::{Ages, Ledger, NeededFull, Reason, Sighting, Stamp};
 pub use self::log::{LogHeader, LogReader, Mark, write_entry};
 pub use self::name::{Link, Object, Point, Timeline};
 pub use self::time::{format_time, parse_time};

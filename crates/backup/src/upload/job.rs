@@ -6,6 +6,7 @@ use backend::Committed;
 use sha2::{Digest as _, Sha256};
 use wal::EntryId;
 
+use super::retention::Expiry;
 use super::schedule::{Cause, Checked};
 use super::{Context, Source};
 use crate::layout::{self, Head, Object, Timeline};
@@ -34,6 +35,7 @@ pub struct Job {
     pub(super) head: Head,
     /// Set for a full snapshot that no client requested.
     pub(super) cause: Option<Cause>,
+    pub(super) expiry: Expiry,
 }
 
 /// The result of a [`Job`].
@@ -44,6 +46,7 @@ pub struct Done {
     pub(super) hash: Option<StateHash>,
     pub(super) cause: Option<Cause>,
     pub(super) checked: Option<Checked>,
+    pub(super) expired: Option<Expiry>,
     pub(super) error: Option<String>,
 }
 
@@ -51,8 +54,16 @@ impl Job {
     /// Blocks until the job has finished or failed.
     pub fn run(self, context: &mut Context) -> Done {
         let Self { kind, timeline, cause, .. } = self;
-        let mut done =
-            Done { kind, timeline, full: None, hash: None, cause, checked: None, error: None };
+        let mut done = Done {
+            kind,
+            timeline,
+            full: None,
+            hash: None,
+            cause,
+            checked: None,
+            expired: None,
+            error: None,
+        };
         let hash = |context: &Context, done: &mut Done| {
             done.hash = Some(StateHash::of(&context.source.node.view()).map_err(io::Error::other)?);
             Ok(())
@@ -65,7 +76,10 @@ impl Job {
                     hash(context, &mut done)
                 }),
             ),
-            Kind::Expire => ("remove expired objects", self.expire(context)),
+            Kind::Expire => (
+                "remove expired objects",
+                self.expiry.run(&*context.store, timeline).map(|it| done.expired = Some(it)),
+            ),
             Kind::Hash => ("hash the state", hash(context, &mut done)),
             Kind::Check => ("check the backup", self.check(context, &mut done)),
         };
@@ -118,21 +132,6 @@ impl Job {
         let object = catalog.missing(target).unwrap_or_else(|| "an object".to_owned());
         Err(io::Error::other(format!("the newest point is not restorable: {object} is missing")))
     }
-
-    fn expire(&self, context: &Context) -> io::Result<()> {
-        let retention = context.source.settings.retention;
-        let cutoff_ms = context.source.time_ms().saturating_sub(retention.as_millis() as u64);
-        let expired = Catalog::load(&*context.store, self.timeline)?.expired(cutoff_ms);
-        if expired.is_empty() {
-            return Ok(());
-        }
-        let paths: Vec<_> = expired.iter().map(|object| self.timeline.path(object)).collect();
-        context.store.delete(&paths)?;
-        tracing::info!(timeline = %self.timeline, objects = paths.len(),
-            cutoff = layout::format_time(cutoff_ms),
-            "removed backup objects that no point within the retention needs");
-        Ok(())
-    }
 }
 
 /// Writes the database file and its SHA-256, as `Maintenance.Snapshot` does.
@@ -149,5 +148,6 @@ fn copy(source: &Source, state: &Committed, out: &mut dyn Write) -> io::Result<(
         digest.update(&block[..filled]);
         out.write_all(&block[..filled])?;
     }
+    source.check_trusted()?;
     out.write_all(&digest.finalize())
 }

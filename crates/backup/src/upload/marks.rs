@@ -44,7 +44,7 @@ impl Marks {
     /// `is_current`: the cluster may have applied its next entries already.
     pub fn record(&mut self, state: Sample, is_current: bool) -> Sample {
         let last = self.samples.back().copied();
-        // The wall clock may jump back.
+        // The clock follows small steps back.
         let time_ms = state.time_ms.max(self.current_ms).max(last.map_or(0, |it| it.time_ms));
         let from = last.map_or(state.index, |last| last.index);
         let sample = Sample { time_ms, from, since_ms: self.current_ms, ..state };
@@ -59,6 +59,15 @@ impl Marks {
         }
         self.samples.push_back(sample);
         sample
+    }
+
+    /// Dates the samples by a clock that was set forward by `shift_ms`.
+    pub fn shift(&mut self, shift_ms: i64) {
+        let times = self.samples.iter_mut().flat_map(|it| [&mut it.time_ms, &mut it.since_ms]);
+        // Zero stands for an unknown time.
+        for time_ms in times.chain([&mut self.current_ms]).filter(|it| **it != 0) {
+            *time_ms = time_ms.saturating_add_signed(shift_ms);
+        }
     }
 
     fn merge_pairs(&mut self) {

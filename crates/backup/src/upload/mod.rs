@@ -10,9 +10,12 @@
 //! Invariants: a log is uploaded only after the member's own WAL has shown the head's link; the head
 //! is written only after the objects that it names.
 
+mod clock;
+mod encryption;
 mod job;
 mod log;
 mod marks;
+mod retention;
 mod schedule;
 mod source;
 mod status;

@@ -10,10 +10,10 @@ use std::time::Duration;
 use env::Monotonic;
 
 use super::Settings;
-use crate::layout::{Head, Object};
+use crate::layout::{Head, NeededFull, Object, Reason};
 
 /// The longest wait after a failed job.
-const RETRY_MAX: Duration = Duration::from_mins(10);
+pub const RETRY_MAX: Duration = Duration::from_mins(10);
 /// The time between checks, in log intervals and at most.
 const CHECK_INTERVALS: u32 = 60;
 const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(5);
@@ -40,18 +40,18 @@ pub enum Cause {
 
 /// A wait that doubles.
 #[derive(Default)]
-struct Backoff {
+pub struct Backoff {
     wait: Duration,
     until: Option<Monotonic>,
 }
 
 impl Backoff {
-    fn extend(&mut self, now: Monotonic, min: Duration, max: Duration) {
+    pub fn extend(&mut self, now: Monotonic, min: Duration, max: Duration) {
         self.wait = (self.wait * 2).max(min).min(max);
         self.until = Some(now + self.wait);
     }
 
-    fn is_over(&self, now: Monotonic) -> bool {
+    pub fn is_over(&self, now: Monotonic) -> bool {
         self.until.is_none_or(|until| now >= until)
     }
 }
@@ -67,25 +67,27 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Why a full snapshot is due, if one is. `now_ms` counts from 1970.
+    /// Why a full snapshot is due, if one is. `age` is that of the head's.
     pub fn full_due(
         &self,
         settings: &Settings,
         head: &Head,
         now: Monotonic,
-        now_ms: u64,
+        age: Duration,
+        needed: Option<NeededFull>,
     ) -> Option<Cause> {
-        let age = |full: &Object| Duration::from_millis(now_ms.saturating_sub(full.time_ms));
         if !self.full_retry.is_over(now) {
             return None;
         }
-        let Some(full) = head.full.filter(|full| age(full) < settings.full_interval) else {
+        let Some(full) = head.full.filter(|_| age < settings.full_interval) else {
             return Some(Cause::Regular);
         };
         let reason = if self.broken == Some(full) {
             "the newest point is not restorable"
         } else if full.encrypted != settings.recipients.encrypts() {
-            "the encryption of the last one differs from --backup-recipient"
+            Reason::ChangedKeys.text()
+        } else if let Some(needed) = needed {
+            needed.reason.text()
         } else {
             return None;
         };

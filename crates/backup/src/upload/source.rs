@@ -12,15 +12,17 @@ use backend::Committed;
 use env::{Clock, Disk, Monotonic};
 use node::Node;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
+use proto::outage::Outage;
 use proto::oxetcd::v1;
 use proto::raftpb::Entry;
 use types::Index;
 use wal::{CommittedReader, EntryId};
 
 use super::Settings;
+use super::clock::{Reading, SteadyClock};
 use super::marks::{Marks, Sample};
 use super::status::Status;
-use crate::layout::Link;
+use crate::layout::{Link, Stamp};
 use crate::store::Store;
 
 /// The interval between samples, which is the precision of a restore to a time.
@@ -45,6 +47,7 @@ pub struct Source {
     disk: Arc<dyn Disk>,
     wal_dir: PathBuf,
     marks: Mutex<Marks>,
+    steady: Mutex<SteadyClock>,
     status: Mutex<Status>,
     /// The time of the last sample, if the member had the cluster's state then.
     current_at: Mutex<Option<Monotonic>>,
@@ -64,14 +67,26 @@ impl Source {
     ) -> Self {
         let (marks, current_at) = Default::default();
         let pinned_at_bytes = AtomicU64::new(NOT_PINNED);
-        let status = Mutex::new(Status::new(clock.wall().unix_millis()));
-        Self { node, settings, clock, disk, wal_dir, marks, status, current_at, pinned_at_bytes }
+        let status = Mutex::new(Status::new(clock.now()));
+        let steady = Mutex::new(SteadyClock::new(Reading::of(&*clock)));
+        Self {
+            node,
+            settings,
+            clock,
+            disk,
+            wal_dir,
+            marks,
+            steady,
+            status,
+            current_at,
+            pinned_at_bytes,
+        }
     }
 
     /// The state of the backup now, without its URL.
     #[must_use]
     pub fn report(&self) -> v1::Backup {
-        self.status().to_wire(&self.settings, self.time_ms())
+        self.status().to_wire(&self.settings, self.clock.now(), self.time_ms())
     }
 
     pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
@@ -105,8 +120,35 @@ impl Source {
         lock(&self.marks)
     }
 
+    /// Fails while the member's data may differ from the cluster's.
+    pub(super) fn check_trusted(&self) -> io::Result<()> {
+        let mut doubts = [Outage::Diverged, Outage::Unconfirmed].into_iter();
+        doubts
+            .find(|it| self.node.outages().has(*it))
+            .map_or(Ok(()), |it| Err(io::Error::other(it.text())))
+    }
+
+    pub(super) fn reading(&self) -> Reading {
+        Reading::of(&*self.clock)
+    }
+
+    /// The time of the [`SteadyClock`], in milliseconds since 1970.
     pub(super) fn time_ms(&self) -> u64 {
-        self.clock.wall().unix_millis()
+        lock(&self.steady).time_ms(self.reading())
+    }
+
+    pub(super) fn stamp(&self, last: Option<Stamp>) -> Stamp {
+        lock(&self.steady).stamp(self.reading(), last)
+    }
+
+    /// Calls [`SteadyClock::reconcile`]. Returns whether this member's clock is the better one.
+    pub(super) fn reconcile_clock(&self, start: Reading, head: Option<(Stamp, bool)>) -> bool {
+        let mut marks = self.marks();
+        let verdict = lock(&self.steady).reconcile(start, self.reading(), head);
+        if verdict.shift_ms != 0 {
+            marks.shift(verdict.shift_ms);
+        }
+        verdict.is_better
     }
 
     pub(super) fn set_pinned(&self, is_pinned: bool) {

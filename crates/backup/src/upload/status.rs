@@ -2,16 +2,39 @@
 
 use std::time::Duration;
 
+use env::Monotonic;
 use proto::oxetcd::v1;
 
 use super::Settings;
-use crate::layout::{Head, Timeline};
+use crate::layout::{Head, Ledger, Reason, Timeline};
 
 /// The newest point is stale after this many log intervals, but never before [`GRACE`].
 const STALE_INTERVALS: u32 = 6;
 const GRACE: Duration = Duration::from_secs(30);
 
-/// What the uploader has seen. Times are milliseconds since 1970.
+/// The time of a restorable point, and when the member first saw it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Dated {
+    /// Milliseconds since 1970. While there is no point, `seen_at` is the member's start.
+    time_ms: Option<u64>,
+    seen_at: Monotonic,
+}
+
+impl Dated {
+    fn observe(&mut self, time_ms: u64, now: Monotonic) {
+        if self.time_ms.replace(time_ms) != Some(time_ms) {
+            self.seen_at = now;
+        }
+    }
+
+    /// It grows even if the point's time is in the future.
+    pub fn age(self, now: Monotonic, now_ms: u64) -> Duration {
+        let by_clock = self.time_ms.map_or(0, |time_ms| now_ms.saturating_sub(time_ms));
+        Duration::from_millis(by_clock).max(now.since(self.seen_at))
+    }
+}
+
+/// What the uploader has seen.
 #[derive(Debug, Default)]
 pub struct Status {
     timeline: Option<Timeline>,
@@ -19,10 +42,11 @@ pub struct Status {
     uploader: u64,
     /// The newest restorable revision; 0 if there is none.
     revision: i64,
-    /// The times of the newest restorable point and of the newest full snapshot. Each is the
-    /// member's start while there is none.
-    time_ms: u64,
-    full_time_ms: u64,
+    /// The newest restorable point, and the newest full snapshot.
+    pub(super) point: Dated,
+    pub(super) full: Dated,
+    /// Why this member's keys do not restore the newest point.
+    key_problem: Option<String>,
     /// Whether the newest full snapshot is not encrypted.
     has_plain_full: bool,
     /// Why the member's last attempt at any part of the backup failed.
@@ -32,29 +56,45 @@ pub struct Status {
 }
 
 impl Status {
-    pub fn new(start_ms: u64) -> Self {
-        Self { time_ms: start_ms, full_time_ms: start_ms, ..Self::default() }
+    pub fn new(start: Monotonic) -> Self {
+        let none = Dated { time_ms: None, seen_at: start };
+        Self { point: none, full: none, ..Self::default() }
     }
 
-    pub const fn observe(&mut self, timeline: Timeline, head: &Head) {
+    pub(super) fn observe_keys(&mut self, own: &str, head: &Head, ledger: &Ledger) {
+        let is_changing = ledger.needed_full.is_some_and(|it| it.reason == Reason::ChangedKeys);
+        self.key_problem = if ledger.keys.as_ref().is_some_and(|keys| keys != own) {
+            Some(format!(
+                "--backup-recipient differs from that of the last upload, by member {:x}",
+                head.member
+            ))
+        } else {
+            let text = "--backup-recipient has changed, and no full snapshot has followed yet";
+            is_changing.then(|| text.to_owned())
+        };
+    }
+
+    pub fn observe(&mut self, timeline: Timeline, head: &Head, now: Monotonic) {
         (self.timeline, self.uploader) = (Some(timeline), head.member);
         // Logs restore nothing without a full snapshot.
         if let Some(full) = head.full {
             (self.revision, self.has_plain_full) = (head.revision, !full.encrypted);
-            (self.time_ms, self.full_time_ms) = (head.time_ms, full.time_ms);
+            self.point.observe(head.time_ms, now);
+            self.full.observe(full.time_ms, now);
         }
     }
 
-    pub fn to_wire(&self, settings: &Settings, now_ms: u64) -> v1::Backup {
+    pub fn to_wire(&self, settings: &Settings, now: Monotonic, now_ms: u64) -> v1::Backup {
         let mut backup = v1::Backup::default();
         backup.timeline = self.timeline.map(|it| it.to_string()).unwrap_or_default();
         (backup.uploader, backup.revision) = (self.uploader, self.revision);
-        backup.age_ms = now_ms.saturating_sub(self.time_ms);
-        backup.full_age_ms = now_ms.saturating_sub(self.full_time_ms);
+        backup.age_ms = self.point.age(now, now_ms).as_millis() as u64;
+        backup.full_age_ms = self.full.age(now, now_ms).as_millis() as u64;
         let age_max = GRACE.max(settings.log_interval * STALE_INTERVALS);
         backup.stale = Duration::from_millis(backup.age_ms) > age_max
             || Duration::from_millis(backup.full_age_ms) > settings.full_interval * 2 + age_max;
-        backup.error = self.error.clone().unwrap_or_default();
+        backup.error =
+            self.error.as_ref().or(self.key_problem.as_ref()).cloned().unwrap_or_default();
         backup.encrypted = settings.recipients.encrypts() && !self.has_plain_full;
         backup
     }

@@ -8,7 +8,8 @@ use std::io;
 
 use super::Context;
 use super::marks::Sample;
-use crate::layout::{Head, Link, Timeline};
+use crate::Catalog;
+use crate::layout::{Ages, Head, Ledger, Link, Timeline};
 use crate::store::Failure;
 
 /// The rounds between two searches for a newer timeline of the same history.
@@ -31,6 +32,10 @@ pub enum Found {
 pub struct Finder {
     /// The member's timeline, and the last link that was found in the WAL or written by the member.
     own: Option<(Timeline, Link)>,
+    /// The ledger of that timeline's head, as it was last read or written.
+    pub ledger: Ledger,
+    /// A timeline of the member's history that it cannot or must not extend.
+    left: Option<Timeline>,
     rounds_until_search: u32,
     /// The highest generation in the last listing.
     generation: u32,
@@ -102,7 +107,12 @@ impl Finder {
 
     fn examine(&mut self, context: &mut Context, timeline: Timeline) -> io::Result<Found> {
         let own = self.own.filter(|(own, _)| *own == timeline);
-        let found = match Head::read(&*context.store, timeline) {
+        let mut ledger = Ledger::default();
+        let read = Head::read_with_ledger(&*context.store, timeline).map(|read| {
+            ledger = read.1;
+            read.0
+        });
+        let found = match read {
             Err(error) if Failure::is(&error) => return Err(error),
             Err(_) => Found::Nothing,
             Ok(head) if own == Some((timeline, head.link)) => Found::Own(timeline, head),
@@ -116,12 +126,15 @@ impl Finder {
                 Err(error) => return Err(error),
             },
         };
+        if matches!(found, Found::Own(..) | Found::Lost(..)) {
+            self.ledger = ledger;
+        }
         match found {
             Found::Own(_, head) => self.adopt(timeline, head.link),
             Found::Nothing if own.is_some() => {
                 tracing::warn!(%timeline,
                     "leaving the backup timeline; its head is missing, corrupt or of another history");
-                self.own = None;
+                (self.own, self.left) = (None, Some(timeline));
             }
             _ => {}
         }
@@ -136,17 +149,30 @@ impl Finder {
         self.own = Some((timeline, link));
     }
 
-    /// Writes a head that no log leads to, in `timeline` or else in a new one. Needs a quorum.
+    /// The timeline that `timeline` continues, if this member knows of one.
+    pub fn predecessor(&self, context: &Context, timeline: Timeline) -> Option<Timeline> {
+        let known = self.left.or(context.source.settings.continues);
+        known.filter(|it| it.generation < timeline.generation)
+    }
+
+    /// Writes a head that no log leads to, after `last` or else in a new timeline. Needs a quorum.
     pub fn start_root(
         &mut self,
         context: &mut Context,
-        timeline: Option<Timeline>,
-        after_ms: u64,
+        last: Option<(Timeline, Head)>,
+        ages: Ages,
     ) -> io::Result<()> {
+        if last.is_none() && self.left.is_none() {
+            self.left = origin(context, self.generation)?;
+        }
         let advanced = self.refused.take().and_then(|root| root.advance(context));
         let root = advanced.map_or_else(|| Root::propose(context), Ok)?;
         let Root { unique, link, sample } = root;
         let (cluster, member) = context.source.node.ids();
+        let time_ms = sample.time_ms.max(last.map_or(0, |(_, head)| head.time_ms));
+        let generation = self.generation.saturating_add(1);
+        let new = Timeline { generation, id: time_ms << 16 | unique.digest & 0xffff };
+        let timeline = last.map_or(new, |(timeline, _)| timeline);
         let head = Head {
             cluster: cluster.get(),
             member: member.get(),
@@ -154,20 +180,51 @@ impl Finder {
             link,
             applied: sample.index,
             revision: sample.revision,
-            time_ms: sample.time_ms.max(after_ms),
+            time_ms,
             log: None,
             full: None,
             hash: None,
-            continues: context.source.settings.continues,
+            continues: last.and_then(|it| it.1.continues).or(self.predecessor(context, timeline)),
         };
-        let generation = self.generation.saturating_add(1);
-        let new = Timeline { generation, id: head.time_ms << 16 | unique.digest & 0xffff };
-        let timeline = timeline.unwrap_or(new);
-        head.write(&*context.store, timeline).inspect_err(|_| self.refused = Some(root))?;
+        let clock = Some(context.source.stamp(last.and(self.ledger.clock)));
+        let keys = Some(context.source.settings.recipients.fingerprint());
+        let ledger = Ledger { clock, keys, needed_full: None, ages };
+        let written = head.write_with_ledger(&*context.store, timeline, &ledger);
+        written.inspect_err(|_| self.refused = Some(root))?;
         self.adopt(timeline, link);
         self.rounds_until_search = 0;
         Ok(())
     }
+}
+
+/// The cluster's newest timeline up to `generation`, unless the member's history contradicts it, as
+/// after a start without data. The survivor of a lost quorum may lack its last requests, and after a
+/// long outage of the store the WAL has none of them.
+fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>> {
+    let mut timelines = Timeline::list(&*context.store)?;
+    timelines.sort_by_key(|timeline| (Reverse(timeline.generation), timeline.id));
+    let node = &context.source.node;
+    let (cluster, revision) = (node.ids().0.get(), node.view().read.revision());
+    for timeline in timelines.into_iter().filter(|it| it.generation <= generation) {
+        let head = match Head::read(&*context.store, timeline) {
+            Err(error) if Failure::is(&error) => return Err(error),
+            Ok(head) if head.cluster == cluster => head,
+            _ => continue,
+        };
+        let Some(full) = head.full else { continue };
+        // The head may be ahead of a survivor even with its full snapshot.
+        let catalog = Catalog::load(&*context.store, timeline)?;
+        for object in
+            [head.log, Some(full), catalog.objects().next().copied()].into_iter().flatten()
+        {
+            let is_shared = has_link(context, &Head { link: object.link, ..head })?;
+            if is_shared.unwrap_or(object.revision <= revision) {
+                return Ok(Some(timeline));
+            }
+        }
+        break;
+    }
+    Ok(None)
 }
 
 /// Whether the member's history has the head's link; `None` if its WAL cannot show that.

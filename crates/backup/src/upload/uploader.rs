@@ -9,14 +9,18 @@ use std::io;
 use std::time::Duration;
 
 use env::Monotonic;
+use proto::outage::Outage;
 use tokio::sync::oneshot;
 
+use super::clock::BEHIND_MS_MAX;
+use super::encryption::{Consent, Declaration, consent_to_plaintext};
 use super::job::Kind;
+use super::retention::{Expiry, Retention};
 use super::schedule::Schedule;
 use super::timeline::{Finder, Found};
 use super::{Context, Done, Job, log};
 use crate::StateHash;
-use crate::layout::{Head, Object, Timeline};
+use crate::layout::{Ages, Head, NeededFull, Object, Reason, Timeline};
 
 /// The longest wait after a failed round.
 const ROUND_RETRY_MAX: Duration = Duration::from_secs(5);
@@ -27,6 +31,12 @@ const GAP_INTERVALS: u32 = 3;
 const UNKNOWN_INTERVALS: u32 = 6;
 /// The most that each member with a lower ID adds to the wait before starting a timeline.
 const START_STAGGER_MAX: Duration = Duration::from_secs(1);
+/// How long other members have to declare encryption before a plain timeline starts: a retry of
+/// their round and this margin, but at least the minimum.
+const DECLARATION_MARGIN: Duration = Duration::from_secs(1);
+const DECLARATION_WAIT_MIN: Duration = Duration::from_secs(3);
+/// The time between rounds that wait for other members to start.
+const START_POLL: Duration = Duration::from_millis(500);
 /// A hash reads the whole database. One per second and MiB costs about 0.2 % of a core.
 const HASHED_BYTES_PER_SECOND: u64 = 1 << 20;
 
@@ -61,7 +71,14 @@ pub struct Uploader {
     /// The results of jobs that are not in the head yet.
     full: Option<(Timeline, Object)>,
     hash: Option<(Timeline, StateHash)>,
-    is_expiry_due: bool,
+    retention: Retention,
+    /// The head that this round tries to extend. Its objects expire even if that fails.
+    attempted: Option<(Timeline, Head)>,
+    declaration: Declaration,
+    /// Whether the last round found the member's timeline, and whether that was ever encrypted.
+    had_timeline: bool,
+    was_encrypted: bool,
+    has_better_clock: bool,
     hash_at: Monotonic,
     schedule: Schedule,
     /// The callers whose full snapshot has yet to start, and those whose has started.
@@ -81,7 +98,12 @@ impl Uploader {
             is_job_running: false,
             full: None,
             hash: None,
-            is_expiry_due: false,
+            retention: Retention::default(),
+            attempted: None,
+            declaration: Declaration::default(),
+            had_timeline: false,
+            was_encrypted: false,
+            has_better_clock: false,
             hash_at: Monotonic(0),
             schedule: Schedule::default(),
             requested: Vec::new(),
@@ -97,7 +119,7 @@ impl Uploader {
 
     /// Takes the result of the job that a round returned.
     pub fn finish(&mut self, done: Done) {
-        let Done { kind, timeline, full, hash, cause, checked, error } = done;
+        let Done { kind, timeline, full, hash, cause, checked, expired, error } = done;
         self.is_job_running = false;
         self.full = full.map(|full| (timeline, full)).or(self.full);
         self.hash = hash.map(|hash| (timeline, hash)).or(self.hash);
@@ -109,10 +131,11 @@ impl Uploader {
                 respond(&mut self.started, &Err(error.clone().unwrap_or_default()));
             }
             (Kind::Check, _) => self.schedule.checked(settings, checked, now),
-            (Kind::Expire | Kind::Hash, _) => {}
+            (Kind::Expire, _) => self.retention.finish(&self.context.source, expired),
+            (Kind::Hash, _) => {}
         }
-        // Checks may be more frequent than hashes, and must not put them off.
-        if kind != Kind::Check {
+        // Other jobs may be more frequent than hashes, and must not put them off.
+        if matches!(kind, Kind::Full | Kind::Hash) {
             let size = self.context.source.node.maintenance().sizes().referenced();
             let hash_interval = Duration::from_secs(size / HASHED_BYTES_PER_SECOND);
             self.hash_at = now + hash_interval.max(self.interval());
@@ -134,7 +157,11 @@ impl Uploader {
                 respond(&mut self.started, &Err(error.clone()));
             }
         }
-        let Next { wait, job } = result.unwrap_or_else(|_| after(ROUND_RETRY_MAX));
+        let attempted = self.attempted.take();
+        let Next { wait, job } = result.unwrap_or_else(|_| Next {
+            wait: ROUND_RETRY_MAX,
+            job: attempted.and_then(|(timeline, head)| self.expiry_job(timeline, head)),
+        });
         self.is_job_running |= job.is_some();
         Next { wait: wait.min((start + self.interval()).since(self.now())), job }
     }
@@ -147,21 +174,82 @@ impl Uploader {
     }
 
     fn upload_rest(&mut self) -> io::Result<()> {
-        let Found::Own(timeline, mut head) = self.finder.find(&mut self.context)? else {
+        let Found::Own(timeline, head) = self.find()? else {
             return Ok(());
         };
+        // Other keys would need a full snapshot, for which there is no time.
+        if self.change_of_keys(&head) == Some(Reason::ChangedKeys) {
+            return Ok(());
+        }
+        let mut head = self.prepare(timeline, head);
         let end = self.context.durable_sample()?;
         while let Some(next) = log::extend(&mut self.context, timeline, &head, end)?
             && next.link != head.link
         {
             head = Head { member: self.context.source.node.ids().1.get(), ..next };
-            head.write(&*self.context.store, timeline)?;
+            self.write_head(timeline, &head)?;
         }
         Ok(())
     }
 
+    /// Reads the head, and learns the time and the ages from it.
+    fn find(&mut self) -> io::Result<Found> {
+        self.context
+            .source
+            .check_trusted()
+            .inspect_err(|_| (self.full, self.hash) = (None, None))?;
+        let start = self.context.source.reading();
+        let (found, mut stamp) = (self.finder.find(&mut self.context)?, None);
+        if let Found::Own(timeline, head) | Found::Lost(timeline, head) = &found {
+            let is_foreign = head.member != self.context.source.node.ids().1.get();
+            stamp = self.finder.ledger.clock.map(|stamp| (stamp, is_foreign));
+            self.was_encrypted |= self.finder.ledger.is_encrypted(head);
+            self.had_timeline = true;
+            self.observe(*timeline, head);
+        } else if std::mem::take(&mut self.had_timeline) {
+            // It may have been removed with the timeline.
+            self.declaration = Declaration::default();
+        }
+        self.has_better_clock = self.context.source.reconcile_clock(start, stamp);
+        Ok(found)
+    }
+
+    /// The time that other members still have to prevent plain uploads. Fails if one does.
+    fn wait_for_consent(&mut self, found: &Found) -> io::Result<Option<Duration>> {
+        // A full store must not hold up an existing timeline, whose expiry makes room.
+        let declared = self.declaration.write(&self.context);
+        if self.context.source.settings.recipients.encrypts() {
+            return Ok(None);
+        }
+        let takeover = self.interval() * UNKNOWN_INTERVALS;
+        if let Found::Own(_, head) | Found::Lost(_, head) = found {
+            let is_agreed = !self.finder.ledger.is_encrypted(head)
+                || consent_to_plaintext(&self.context, Some(head.member))? == Consent::All;
+            return Ok(if is_agreed {
+                None
+            } else {
+                self.wait_for_change(Some(*head), |_| takeover)
+            });
+        }
+        let retry = self.interval().min(ROUND_RETRY_MAX) + DECLARATION_MARGIN;
+        let wait = if self.was_encrypted { takeover } else { retry }.max(DECLARATION_WAIT_MIN);
+        let left = wait.saturating_sub(declared?);
+        let is_agreed =
+            consent_to_plaintext(&self.context, None)? == Consent::All || left.is_zero();
+        Ok((!is_agreed).then_some(left.min(START_POLL)))
+    }
+
     fn try_round(&mut self) -> io::Result<Next> {
-        match self.finder.find(&mut self.context)? {
+        if self.context.source.node.outages().has(Outage::Unconfirmed) && self.requested.is_empty()
+        {
+            // Part of a new member's start, and no failure.
+            return Ok(after(START_POLL));
+        }
+        let found = self.find()?;
+        if let Some(wait) = self.wait_for_consent(&found)? {
+            return Ok(after(wait));
+        }
+        match found {
             Found::Own(timeline, head) => self.upload_or_stand_by(timeline, head),
             Found::Lost(timeline, head) => self.bridge(timeline, head),
             Found::Unknown(head) => {
@@ -182,32 +270,32 @@ impl Uploader {
     }
 
     fn start_timeline(&mut self, reason: &str) -> io::Result<Next> {
-        self.finder.start_root(&mut self.context, None, 0)?;
+        self.finder.start_root(&mut self.context, None, Ages::default())?;
         tracing::info!(reason, "started a backup timeline");
         Ok(after(Duration::ZERO))
     }
 
     /// Leaves a gap, unless another member uploads the entries that this one lacks.
     fn bridge(&mut self, timeline: Timeline, head: Head) -> io::Result<Next> {
-        self.observe(timeline, &head);
         let is_alone = self.context.source.node.view().cluster.members().count() == 1;
         let wait = self.interval() * GAP_INTERVALS + self.stagger();
         let wait = self.wait_for_change(Some(head), |_| wait);
         if let Some(wait) = wait.filter(|_| !is_alone && self.requested.is_empty()) {
             return Ok(after(wait));
         }
-        self.finder.start_root(&mut self.context, Some(timeline), head.time_ms)?;
+        let (head, ages) = (self.prepare(timeline, head), self.retention.ages(&head, self.now()));
+        self.finder.start_root(&mut self.context, Some((timeline, head)), ages)?;
         tracing::warn!(%timeline, "last-backed-up-revision" = head.revision,
             "the WAL no longer has the entries after the backup; leaving a gap until a new full backup");
         Ok(after(Duration::ZERO))
     }
 
     fn upload_or_stand_by(&mut self, timeline: Timeline, head: Head) -> io::Result<Next> {
-        self.observe(timeline, &head);
         let (interval, stagger) = (self.interval(), self.stagger());
         let me = self.context.source.node.ids().1.get();
         let is_urgent = self.full.is_some() || !self.requested.is_empty() && !self.is_job_running;
-        if head.member != me && !is_urgent {
+        let objection = self.objection(timeline, &head);
+        if head.member != me && !is_urgent && objection.is_none() {
             // Less than two intervals after the last upload. An old head that has just changed
             // belongs to a member with a backlog.
             let wait = |age| (interval * 3 / 2).saturating_sub(age).max(interval / 2) + stagger;
@@ -220,7 +308,8 @@ impl Uploader {
         let start_ms = self.context.source.time_ms();
         let is_current = self.context.linearize();
         let end = self.context.durable_sample()?;
-        let Some(mut next) = log::extend(&mut self.context, timeline, &head, end)? else {
+        let last = self.prepare(timeline, head);
+        let Some(mut next) = log::extend(&mut self.context, timeline, &last, end)? else {
             return self.bridge(timeline, head);
         };
         if !is_current && !is_urgent && next.link == head.link {
@@ -233,10 +322,11 @@ impl Uploader {
             next.time_ms = next.time_ms.max(if is_current { start_ms } else { 0 });
             self.add_results(timeline, &mut next);
         }
-        next.write(&*self.context.store, timeline)?;
+        self.write_head(timeline, &next)?;
         if head.member != me {
+            let reason = objection.unwrap_or("its uploads stopped");
             tracing::info!(%timeline, "previous-member-id" = %types::MemberId(head.member),
-                reason = if is_urgent { "a full backup was requested" } else { "its uploads stopped" },
+                reason = if is_urgent { "a full backup was requested" } else { reason },
                 "took over the backup");
         }
         self.finder.adopt(timeline, next.link);
@@ -253,11 +343,69 @@ impl Uploader {
         Ok(Next { wait: interval, job: self.next_job(timeline, next) })
     }
 
+    /// Why this member takes over from an uploader that works, if it does.
+    fn objection(&self, timeline: Timeline, head: &Head) -> Option<&'static str> {
+        let encrypts = self.context.source.settings.recipients.encrypts();
+        if encrypts && !self.finder.ledger.is_encrypted(head) {
+            Some("it does not encrypt")
+        } else if head.continues.is_none()
+            && self.finder.predecessor(&self.context, timeline).is_some()
+        {
+            Some("it does not know which timeline this one continues")
+        } else {
+            self.has_better_clock.then_some("its clock has jumped")
+        }
+    }
+
+    fn change_of_keys(&self, head: &Head) -> Option<Reason> {
+        let (ledger, own) = (&self.finder.ledger, &self.context.source.settings.recipients);
+        match &ledger.keys {
+            Some(keys) => (*keys != own.fingerprint()).then_some(Reason::ChangedKeys),
+            None if ledger.is_encrypted(head) != own.encrypts() => Some(Reason::ChangedKeys),
+            None => own.encrypts().then_some(Reason::UnknownKeys),
+        }
+    }
+
+    /// The head that this member extends. Notes in the ledger if a full snapshot must follow.
+    fn prepare(&mut self, timeline: Timeline, mut head: Head) -> Head {
+        self.attempted = Some((timeline, head));
+        head.continues = head.continues.or(self.finder.predecessor(&self.context, timeline));
+        let (source, mut reason) = (&self.context.source, self.change_of_keys(&head));
+        let now_ms = source.time_ms();
+        if head.time_ms > now_ms + BEHIND_MS_MAX {
+            // Otherwise all entries would get that time, until the clock reaches it.
+            let age = source.status().point.age(self.now(), now_ms) + self.interval();
+            head.time_ms = now_ms.saturating_sub(age.as_millis() as u64);
+            reason = reason.or(Some(Reason::Clock));
+        }
+        let needed = &mut self.finder.ledger.needed_full;
+        if let Some(reason) = reason {
+            let reason = needed.map_or(reason, |earlier| earlier.reason.max(reason));
+            *needed = Some(NeededFull { index: head.link.index, reason });
+        }
+        head
+    }
+
+    fn write_head(&mut self, timeline: Timeline, head: &Head) -> io::Result<()> {
+        let (source, ledger) = (&self.context.source, &mut self.finder.ledger);
+        let own_full = self.full.map(|(_, full)| full).filter(|full| head.full == Some(*full));
+        let is_dated = |full: Object| full.time_ms <= source.time_ms() + BEHIND_MS_MAX;
+        let serves = |needed: &mut NeededFull| {
+            own_full.is_some_and(|it| it.link.index >= needed.index && is_dated(it))
+        };
+        ledger.needed_full.take_if(serves);
+        ledger.keys = Some(source.settings.recipients.fingerprint());
+        ledger.clock = Some(source.stamp(ledger.clock));
+        ledger.ages = self.retention.ages(head, source.clock.now());
+        head.write_with_ledger(&*self.context.store, timeline, ledger)
+    }
+
     /// Results of a job that began before the head's root are of no use to it.
     fn add_results(&self, timeline: Timeline, head: &mut Head) {
         let covered = head.root..=head.applied;
         let full = self.full.filter(|(of, it)| *of == timeline && covered.contains(&it.link.index));
-        head.full = head.full.max(full.map(|(_, full)| full));
+        // At the same index the new one wins, even if the clock was set back.
+        head.full = head.full.into_iter().chain(full.map(|it| it.1)).max_by_key(|it| it.link.index);
         let hash = self.hash.filter(|(of, it)| *of == timeline && covered.contains(&it.index));
         let hashes = head.hash.into_iter().chain(hash.map(|(_, hash)| hash));
         // A hash before the full snapshot may be out of reach after retention.
@@ -270,22 +418,29 @@ impl Uploader {
         self.hash = None;
         let Some((_, full)) = self.full.take() else { return };
         if head.full >= Some(full) {
-            self.is_expiry_due = !self.context.source.settings.retention.is_zero();
             respond(&mut self.started, &Ok(()));
         } else {
             self.requested.append(&mut self.started);
         }
     }
 
+    fn expiry_job(&mut self, timeline: Timeline, head: Head) -> Option<Job> {
+        let is_free = !self.is_job_running && self.requested.is_empty();
+        let expiry = is_free.then(|| self.retention.due(&self.context.source, &head))??;
+        Some(Job { kind: Kind::Expire, timeline, head, cause: None, expiry })
+    }
+
     fn next_job(&mut self, timeline: Timeline, head: Head) -> Option<Job> {
-        let source = &self.context.source;
-        let due = self.schedule.full_due(&source.settings, &head, self.now(), source.time_ms());
+        if let Some(job) = self.expiry_job(timeline, head) {
+            return Some(job);
+        }
+        let (source, needed) = (&self.context.source, self.finder.ledger.needed_full);
+        let age = source.status().full.age(self.now(), source.time_ms());
+        let due = self.schedule.full_due(&source.settings, &head, self.now(), age, needed);
         let cause = due.filter(|_| self.requested.is_empty());
         let is_hashed = head.hash.is_some_and(|hash| hash.index >= head.link.index);
         let kind = if self.is_job_running {
             return None;
-        } else if self.requested.is_empty() && std::mem::take(&mut self.is_expiry_due) {
-            Kind::Expire
         } else if !self.requested.is_empty() || cause.is_some() {
             self.started.append(&mut self.requested);
             Kind::Full
@@ -296,7 +451,7 @@ impl Uploader {
         } else {
             return None;
         };
-        Some(Job { kind, timeline, head, cause })
+        Some(Job { kind, timeline, head, cause, expiry: Expiry::default() })
     }
 
     /// The time left until `head` has been unchanged for `wait(its age when it was first read)`.
@@ -315,7 +470,11 @@ impl Uploader {
 
     fn observe(&mut self, timeline: Timeline, head: &Head) {
         self.context.source.marks().forget_through(head.link.index);
-        self.context.source.status().observe(timeline, head);
+        let (source, ledger, now) = (&self.context.source, &self.finder.ledger, self.now());
+        self.retention.observe(timeline, &ledger.ages, now);
+        let mut status = source.status();
+        status.observe(timeline, head, now);
+        status.observe_keys(&source.settings.recipients.fingerprint(), head, ledger);
     }
 
     /// Rounds are frequent, so only the first of their failures in a row is logged.

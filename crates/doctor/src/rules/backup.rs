@@ -52,8 +52,9 @@ pub fn backup_failing(facts: &Facts) -> Finding {
         severity: Severity::Warning,
         summary: "A member's last attempt to back up failed.".to_owned(),
         evidence,
-        advice: "Check that the member reaches the store, that its credentials are valid, and that \
-                 the store has room. The member retries by itself.",
+        advice: "Check that the member reaches the store, that its credentials are valid, that the \
+                 store has room, and that all members have the same --backup-recipient. \
+                 The member retries by itself.",
         command: facts.etcdctl("backup status --cluster"),
         last_resort: None,
     }
@@ -98,6 +99,32 @@ pub fn backup_stale(facts: &Facts) -> Finding {
         evidence,
         advice: "Uploads need a working store and a member with --backup-url that reaches a \
                  quorum. Until they resume, save a snapshot by hand.",
+        command: facts.etcdctl("backup status --cluster"),
+        last_resort: None,
+    }
+}
+
+/// Whether two members of one cluster find different timelines at the same URL.
+#[must_use]
+pub fn backups_are_split(backups: &[&Backup]) -> bool {
+    // Members that start at once have separate timelines, until the first full snapshot.
+    let working = || backups.iter().filter(|it| backup_state(it) == "ok");
+    working().any(|one| working().any(|it| it.url == one.url && it.timeline != one.timeline))
+}
+
+pub fn backup_not_shared(facts: &Facts) -> Finding {
+    let all: Vec<_> = facts.observed().filter_map(|(_, it)| it.check.backup.as_ref()).collect();
+    let evidence = facts.evidence(|observation| {
+        let backup = observation.check.backup.as_ref().filter(|_| backups_are_split(&all))?;
+        Some(format!("finds timeline {} at {}", line(&backup.timeline), line(&backup.url)))
+    });
+    Finding {
+        name: "backup-not-shared",
+        severity: Severity::Warning,
+        summary: "Members with the same --backup-url do not see each other's uploads.".to_owned(),
+        evidence,
+        advice: "Each member keeps a backup of its own, which may be lost with its machine. Mount \
+                 one shared file system at that path, or give all members the same S3 endpoint.",
         command: facts.etcdctl("backup status --cluster"),
         last_resort: None,
     }

@@ -9,7 +9,7 @@ mod latency;
 mod security;
 mod space;
 
-pub use backup::{backup_facts, backup_state};
+pub use backup::{backup_facts, backup_state, backups_are_split};
 pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};
 
 use std::cmp::Reverse;
@@ -41,6 +41,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     availability::endpoint_unusable,
     backup::backup_failing,
     backup::backup_stale,
+    backup::backup_not_shared,
     latency::slow_fsync,
     latency::slow_peer,
     latency::member_lagging,

@@ -68,9 +68,11 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     if which == "now" {
         return now(context, first?, is_json).await;
     }
-    let mut backups = statuses.iter().filter_map(|status| status.backup.as_ref());
-    let problem = if backups.any(|backup| backup.stale || !backup.error.is_empty()) {
+    let backups: Vec<_> = statuses.iter().filter_map(|status| status.backup.as_ref()).collect();
+    let problem = if backups.iter().any(|backup| backup.stale || !backup.error.is_empty()) {
         Some("the backup is stale or failing")
+    } else if doctor::backups_are_split(&backups) {
+        Some("the store is not shared: the endpoints find different timelines at the same URL")
     } else {
         (!errors.is_empty()).then_some("not all endpoints responded")
     };

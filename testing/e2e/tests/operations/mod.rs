@@ -2,6 +2,7 @@
 
 mod activity;
 mod alerts;
+mod backup;
 mod console;
 mod doctor;
 mod inspect;

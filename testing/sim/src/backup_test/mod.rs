@@ -2,6 +2,7 @@
 //!
 //! Each put creates one revision, so a backup is checked by counting the puts in its logs.
 
+mod protection;
 mod recovery;
 mod store;
 mod world;
@@ -256,6 +257,9 @@ fn forced_and_recreated_clusters_start_timelines_and_overwrite_nothing() {
     other.writes.lock().unwrap().prefix = Some("other");
     other.run(FULL_INTERVAL * 2);
     assert_new_timeline(&other, 3);
+    let all = catalogs(&world.bucket);
+    let continued: Vec<_> = all.iter().map(|it| it.head.as_ref().unwrap().continues).collect();
+    assert_eq!(continued, [None, Some(all[0].timeline), None]);
 }
 
 #[test]

@@ -9,7 +9,8 @@ use super::world::{LOG_INTERVAL, World};
 use super::{FOR_EVER, catalog};
 
 const CHECK_INTERVAL: Duration = LOG_INTERVAL.saturating_mul(60);
-const RECIPIENT: &str = "age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qwszfzk9w";
+const OTHER: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
+pub const RECIPIENT: &str = "age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qwszfzk9w";
 
 /// An idle cluster whose first member has uploaded a full snapshot and several logs. No regular
 /// full snapshot follows.
@@ -78,13 +79,13 @@ fn changed_encryption_uploads_a_full_snapshot_and_mixed_flags_do_not_loop() {
     world.recipient.set(RECIPIENT);
     world.start(1);
     world.run(LOG_INTERVAL * 2);
-    assert!(!is_encrypted() && !world.status(1).encrypted);
-    world.stop_backup(0);
-    world.run(LOG_INTERVAL * 4);
     assert!(is_encrypted() && world.status(1).encrypted);
+    world.stop_backup(0);
 
-    world.recipient.set("");
+    world.recipient.set(OTHER);
     world.start(0);
+    world.run(LOG_INTERVAL);
+    assert!(world.status(0).error.contains("--backup-recipient differs"));
     // The head passes between the members, as it does while both upload.
     for number in [0, 1].repeat(5) {
         let backup = catalog(&world);
@@ -93,7 +94,7 @@ fn changed_encryption_uploads_a_full_snapshot_and_mixed_flags_do_not_loop() {
         head.write(&super::reader(&world.bucket), backup.timeline).unwrap();
         world.run(LOG_INTERVAL * 2);
     }
-    assert_eq!((world.bucket.full_uploads.get(), is_encrypted()), (3, false));
+    assert_eq!((world.bucket.full_uploads.get(), is_encrypted()), (3, true));
 }
 
 #[test]

@@ -1,0 +1,84 @@
+//! What uploaders pass on to each other inside the head. A restore needs none of it.
+//!
+//! An earlier release drops the ledger when it rewrites the head, so every default is the safe value.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Head, Timeline};
+
+/// The uploaders' part of the head.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Ledger {
+    pub clock: Option<Stamp>,
+    /// The fingerprint of the writer's recipients, which is empty for plain uploads.
+    pub keys: Option<String>,
+    pub needed_full: Option<NeededFull>,
+    pub ages: Ages,
+}
+
+impl Ledger {
+    /// Whether the last uploader encrypted.
+    pub fn is_encrypted(&self, head: &Head) -> bool {
+        let by_name = head.log.max(head.full).is_some_and(|newest| newest.encrypted);
+        self.keys.as_ref().map_or(by_name, |keys| !keys.is_empty())
+    }
+}
+
+/// The writer's clock. Times are milliseconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Stamp {
+    /// When the head was written.
+    pub time_ms: u64,
+    /// The last such time from a clock that had not just been started or set.
+    pub settled_ms: u64,
+    /// Whether the writer's wall clock showed another time.
+    pub disputed: bool,
+}
+
+/// The timeline needs a new full snapshot, at this index or later.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct NeededFull {
+    pub index: u64,
+    pub reason: Reason,
+}
+
+/// Why a full snapshot is needed, by rising importance.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Reason {
+    Clock,
+    UnknownKeys,
+    ChangedKeys,
+}
+
+impl Reason {
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Clock => "the last objects have times in the future",
+            Self::UnknownKeys => "the keys of the last one were not recorded",
+            Self::ChangedKeys => "the encryption of the last one differs from --backup-recipient",
+        }
+    }
+}
+
+/// Ages that no wall clock affects.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Ages {
+    /// The monotonic time for which the timeline has had an uploader, in milliseconds.
+    pub elapsed_ms: u64,
+    /// Full snapshots, oldest first.
+    pub fulls: Vec<Sighting>,
+    /// The heads of the timelines that this one continues, directly or not.
+    pub earlier: Vec<(Timeline, Sighting)>,
+}
+
+/// When a full snapshot or a head was first seen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Sighting {
+    /// Its index and its time, which identify it.
+    pub of: (u64, u64),
+    /// [`Ages::elapsed_ms`] then.
+    pub at_ms: u64,
+}

@@ -1,0 +1,167 @@
+//! What has expired: that which is older than the retention by the wall clock and by monotonic time.
+//!
+//! The head adds the monotonic time up across restarts and uploaders. The sum also grows in memory,
+//! so objects expire while a full store refuses the head. Time that is lost only delays expiry.
+
+use std::io;
+use std::time::Duration;
+
+use env::Monotonic;
+
+use super::Source;
+use super::schedule::{Backoff, RETRY_MAX};
+use crate::layout::{Ages, Head, Object, Sighting, Timeline};
+use crate::store::{Failure, Store};
+use crate::{Catalog, Target};
+
+/// The most full snapshots, and the most earlier timelines, whose ages a head holds.
+const SIGHTINGS_MAX: usize = 64;
+/// The longest time between two reads of the earlier timelines' heads.
+const EARLIER_INTERVAL_MAX: Duration = Duration::from_hours(1);
+
+/// The ages of one timeline, and when to remove objects.
+#[derive(Default)]
+pub struct Retention {
+    /// The ages that the head had when it was last read or written.
+    stored: Option<(Timeline, Ages)>,
+    ages: Ages,
+    /// When `ages.elapsed_ms` was current.
+    counted_at: Monotonic,
+    /// The full snapshot before which nothing is left.
+    expired: Option<Sighting>,
+    /// The earlier timelines that are down to their last point.
+    retired: Vec<(Timeline, Sighting)>,
+    earlier_at: Monotonic,
+    retry: Backoff,
+}
+
+impl Retention {
+    /// Takes the ages of a head that was read or written.
+    pub fn observe(&mut self, timeline: Timeline, ages: &Ages, now: Monotonic) {
+        let stored = Some((timeline, ages.clone()));
+        if stored != self.stored && *ages != self.ages || self.stored.is_none() {
+            (self.ages, self.counted_at) = (ages.clone(), now);
+        }
+        self.stored = stored;
+    }
+
+    /// The ages now, which include the head's full snapshot.
+    pub fn ages(&mut self, head: &Head, now: Monotonic) -> Ages {
+        let at_ms = self.count(now);
+        let fulls = &mut self.ages.fulls;
+        let newest = head.full.map(|full| (full.link.index, full.time_ms));
+        let new = newest.filter(|of| fulls.last().is_none_or(|last| last.of != *of));
+        fulls.extend(new.map(|of| Sighting { of, at_ms }));
+        if fulls.len() > SIGHTINGS_MAX {
+            let gap = |it: &usize| fulls[it + 1].at_ms.saturating_sub(fulls[it - 1].at_ms);
+            fulls.remove((1..SIGHTINGS_MAX).min_by_key(gap).unwrap_or(1));
+        }
+        self.ages.clone()
+    }
+
+    fn count(&mut self, now: Monotonic) -> u64 {
+        let passed_ms = now.since(self.counted_at).as_millis() as u64;
+        self.counted_at = self.counted_at + Duration::from_millis(passed_ms);
+        self.ages.elapsed_ms = self.ages.elapsed_ms.saturating_add(passed_ms);
+        self.ages.elapsed_ms
+    }
+
+    /// The removal that is due, if one is.
+    pub fn due(&mut self, source: &Source, head: &Head) -> Option<Expiry> {
+        let (now, retention_ms) =
+            (source.clock.now(), source.settings.retention.as_millis() as u64);
+        if retention_ms == 0 || !self.retry.is_over(now) {
+            return None;
+        }
+        let Ages { elapsed_ms, fulls, mut earlier } = self.ages(head, now);
+        let now_ms = source.time_ms().min(source.clock.wall().unix_millis());
+        let is_old = |it: &Sighting| {
+            elapsed_ms.saturating_sub(it.at_ms).min(now_ms.saturating_sub(it.of.1)) >= retention_ms
+        };
+        let base = fulls.into_iter().rfind(is_old).filter(|base| Some(*base) != self.expired);
+        // Until this timeline is restorable, the earlier one is the only backup.
+        let continues = head.continues.filter(|_| head.full.is_some() && now >= self.earlier_at);
+        earlier.retain(|it| is_old(&it.1) && !self.retired.contains(it));
+        let expiry = Expiry { base, continues, still: earlier, heads: Vec::new() };
+        (base.is_some() || continues.is_some()).then_some(expiry)
+    }
+
+    /// Records a removal; `None` if it failed.
+    pub fn finish(&mut self, source: &Source, expiry: Option<Expiry>) {
+        let (now, settings) = (source.clock.now(), &source.settings);
+        let Some(Expiry { base, continues, still, heads }) = expiry else {
+            return self.retry.extend(now, settings.log_interval, RETRY_MAX);
+        };
+        (self.retry, self.expired) = (Backoff::default(), base.or(self.expired));
+        self.ages.fulls.retain(|full| base.is_none_or(|base| full.at_ms >= base.at_ms));
+        if continues.is_some() {
+            let at_ms = self.count(now);
+            let sighting = |(timeline, of)| {
+                let known = self.ages.earlier.iter().find(|it| (it.0, it.1.of) == (timeline, of));
+                known.copied().unwrap_or((timeline, Sighting { of, at_ms }))
+            };
+            self.ages.earlier = heads.into_iter().map(sighting).collect();
+            self.retired.extend(still);
+            self.retired.retain(|it| self.ages.earlier.contains(it));
+            let wait = (settings.retention / 4).min(EARLIER_INTERVAL_MAX);
+            self.earlier_at = now + wait.max(settings.log_interval * 2);
+        }
+    }
+}
+
+/// The work of one removal.
+#[derive(Default)]
+pub struct Expiry {
+    /// The full snapshot whose predecessors have expired.
+    base: Option<Sighting>,
+    /// The first of the earlier timelines to read.
+    continues: Option<Timeline>,
+    /// The earlier timelines that have expired, if their heads are still these.
+    still: Vec<(Timeline, Sighting)>,
+    /// The result: the index and the time of each earlier timeline's head.
+    heads: Vec<(Timeline, (u64, u64))>,
+}
+
+impl Expiry {
+    /// Blocks on the store.
+    pub fn run(mut self, store: &dyn Store, own: Timeline) -> io::Result<Self> {
+        if let Some(Sighting { of: (index, time_ms), .. }) = self.base {
+            let expired = Catalog::load(store, own)?.expired(index, time_ms);
+            remove(store, own, &expired, "no point within the retention needs them")?;
+        }
+        let (mut later, mut next) = (own, self.continues);
+        while let Some(timeline) = next.filter(|it| it.generation < later.generation)
+            && self.heads.len() < SIGHTINGS_MAX
+        {
+            let head = match Head::read(store, timeline) {
+                Ok(head) => head,
+                Err(error) if Failure::is(&error) => return Err(error),
+                Err(_) => break,
+            };
+            let seen = (timeline, (head.link.index, head.time_ms));
+            if self.still.iter().any(|it| (it.0, it.1.of) == seen) {
+                retire(store, timeline, &head)?;
+            }
+            self.heads.push(seen);
+            (later, next) = (timeline, head.continues);
+        }
+        Ok(self)
+    }
+}
+
+/// Removes what a timeline's last point does not need, unless that point is lost.
+fn retire(store: &dyn Store, timeline: Timeline, head: &Head) -> io::Result<()> {
+    let catalog = Catalog::load(store, timeline)?;
+    let base = catalog.plan(Target::Newest).map(|plan| plan.base).min(head.full);
+    let expired = base.map(|base| catalog.expired(base.link.index, base.time_ms));
+    let reason = "a later timeline continues this one, which has not changed for the retention";
+    remove(store, timeline, &expired.unwrap_or_default(), reason)
+}
+
+fn remove(store: &dyn Store, timeline: Timeline, all: &[Object], reason: &str) -> io::Result<()> {
+    if !all.is_empty() {
+        store.delete(&all.iter().map(|object| timeline.path(object)).collect::<Vec<_>>())?;
+        tracing::info!(%timeline, objects = all.len(), reason, "removed expired backup objects");
+    }
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! What S3 services require or refuse.
+
+use harness::Folder;
+use harness::poll::{self, DEADLINE};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use rustls::ServerConfig;
+use rustls::pki_types::PrivateKeyDer;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::mock::{Fault, MockS3};
+use super::{back_up_now, back_up_put, put};
+
+/// A server whose certificate is its own CA, as from `openssl req -x509`, and that certificate.
+fn self_signed(host: &str) -> (MockS3, String) {
+    let (mut params, key) =
+        (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let certificate = params.self_signed(&key).unwrap();
+    let builder =
+        ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let config = builder.with_single_cert(
+        vec![certificate.der().clone()],
+        PrivateKeyDer::Pkcs8(key.serialize_der().into()),
+    );
+    (MockS3::with_tls(Some(config.unwrap().into())), certificate.pem())
+}
+
+#[test]
+fn self_signed_certificate_works_if_it_is_trusted_and_names_the_host() {
+    let folder = Folder::new("bundle").unwrap();
+    let trust = |store: &mut MockS3, variable: &str, pem: &str| {
+        let path = folder.path().join("bundle.pem");
+        std::fs::write(&path, pem).unwrap();
+        store.access.variables.push((variable.to_owned(), path.display().to_string()));
+    };
+    let ((mut store, pem), (mut other, other_pem)) =
+        (self_signed("127.0.0.1"), self_signed("other"));
+    trust(&mut store, "AWS_CA_BUNDLE", &pem);
+    let revision = back_up_put(&store.access.member(&[]).endpoint());
+    store.access.variables.pop();
+    trust(&mut store, "SSL_CERT_FILE", &pem);
+    store.access.assert_restores(&[], revision);
+
+    let refused = |store: &mut MockS3, pem: &str, cause: &str| {
+        trust(store, "AWS_CA_BUNDLE", pem);
+        let log = store.access.snapshot("list", &[], DEADLINE).err();
+        assert!(log.contains(cause) && !log.contains("retrying"), "{log}");
+    };
+    refused(&mut store, &other_pem, "unknown authority");
+    refused(&mut other, &other_pem, "IP SANs");
+    refused(&mut store, "text", "cannot use AWS_CA_BUNDLE");
+}
+
+#[test]
+fn uploads_have_the_checksum_that_the_bucket_requires() {
+    let headers = ["content-md5", "x-amz-checksum-sha256"];
+    for required in [Some(headers[0]), Some(headers[1]), None] {
+        let store = MockS3::start();
+        store.hook(move |request| {
+            let signed =
+                headers.into_iter().find(|it| request.field("authorization").unwrap().contains(it));
+            (request.method == "PUT" && signed != required).then_some(match required {
+                Some(_) => Fault::Refuse(400, "InvalidRequest", "Object Lock requires a checksum"),
+                None => Fault::Refuse(501, "NotImplemented", "A header is not implemented"),
+            })
+        });
+        let member = store.access.member(&[]);
+        // A snapshot of two parts.
+        let puts = if required == Some(headers[0]) { 9 } else { 1 };
+        let revision = (0..puts).map(|_| put(&member.endpoint(), 1 << 20)).max().unwrap();
+        back_up_now(&member.endpoint());
+        store.access.assert_restores(&[], revision);
+    }
+}
+
+#[test]
+fn head_is_written_at_most_once_a_second() {
+    let (store, times) = (MockS3::start(), Arc::new(Mutex::new(Vec::new())));
+    let recorded = Arc::clone(&times);
+    store.hook(move |request| {
+        recorded.lock().unwrap().extend(request.is("PUT", "/head").then(Instant::now));
+        None
+    });
+    store.access.member(&["--backup-log-interval=5s"]);
+    let gaps: Vec<_> = times.lock().unwrap().windows(2).map(|it| it[1] - it[0]).collect();
+    assert!(gaps.len() >= 2 && gaps.iter().all(|gap| *gap >= Duration::from_secs(1)), "{gaps:?}");
+}
+
+#[test]
+fn objects_expire_without_bulk_deletion() {
+    let store = MockS3::start();
+    store.hook(|request| request.field("delete").map(|_| Fault::Refuse(400, "NotImplemented", "")));
+    let member = store.access.member(&["--backup-retention=1ms"]);
+    back_up_put(&member.endpoint());
+    back_up_now(&member.endpoint());
+    poll::until("only the last snapshot is left", || store.keys(".zst").len() == 1);
+}
+
+#[test]
+fn bucket_in_another_region_is_found() {
+    let store = MockS3::start();
+    store.hook(|request| {
+        (!request.field("authorization")?.contains("/eu-west-1/"))
+            .then_some(Fault::Moved("eu-west-1"))
+    });
+    let revision = back_up_put(&store.access.member(&[]).endpoint());
+    store.access.assert_restores(&[], revision);
+}
