@@ -409,7 +409,7 @@ impl Disk for SimDisk {
         let id = state.live.find(from)?;
         let ((from_dir, from_name), (to_dir, to_name)) =
             (state.live.parent_and_name(from)?, state.live.parent_and_name(to)?);
-        if from_dir != to_dir {
+        if from_dir != to_dir && state.live.is_dir(id) {
             return Err(ErrorKind::CrossesDevices.into());
         }
         if let Ok(existing) = state.live.find(to)
@@ -417,6 +417,12 @@ impl Disk for SimDisk {
             && (!state.live.is_dir(id) || !state.live.dir(existing)?.is_empty())
         {
             return Err(ErrorKind::DirectoryNotEmpty.into());
+        }
+        if from_dir != to_dir {
+            // Directories lose changes independently, but a rename never loses both names.
+            state.name(Operation::Rename, to, to_dir, DirChange::Create(to_name, id, Kind::File))?;
+            state.sync((to, to_dir), Operation::SyncDir)?;
+            return state.name(Operation::Remove, from, from_dir, DirChange::Remove(from_name));
         }
         state.name(Operation::Rename, to, from_dir, DirChange::Rename(from_name, to_name))
     }

@@ -317,9 +317,12 @@ fn open_modes_behave_as_on_a_real_file_system() {
     assert!(disk.open(Path::new("/d"), OpenMode::Read).is_err());
     let listed = disk.list(Path::new("/")).unwrap();
     assert!(listed.len() == 1 && listed[0].is_dir && listed[0].name == "d");
-    let across = disk.rename(missing, Path::new("/f"));
+    disk.create_dir_all(Path::new("/d/inner")).unwrap();
+    let across = disk.rename(Path::new("/d/inner"), Path::new("/f"));
     assert_eq!(across.unwrap_err().kind(), ErrorKind::CrossesDevices);
-    disk.remove_file(missing).unwrap();
+    disk.rename(missing, Path::new("/f")).unwrap();
+    assert!(!disk.exists(missing).unwrap());
+    disk.remove_file(Path::new("/f")).unwrap();
     // An open file stays usable after it is unlinked.
     file.write_at(b"more", 0).unwrap();
     assert_eq!(file.len().unwrap(), 4);
