@@ -2,7 +2,7 @@
 //!
 //! Invariant: a request that may have changed state is never sent twice. A request is retried only
 //! if it is a read, if the server rejected it before executing it (invalid token, outdated auth
-//! revision, a learner), or if there was no connection to send it on.
+//! revision, a learner, out of service), or if there was no connection to send it on.
 
 use std::future::Future;
 use std::sync::Arc;

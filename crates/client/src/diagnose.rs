@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use proto::error::Error as EtcdError;
-use proto::etcdserverpb::StatusRequest;
+use proto::etcdserverpb::{StatusRequest, StatusResponse};
 use tonic::Request;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
@@ -97,13 +97,20 @@ pub async fn diagnose(
     join_all(probes).await.into_iter().flatten().collect()
 }
 
-/// Learners serve `Status` too, and a member checks `hasleader` before it requires a login.
+/// Learners serve `Status` too, and a member checks `hasleader` before it requires a login. The
+/// health check fails on a member that is out of service.
 async fn probe(dialer: &Dialer, endpoint: &str) -> Result<(), Error> {
     let channel = dialer.dial_member(endpoint).await?;
     let mut request = Request::new(Bytes::new());
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    unary::exchange(Grpc::new(channel), StatusRequest::PATH, request).await?;
-    Ok(())
+    let status = unary::exchange(Grpc::new(channel.clone()), StatusRequest::PATH, request).await;
+    let status = status.and_then(|it| unary::decode::<StatusResponse>(it.into_inner()));
+    match status.map_err(Error::from) {
+        Ok(status) if status.leader == 0 => return Err(Error::from_known(EtcdError::NoLeader)),
+        Err(error) if error.known() != Some(EtcdError::UserEmpty) => return Err(error),
+        _ => {}
+    }
+    dialer.check(&channel).await.or_else(|error| error.outage().map_or(Ok(()), |_| Err(error)))
 }
 
 #[cfg(test)]

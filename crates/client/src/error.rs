@@ -2,6 +2,7 @@
 
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::WatchResponse;
+use proto::outage::Outage;
 use tonic::{Code, ConnectError, Status};
 
 /// The metadata key under which the status of a compacted watch carries the compaction's revision.
@@ -64,6 +65,13 @@ impl Error {
             Self::Status(status) => EtcdError::from_text(status.message()),
             _ => None,
         }
+    }
+
+    /// The reason, if a member that is out of service refused the request without executing it.
+    #[must_use]
+    pub fn outage(&self) -> Option<Outage> {
+        let Self::Status(status) = self else { return None };
+        Outage::from_text(status.message()).filter(|_| status.code() == Code::Unavailable)
     }
 
     /// If a watch failed because of a compaction, the oldest revision that can be watched.

@@ -4,8 +4,8 @@
 //! own: each call carries its caller's token, and a rejected token is the caller's to renew.
 //!
 //! Invariants: a request that may have changed state is never sent twice. A member's error response
-//! does not take its connection away from other callers, unless the member is stopping or is a
-//! learner.
+//! does not take its connection away from other callers, unless the member is stopping, is out of
+//! service or is a learner.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -195,7 +195,7 @@ impl Relay {
             let error = Error::Status(Box::new(status.clone()));
             let rules = RetryRules { endpoints, is_balanced: true };
             let is_stopping = error.known() == Some(EtcdError::Stopped);
-            if is_stopping || error.is_from_transport() || rules.skips_learner(&error) {
+            if is_stopping || error.is_from_transport() || rules.skips_member(&error) {
                 members.balancer.discard(generation);
             }
             // A stopping member's error counts by its text, whichever code it has.

@@ -38,14 +38,16 @@ impl RetryRules {
             || self.was_not_executed(error)
     }
 
-    /// Whether a learner rejected the request, and there is another endpoint to try.
-    pub(crate) fn skips_learner(self, error: &Error) -> bool {
-        self.endpoints > 1 && error.known() == Some(EtcdError::NotSupportedForLearner)
+    /// Whether a learner or a member that is out of service rejected the request, and there is
+    /// another endpoint to try.
+    pub(crate) fn skips_member(self, error: &Error) -> bool {
+        let is_learner = error.known() == Some(EtcdError::NotSupportedForLearner);
+        self.endpoints > 1 && (is_learner || error.outage().is_some())
     }
 
-    /// Whether a request failed only because it went to a learner, or the balancer picked a dead
-    /// connection.
+    /// Whether a request failed only because it went to such a member, or the balancer picked a
+    /// dead connection.
     fn was_not_executed(self, error: &Error) -> bool {
-        self.skips_learner(error) || self.is_balanced && error.is_unsent()
+        self.skips_member(error) || self.is_balanced && error.is_unsent()
     }
 }

@@ -18,6 +18,8 @@ use crate::upstream::Upstream;
 
 /// The pause between two renewals of a lease, during which requests gather.
 const RENEWAL_GAP: Duration = Duration::from_millis(20);
+/// The pause after a renewal that found no leader.
+const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 /// Keeps a stalled member from holding up all later renewals of a lease.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -42,7 +44,20 @@ impl KeepAlives {
         Arc::new(Self { upstream, waiting: Mutex::default(), streams: StreamRenewals::default() })
     }
 
+    /// Renews a lease, through an election if need be: Go's client gives its leases up on
+    /// `no leader`. The caller's stream is aborted if the cluster stays without a leader.
     pub async fn renew(self: &Arc<Self>, caller: &Caller, lease: i64) -> Renewed {
+        loop {
+            match self.renew_once(caller, lease).await {
+                Err(error) if caller.requires_leader && error == EtcdError::NoLeader.into() => {
+                    tokio::time::sleep(ELECTION_PAUSE).await;
+                }
+                renewed => return renewed,
+            }
+        }
+    }
+
+    async fn renew_once(self: &Arc<Self>, caller: &Caller, lease: i64) -> Renewed {
         if let Some(login) = jwt_stream(caller) {
             let request = LeaseKeepAliveRequest { id: lease };
             return in_time(self.streams.renew(&self.upstream, (caller, login), request)).await;

@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 
 use rustix::net::{RecvFlags, recv};
 use tls::{Acceptor, Certificate};
-use tokio::io::Interest;
+use tokio::io::{AsyncWriteExt, Interest};
 
+use crate::availability::{Availability, OUT_OF_SERVICE};
 use crate::limits::{FIRST_BYTES_TIMEOUT, TLS_BUFFER_BYTES_MAX};
 use crate::listener::Stream;
 
@@ -45,14 +46,21 @@ pub enum Security {
 
 impl Security {
     /// Completes the handshake, if there is one. `None` if the client is refused or gone.
-    pub(crate) async fn establish(&self, stream: Stream) -> Option<(Stream, Connection)> {
+    pub(crate) async fn establish(
+        &self,
+        mut stream: Stream,
+        availability: &Availability,
+    ) -> Option<(Stream, Connection)> {
         let address = stream.remote().ok()?;
+        if !availability.is_in_service() && first_byte(&stream).await? == 0 {
+            let _ = stream.write_all(OUT_OF_SERVICE).await;
+            return None;
+        }
         let acceptor = match self {
             Self::Plain => None,
             Self::Tls(acceptor) => Some(acceptor),
             Self::PlainOrTls(acceptor) => {
-                let first = tokio::time::timeout(FIRST_BYTES_TIMEOUT, peek(&stream)).await;
-                (first.ok()?.ok()? == TLS_HANDSHAKE).then_some(acceptor)
+                (first_byte(&stream).await? == TLS_HANDSHAKE).then_some(acceptor)
             }
         };
         let Some(acceptor) = acceptor else {
@@ -65,16 +73,20 @@ impl Security {
     }
 }
 
+async fn first_byte(stream: &Stream) -> Option<u8> {
+    tokio::time::timeout(FIRST_BYTES_TIMEOUT, peek(stream)).await.ok()?.ok()
+}
+
 /// Waits for the first byte and leaves it unread. Returns 0 at the end of the stream.
 async fn peek(stream: &Stream) -> io::Result<u8> {
-    fn first_byte(socket: impl std::os::fd::AsFd) -> io::Result<u8> {
+    fn peek_socket(socket: impl std::os::fd::AsFd) -> io::Result<u8> {
         let mut byte = [0];
         recv(socket, &mut byte, RecvFlags::PEEK)?;
         Ok(byte[0])
     }
     match stream {
-        Stream::Tcp(socket) => socket.async_io(Interest::READABLE, || first_byte(socket)).await,
-        Stream::Unix(socket) => socket.async_io(Interest::READABLE, || first_byte(socket)).await,
+        Stream::Tcp(socket) => socket.async_io(Interest::READABLE, || peek_socket(socket)).await,
+        Stream::Unix(socket) => socket.async_io(Interest::READABLE, || peek_socket(socket)).await,
         Stream::Tls(_) => Err(io::ErrorKind::Unsupported.into()),
     }
 }

@@ -1,7 +1,7 @@
 //! `/health`, `/livez` and `/readyz` (etcd `server/etcdserver/api/etcdhttp/health.go`).
 
 use http::StatusCode;
-use service::{Read, Service, not_ready};
+use service::{Outage, Read, Service};
 use telemetry::{Counter, Gauge, Labelled, OnAbandon, Registry};
 
 use crate::query::Query;
@@ -48,26 +48,25 @@ pub(crate) async fn health<S: Service>(service: &S, metrics: &Metrics, query: &Q
     } else {
         Read::Linearizable
     };
-    let is_starting = service.health().is_starting;
+    let is_out_of_service = service.health().outage.is_some();
     let abandoned = OnAbandon::new(|| metrics.failures.inc());
     let failure = unhealthy(service, read, query).await;
     abandoned.disarm();
-    report(metrics, failure, is_starting)
+    report(metrics, failure, is_out_of_service)
 }
 
 /// Counts a health check and returns its response. `failure` is the reason if the check failed.
-/// Failures are normal during a start, and are not logged then.
-pub(crate) fn report(metrics: &Metrics, failure: Option<String>, is_starting: bool) -> Reply {
+/// Failures are expected while the member is out of service, and are not logged then.
+pub(crate) fn report(metrics: &Metrics, failure: Option<String>, is_out_of_service: bool) -> Reply {
     match failure {
         None => {
             metrics.success.inc();
-            reply::sniffed(r#"{"health":"true","reason":""}"#.to_owned())
+            reply::sniffed(body(None))
         }
         Some(reason) => {
             metrics.failures.inc();
-            let body =
-                format!(r#"{{"health":"false","reason":{}}}"#, go_format::json::string(&reason));
-            if !is_starting {
+            let body = body(Some(&reason));
+            if !is_out_of_service {
                 tracing::warn!(output = %body, "status-code" = 503, "/health error");
             }
             reply::error(StatusCode::SERVICE_UNAVAILABLE, &body)
@@ -75,8 +74,17 @@ pub(crate) fn report(metrics: &Metrics, failure: Option<String>, is_starting: bo
     }
 }
 
+/// The JSON of `/health`.
+pub(crate) fn body(failure: Option<&str>) -> String {
+    let reason = go_format::json::string(failure.unwrap_or_default());
+    format!(r#"{{"health":"{}","reason":{reason}}}"#, failure.is_none())
+}
+
 /// The reason that the member is unhealthy, in etcd's text; `None` if it is healthy.
 async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option<String> {
+    if read == Read::Linearizable {
+        service.wait_for_election().await;
+    }
     let state = service.health();
     let mut alarms = state.alarms.iter();
     if let Some(alarm) = alarms.find(|alarm| !query.all("exclude").any(|name| name == **alarm)) {
@@ -85,8 +93,8 @@ async fn unhealthy<S: Service>(service: &S, read: Read, query: &Query) -> Option
     if read == Read::Linearizable && !state.has_leader {
         return Some("RAFT NO LEADER".to_owned());
     }
-    let error = match read {
-        Read::Linearizable if state.is_starting => not_ready(),
+    let error = match (read, state.outage) {
+        (Read::Linearizable, Some(outage)) => outage.into(),
         _ => service.try_read(read).await.err()?,
     };
     Some(format!("RANGE ERROR:{}", error.message))
@@ -114,8 +122,12 @@ impl Check {
         }
     }
 
-    async fn run<S: Service>(self, service: &S, refuses_reads: bool) -> Result<(), String> {
-        let read = |result: Result<(), service::Error>| {
+    async fn run<S: Service>(self, service: &S, outage: Option<Outage>) -> Result<(), String> {
+        let read = async |read| {
+            let result = match outage {
+                Some(outage) => Err(outage.into()),
+                None => service.try_read(read).await,
+            };
             result.map_err(|error| format!("range error: {}", error.message))
         };
         match self {
@@ -126,9 +138,8 @@ impl Check {
                 Err("not supported for learner".to_owned())
             }
             Self::DataCorruption | Self::NonLearner => Ok(()),
-            _ if refuses_reads => read(Err(not_ready())),
-            Self::SerializableRead => read(service.try_read(Read::Serializable).await),
-            Self::LinearizableRead => read(service.try_read(Read::Linearizable).await),
+            Self::SerializableRead => read(Read::Serializable).await,
+            Self::LinearizableRead => read(Read::Linearizable).await,
             Self::PeerConnections => match &service.health().unconnected_peers[..] {
                 [] => Ok(()),
                 ids => Err(format!("no connection from {} yet", ids.join(", "))),
@@ -189,8 +200,8 @@ pub(crate) async fn checks<S: Service>(
     if wanted.is_empty() && only.is_some() {
         return reply::not_found();
     }
-    // A starting member is alive if it can read its store, but serves no reads to clients.
-    let refuses_reads = group == Group::Readyz && service.health().is_starting;
+    // A member that is out of service is alive if it can read its store.
+    let outage = service.health().outage.filter(|_| group == Group::Readyz);
     let mut lines = String::new();
     let mut failed = false;
     for check in wanted {
@@ -201,7 +212,7 @@ pub(crate) async fn checks<S: Service>(
             metrics.total.with(&[group.name(), name, status]).inc();
         };
         let abandoned = OnAbandon::new(|| count(false));
-        let result = check.run(service, refuses_reads).await;
+        let result = check.run(service, outage).await;
         abandoned.disarm();
         count(result.is_ok());
         match result {
@@ -213,7 +224,7 @@ pub(crate) async fn checks<S: Service>(
         }
     }
     if failed {
-        if !refuses_reads {
+        if outage.is_none() {
             tracing::error!(path = group.name(), reason = %lines, "status-code" = 503,
                 "Health check error");
         }

@@ -7,6 +7,7 @@
 //! Invariants: an accept error never stops a listener; a connection that sends nothing is closed
 //! after [`limits::FIRST_BYTES_TIMEOUT`].
 
+mod availability;
 mod connection;
 mod endpoints;
 mod gzip;
@@ -18,12 +19,15 @@ pub mod listener;
 mod multiplex;
 mod preface;
 mod query;
+mod repairing;
 pub mod reply;
 pub mod serve;
 
+pub use availability::{Availability, OUT_OF_SERVICE};
 pub use connection::{Connection, Security};
 pub use endpoints::{Endpoints, ROUTES};
 pub use listener::{Address, Listener, Stream};
 pub use multiplex::RequestBody;
+pub use repairing::reply_while_repairing;
 pub use reply::Reply;
 pub use serve::{Limits, PingPolicy, serve, serve_with_exchanges};

@@ -8,7 +8,8 @@ use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::Body;
 use http_body_util::BodyExt;
 use http2::{Exchange, Head, Keepalive};
@@ -17,10 +18,11 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use service::stream::Boxed;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::availability::Availability;
 use crate::connection::{Connection, Security};
 use crate::limits;
 use crate::linger::Lingering;
@@ -59,9 +61,8 @@ pub struct Limits {
     pub connections: Option<Arc<Semaphore>>,
     /// How long requests may take to finish after the stop.
     pub drain_timeout: Duration,
-    /// Until this is set, an HTTP/2 connection sends nothing before its first request. gRPC's
-    /// balancers wait for the server's SETTINGS, so they keep their calls on other members.
-    pub ready: Option<Arc<SetOnce<()>>>,
+    /// While the server is out of service, its clients are sent to other members.
+    pub availability: Availability,
 }
 
 impl Default for Limits {
@@ -75,7 +76,7 @@ impl Default for Limits {
             ping_policy: None,
             connections: None,
             drain_timeout: limits::DRAIN_TIMEOUT,
-            ready: None,
+            availability: Availability::default(),
         }
     }
 }
@@ -101,7 +102,7 @@ impl Limits {
 /// Accepts and serves connections until `stop` turns true, then lets requests in flight finish for
 /// at most [`Limits::drain_timeout`]. `service` creates the service of each connection.
 pub async fn serve<S, B>(
-    listener: Listener,
+    listener: impl Into<Arc<Listener>>,
     security: Security,
     service: impl Fn(Connection) -> S + Send + Sync + 'static,
     settings: Limits,
@@ -114,13 +115,13 @@ pub async fn serve<S, B>(
     B::Error: Into<BoxError>,
 {
     let handlers = move |connection| (erase(service(connection)), NoExchange::driver());
-    listen(listener, security, Box::new(handlers), settings, stop).await;
+    listen(listener.into(), security, Box::new(handlers), settings, stop).await;
 }
 
 /// Like [`serve`], with a second handler for each connection. It sees the head of each HTTP/2
 /// request first, and either returns the exchange that serves it or leaves it to the service.
 pub async fn serve_with_exchanges<S, B, O, E>(
-    listener: Listener,
+    listener: impl Into<Arc<Listener>>,
     security: Security,
     handlers: impl Fn(Connection) -> (S, O) + Send + Sync + 'static,
     settings: Limits,
@@ -138,7 +139,7 @@ pub async fn serve_with_exchanges<S, B, O, E>(
         let (service, open) = handlers(connection);
         (erase(service), driver(open))
     };
-    listen(listener, security, Box::new(handlers), settings, stop).await;
+    listen(listener.into(), security, Box::new(handlers), settings, stop).await;
 }
 
 /// Runs an HTTP/2 connection, until it closes or has drained after the stop.
@@ -160,7 +161,7 @@ fn driver<E: Exchange>(
 /// Boxed, because a future is compiled in each crate that awaits it, and this one includes hyper
 /// and the TLS handshake.
 fn listen(
-    listener: Listener,
+    listener: Arc<Listener>,
     security: Security,
     handlers: Handlers,
     settings: Limits,
@@ -170,7 +171,7 @@ fn listen(
 }
 
 async fn accept_until_stopped(
-    listener: Listener,
+    listener: Arc<Listener>,
     security: Security,
     handlers: Handlers,
     settings: Limits,
@@ -189,16 +190,16 @@ async fn accept_until_stopped(
                     let (shared, mut stop) = (Arc::clone(&shared), stop.clone());
                     connections.spawn(async move {
                         let (security, handlers, settings) = &*shared;
+                        let availability = &settings.availability;
                         let established = tokio::select! {
-                            established = security.establish(stream) => established,
+                            established = security.establish(stream, availability) => established,
                             () = stop_requested(&mut stop) => None,
                         };
                         let Some((stream, remote)) = established else { return };
                         let stream = Lingering::new(stream).with_permit(permit);
                         let config = settings.http2(remote.is_tls);
                         let handlers = handlers(remote);
-                        let ready = settings.ready.clone().filter(|ready| !ready.initialized());
-                        let served = connection(stream, config, handlers, ready, stop).await;
+                        let served = connection(stream, config, handlers, availability, stop).await;
                         if let Err(error) = served {
                             tracing::debug!(%error, "connection closed with an error");
                         }
@@ -253,7 +254,7 @@ async fn connection(
     mut stream: Lingering<Stream>,
     config: http2::Config,
     (service, serve_http2): (HttpService, Http2Driver),
-    ready: Option<Arc<SetOnce<()>>>,
+    availability: &Availability,
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let deadline = Instant::now() + limits::FIRST_BYTES_TIMEOUT;
@@ -264,14 +265,20 @@ async fn connection(
     match protocol {
         Protocol::Http1(first) => {
             let stream = preface::rewind(first, stream, config.stream_window as usize);
-            let served = Box::pin(serve_http1(stream, service, deadline, stop));
+            let served =
+                Box::pin(serve_http1(stream, service, deadline, availability.clone(), stop));
             served.await.map_err(io::Error::other)
         }
         Protocol::Http2 => {
             stream.get_ref().shorten_send_queue();
             let stop = Box::pin(async move { stop_requested(&mut stop).await });
-            let ready = ready.map(|ready| Box::pin(async move { *ready.wait().await }) as _);
-            serve_http2(stream, config, service, Signals { ready, stop }).await
+            serve_http2(
+                stream,
+                config,
+                service,
+                Signals { availability: availability.clone(), stop },
+            )
+            .await
         }
         Protocol::Unknown => Err(io::Error::other("the client speaks neither HTTP/1 nor HTTP/2")),
     }
@@ -282,6 +289,7 @@ async fn serve_http1(
     stream: Rewound<Lingering<Stream>>,
     service: HttpService,
     deadline: Instant,
+    availability: Availability,
     mut stop: watch::Receiver<bool>,
 ) -> hyper::Result<()> {
     let has_request = Arc::new(AtomicBool::new(false));
@@ -289,7 +297,14 @@ async fn serve_http1(
     let service = service_fn(move |request: Request<Incoming>| {
         on_request.store(true, Ordering::Relaxed);
         let response = service(request.map(RequestBody::from));
-        async { Ok::<_, Infallible>(response.await) }
+        let is_in_service = availability.is_in_service();
+        async move {
+            let mut response = response.await;
+            if !is_in_service && response.status() == StatusCode::SERVICE_UNAVAILABLE {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok::<_, Infallible>(response)
+        }
     });
     let served = http1::Builder::new()
         // hyper's header timeout would also close idle keep-alive connections.

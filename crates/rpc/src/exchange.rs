@@ -10,15 +10,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use http2::{Connection, Exchange, Stream, block};
 use proto::error::{Code, Error as EtcdError, Status};
-use service::{Kind, Method};
+use service::{Kind, Method, Retry};
 
 use crate::handlers::{self, Channel, Reply, ReplyFuture, ResponseStream};
 use crate::metrics::calls::Call;
 use crate::scope::Scope;
 use crate::wire::codec::PREFIX_BYTES;
 use crate::wire::inbox::Inbox;
-use crate::wire::metadata::Metadata;
-use crate::wire::status;
+use crate::wire::metadata::{CallHead, Metadata};
+use crate::wire::{go_compat, status};
 
 type Observer = Box<dyn FnOnce(&Status) + Send>;
 
@@ -30,6 +30,8 @@ pub struct GrpcExchange {
     timeout: Option<Duration>,
     /// `None` until the API is called.
     call: Option<Call>,
+    /// A call that Go's client does not repeat after every `Unavailable`.
+    is_go_write: bool,
     has_sent_headers: bool,
     observer: Option<Observer>,
 }
@@ -48,10 +50,21 @@ impl GrpcExchange {
         scope: Arc<Scope>,
         method: Result<Method, Status>,
         inbox: Inbox,
-        timeout: Option<Duration>,
+        head: &CallHead<'_>,
     ) -> Self {
+        let is_write = method.as_ref().is_ok_and(|method| method.retry() == Retry::Once);
+        let (timeout, is_go_write) = (head.timeout, is_write && head.is_go_client);
         let state = method.map_or_else(State::Refused, |method| State::Receiving(method, None));
-        Self { scope, state, inbox, timeout, call: None, has_sent_headers: false, observer: None }
+        Self {
+            scope,
+            state,
+            inbox,
+            timeout,
+            is_go_write,
+            call: None,
+            has_sent_headers: false,
+            observer: None,
+        }
     }
 
     /// Passes the call's status to `observer`, unless the client cancels the call first.
@@ -131,7 +144,11 @@ impl GrpcExchange {
             Err(error) if self.has_sent_headers => {
                 connection.send_trailers(stream, &status::trailers(error, true));
             }
-            Err(error) => connection.send_headers(stream, &status::trailers(error, false), true),
+            Err(error) => {
+                let repeatable = go_compat::repeatable_write(error).filter(|_| self.is_go_write);
+                let trailers = status::trailers(repeatable.as_ref().unwrap_or(error), false);
+                connection.send_headers(stream, &trailers, true);
+            }
         }
         let status = outcome.err().unwrap_or_else(|| Status::new(Code::Ok, ""));
         if let Some(call) = &mut self.call {

@@ -84,7 +84,7 @@ impl Session {
         if let Ok(method) = method {
             inbox.charge_to(self.scope.remote.claim(method), method.kind());
         }
-        Some(GrpcExchange::new(self.scope_of(&head), method, inbox, head.timeout))
+        Some(GrpcExchange::new(self.scope_of(&head), method, inbox, &head))
     }
 
     /// Counts a call with well-formed metadata, and finds its method.

@@ -2,29 +2,25 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use config::Config;
 use diagnostics::Tracer;
 use env::Disk;
-use httpd::Limits;
+use httpd::{Availability, Limits};
 use node::{Member, Node};
+use service::Outage;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
 use crate::continuous_backup::{self, BackupFlags};
 use crate::deployment::Deployment;
-use crate::listeners::{self, ClientListeners, Listeners, unless_stopped};
+use crate::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
 use crate::peers::{PeerConnections, StartingPeers};
 use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
 use crate::unrestored::Unrestored;
-use crate::{Environment, Error, go_error_text, member, metrics};
-
-/// How long client connections stay in the backlog of a member that is not ready. Most starts take
-/// less, so a script's first health check succeeds, as with Go etcd.
-const START_GRACE: Duration = Duration::from_secs(1);
+use crate::{Environment, Error, go_error_text, member, metrics, repairing};
 
 /// The reason that a running instance has to exit.
 pub enum ExitReason {
@@ -41,18 +37,27 @@ pub enum ExitReason {
 /// A running member with its listeners.
 pub struct Instance {
     member: Member,
-    /// Set once the member serves all requests.
+    /// Set once the member's start has finished.
     ready: Arc<SetOnce<()>>,
     api: Arc<api::Server>,
     tracer: Option<Tracer>,
     backup: Option<backup::Service>,
-    /// Closes the client listeners.
-    close_clients: watch::Sender<bool>,
-    /// Closes the peer and metrics listeners.
-    close_others: watch::Sender<bool>,
-    client_tasks: JoinSet<()>,
+    /// The client listeners.
+    clients: Tasks,
     /// The peer and metrics listeners.
-    other_tasks: JoinSet<()>,
+    others: Tasks,
+}
+
+/// Tasks that finish once `close` turns true.
+struct Tasks {
+    close: watch::Sender<bool>,
+    running: JoinSet<()>,
+}
+
+impl Tasks {
+    async fn finished(&mut self) {
+        while self.running.join_next().await.is_some() {}
+    }
 }
 
 impl Instance {
@@ -62,6 +67,7 @@ impl Instance {
         config: &Config,
         environment: &Environment,
         peer_runtime: &tokio::runtime::Handle,
+        repair_began: &Arc<SetOnce<()>>,
     ) -> Result<Self, Error> {
         let disk = &environment.disk;
         let registry = metrics::registry(config);
@@ -86,12 +92,15 @@ impl Instance {
         let (close_others, others_closed) = watch::channel(false);
         let mut peers =
             StartingPeers::new(config, peers, joiner.clone(), others_closed.clone(), peer_runtime);
+        let joins = joiner.as_deref();
         let start =
-            member::start(config, disk, connector, &registry, peer_runtime, joiner.as_deref());
+            member::start(config, disk, connector, &registry, peer_runtime, joins, repair_began);
+        let start = repairing::serve_during(start, repair_began, &clients, &metrics);
         let (member, transport) =
             peers.during(Box::pin(start), is_first_start, &clients, &metrics).await?;
         let (member, backup) = continuous_backup::start(backup, config, member, disk, &registry)?;
         let node = member.node().clone();
+        node.outages().set(Outage::NotReady, true);
         let unrestored =
             Unrestored::new(config, disk, backup.as_ref(), is_first_start, joiner.as_deref());
         let deployment = deployment
@@ -99,37 +108,27 @@ impl Instance {
             .with_watches(PeerConnections::new(&node, &transport), unrestored.clone());
         let api = api::Server::new(node.clone(), member::api_settings(config));
         let ready = Arc::new(SetOnce::new());
-        let api = Arc::new(api.with_deployment(deployment).starting_until(Arc::clone(&ready)));
+        let api = Arc::new(api.with_deployment(deployment));
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);
         let console = crate::console_source::console(config, &node, &api);
         let optional = OptionalHandlers { v2, console, tracer: tracer.clone() };
         let cert_auth = security.common_names_are_users();
         let routes = Routes::new(config, environment, &node, &api, optional, cert_auth, &registry);
-        let limits = listeners::limits(config);
 
         // Serve peers, then clients and metrics.
         let mut other_tasks = peers.serve(node.clone(), transport);
         let mut client_tasks = JoinSet::new();
         let (close_clients, clients_closed) = watch::channel(false);
-        let drain_timeout = config.request_timeout();
-        let client_limits = Limits { drain_timeout, ready: Some(ready.clone()), ..limits.clone() };
-        let serve = clients.serve(routes.clone(), client_limits, clients_closed.clone());
+        let serve =
+            clients.serve(routes.clone(), client_limits(config, &node), clients_closed.clone());
         client_tasks.spawn(crate::joining::promote(joiner, node.clone(), clients_closed.clone()));
         client_tasks.spawn(crate::unrestored::watch(unrestored, clients_closed.clone()));
         client_tasks.spawn(serve_clients(node, serve, Arc::clone(&ready), clients_closed));
-        other_tasks.spawn(metrics.serve_metrics(routes, limits, others_closed));
+        other_tasks.spawn(metrics.serve_metrics(routes, listeners::limits(config), others_closed));
 
-        Ok(Self {
-            member,
-            ready,
-            api,
-            tracer,
-            backup,
-            close_clients,
-            close_others,
-            client_tasks,
-            other_tasks,
-        })
+        let clients = Tasks { close: close_clients, running: client_tasks };
+        let others = Tasks { close: close_others, running: other_tasks };
+        Ok(Self { member, ready, api, tracer, backup, clients, others })
     }
 
     /// Serves until there is a reason to exit. Calls `on_ready` when clients are served.
@@ -176,14 +175,14 @@ impl Instance {
             // A removed member cannot finish any call.
             node.begin_stop();
         }
-        self.close_clients.send_replace(true);
+        self.clients.close.send_replace(true);
         self.api.drain();
-        while self.client_tasks.join_next().await.is_some() {}
+        self.clients.finished().await;
         tokio::task::block_in_place(|| self.backup.iter().for_each(backup::Service::stop));
         // Only now: the calls needed the peers.
-        self.close_others.send_replace(true);
+        self.others.close.send_replace(true);
         tokio::task::block_in_place(|| self.member.stop());
-        while self.other_tasks.join_next().await.is_some() {}
+        self.others.finished().await;
         tokio::task::block_in_place(|| self.tracer.iter().for_each(Tracer::shut_down));
         match node.failure() {
             Some(reason) if is_requested => Err(Error::Fatal(reason)),
@@ -191,14 +190,27 @@ impl Instance {
         }
     }
 
+    /// Sends the clients to other members before a repair. A write that is on its way then gets a
+    /// refusal, which its client can repeat, and not a broken connection.
+    pub async fn leave_for_repair(&mut self) {
+        self.member.node().outages().set(Outage::Repairing, true);
+        self.clients.close.send_replace(true);
+        let _ = tokio::time::timeout(repairing::DRAIN_TIMEOUT, self.clients.finished()).await;
+    }
+
     /// Aborts all connections and joins the threads of the member.
     pub async fn abort(mut self) {
-        self.client_tasks.shutdown().await;
-        self.other_tasks.shutdown().await;
+        self.clients.running.shutdown().await;
+        self.others.running.shutdown().await;
         tokio::task::block_in_place(|| self.backup.iter().for_each(backup::Service::abort));
         tokio::task::block_in_place(|| self.tracer.iter().for_each(Tracer::shut_down));
         tokio::task::block_in_place(|| self.member.stop());
     }
+}
+
+fn client_limits(config: &Config, node: &Node) -> Limits {
+    let availability = Availability::new(node.outages().subscribe());
+    Limits { drain_timeout: config.request_timeout(), availability, ..listeners::limits(config) }
 }
 
 fn start_tracer(config: &Config) -> Result<Option<Tracer>, Error> {
@@ -225,8 +237,8 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
     }
 }
 
-/// Sets `ready` once the member has published itself to its cluster. Runs `serve` from then on, or
-/// after [`START_GRACE`].
+/// Sets `ready` once the member has published itself to its cluster, and its data is confirmed.
+/// Runs `serve` from then on, or after [`START_GRACE`].
 async fn serve_clients(
     node: Node,
     serve: impl Future<Output = ()>,
@@ -235,6 +247,8 @@ async fn serve_clients(
 ) {
     let set_ready = async {
         node.ready().await;
+        node.outages().set(Outage::NotReady, false);
+        node.outages().started().await;
         // Before the line, because a probe that follows it must succeed.
         let _ = ready.set(());
         tracing::info!("ready to serve client requests");
@@ -246,3 +260,7 @@ async fn serve_clients(
     };
     tokio::join!(unless_stopped(closed.clone(), set_ready), serve);
 }
+
+#[cfg(test)]
+#[path = "instance_test.rs"]
+mod tests;

@@ -33,6 +33,7 @@ mod memory;
 mod metrics;
 mod peers;
 mod proxy;
+mod repairing;
 mod router;
 mod runtimes;
 mod startup_log;

@@ -24,11 +24,15 @@ use crate::{Error, go_error_text};
 /// File descriptors that clients cannot use up: for the WAL, the database, snapshots and peers.
 const RESERVED_DESCRIPTORS: usize = 150;
 
+/// How long client connections stay in the backlog of a member that is not ready. Most starts take
+/// less, so a script's first health check succeeds, as with Go etcd.
+pub const START_GRACE: Duration = Duration::from_secs(1);
+
 /// A bound socket.
 pub struct Bound {
     /// Two if a client address is listed with and without TLS.
     pub urls: Vec<Url>,
-    pub listener: Listener,
+    pub listener: Arc<Listener>,
     pub security: Security,
 }
 
@@ -77,7 +81,7 @@ impl Listeners {
                 let security = acceptor.map_or(Security::Plain, Security::Tls);
                 sockets.push(Bound {
                     urls: vec![url.clone()],
-                    listener: bind(url, options).await?,
+                    listener: Arc::new(bind(url, options).await?),
                     security,
                 });
                 continue;
@@ -137,10 +141,7 @@ impl Listeners {
             tasks.spawn(httpd::serve_with_exchanges(listener, security, handlers, limits, stop));
         }
         // Tools take these lines for a sign of readiness.
-        let is_ready = match &limits.ready {
-            Some(ready) => unless_stopped(stop, ready.wait()).await,
-            None => true,
-        };
+        let is_ready = unless_stopped(stop, limits.availability.in_service()).await;
         all_urls.iter().filter(|_| is_ready).for_each(|url| log_serving(traffic, url));
         while tasks.join_next().await.is_some() {}
     }
@@ -151,7 +152,7 @@ pub struct ClientListeners {
     grpc: Listeners,
     /// `--listen-client-http-urls`. Without any, `grpc` serves HTTP too.
     http: Listeners,
-    connections_max: usize,
+    pub connections_max: usize,
     ping_min_time: Duration,
 }
 

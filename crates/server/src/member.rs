@@ -37,9 +37,11 @@ pub async fn start(
     registry: &Registry,
     peer_runtime: &Handle,
     joiner: Option<&join::Joiner>,
+    repair_began: &Arc<tokio::sync::SetOnce<()>>,
 ) -> Result<(Member, Transport), Error> {
     startup_log::log(config, &**disk);
     let mut options = options(config);
+    options.repair_began = Arc::clone(repair_began);
     options.settings.memory_bytes = memory::resolve(config.max_memory_bytes);
     options.limits.password_threads = password_threads(options.limits.password_threads);
     if config.discovery.is_some() {
@@ -198,6 +200,7 @@ fn options(config: &Config) -> Options {
         scrub_interval: node::SCRUB_INTERVAL,
         downgrade_check: config.check_intervals.downgrade,
         force_new_cluster: config.force_new_cluster,
+        repair_began: Arc::default(),
         skip_first_ticks: config.initial_election_tick_advance,
         settings: settings(config),
     }

@@ -312,12 +312,12 @@ impl hyper::service::Service<Request<RequestBody>> for Router {
         let (head, body) = request.into_parts();
         // All of the v2 API waits. Even whether it is served depends on the member's state.
         let is_v2 = self.handlers.v2.is_some() && head.uri.path().starts_with("/v2/");
-        if is_v2 && self.handlers.api.is_starting() {
+        if is_v2 && self.handlers.api.outage().is_some() {
             let router = self.clone();
             return Box::pin(async move {
-                match router.handlers.api.wait_until_ready().await {
+                match router.handlers.api.wait_until_in_service().await {
                     Ok(()) => router.call(Request::from_parts(head, body)).await,
-                    Err(_) => Ok(empty_response(StatusCode::SERVICE_UNAVAILABLE)),
+                    Err(error) => Ok(httpd::reply::out_of_service(&error).map(boxed)),
                 }
             });
         }

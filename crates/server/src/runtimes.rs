@@ -83,7 +83,9 @@ mod tests {
         let clients = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let runtimes = Runtimes { clients, ..Runtimes::start().unwrap() };
         let environment = Environment::default();
-        let starting = Instance::start(&config, &environment, runtimes.peers.handle());
+        let repair_began = std::sync::Arc::default();
+        let starting =
+            Instance::start(&config, &environment, runtimes.peers.handle(), &repair_began);
         let instance = runtimes.clients.block_on(starting).unwrap();
         let (busy, is_busy) = sync_channel(1);
         let (release, released) = sync_channel::<()>(1);

@@ -11,7 +11,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use config::Config;
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 
 use crate::handle::Status;
 use crate::instance::{ExitReason, Instance};
@@ -48,8 +48,15 @@ impl Server {
         let (status, status_receiver) = watch::channel(Status::default());
         let (stop_sender, stop) = watch::channel(false);
         let (started, has_started) = sync_channel(1);
-        let supervisor =
-            Supervisor { config, environment, status, stop, is_aborted: Arc::default(), started };
+        let supervisor = Supervisor {
+            config,
+            environment,
+            status,
+            stop,
+            is_aborted: Arc::default(),
+            repair_began: Arc::default(),
+            started,
+        };
         let is_aborted = Arc::clone(&supervisor.is_aborted);
         let thread = std::thread::Builder::new()
             .name("server".to_owned())
@@ -74,6 +81,8 @@ struct Supervisor {
     status: watch::Sender<Status>,
     stop: watch::Receiver<bool>,
     is_aborted: Arc<AtomicBool>,
+    /// Set from the first repair on, which every later instance begins with.
+    repair_began: Arc<SetOnce<()>>,
     /// Unblocks [`Server::start`].
     started: SyncSender<()>,
 }
@@ -105,7 +114,12 @@ impl Supervisor {
             Ok(role) => role,
             Err(error) => return self.fail(error),
         };
-        let starting = Instance::start(&self.config, &self.environment, runtimes.peers.handle());
+        let starting = Instance::start(
+            &self.config,
+            &self.environment,
+            runtimes.peers.handle(),
+            &self.repair_began,
+        );
         // A repair can wait minutes for its peers. Abandoning it is as safe as a crash.
         let started = tokio::select! {
             biased;
@@ -139,6 +153,8 @@ impl Supervisor {
             ExitReason::Corrupt(reason) if may_restart(&self.config) => {
                 tracing::error!(error = %reason,
                     "the data is corrupt; restarting to repair it from another member");
+                instance.leave_for_repair().await;
+                let _ = self.repair_began.set(());
                 Next::Restart
             }
             ExitReason::Corrupt(reason) | ExitReason::Failed(reason) => {

@@ -1,23 +1,16 @@
 //! The data that the health and version endpoints need from a member.
 
-use proto::error::{Code, Status};
-
-/// The error of a member that [is starting](Health::is_starting).
-#[must_use]
-pub fn not_ready() -> Status {
-    let text = "etcdserver: not ready: the member has not caught up with a quorum since its start";
-    Status::new(Code::Unavailable, text)
-}
+use proto::outage::Outage;
 
 /// A snapshot of a member's health.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Health {
     /// Names of the active alarms (`NOSPACE`, `CORRUPT`), one for each member that raised one.
     pub alarms: Vec<&'static str>,
-    /// The member knows a leader.
+    /// The member knows a leader, or expects an election to finish.
     pub has_leader: bool,
-    /// The member is not ready yet, and only reports on itself.
-    pub is_starting: bool,
+    /// Why the member is out of service, if it is.
+    pub outage: Option<Outage>,
     /// The member is a learner.
     pub is_learner: bool,
     /// The member defragments, and clients should prefer other members.

@@ -77,19 +77,26 @@ pub trait Service: Send + Sync + 'static {
     /// until the caller drops the [`Replies`].
     fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>>;
 
-    /// Checks that this member can serve a new stream: it is not a learner, and it has a leader if
-    /// the caller requires one. A caller made by [`Caller::for_stream`] may be logged in here.
+    /// Checks that this member can serve a new stream: it is in service, is not a learner, and has
+    /// or expects a leader if the caller requires one.
+    /// A caller made by [`Caller::for_stream`] may be logged in here.
     ///
     /// # Errors
     /// `etcdserver: no leader`, `etcdserver: rpc not supported for learner`.
     fn check_stream(&self, caller: &Caller) -> Result<(), Error>;
 
-    /// Resolves when this caller's endless streams must be aborted: the server stops, or the
-    /// caller requires a leader and there has been none for three election timeouts.
+    /// Resolves when this caller's endless streams must be aborted: the server stops or goes out
+    /// of service, or the caller requires a leader and there has been none for three election
+    /// timeouts.
     fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error>;
 
     /// The member's state, for the health endpoints.
     fn health(&self) -> Health;
+
+    /// Waits while a short election is under way.
+    fn wait_for_election(&self) -> Boxed<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
 
     /// Resolves when [`Health::is_defragmenting`] has this value. The default is for a service in
     /// which it never changes.

@@ -3,13 +3,13 @@
 use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use dns_srv::{Dns, Record, SystemDns};
 use env::RealRng;
 use go_format::{GoDuration, go_error_text};
 use httpd::limits::PROBE_INTERVAL;
-use httpd::{Listener, Stream};
+use httpd::{Listener, OUT_OF_SERVICE, Stream};
 use liveness::{Member, Monitor, Monitored, Probe, Schedule};
 use rustix::io::Errno;
 use socket2::{SockRef, TcpKeepalive};
@@ -25,14 +25,27 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Probes are as rare as detection within 15 s allows, because older Go members log each one that
 /// reaches a TLS listener.
 const SCHEDULE: Schedule = Schedule { silent_seconds: 8, probes_unused: false };
+/// How long the result of a check for a member that is out of service is reused.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A member that takes longer for that check counts as in service.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 struct Proxy {
     /// The `host:port` of each endpoint, in the balancer's order.
     addresses: Vec<String>,
     /// In the same order.
     members: Vec<Arc<Member>>,
+    /// In the same order: when each member was last checked, and whether it was in service.
+    checks: Vec<tokio::sync::Mutex<Option<(Instant, bool)>>>,
     balancer: Mutex<Balancer>,
     retry_delay: Duration,
+}
+
+/// The endpoint for a connection.
+struct Pick {
+    position: usize,
+    /// It was chosen among several because it is in service.
+    is_checked: bool,
 }
 
 /// Forwards the listener's connections to the endpoints.
@@ -48,7 +61,8 @@ pub async fn serve(
     let monitor = Monitor::start(SCHEDULE);
     let add = |address: String| monitor.add(address.clone(), Box::new(move || responds(&address)));
     let members = addresses.iter().cloned().map(add).collect();
-    let proxy = Arc::new(Proxy { addresses, members, balancer, retry_delay });
+    let checks = addresses.iter().map(|_| tokio::sync::Mutex::default()).collect();
+    let proxy = Arc::new(Proxy { addresses, members, checks, balancer, retry_delay });
     loop {
         match listener.accept().await {
             Ok(client) => drop(tokio::spawn(Arc::clone(&proxy).forward(client))),
@@ -62,20 +76,45 @@ pub async fn serve(
 
 impl Proxy {
     async fn forward(self: Arc<Self>, mut client: Stream) {
-        if let Some(mut member) = self.connect().await {
+        let Some((mut member, pick)) = self.connect().await else { return };
+        // The pick may rest on a check from just before the member went out of service. A gRPC
+        // client would wait 20 s on such a connection.
+        let is_outdated = async {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            !self.is_in_service(pick.position).await
+        };
+        tokio::select! {
             // After an error on either side, both are closed.
-            let _ = tokio::io::copy_bidirectional(&mut client, &mut member).await;
+            _ = tokio::io::copy_bidirectional(&mut client, &mut member) => {}
+            true = is_outdated, if pick.is_checked => {}
         }
     }
 
+    async fn is_in_service(&self, position: usize) -> bool {
+        let mut check = self.checks[position].lock().await;
+        if let Some((_, result)) = check.filter(|(time, _)| time.elapsed() < CHECK_INTERVAL) {
+            return result;
+        }
+        let address = &self.addresses[position];
+        let response = tokio::time::timeout(CHECK_TIMEOUT, half_close(address)).await;
+        let is_in_service = !matches!(response, Ok(Ok(response)) if response == OUT_OF_SERVICE);
+        let before = check.replace((Instant::now(), is_in_service));
+        if !is_in_service && before.is_none_or(|(_, was_in_service)| was_in_service) {
+            tracing::warn!(address, "avoiding an endpoint that is out of service");
+        }
+        is_in_service
+    }
+
     /// Dials active endpoints until one accepts, and deactivates those that do not.
-    async fn connect(self: &Arc<Self>) -> Option<Monitored<TcpStream>> {
+    async fn connect(self: &Arc<Self>) -> Option<(Monitored<TcpStream>, Pick)> {
         for _ in &self.addresses {
-            let position = self.pick().await?;
+            let pick = self.pick().await?;
+            let position = pick.position;
             let address = &self.addresses[position];
             let error = match dial(address).await {
                 Ok(stream) => {
-                    return Some(Monitored::new(stream, Arc::clone(&self.members[position])));
+                    let member = Arc::clone(&self.members[position]);
+                    return Some((Monitored::new(stream, member), pick));
                 }
                 Err(error) => error,
             };
@@ -92,18 +131,21 @@ impl Proxy {
         None
     }
 
-    /// Picks an active endpoint that is not hung. A silent one is only the last resort.
-    async fn pick(&self) -> Option<usize> {
+    /// Picks an active endpoint that is not hung. One that is silent or out of service is only the
+    /// last resort.
+    async fn pick(&self) -> Option<Pick> {
         let is_hung = |position: &usize| self.members[*position].is_hung();
         let mut skipped: Vec<usize> = (0..self.members.len()).filter(is_hung).collect();
         let has_choice = self.balancer().active_count() > 1;
         let mut first = None;
         loop {
             let Some(position) = self.balancer().pick(&mut RealRng, &skipped) else { return first };
-            if !has_choice || self.members[position].confirm().await {
-                return Some(position);
+            if !has_choice
+                || self.members[position].confirm().await && self.is_in_service(position).await
+            {
+                return Some(Pick { position, is_checked: has_choice });
             }
-            first.get_or_insert(position);
+            first.get_or_insert(Pick { position, is_checked: false });
             skipped.push(position);
         }
     }
@@ -132,13 +174,18 @@ impl Proxy {
     }
 }
 
-/// Half-closes a new connection. Only a running process reacts to that, with or without TLS.
 fn responds(address: &str) -> Probe {
     let address = address.to_owned();
-    Box::pin(async move {
-        let Ok(mut stream) = dial(&address).await else { return false };
-        stream.shutdown().await.is_ok() && stream.read(&mut [0; 256]).await.is_ok()
-    })
+    Box::pin(async move { half_close(&address).await.is_ok() })
+}
+
+/// Half-closes a new connection, and returns the first bytes of the response. Only a running
+/// process reacts to that, with or without TLS.
+async fn half_close(address: &str) -> io::Result<Vec<u8>> {
+    let (mut stream, mut response) = (dial(address).await?, Vec::with_capacity(256));
+    stream.shutdown().await?;
+    stream.read_buf(&mut response).await?;
+    Ok(response)
 }
 
 async fn dial(address: &str) -> io::Result<TcpStream> {

@@ -28,6 +28,8 @@ const BODY_BYTES_MAX: usize = 32 << 20;
 const CONFIG_PATH: &str = "/v2/config/local/proxy";
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
+/// Marks the response of a member that has not executed the request.
+const OUT_OF_SERVICE: &str = "x-etcd-out-of-service";
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
 /// The headers that concern one connection, and are not forwarded in either direction.
@@ -103,6 +105,9 @@ impl Proxy {
                 Err(error) => return failure(StatusCode::BAD_REQUEST, &error.to_string()),
             };
             match endpoint.client.request(request).await {
+                Ok(response) if response.headers().contains_key(OUT_OF_SERVICE) => {
+                    endpoint.mark_failed();
+                }
                 Ok(mut response) => {
                     self.metrics.handled.with(&[method, response.status().as_str()]).inc();
                     self.metrics

@@ -23,6 +23,54 @@ fn killed_leader_is_replaced_before_the_election_timeout() {
 }
 
 #[test]
+fn a_leader_is_expected_throughout_a_short_election() {
+    for is_killed in [true, false] {
+        let sim = &mut cluster(3);
+        let old = leader(sim).unwrap();
+        let node = sim.node(old).unwrap();
+        if is_killed {
+            sim.terminate(old, Exit::Killed);
+        } else {
+            sim.spawn(Box::pin(async move { node.cluster().transfer_leadership().await }));
+        }
+        let end = sim.kernel.now() + 2 * ELECTION;
+        assert!(sim.run_until(end, |sim| !nodes(sim).iter().all(Node::has_leader)));
+        assert!(nodes(sim).iter().all(Node::expects_leader));
+        assert!(!sim.run_until(end, |sim| !nodes(sim).iter().all(Node::expects_leader)));
+    }
+}
+
+#[test]
+fn without_a_quorum_a_leader_is_expected_for_one_election_timeout() {
+    let sim = &mut cluster(3);
+    let (old, start) = (leader(sim).unwrap(), sim.kernel.now());
+    let survivor = sim.node((old + 1) % 3).unwrap();
+    sim.terminate((old + 2) % 3, Exit::Killed);
+    sim.terminate(old, Exit::Killed);
+    sim.run_until(start + ELECTION * 8 / 10, |_| false);
+    assert!(!survivor.has_leader() && survivor.expects_leader());
+    sim.run_until(start + ELECTION * 11 / 10, |_| false);
+    assert!(!survivor.expects_leader());
+}
+
+#[test]
+fn a_member_that_is_cut_off_expects_no_leader() {
+    for offset in [0, 1] {
+        let sim = &mut cluster(3);
+        let number = (leader(sim).unwrap() + offset) % 3;
+        let node = sim.node(number).unwrap();
+        for other in [(number + 1) % 3, (number + 2) % 3] {
+            sim.net.cut(number, other);
+            sim.net.cut(other, number);
+        }
+        assert!(sim.run_until(sim.kernel.now() + 3 * ELECTION, |_| !node.has_leader()));
+        // Raft counts whole ticks, so its timeout can be a tick short.
+        sim.run_until(sim.kernel.now() + ELECTION / 10, |_| false);
+        assert!(!node.expects_leader());
+    }
+}
+
+#[test]
 fn without_pre_vote_followers_wait_for_the_election_timeout() {
     let sim = &mut cluster_with(3, |options| options.pre_vote = false);
     let (old, term) = (leader(sim).unwrap(), nodes(sim)[0].term());

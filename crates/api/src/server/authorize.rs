@@ -125,7 +125,14 @@ impl Server {
     /// Waits until a read is linearizable. Returns the principal with its identity in the state
     /// that is then read.
     pub(crate) async fn linearize(&self, principal: &Principal) -> Result<Principal, Error> {
-        self.node.linearize().await?;
+        // A member that goes out of service may never apply the read index.
+        tokio::select! {
+            biased;
+            confirmed = self.node.linearize() => confirmed?,
+            Some(outage) = self.node.outages().wait_for(|now| now.is_some()) => {
+                return Err(outage.into());
+            }
+        }
         let identity = match self.has_verified_jwt(principal) {
             true => self.identity_in(&self.node.view(), principal)?,
             false => self.identity(&principal.caller).await.map_err(EtcdError::from)?,
@@ -146,7 +153,7 @@ impl Server {
         if !rule.allows_learner() && self.node.is_learner() {
             return Err(EtcdError::NotSupportedForLearner.into());
         }
-        if caller.requires_leader && !self.node.has_leader() {
+        if caller.requires_leader && !self.node.expects_leader() {
             return Err(EtcdError::NoLeader.into());
         }
         Ok(())
@@ -154,23 +161,12 @@ impl Server {
 
     /// Resolves with the error that aborts this caller's streams.
     pub(crate) async fn wait_for_abort(&self, caller: &Caller) -> Error {
-        let stopped = async {
-            self.draining().await;
-            EtcdError::Stopped
-        };
-        if !caller.requires_leader {
-            return stopped.await.into();
-        }
-        let leaderless = async {
-            self.node.leaderless_for(3 * self.settings.election).await;
-            EtcdError::NoLeader
-        };
-        let reason = tokio::select! {
+        let leaderless = self.node.leaderless_for(3 * self.settings.election);
+        tokio::select! {
             biased;
-            reason = stopped => reason,
-            reason = leaderless => reason,
-        };
-        reason.into()
+            error = self.leaves_service() => error,
+            () = leaderless, if caller.requires_leader => EtcdError::NoLeader.into(),
+        }
     }
 }
 

@@ -40,7 +40,9 @@ pub(crate) async fn status(
     let (raft, sizes) = (server.node.raft(), server.node.maintenance().sizes());
     let no_leader = (raft.leader == MemberId(0)).then(|| EtcdError::NoLeader.text().to_owned());
     let alarms = view.alarms.of_kind(AlarmType::None.into());
-    let not_ready = server.check_ready().err().map(|error| error.message.into_owned());
+    let mut problems: Vec<_> = server.node.outages().all().map(service::Outage::text).collect();
+    let disk = server.node.maintenance().disk_problem().filter(|it| !problems.contains(it));
+    problems.extend(disk);
     let downgrade = view.cluster.downgrade();
     Ok(pb::StatusResponse {
         header: server.header(view.read.revision()),
@@ -52,8 +54,7 @@ pub(crate) async fn status(
         raft_applied_index: view.index.get(),
         errors: no_leader
             .into_iter()
-            .chain(not_ready)
-            .chain(server.node.maintenance().disk_problem().map(str::to_owned))
+            .chain(problems.into_iter().map(str::to_owned))
             .chain(alarms.iter().map(alarm_text))
             .collect(),
         db_size_in_use: sizes.referenced() as i64,
@@ -167,9 +168,8 @@ pub(crate) fn health(server: &Server) -> Health {
     let deployment = server.deployment.as_ref().filter(|_| !server.is_starting());
     Health {
         alarms: alarms.iter().map(name).collect(),
-        // With a full disk, the check of a read names the cause.
-        has_leader: server.node.raft().leader.get() != 0,
-        is_starting: server.is_starting(),
+        has_leader: server.node.expects_leader(),
+        outage: server.outage(),
         is_learner: server.node.is_learner(),
         is_defragmenting: *server.node.maintenance().reported_defrag().borrow(),
         unconnected_peers: deployment.map(|it| it.unconnected_peers()).unwrap_or_default(),

@@ -5,6 +5,7 @@
 
 mod auth;
 mod authorize;
+mod availability;
 mod browse;
 mod cluster;
 mod connection_limit;
@@ -20,7 +21,6 @@ mod read;
 mod recipes;
 mod response_budget;
 mod snapshot;
-mod starting;
 mod stream_login;
 mod watch;
 
@@ -65,8 +65,6 @@ pub struct Server {
     connection_reads: Arc<ConnectionLimit>,
     /// The memory for responses that are not sent yet.
     responses: Arc<ResponseBudget>,
-    /// Set once the member serves all calls.
-    ready: Arc<tokio::sync::SetOnce<()>>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
     /// Absent for a member without listeners.
@@ -101,7 +99,6 @@ impl Server {
             key_reads: Arc::new(tokio::sync::Semaphore::new(read::KEY_READS_MAX)),
             connection_reads: Arc::new(ConnectionLimit::new(large_reads / 2)),
             responses,
-            ready: Arc::new(tokio::sync::SetOnce::new_with(Some(()))),
             is_draining,
             deployment: None,
             self_checks: Arc::new(tokio::sync::Semaphore::new(1)),
@@ -190,7 +187,7 @@ impl Service for Server {
         request: pb::LeaseKeepAliveRequest,
     ) -> Boxed<'a, Result<pb::LeaseKeepAliveResponse, Error>> {
         Box::pin(async move {
-            let principal = self.admit(caller, Method::LeaseKeepAlive).await?;
+            let principal = self.admit_renewals(caller).await?;
             lease::keep_alive(self, &principal, request).await
         })
     }
@@ -201,7 +198,7 @@ impl Service for Server {
         requests: Vec<pb::LeaseKeepAliveRequest>,
     ) -> Boxed<'a, Vec<Result<pb::LeaseKeepAliveResponse, Error>>> {
         Box::pin(async move {
-            match self.admit(caller, Method::LeaseKeepAlive).await {
+            match self.admit_renewals(caller).await {
                 Ok(principal) => lease::keep_alives(self, &principal, requests).await,
                 Err(error) => vec![Err(error)],
             }
@@ -210,16 +207,17 @@ impl Service for Server {
 
     fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>> {
         Box::pin(async move {
-            self.wait_until_ready().await?;
+            self.wait_until_in_service().await?;
             watch::open(self, caller)
         })
     }
 
     fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
-        if self.is_starting() {
+        if self.outage().is_some_and(service::Outage::is_startup) {
             // The call waits until the member is ready, and is checked then.
             return Ok(());
         }
+        self.check_in_service()?;
         self.log_stream_in(caller);
         self.check_member(caller, Rule::Stream)
     }
@@ -230,6 +228,10 @@ impl Service for Server {
 
     fn health(&self) -> Health {
         maintenance::health(self)
+    }
+
+    fn wait_for_election(&self) -> Boxed<'_, ()> {
+        Box::pin(self.node.wait_for_election())
     }
 
     fn wait_for_defragmenting(&self, is_defragmenting: bool) -> Boxed<'_, ()> {

@@ -300,10 +300,10 @@ pub(crate) fn read_error(node: &Node, error: mvcc::Error) -> Error {
 }
 
 /// The error for an unreadable database. Also fails the member, because its later responses could
-/// be wrong and the other members have the data.
+/// be wrong and the other members have the data. `Unavailable` makes clients repeat a read there.
 pub(crate) fn unreadable(node: &Node, error: &dyn std::error::Error) -> Error {
     node.fail(format!("read the database: {error}"));
-    Error::new(Code::Unknown, error.to_string())
+    Error::new(Code::Unavailable, error.to_string())
 }
 
 /// An upper bound on the keys that a request visits. Counting stops above [`KEYS_INLINE_MAX`].

@@ -1,6 +1,5 @@
 //! The handlers for locks and elections, which run with the caller's permissions.
 
-use proto::error::Error as EtcdError;
 use proto::{v3electionpb as epb, v3lockpb as lpb};
 
 use crate::server::Server;
@@ -35,7 +34,7 @@ pub(crate) async fn lock(
     principal: &Principal,
     request: lpb::LockRequest,
 ) -> Result<lpb::LockResponse, Error> {
-    until_draining(server, Box::pin(recipes::lock(server, &principal.caller, request))).await
+    while_in_service(server, Box::pin(recipes::lock(server, &principal.caller, request))).await
 }
 
 pub(crate) async fn campaign(
@@ -43,18 +42,18 @@ pub(crate) async fn campaign(
     principal: &Principal,
     request: epb::CampaignRequest,
 ) -> Result<epb::CampaignResponse, Error> {
-    until_draining(server, Box::pin(recipes::campaign(server, &principal.caller, request))).await
+    while_in_service(server, Box::pin(recipes::campaign(server, &principal.caller, request))).await
 }
 
-/// Aborts a call that can wait without limit when the shutdown begins. Its code is `Unknown`, like
-/// that of every error of these calls, so clients do not retry it automatically.
-async fn until_draining<T>(
+/// Aborts a call that can wait without limit when the member stops or goes out of service. Its code
+/// is `Unknown`, like that of every error of these calls, so clients do not retry it automatically.
+async fn while_in_service<T>(
     server: &Server,
     call: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
     tokio::select! {
         biased;
         response = call => response,
-        () = server.draining() => Err(Error::from(EtcdError::Stopped).into_unknown()),
+        error = server.leaves_service() => Err(error.into_unknown()),
     }
 }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use node::{WatchRequests, WatchStream};
-use proto::error::Error as EtcdError;
+use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
@@ -79,12 +79,13 @@ impl ReplySource<WatchResponse> for Responder {
             self.responses = None;
             self.session.close();
             // A running member closes a stream whose caller lets too many responses accumulate.
+            // Go's client resumes its watches after `Unavailable`.
             let reason = if server.node.is_stopping() {
-                EtcdError::Stopped
+                EtcdError::Stopped.into()
             } else {
-                EtcdError::WatchCanceled
+                Error::new(Code::Unavailable, "etcdserver: too many unread watch responses")
             };
-            return Poll::Ready(Some(Err(reason.into())));
+            return Poll::Ready(Some(Err(reason)));
         };
         if response.created {
             creates.add_permits(1);

@@ -16,6 +16,7 @@ use tokio::time::Sleep;
 use super::bridge::{Bridge, HttpService};
 use super::scheduler::{Handler, Scheduler, earlier};
 use super::wakers::{KeyedWaker, WokenList};
+use crate::availability::Availability;
 use crate::limits::LINGER_TIMEOUT;
 use crate::linger::Lingering;
 use crate::listener::Stream;
@@ -41,8 +42,7 @@ type Signal = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The events of the server that concern a connection.
 pub(crate) struct Signals {
-    /// Output is withheld until this resolves or a request arrives.
-    pub(crate) ready: Option<Signal>,
+    pub(crate) availability: Availability,
     /// Begins a graceful shutdown.
     pub(crate) stop: Signal,
 }
@@ -63,8 +63,13 @@ pub(crate) struct Driver<E: Exchange> {
     armed: Option<Instant>,
     /// `None` once it has resolved.
     stop: Option<Signal>,
-    /// Present while output is withheld.
-    ready: Option<Signal>,
+    availability: Availability,
+    /// `None` once the connection has found the server in service.
+    in_service: Option<Signal>,
+    /// Present from then on, until it has resolved.
+    out_of_service: Option<Signal>,
+    /// Output is withheld until the server is in service or a request arrives.
+    is_silent: bool,
     has_input_ended: bool,
     /// TLS may hold written bytes back until a flush.
     needs_flush: bool,
@@ -76,7 +81,7 @@ impl<E: Exchange> Driver<E> {
         socket: Lingering<Stream>,
         config: Config,
         (http, open): (HttpService, Open<E>),
-        Signals { ready, stop }: Signals,
+        Signals { availability, stop }: Signals,
     ) -> Self {
         let (now, woken) = (Instant::now(), WokenList::default());
         let mut driver = Self {
@@ -91,7 +96,10 @@ impl<E: Exchange> Driver<E> {
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             armed: None,
             stop: Some(stop),
-            ready,
+            in_service: Some(Box::pin(availability.clone().in_service())),
+            out_of_service: None,
+            availability,
+            is_silent: true,
             has_input_ended: false,
             needs_flush: false,
         };
@@ -131,7 +139,7 @@ impl<E: Exchange> Driver<E> {
         if self.connection.closed().is_none() {
             self.scheduler.run(&mut self.connection);
         }
-        let has_output = self.ready.is_none() && self.poll_write(context)? == Poll::Ready(false);
+        let has_output = !self.is_silent && self.poll_write(context)? == Poll::Ready(false);
         if self.connection.has_events() {
             self.dispatch(&[], now);
         }
@@ -175,7 +183,7 @@ impl<E: Exchange> Driver<E> {
         while let Some(event) = self.connection.next_event(&mut input, now) {
             match event {
                 Event::Request { stream, end } => {
-                    self.ready = None;
+                    self.is_silent = false;
                     let head = self.connection.head();
                     let handler = match (self.open)(head) {
                         Some(exchange) => Handler::Direct(exchange),
@@ -209,9 +217,17 @@ impl<E: Exchange> Driver<E> {
     fn poll_control(&mut self) {
         self.control.rearm();
         let mut context = Context::from_waker(self.control.get());
-        drop(self.ready.take_if(|ready| ready.as_mut().poll(&mut context).is_ready()));
-        if self.stop.take_if(|stop| stop.as_mut().poll(&mut context).is_ready()).is_some() {
-            self.ready = None;
+        let mut has_resolved = |signal: &mut Option<Signal>| {
+            signal.take_if(|signal| signal.as_mut().poll(&mut context).is_ready()).is_some()
+        };
+        if has_resolved(&mut self.in_service) {
+            self.is_silent = false;
+            let availability = std::mem::take(&mut self.availability);
+            self.out_of_service = Some(Box::pin(availability.out_of_service()));
+        }
+        if has_resolved(&mut self.stop) || has_resolved(&mut self.out_of_service) {
+            // SETTINGS would invite calls, so a silent connection is just closed.
+            self.has_input_ended |= self.is_silent;
             self.connection.shut_down(Instant::now());
         }
         if self.armed.take_if(|_| self.timer.as_mut().poll(&mut context).is_ready()).is_some() {

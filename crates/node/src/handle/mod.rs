@@ -26,7 +26,7 @@ use crate::pipeline::watch::{WatchRequests, WatchStream, WatchStreams};
 use crate::pipeline::{ApplyResult, Lifecycle, Owners};
 use crate::raft_client::{MEMBER, RaftClient};
 use crate::repair::RepairSource;
-use crate::state::{Context, Leadership, Outages, PublishedState, RaftStatus, Standing};
+use crate::state::{Context, Leadership, Outages, PublishedState, RaftStatus};
 use crate::tokens::TokenService;
 use crate::v2::V2Service;
 
@@ -205,13 +205,20 @@ impl Node {
         self.0.state.has_leader() && self.0.context.disk_space().check_not_paused().is_ok()
     }
 
-    /// Resolves once there has been no leader for `duration`, or no disk space to follow it.
+    /// Whether there is a leader, or [one is expected](Leadership::expected_until).
+    #[must_use]
+    pub fn expects_leader(&self) -> bool {
+        self.0.state.expects_leader()
+    }
+
+    /// Waits while there is no leader, but [one is expected](Leadership::expected_until).
+    pub async fn wait_for_election(&self) {
+        self.0.state.wait_for_election().await;
+    }
+
+    /// Resolves once no leader has been known or expected for `duration`.
     pub async fn leaderless_for(&self, duration: Duration) {
-        tokio::select! {
-            biased;
-            () = self.0.state.leaderless_for(duration) => {}
-            () = self.0.context.disk_space().wait_for(|now| *now == Standing::Paused) => {}
-        }
+        self.0.state.leaderless_for(duration).await;
     }
 
     /// The reasons for which the member is out of service.

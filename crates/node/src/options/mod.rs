@@ -5,10 +5,12 @@ mod limits;
 pub use self::limits::{Limits, WatchLimits};
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use membership::Url;
 use proto::version::{self, Version};
+use tokio::sync::SetOnce;
 
 use crate::data_dir::Paths;
 
@@ -91,6 +93,8 @@ pub struct Options {
     pub downgrade_check: Option<Duration>,
     /// `--force-new-cluster`.
     pub force_new_cluster: bool,
+    /// The start sets this when it begins a repair, which can take minutes.
+    pub repair_began: Arc<SetOnce<()>>,
     /// `--initial-election-tick-advance`.
     pub skip_first_ticks: bool,
     /// Bounds that no flag sets.
@@ -135,6 +139,7 @@ impl Default for Options {
             scrub_interval: SCRUB_INTERVAL,
             downgrade_check: Some(Duration::from_secs(5)),
             force_new_cluster: false,
+            repair_began: Arc::default(),
             skip_first_ticks: true,
             limits: Limits::default(),
             settings: Settings::default(),

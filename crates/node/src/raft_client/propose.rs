@@ -192,7 +192,7 @@ impl RaftClient {
 
     /// Chooses Go etcd's error for a proposal that timed out.
     pub(super) fn timed_out(&self, start: Monotonic) -> EtcdError {
-        let Leadership { leader, since } = self.state.leadership();
+        let Leadership { leader, since, .. } = self.state.leadership();
         // An election while the request waited explains the timeout.
         let elected_meanwhile = leader != MemberId(0) && since > start;
         if elected_meanwhile { EtcdError::TimeoutDueToLeaderFail } else { EtcdError::Timeout }

@@ -85,6 +85,7 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
             env.tasks.sleep(RETRY_INTERVAL).await;
             continue;
         }
+        let _ = options.repair_began.set(());
         unreadable_since = None;
         repairs += 1;
         tracing::error!(%error, ?corruption, "found corrupt data; repairing it from a peer");

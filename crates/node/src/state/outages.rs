@@ -73,6 +73,11 @@ impl Outages {
         self.current.subscribe()
     }
 
+    /// Waits while only reasons of a start apply, and returns [`current`](Self::current).
+    pub async fn started(&self) -> Option<Outage> {
+        self.wait_for(|now| !now.is_some_and(Outage::is_startup)).await
+    }
+
     /// Returns [`current`](Self::current) once `is_wanted` accepts it.
     pub async fn wait_for(&self, is_wanted: impl Fn(Option<Outage>) -> bool) -> Option<Outage> {
         // Cannot fail: `self` owns the sender.

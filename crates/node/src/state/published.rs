@@ -43,6 +43,9 @@ pub struct Leadership {
     pub leader: MemberId,
     /// When `leader` took this value.
     pub since: Monotonic,
+    /// Without a leader, the time until which clients wait for one: an election timeout after the
+    /// last contact with the previous leader.
+    pub expected_until: Monotonic,
 }
 
 /// The latest published state, and ways to wait for its changes.
@@ -73,14 +76,18 @@ impl PublishedState {
         sizes: Sizes,
         joined_version: Option<Version>,
     ) -> Self {
-        let events = Events::default();
+        let (events, now) = (Events::default(), context.now());
         let started = format!("started at revision {}", view.read.revision());
         events.record(context.clock(), EventKind::Start, &started);
         Self {
             events,
             raft_status: RwLock::default(),
             local_read_index: AtomicU64::new(0),
-            leadership: Sender::new(Leadership { leader: MemberId(0), since: context.now() }),
+            leadership: Sender::new(Leadership {
+                leader: MemberId(0),
+                since: now,
+                expected_until: now,
+            }),
             applied: Sender::new(view.index),
             compacted: Sender::new(view.read.compact_revision().max(0)),
             view: Published::new(view),
@@ -100,7 +107,13 @@ impl PublishedState {
     }
 
     /// Publishes raft's status. Returns whether this member has just stepped down as the leader.
-    pub(crate) fn publish_raft_status(&self, status: RaftStatus, now: Monotonic) -> bool {
+    /// `last_contact` returns the time of the last contact with a leader.
+    pub(crate) fn publish_raft_status(
+        &self,
+        status: RaftStatus,
+        now: Monotonic,
+        last_contact: impl FnOnce(MemberId) -> Option<Monotonic>,
+    ) -> bool {
         let before = self.raft_status();
         if status == before {
             return false;
@@ -110,7 +123,10 @@ impl PublishedState {
         metrics.committed(status.committed.get());
         metrics.leader(before.leader, status.leader, status.is_leader);
         if before.leader != status.leader {
-            self.leadership.send_replace(Leadership { leader: status.leader, since: now });
+            let election = self.context.settings().election;
+            let expected_until = last_contact(before.leader).map_or(now, |last| last + election);
+            let leader = status.leader;
+            self.leadership.send_replace(Leadership { leader, since: now, expected_until });
         }
         let is_reelected = status.leader != MemberId(0) && before.term != status.term;
         if before.leader != status.leader || is_reelected {
@@ -147,6 +163,20 @@ impl PublishedState {
         let _ = leadership.wait_for(|now| now.leader != MemberId(0)).await;
     }
 
+    /// Whether there is a leader, or [one is expected](Leadership::expected_until).
+    pub(crate) fn expects_leader(&self) -> bool {
+        let Leadership { leader, expected_until, .. } = self.leadership();
+        leader != MemberId(0) || self.context.now() < expected_until || self.has_leader()
+    }
+
+    /// Waits while there is no leader, but [one is expected](Leadership::expected_until).
+    pub(crate) async fn wait_for_election(&self) {
+        let left = self.leadership().expected_until.since(self.context.now());
+        if !left.is_zero() {
+            let _ = self.context.timeout(left, self.wait_for_leader()).await;
+        }
+    }
+
     /// Awaits `done` for as long as `leader` leads. A frozen leader would never respond.
     pub(crate) async fn while_led_by<T>(
         &self,
@@ -166,13 +196,14 @@ impl PublishedState {
         let _ = self.leadership.subscribe().wait_for(|now| now.leader != leader).await;
     }
 
-    /// Resolves once there has been no leader for `duration`.
+    /// Resolves once no leader has been known or expected for `duration`.
     pub(crate) async fn leaderless_for(&self, duration: Duration) {
         let mut leadership = self.leadership.subscribe();
         loop {
             let _ = leadership.wait_for(|now| now.leader == MemberId(0)).await;
+            let expected = self.leadership().expected_until.since(self.context.now());
             let back = leadership.wait_for(|now| now.leader != MemberId(0));
-            if self.context.timeout(duration, back).await.is_err() {
+            if self.context.timeout(expected + duration, back).await.is_err() {
                 return;
             }
         }

@@ -30,6 +30,12 @@ pub(crate) fn start(
     message: Bytes,
 ) -> Result<ReplyFuture, Status> {
     let request = Request { method, scope, message };
+    // Not `NOT_SERVING`: clients take any status as a sign that requests are served.
+    if matches!(method, Method::HealthCheck | Method::HealthList | Method::HealthWatch)
+        && let Some(outage) = request.scope.service().health().outage
+    {
+        return Ok(Box::pin(std::future::ready(Err(outage.into()))));
+    }
     match method {
         Method::Range => request.unary(Service::range_chunked),
         Method::Put => request.unary(Service::put_chunked),
@@ -37,12 +43,6 @@ pub(crate) fn start(
         Method::Txn => request.unary(Service::txn_chunked),
         Method::Watch => Ok(Box::pin(watch::open(request.scope))),
         Method::LeaseKeepAlive => Ok(Box::pin(keep_alive::open(request.scope))),
-        // Not `NOT_SERVING`: clients take any status as a sign that requests are served.
-        Method::HealthCheck | Method::HealthList | Method::HealthWatch
-            if request.scope.service().health().is_starting =>
-        {
-            Ok(Box::pin(std::future::ready(Err(service::not_ready()))))
-        }
         Method::HealthCheck => health::check(&request.scope, request.message),
         Method::HealthList => health::list(&request.scope, request.message),
         Method::HealthWatch => health::watch(request.scope, request.message),

@@ -32,6 +32,8 @@ enum Parsed {
     HasLeader(bool),
     /// A proxy forwarded the call, so the certificate is not the client's.
     Forwarded,
+    /// The user agent is grpc-go.
+    GoClient,
     ClientVersion(Arc<str>),
     /// A value for which a gRPC call is refused.
     Invalid(Box<Status>),
@@ -59,6 +61,7 @@ fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
         b"token" => Parsed::Token(token()),
         b"authorization" => Parsed::Authorization(token()),
         b"hasleader" => Parsed::HasLeader(value == b"true"),
+        b"user-agent" if value.windows(8).any(|word| word == b"grpc-go/") => Parsed::GoClient,
         // Envoy adds this even as a client's sidecar, which holds that client's own certificate.
         b"x-forwarded-proto" => Parsed::Other,
         _ if service::is_proxy_header(name) => Parsed::Forwarded,
@@ -81,6 +84,7 @@ pub(crate) struct CallHead<'a> {
     pub(crate) timeout: Option<Duration>,
     pub(crate) client_version: Option<&'a Arc<str>>,
     pub(crate) is_forwarded: bool,
+    pub(crate) is_go_client: bool,
     /// The status for the first invalid value.
     pub(crate) refusal: Option<&'a Status>,
     is_grpc: Option<bool>,
@@ -104,6 +108,7 @@ impl<'a> CallHead<'a> {
                 Parsed::Authorization(token) => _ = head.authorization.get_or_insert(token),
                 Parsed::HasLeader(value) => _ = head.requires_leader.get_or_insert(*value),
                 Parsed::Forwarded => head.is_forwarded = true,
+                Parsed::GoClient => head.is_go_client = true,
                 Parsed::ClientVersion(version) => _ = head.client_version.get_or_insert(version),
                 Parsed::Invalid(refusal) => _ = head.refusal.get_or_insert(refusal),
                 Parsed::Other => {}

@@ -1,7 +1,7 @@
 //! gRPC on the wire: metadata, message framing, encoding and statuses.
 
 pub(crate) mod codec;
-mod go_compat;
+pub(crate) mod go_compat;
 pub(crate) mod inbox;
 pub(crate) mod metadata;
 pub(crate) mod status;

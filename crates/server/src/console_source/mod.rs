@@ -160,7 +160,7 @@ impl Source for ConsoleSource {
         key: Bytes,
         revision: i64,
     ) -> Result<Option<KeyValue>, Error> {
-        self.api.check_ready()?;
+        self.api.check_in_service()?;
         // Serializable, so that the console also works without a leader.
         let request = RangeRequest { key, revision, serializable: true, ..RangeRequest::default() };
         let record = self.api.range(caller, request).await?.kvs.pop();

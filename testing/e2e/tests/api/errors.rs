@@ -17,7 +17,7 @@ const NOT_TRIGGERED: &[(EtcdError, &str)] = &[
     (EtcdError::RangeStreamProxy, "Go's gRPC proxy only"),
     (EtcdError::ClientClosing, "Go's gRPC proxy only"),
     (EtcdError::NotPrimaryLessor, "leadership lost in the middle of a call"),
-    (EtcdError::WatchCanceled, "responses that pile up"),
+    (EtcdError::WatchCanceled, "a lock's watch that is canceled"),
     (EtcdError::MemberExist, "two members with the same id"),
     (EtcdError::ClusterIdMismatch, "peer listener only"),
     (EtcdError::TooManyRequests, "an overload"),

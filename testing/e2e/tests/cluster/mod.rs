@@ -5,6 +5,7 @@ mod catchup;
 mod compaction;
 mod discovery;
 mod downgrade;
+mod elections;
 mod faults;
 mod golden;
 mod harness;

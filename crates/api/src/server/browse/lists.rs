@@ -119,7 +119,7 @@ impl Server {
         caller: &Caller,
         read: impl FnOnce(&View, &Identity) -> Result<T, ::auth::Error> + Send + 'static,
     ) -> Result<T, Error> {
-        self.check_ready()?;
+        self.check_in_service()?;
         let principal = self.authorize(caller, Rule::LearnerToo).await?;
         let (node, identity) = (self.node.clone(), principal.identity.clone());
         let work = move || {

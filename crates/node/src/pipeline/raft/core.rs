@@ -20,7 +20,7 @@ use types::{Index, MemberId, Term};
 use super::events::{RaftAction, RaftEvent};
 use super::forwarded::ForwardedProposals;
 use super::in_flight::InFlight;
-use super::leader_change::{Failover, Handover, Orphans};
+use super::leader_change::{Contacts, Failover, Handover, Orphans};
 use super::read_index::Reads;
 use crate::pipeline::wal::Append;
 use crate::state::{RaftStatus, RequestIds};
@@ -44,6 +44,7 @@ pub struct RaftCore<R> {
     pub(super) proposals: ForwardedProposals,
     /// Local proposals that raft has accepted, for as long as their callers wait.
     pub(super) orphans: Orphans,
+    pub(super) contacts: Contacts,
     /// `None` without pre-vote.
     failover: Option<Failover>,
     /// `None` if a slow leader stays.
@@ -86,6 +87,7 @@ impl<R> RaftCore<R> {
             batch: Vec::new(),
             proposals: ForwardedProposals::new(request_timeout),
             orphans: Orphans::default(),
+            contacts: Contacts::default(),
             failover: None,
             handover: None,
             lead: MemberId(0),
@@ -248,6 +250,7 @@ impl<R> RaftCore<R> {
             }
             RaftEvent::Message(message) => {
                 self.orphans.observe(&message);
+                self.contacts.observe(now, &message);
                 if let Some(failover) = &mut self.failover {
                     failover.observe(&message, &self.raw);
                 }

@@ -171,6 +171,7 @@ impl RaftDriver {
                 self.late_tick(now.since(self.next_tick));
             }
             self.core.orphans.retain(|id| self.pending.proposals().is_registered(id));
+            self.core.contacts.expire(now, self.context.settings().election);
             self.events.push(RaftEvent::Tick);
             self.next_tick = now + self.tick;
         }
@@ -186,7 +187,8 @@ impl RaftDriver {
                 None if status.is_leader => Role::Leader,
                 None => Role::Follower,
             });
-            let stepped_down = self.state.publish_raft_status(status, now);
+            let last_contact = |leader| self.core.contacts.last(leader, &self.core.raw);
+            let stepped_down = self.state.publish_raft_status(status, now, last_contact);
             if stepped_down {
                 self.deadlines.lock().demote();
             }

@@ -3,6 +3,7 @@
 mod gateway;
 mod hung;
 mod metrics;
+mod out_of_service;
 mod v2;
 
 use std::fs::File;

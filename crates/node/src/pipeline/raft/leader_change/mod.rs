@@ -1,9 +1,11 @@
 //! Keeps leader changes short: when to replace a leader early, and which proposals that loses.
 
+mod contact;
 mod failover;
 mod handover;
 mod orphans;
 
+pub(crate) use self::contact::Contacts;
 pub(crate) use self::failover::Failover;
 pub(crate) use self::handover::{Handover, SlowDisk};
 pub(crate) use self::orphans::Orphans;

@@ -1,0 +1,40 @@
+//! The responses of a member that is repairing its data, and so has no store to serve from.
+
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
+use service::Outage;
+
+use crate::health;
+use crate::query::Query;
+use crate::reply::{self, Reply};
+
+/// Passes liveness probes, because a restart would begin the repair again. Every other request
+/// gets the reason.
+#[must_use]
+pub fn reply_while_repairing(request: &Parts) -> Reply {
+    let outage = Outage::Repairing;
+    let kind = request.headers.get(CONTENT_TYPE);
+    if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        let mut reply = Reply::default();
+        let headers = reply.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        headers.insert("grpc-status", service::Error::from(outage).code.number().into());
+        headers.insert("grpc-message", HeaderValue::from_static(outage.text()));
+        return reply;
+    }
+    let query = Query::parse(request.uri.query().unwrap_or_default());
+    match request.uri.path() {
+        "/livez" | "/livez/serializable_read" => reply::text("ok\n".to_owned()),
+        "/health" if query.first("serializable") == Some("true") => {
+            reply::sniffed(health::body(None))
+        }
+        "/health" => {
+            reply::error(StatusCode::SERVICE_UNAVAILABLE, &health::body(Some(outage.text())))
+        }
+        "/metrics" => {
+            reply::text(format!("oxetcd_out_of_service{{reason=\"{}\"}} 1\n", outage.name()))
+        }
+        _ => reply::out_of_service(&outage.into()),
+    }
+}

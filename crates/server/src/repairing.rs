@@ -1,0 +1,56 @@
+//! The client and metrics listeners while a start repairs the member's data.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::Request;
+use httpd::{Availability, Limits, RequestBody, reply_while_repairing};
+use hyper::service::service_fn;
+use service::Outage;
+use tokio::sync::{Semaphore, SetOnce, watch};
+use tokio::task::JoinSet;
+
+use crate::listeners::{ClientListeners, Listeners, START_GRACE, unless_stopped};
+
+/// How long connections may take to close before and after a repair.
+pub const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Awaits the member's `start`. If that includes a long repair, serves the listeners meanwhile, in
+/// tasks, because `start` blocks its thread.
+pub async fn serve_during<T>(
+    start: impl Future<Output = T>,
+    repair_began: &Arc<SetOnce<()>>,
+    clients: &ClientListeners,
+    metrics: &Listeners,
+) -> T {
+    let (finish, finished) = watch::channel(false);
+    let connections = Arc::new(Semaphore::new(clients.connections_max));
+    let clients = clients.sockets().map(|bound| (bound, Some(Arc::clone(&connections))));
+    let mut tasks = JoinSet::new();
+    for (bound, connections) in clients.chain(metrics.0.iter().map(|bound| (bound, None))) {
+        let availability = Availability::new(watch::channel(Some(Outage::Repairing)).1);
+        let limits =
+            Limits { availability, connections, drain_timeout: DRAIN_TIMEOUT, ..Limits::default() };
+        let (listener, security) = (Arc::clone(&bound.listener), bound.security.clone());
+        let (repair_began, finished) = (Arc::clone(repair_began), finished.clone());
+        tasks.spawn(async move {
+            let is_long = async {
+                repair_began.wait().await;
+                tokio::time::sleep(START_GRACE).await;
+            };
+            let reply = |request: Request<RequestBody>| {
+                ready(Ok::<_, Infallible>(reply_while_repairing(&request.into_parts().0)))
+            };
+            if unless_stopped(finished.clone(), is_long).await {
+                httpd::serve(listener, security, move |_| service_fn(reply), limits, finished)
+                    .await;
+            }
+        });
+    }
+    let started = start.await;
+    finish.send_replace(true);
+    while tasks.join_next().await.is_some() {}
+    started
+}
