@@ -162,6 +162,18 @@ impl Error {
         self.causes().any(|cause| cause.is::<ConnectError>())
     }
 
+    /// Whether the request missed a closing connection: hyper still had it queued, or the server's
+    /// GOAWAY excludes its stream.
+    pub(crate) fn missed_connection(&self) -> bool {
+        let is_excluded = |error: &h2::Error| {
+            error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
+        };
+        self.causes().any(|cause| {
+            cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
+                || cause.downcast_ref().is_some_and(is_excluded)
+        })
+    }
+
     /// The text of a failed dial, without a status code.
     pub(crate) fn with_cause(&self) -> String {
         match self {

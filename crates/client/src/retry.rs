@@ -45,9 +45,11 @@ impl RetryRules {
         self.endpoints > 1 && (is_learner || error.outage().is_some())
     }
 
-    /// Whether a request failed only because it went to such a member, or the balancer picked a
-    /// dead connection.
+    /// Whether a request failed only because it went to such a member, or to a connection that was
+    /// dead or closing.
     fn was_not_executed(self, error: &Error) -> bool {
-        self.skips_member(error) || self.is_balanced && error.is_unsent()
+        self.skips_member(error)
+            || self.is_balanced && error.is_unsent()
+            || self.endpoints > 1 && error.missed_connection()
     }
 }

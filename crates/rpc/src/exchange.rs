@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http2::{Connection, Exchange, Stream, block};
+use http2::{Connection, ErrorCode, Exchange, Stream, block};
 use proto::error::{Code, Error as EtcdError, Status};
-use service::{Kind, Method, Retry};
+use service::{Kind, Method, Outage, Retry};
 
 use crate::handlers::{self, Channel, Reply, ReplyFuture, ResponseStream};
 use crate::metrics::calls::Call;
@@ -30,8 +30,9 @@ pub struct GrpcExchange {
     timeout: Option<Duration>,
     /// `None` until the API is called.
     call: Option<Call>,
-    /// A call that Go's client does not repeat after every `Unavailable`.
-    is_go_write: bool,
+    /// The method, if the client is grpc-go.
+    go_call: Option<Method>,
+    request_bytes: usize,
     has_sent_headers: bool,
     observer: Option<Observer>,
 }
@@ -52,15 +53,16 @@ impl GrpcExchange {
         inbox: Inbox,
         head: &CallHead<'_>,
     ) -> Self {
-        let is_write = method.as_ref().is_ok_and(|method| method.retry() == Retry::Once);
-        let (timeout, is_go_write) = (head.timeout, is_write && head.is_go_client);
+        let (timeout, go_call) =
+            (head.timeout, method.as_ref().ok().copied().filter(|_| head.is_go_client));
         let state = method.map_or_else(State::Refused, |method| State::Receiving(method, None));
         Self {
             scope,
             state,
             inbox,
             timeout,
-            is_go_write,
+            go_call,
+            request_bytes: 0,
             call: None,
             has_sent_headers: false,
             observer: None,
@@ -89,6 +91,7 @@ impl GrpcExchange {
                         ready!(receive_request(&mut self.inbox, message, context))?;
                     }
                     let message = message.take().unwrap_or_default();
+                    self.request_bytes = message.len();
                     traffic.received.add(message.len() as u64);
                     let future = handlers::start(*method, Arc::clone(&self.scope), message)?;
                     let call = self.call.insert(self.scope.shared.calls.start(*method));
@@ -132,6 +135,27 @@ impl GrpcExchange {
         }
     }
 
+    /// Sends an error in place of a response. Go's client repeats no write after `Unavailable`, so
+    /// it gets an [`Outage`], which means that the call was not executed, in a form that it repeats.
+    fn refuse(&self, connection: &mut Connection<Metadata>, stream: Stream, error: &Status) {
+        let is_outage =
+            error.code == Code::Unavailable && Outage::from_text(&error.message).is_some();
+        let method = self.go_call.filter(|it| is_outage && it.kind() == Kind::Unary);
+        let is_leaving = || self.scope.service().health().outage.is_some_and(|it| !it.is_startup());
+        let error = match method {
+            None | Some(Method::HealthCheck | Method::HealthList) => error,
+            // grpc-go itself repeats this, so it also helps programs without clientv3's retries.
+            // GOAWAY must come first, or the second attempt could use this connection too.
+            Some(_) if self.request_bytes <= go_compat::REPLAY_BYTES_MAX && is_leaving() => {
+                connection.shut_down(Instant::now());
+                return connection.reset(stream, ErrorCode::REFUSED_STREAM);
+            }
+            Some(method) if method.retry() == Retry::Once => &go_compat::unsent(),
+            Some(_) => error,
+        };
+        connection.send_headers(stream, &status::trailers(error, false), true);
+    }
+
     /// Sends and records the status.
     fn finish(
         &mut self,
@@ -144,11 +168,7 @@ impl GrpcExchange {
             Err(error) if self.has_sent_headers => {
                 connection.send_trailers(stream, &status::trailers(error, true));
             }
-            Err(error) => {
-                let repeatable = go_compat::repeatable_write(error).filter(|_| self.is_go_write);
-                let trailers = status::trailers(repeatable.as_ref().unwrap_or(error), false);
-                connection.send_headers(stream, &trailers, true);
-            }
+            Err(error) => self.refuse(connection, stream, error),
         }
         let status = outcome.err().unwrap_or_else(|| Status::new(Code::Ok, ""));
         if let Some(call) = &mut self.call {

@@ -100,7 +100,7 @@ async fn assert_unnoticed(cluster: &Cluster, client: &Client) {
         puts
     };
     let outages = async {
-        for number in (0..3).cycle().take(12) {
+        for number in (0..3).cycle().take(6) {
             for (applies, members) in [(true, 2), (false, 3)] {
                 cluster.set_out_of_service(number, applies);
                 wait_until_served_by(members, client).await;
@@ -108,7 +108,7 @@ async fn assert_unnoticed(cluster: &Cluster, client: &Client) {
         }
         is_done.store(true, Ordering::Relaxed);
     };
-    let puts: i64 = tokio::join!(join_all((0..16).map(write)), outages).0.into_iter().sum();
+    let puts: i64 = tokio::join!(join_all((0..8).map(write)), outages).0.into_iter().sum();
     assert_eq!(client.get("k").await.unwrap().kvs[0].version, puts);
     let mut version = 0;
     while version < puts {

@@ -70,11 +70,12 @@ pub(super) fn timeout(value: &[u8]) -> Result<Duration, Status> {
     Ok(unit.saturating_mul(number.try_into().unwrap_or(0)))
 }
 
-/// The refusal of a member that is out of service, with a text after which clientv3 sends a write
-/// again (`isSafeRetryMutableRPC`). `None` for any other error: that write may have been executed.
-pub(crate) fn repeatable_write(error: &Status) -> Option<Status> {
-    (error.code == Code::Unavailable && service::Outage::from_text(&error.message).is_some())
-        .then(|| Status::new(Code::Unavailable, "there is no connection available"))
+/// The largest request that grpc-go is sure to keep for sending it again. Its buffer has 256 KiB.
+pub(crate) const REPLAY_BYTES_MAX: usize = 255 << 10;
+
+/// The status after which clientv3 sends even a write again (`isSafeRetryMutableRPC`).
+pub(crate) fn unsent() -> Status {
+    Status::new(Code::Unavailable, "there is no connection available")
 }
 
 #[cfg(test)]
