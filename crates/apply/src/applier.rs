@@ -15,6 +15,7 @@ use types::{Index, MemberId, Term};
 use crate::alarms::Alarms;
 use crate::applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response};
 use crate::content::V2Entry;
+use crate::digest::{self, DigestLog};
 use crate::quota::Quota;
 use crate::v2::V2;
 use crate::view::View;
@@ -92,6 +93,9 @@ pub struct Applier {
     pub(crate) conf_state: ConfState,
     /// The store operations of the entry being applied.
     pub(crate) counts: Counts,
+    pub(crate) digest_log: DigestLog,
+    /// The digest of the membership, as of the last configuration change.
+    pub(crate) members_digest: u64,
     index: Index,
     term: Term,
 }
@@ -106,7 +110,9 @@ impl Applier {
         store.defer_above(RESPONSE_BYTES_MAX);
         let alarms = Alarms::load(&backend)?;
         let index = backend.last_committed().position().index;
-        Ok(Self {
+        let applier = Self {
+            digest_log: DigestLog::default(),
+            members_digest: digest::of_members(members.cluster()),
             backend,
             store,
             leases,
@@ -120,7 +126,9 @@ impl Applier {
             counts: Counts::default(),
             index,
             term,
-        })
+        };
+        applier.log_digests();
+        Ok(applier)
     }
 
     /// Sets the v2 store, as of the same index as the database.
@@ -132,7 +140,9 @@ impl Applier {
     /// Continues with the state of a received snapshot. Handles to the v2 store stay valid.
     pub fn install(&mut self, received: Self) {
         self.v2.install(&received.v2);
-        *self = received.with_v2(self.v2.clone());
+        *self = Self { v2: self.v2.clone(), digest_log: self.digest_log(), ..received };
+        self.digest_log.clear();
+        self.log_digests();
     }
 
     /// Sets the time from which v2 events count their TTLs.
@@ -207,11 +217,14 @@ impl Applier {
             }
             EntryType::ConfChange | EntryType::ConfChangeV2 => {
                 env::fail_point!("beforeApplyOneConfChange");
-                self.conf_change(entry, &mut effects)?
+                let changed = self.conf_change(entry, &mut effects)?;
+                self.members_digest = digest::of_members(self.cluster());
+                changed
             }
         };
         self.index = index;
         self.term = Term(entry.term);
+        self.log_digests();
         let (revision, counts) = (self.store.revision(), self.counts);
         Ok(Applied { index, request_id, kind, counts, revision, outcome, effects })
     }

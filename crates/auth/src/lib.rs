@@ -22,6 +22,7 @@
 //! ```
 
 mod access;
+mod digest;
 mod error;
 mod identity;
 pub mod jwt;

@@ -134,6 +134,7 @@ impl Store {
         let state = self.state();
         assert!(stored.enabled == state.enabled && stored.revision == state.revision);
         assert!(stored.roles == state.roles);
+        assert!(self.view.digest() == self.view.recompute_digest());
         assert!(stored.users.keys().eq(state.users.keys()));
         for (stored, account) in stored.users.values().zip(state.users.values()) {
             assert!(stored.user == account.user);
@@ -147,7 +148,9 @@ impl Store {
     }
 
     fn state_mut(&mut self) -> &mut State {
-        Arc::make_mut(&mut self.view.state)
+        let state = Arc::make_mut(&mut self.view.state);
+        state.digest.take();
+        state
     }
 
     fn set_enabled(&mut self, backend: &mut Backend, enabled: bool) {

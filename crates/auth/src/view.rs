@@ -4,7 +4,7 @@
 //! the role `root` allows everything, regardless of the permissions stored for it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use proto::authpb::permission::Type;
@@ -30,6 +30,8 @@ pub(crate) struct State {
     pub(crate) revision: u64,
     pub(crate) users: BTreeMap<Bytes, Arc<Account>>,
     pub(crate) roles: BTreeMap<Bytes, Arc<Role>>,
+    /// The cached [`View::digest`], which every change clears.
+    pub(crate) digest: OnceLock<u64>,
 }
 
 /// A user with the permissions derived from its roles.

@@ -23,6 +23,7 @@ mod committer;
 mod compaction;
 mod defrag;
 mod error;
+mod fingerprint;
 mod hash;
 mod image;
 mod in_place;
@@ -42,6 +43,7 @@ pub use committer::{CommitJob, Committer, Done};
 pub use compaction::{Compacted, CompactionStep};
 pub use defrag::{Defrag, DefragProgress, space_to_leave};
 pub use error::{Error, Result};
+pub use fingerprint::Fingerprint;
 pub use image::Image;
 pub use open::{
     BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, discard_checksums, open,

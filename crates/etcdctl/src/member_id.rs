@@ -29,6 +29,15 @@ pub async fn resolve(
     named(&members, &argument, id.as_ref().ok().copied())?.map_or(id, Ok)
 }
 
+/// The member whose ID or name is `argument`.
+pub fn find<'a>(members: &'a [Member], argument: &str) -> Result<&'a Member, Failure> {
+    let id = parse_uint(argument, 16).ok();
+    let id = named(members, argument, id)?.or(id);
+    members.iter().find(|member| Some(member.id) == id).ok_or_else(|| {
+        Failure::arguments(format_args!("no member has the name or ID {}", quote(argument)))
+    })
+}
+
 /// The member called `name`, unless `id`, which is the same text as a number, is a member too.
 fn named(members: &[Member], name: &str, id: Option<u64>) -> Result<Option<u64>, Failure> {
     if members.iter().any(|member| Some(member.id) == id) {

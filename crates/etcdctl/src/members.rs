@@ -81,6 +81,10 @@ pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>,
         let link = match link(client, dialer, cluster_id, &info).await {
             Ok(link) => Ok(link),
             Err(LinkError::Unreachable(reason)) => Err(reason),
+            // Members with different data can differ in whether auth is on.
+            Err(LinkError::NotLoggedIn) if dialer.config.user.is_some() => {
+                link_alone(context, dialer, &info).await.map_err(|it| it.message().to_owned())
+            }
             Err(LinkError::NotLoggedIn) => {
                 return Err(Failure::new(BAD_CONNECTION, "authentication is enabled; pass --user"));
             }
@@ -156,6 +160,40 @@ async fn link(
     let others = dialer.config.endpoints.iter().filter(|endpoint| !advertises(member, endpoint));
     let link = join_all(others.map(&attempt)).await.into_iter().flatten().next();
     link.ok_or(LinkError::Unreachable(reasons.join("; ")))
+}
+
+/// Reaches a member with a login of its own, since its users may differ from its peers'.
+///
+/// # Errors
+/// If neither one of its client URLs nor one of `--endpoints` leads to it.
+pub async fn link_alone(
+    context: &Context,
+    dialer: &Dialer,
+    member: &pb::Member,
+) -> Result<Link, Failure> {
+    let mut reasons = Vec::new();
+    let others = dialer.config.endpoints.iter().filter(|endpoint| !advertises(member, endpoint));
+    for endpoint in member.client_urls.iter().chain(others) {
+        if dialer.would_expose_credentials(endpoint) {
+            continue;
+        }
+        let linked = context.timed(async {
+            let client = dialer.only(endpoint).client().await?;
+            let client = client.with_timeout(context.globals.command_timeout);
+            Ok(Link { status: client.status(endpoint).await?, endpoint: endpoint.clone(), client })
+        });
+        match linked.await {
+            Ok(link) if link.status.header.is_some_and(|it| it.member_id == member.id) => {
+                return Ok(link);
+            }
+            Ok(_) => {}
+            Err(error) => {
+                reasons.push(format!("; {}: {}", display::name(endpoint), describe(&error)))
+            }
+        }
+    }
+    let message = format!("cannot reach {}{}", doctor::label(member), reasons.concat());
+    Err(Failure::new(BAD_CONNECTION, message))
 }
 
 /// Whether `endpoint`, which may lack a scheme, is one of the member's client URLs.

@@ -62,7 +62,7 @@ impl Leases {
             let stored = row::decode(&key, &value)
                 .map_err(|malformed| backend.last_committed().corrupted(malformed))?;
             let ttls = Ttls { ttl: stored.ttl.max(ttl_min), remaining_ttl: stored.remaining_ttl };
-            leases.view.leases.insert(LeaseId(stored.id), ttls);
+            leases.view.insert(LeaseId(stored.id), ttls);
         }
         Ok(leases)
     }
@@ -106,7 +106,7 @@ impl Leases {
         for key in &keys {
             self.detach(key);
         }
-        self.view.leases.remove(&id);
+        self.view.remove(id);
         backend.delete(Bucket::Lease, row::key(id).to_vec());
         Ok(keys)
     }
@@ -183,11 +183,12 @@ impl Leases {
             }
         }
         assert!(attached == self.owners.len() && attached == self.view.keys.len());
+        assert!(self.view.digest() == self.view.recompute_digest());
     }
 
     fn set(&mut self, lease: Lease) {
         let ttls = Ttls { ttl: lease.ttl, remaining_ttl: lease.remaining_ttl };
-        self.view.leases.insert(lease.id, ttls);
+        self.view.insert(lease.id, ttls);
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use backend::Fingerprint;
 use types::LeaseId;
 
 use crate::map::{Iter, Map};
@@ -44,9 +45,37 @@ pub struct View {
     pub(crate) leases: Map<LeaseId, Ttls>,
     /// Ordered by lease, then by key, so that one lease's keys are a range.
     pub(crate) keys: Map<(LeaseId, Key), ()>,
+    digest: u64,
 }
 
 impl View {
+    /// Adds a lease, or changes its TTLs.
+    pub(crate) fn insert(&mut self, id: LeaseId, ttls: Ttls) {
+        let before = self.len();
+        self.leases.insert(id, ttls);
+        if self.len() > before {
+            self.digest = self.digest.wrapping_add(fingerprint(id).finish());
+        }
+    }
+
+    /// Removes an existing lease.
+    pub(crate) fn remove(&mut self, id: LeaseId) {
+        self.leases.remove(&id);
+        self.digest = self.digest.wrapping_sub(fingerprint(id).finish());
+    }
+
+    /// The digest of the lease IDs, in O(1). TTLs and checkpoints depend on a member's flags.
+    #[must_use]
+    pub const fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// Computes [`digest`](Self::digest) from all leases.
+    #[must_use]
+    pub fn recompute_digest(&self) -> u64 {
+        Fingerprint::sum(self.iter().map(|lease| fingerprint(lease.id)))
+    }
+
     /// The number of leases.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -75,6 +104,10 @@ impl View {
     pub fn keys(&self, id: LeaseId) -> Keys<'_> {
         Keys { id, entries: self.keys.iter_from(|(lease, _)| *lease >= id) }
     }
+}
+
+const fn fingerprint(id: LeaseId) -> Fingerprint {
+    Fingerprint::EMPTY.number(id.0 as u64)
 }
 
 const fn lease(id: LeaseId, ttls: Ttls) -> Lease {

@@ -19,6 +19,7 @@
 
 mod compaction;
 mod compaction_hash;
+mod digest;
 mod error;
 mod events;
 mod hash;

@@ -61,6 +61,12 @@ impl Store {
         self.compact_revision
     }
 
+    /// The number of live keys, and their [digest](ReadView::key_digest).
+    #[must_use]
+    pub const fn live_keys(&self) -> (i64, u64) {
+        (self.index.live(), self.index.digest())
+    }
+
     /// A snapshot of the current state for readers, in O(1).
     #[must_use]
     pub fn view(&self, backend: &Backend) -> ReadView {

@@ -26,6 +26,7 @@ mod options;
 // Storage and metrics.
 mod database;
 mod index_saver;
+mod markers;
 mod metrics;
 mod snapshot;
 mod store_loader;
@@ -38,6 +39,7 @@ mod pipeline;
 mod raft_client;
 
 // Services.
+mod agreement;
 mod cluster;
 mod inspection;
 mod leases;
@@ -55,6 +57,7 @@ mod handle;
 mod member;
 pub mod stepped;
 
+pub use agreement::AgreementService;
 pub use cluster::ClusterService;
 pub use environment::Env;
 pub use error::{Error, Stage, WalWriterError};

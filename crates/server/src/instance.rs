@@ -248,7 +248,7 @@ async fn serve_clients(
     let set_ready = async {
         node.ready().await;
         node.outages().set(Outage::NotReady, false);
-        node.outages().started().await;
+        node.outages().wait_for(|_| !node.outages().has(Outage::Unconfirmed)).await;
         // Before the line, because a probe that follows it must succeed.
         let _ = ready.set(());
         tracing::info!("ready to serve client requests");

@@ -170,6 +170,7 @@ fn options(config: &Config) -> Options {
         election_ticks: u32::try_from(config.election_ticks()).unwrap_or(u32::MAX),
         pre_vote: config.pre_vote,
         slow_leader_handover: config.slow_leader_handover,
+        enforce_agreement: config.enforce_agreement,
         snapshot_count: unless_zero(config.snapshot_count, defaults.snapshot_count),
         catchup_entries: unless_zero(config.snapshot_catchup_entries, defaults.catchup_entries),
         keep: Keep { wals: files(config.max_wals), snapshots: files(config.max_snapshots) },

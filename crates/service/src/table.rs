@@ -192,6 +192,8 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
         SelfCheck("SelfCheck", Unary, LearnerRoot, Repeatable, [])
             => self_check(v1::SelfCheckRequest) -> v1::SelfCheckResponse,
                 inspect::self_check, forward;
+        Resync("Resync", Unary, LearnerRoot, Once, [])
+            => resync(v1::ResyncRequest) -> v1::ResyncResponse, inspect::resync, forward;
         BackupStatus("BackupStatus", Unary, LearnerRoot, Repeatable, [])
             => backup_status(v1::BackupStatusRequest) -> v1::BackupResponse,
                 inspect::backup_status, forward;

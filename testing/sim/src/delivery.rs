@@ -72,7 +72,10 @@ impl Sim {
     }
 
     /// Delivers a raft message.
-    pub(crate) fn deliver(&self, from: Owner, to: usize, message: Message) {
+    pub(crate) fn deliver(&self, from: Owner, to: usize, mut message: Message) {
+        if self.oracles.diverged == Some(to) {
+            crate::oracle::agreement::alter(&mut message);
+        }
         self.kernel.hash_numbers([10 + to as u64, message.index, message.term]);
         let id = MemberId(message.to);
         if let Owner::Process(number, _) = from {

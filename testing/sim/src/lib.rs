@@ -18,6 +18,7 @@ mod compaction;
 mod corruption;
 mod delivery;
 mod disks;
+mod divergence;
 mod env_vars;
 mod executor;
 mod failover;

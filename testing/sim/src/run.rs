@@ -16,6 +16,7 @@ use proto::mvccpb::Event;
 
 use crate::clients::{self, Probe, Tally, Writer};
 use crate::compaction;
+use crate::divergence;
 use crate::failover;
 use crate::faults::{FaultCounts, FaultEvent};
 use crate::forced_cluster;
@@ -210,6 +211,7 @@ fn run_phases(
     }
     let mut history = history(sim, record, finals, settled);
     history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
+    divergence::run(sim, plan)?;
     shared_faults::run(sim, plan, &mut rng)?;
     failover::run(sim, plan, &mut rng)?;
     forced_cluster::run(sim, plan, &mut rng)?;

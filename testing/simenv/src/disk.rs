@@ -420,7 +420,12 @@ impl Disk for SimDisk {
         }
         if from_dir != to_dir {
             // Directories lose changes independently, but a rename never loses both names.
-            state.name(Operation::Rename, to, to_dir, DirChange::Create(to_name, id, Kind::File))?;
+            state.name(
+                Operation::Rename,
+                to,
+                to_dir,
+                DirChange::Create(to_name, id, Kind::File),
+            )?;
             state.sync((to, to_dir), Operation::SyncDir)?;
             return state.name(Operation::Remove, from, from_dir, DirChange::Remove(from_name));
         }

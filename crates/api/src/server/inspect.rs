@@ -70,7 +70,9 @@ pub(crate) async fn self_check(
     _: &Principal,
     _: v1::SelfCheckRequest,
 ) -> Result<v1::SelfCheckResponse, Error> {
-    let mut check = Box::pin(server.node.inspection().self_check()).await;
+    let check = Box::pin(server.node.inspection().self_check());
+    let (mut check, agreement) = tokio::join!(check, Box::pin(server.node.agreement().report()));
+    check.agreement = Some(agreement);
     check.header = server.header_now();
     let Some(deployment) = server.deployment.clone() else { return Ok(check) };
     check.backup = deployment.backup();
@@ -79,6 +81,15 @@ pub(crate) async fn self_check(
         check
     };
     blocking(&server.node, &server.self_checks, work).await
+}
+
+pub(crate) async fn resync(
+    server: &Server,
+    _: &Principal,
+    request: v1::ResyncRequest,
+) -> Result<v1::ResyncResponse, Error> {
+    let response = Box::pin(server.node.agreement().resync(request)).await?;
+    Ok(v1::ResyncResponse { header: server.header_now(), ..response })
 }
 
 pub(crate) async fn backup_status(

@@ -4,8 +4,8 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::messages::inspect::{
     ActivityRequest, ActivityResponse, BackupNowRequest, BackupResponse, BackupStatusRequest,
-    ReportRequest, ReportResponse, SelfCheckRequest, SelfCheckResponse, SpaceRequest,
-    SpaceResponse,
+    ReportRequest, ReportResponse, ResyncRequest, ResyncResponse, SelfCheckRequest,
+    SelfCheckResponse, SpaceRequest, SpaceResponse,
 };
 
 /// # Inspection
@@ -21,6 +21,16 @@ impl Client {
     /// Makes a member check its disks, TLS files, flags and peers.
     pub async fn self_check(&self, endpoint: &str) -> Result<SelfCheckResponse, Error> {
         self.send_to(endpoint, &SelfCheckRequest {}).await
+    }
+
+    /// Makes a member restart and replace its database with a peer's. Returns before the restart;
+    /// [`self_check`](Self::self_check) reports the outcome.
+    pub async fn resync(
+        &self,
+        endpoint: &str,
+        request: ResyncRequest,
+    ) -> Result<ResyncResponse, Error> {
+        self.send_to(endpoint, &request).await
     }
 
     /// Measures a member's database and its largest prefixes. The member reads every record below

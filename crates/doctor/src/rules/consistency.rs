@@ -3,6 +3,7 @@
 use proto::etcdserverpb::{AlarmType, HashKvResponse};
 use std::collections::BTreeSet;
 
+use super::agreement;
 use crate::{Facts, Finding, Hash, Severity, State, Unchecked, View, label};
 
 /// Whether `other` is not a part of the cluster of `own`.
@@ -93,18 +94,27 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
             .push(format!("{}: hash {} at revision {}", own.member, response.hash, own.revision));
         let votes = |hash| others.iter().filter(|other| other.hash == hash).count();
         if others.iter().any(|it| it.hash != response.hash && votes(it.hash) > hashes.len() / 2) {
-            outvoted =
-                response.header.map(|header| format!("member remove {:x}", header.member_id));
+            outvoted = response.header.map(|header| header.member_id);
         }
     }
+    let (advice, words) = if agreement::mismatch(facts).is_some() {
+        ("Follow the advice for data-mismatch.", None)
+    } else if facts.observed().all(|(_, observation)| observation.check.agreement.is_some()) {
+        let advice = "Decide which members are right, and resync the others from one of them with \
+                      --from. A resync keeps the member's former database.";
+        (advice, outvoted.map(|id| format!("member resync {id:x}")))
+    } else {
+        let advice = "Save a snapshot of each member. Then remove the member that differs from the \
+                      majority, and add it again with an empty data directory.";
+        (advice, outvoted.map(|id| format!("member remove {id:x}")))
+    };
     Finding {
         name: "hash-mismatch",
         severity: Severity::Critical,
         summary: "The members have different data at the same revision.".to_owned(),
         evidence,
-        advice: "Save a snapshot of each member. Then remove the member that differs from the \
-                 majority, and add it again with an empty data directory.",
-        command: facts.etcdctl(outvoted.as_deref().unwrap_or("endpoint hashkv --cluster")),
+        advice,
+        command: facts.etcdctl(words.as_deref().unwrap_or("endpoint hashkv --cluster")),
         last_resort: None,
     }
 }

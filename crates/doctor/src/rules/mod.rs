@@ -1,5 +1,6 @@
 //! The rules, by subject. Each returns a finding, which counts only if it has evidence.
 
+mod agreement;
 mod availability;
 mod backup;
 mod consistency;
@@ -19,6 +20,7 @@ use crate::{Facts, Finding, Report, State, Unchecked};
 /// Among findings of one severity, causes come before their effects.
 const RULES: &[fn(&Facts) -> Finding] = &[
     consistency::separate_clusters,
+    agreement::data_mismatch,
     security::certificate_expiring,
     security::certificate_rejected,
     security::tls_file_unusable,
@@ -46,6 +48,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     latency::slow_peer,
     latency::member_lagging,
     latency::frequent_elections,
+    agreement::membership_mismatch,
     consistency::version_skew,
     flags::fsync_off,
     security::auth_off,
@@ -59,6 +62,7 @@ pub fn examine(facts: &Facts) -> Report {
     findings.retain(|finding| !finding.evidence.is_empty());
     findings.sort_by_key(|finding| Reverse(finding.severity));
     let mut unchecked = unchecked_members(facts);
+    unchecked.extend(agreement::unchecked_digests(facts));
     unchecked.extend(consistency::unchecked_hashes(facts));
     unchecked.extend(security::unchecked_auth(facts));
     Report { findings, unchecked }

@@ -37,7 +37,11 @@ pub fn spec() -> Spec {
                 ..command("list", "", "Lists all members")
             },
             command("promote", "<memberID or name>", "Promotes a learner to a voting member"),
-            command("remove", "<memberID or name>", "Removes a member"),
+            Spec {
+                abbreviations: &["r", "re"],
+                ..command("remove", "<memberID or name>", "Removes a member")
+            },
+            super::resync::spec(),
             Spec {
                 flags: flags![PEER_URLS],
                 ..command("update", "<memberID> [options]", "Changes a member's peer addresses")
@@ -56,6 +60,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         "list" => list(context).await,
         "add" => add(context).await,
         "remove" => remove(context).await,
+        "resync" => super::resync::run(context).await,
         "update" => update(context).await,
         _ => promote(context).await,
     }

@@ -22,6 +22,7 @@ mod offline;
 pub mod password;
 mod put;
 mod queue;
+mod resync;
 mod retry;
 mod revert;
 mod role;

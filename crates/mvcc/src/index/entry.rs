@@ -2,6 +2,7 @@
 //!
 //! Invariants: `create <= revision.main`; a tombstone has `create == revision.main` and version 0.
 
+use backend::Fingerprint;
 use types::Revision;
 
 use proto::varint;
@@ -50,6 +51,17 @@ impl Entry {
     /// Whether the key exists after this entry.
     pub(crate) const fn is_live(&self) -> bool {
         matches!(self.kind, Kind::Put)
+    }
+
+    /// The key's share in the digest of the live keys. The empty key, which only marks a bumped
+    /// revision, has none.
+    #[inline]
+    pub(crate) fn digest(&self, key: &[u8]) -> u64 {
+        if !self.is_live() || key.is_empty() {
+            return 0;
+        }
+        let hash = Fingerprint::EMPTY.bytes(key).number(self.revision.main as u64);
+        hash.number(self.create as u64).number(self.version as u64).finish()
     }
 
     /// The main revision of the key's last creation or deletion.

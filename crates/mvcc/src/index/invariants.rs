@@ -14,6 +14,8 @@ impl Index {
         let mut keys = Vec::new();
         check(&self.root, Root::Yes, &mut keys);
         assert!(keys.is_sorted_by(|a, b| a < b), "keys do not ascend");
+        let digests = keys.iter().filter_map(|key| Some(self.get(key, i64::MAX)?.digest(key)));
+        assert_eq!(digests.fold(0, u64::wrapping_add), self.digest());
     }
 
     /// The number of nodes on a path from the root to a leaf.

@@ -35,7 +35,7 @@ impl Key<'_> {
     }
 
     /// Appends a range of the key's bytes to `out`.
-    pub(super) fn write_range(self, range: Range<usize>, out: &mut Vec<u8>) {
+    pub(crate) fn write_range(self, range: Range<usize>, out: &mut Vec<u8>) {
         let split = self.prefix.len();
         let (start, end) = (range.start, range.end);
         out.extend_from_slice(&self.prefix[start.min(split)..end.min(split)]);

@@ -59,12 +59,14 @@ pub(crate) enum Direction {
 #[derive(Clone)]
 pub(crate) struct Index {
     root: Child,
+    /// The wrapping sum of [`Entry::digest`] over each key's newest entry.
+    digest: u64,
 }
 
 impl Default for Index {
     fn default() -> Self {
         let node = Arc::new(Node::Leaf(leaf::Leaf::default()));
-        Self { root: Child { node, summary: Summary::EMPTY } }
+        Self { root: Child { node, summary: Summary::EMPTY }, digest: 0 }
     }
 }
 
@@ -72,6 +74,11 @@ impl Index {
     /// The number of live keys.
     pub(crate) const fn live(&self) -> i64 {
         self.root.summary.live
+    }
+
+    /// The digest of the live keys and their revisions.
+    pub(crate) const fn digest(&self) -> u64 {
+        self.digest
     }
 
     /// An estimate of the total length of the live keys, at a bounded cost.
@@ -191,6 +198,7 @@ impl Index {
             self.root.summary = self.root.node.summary();
             self.grow(others);
         }
+        self.digest = self.digest.wrapping_add(effect.digest);
         effect.last
     }
 

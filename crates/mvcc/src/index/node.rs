@@ -35,14 +35,17 @@ pub(super) struct Effect {
     pub(super) summary: Summary,
     /// The new entry of the last key written.
     pub(super) last: Option<Entry>,
+    /// To be added to the digest of the live keys.
+    pub(super) digest: u64,
 }
 
 impl Effect {
-    pub(super) const NONE: Self = Self { summary: Summary::EMPTY, last: None };
+    pub(super) const NONE: Self = Self { summary: Summary::EMPTY, last: None, digest: 0 };
 
     fn add(&mut self, other: &Self) {
         self.summary = self.summary.and(other.summary);
         self.last = other.last.or(self.last);
+        self.digest = self.digest.wrapping_add(other.digest);
     }
 }
 
@@ -226,6 +229,8 @@ fn change(
     effect: &mut Effect,
 ) -> (Entry, Option<Arc<History>>) {
     let live_before = old.as_ref().is_some_and(|row| row.head.is_live());
+    let key = changes[0].key;
+    let digest_before = old.as_ref().map_or(0, |row| row.head.digest(key));
     let mut changes = changes.iter().map(|change| change.entry);
     let (mut head, mut history) = match old {
         Some(Row { head, history }) => (head, history.cloned()),
@@ -251,6 +256,7 @@ fn change(
     }
     let mut summary = Summary::of(&head, history.as_deref());
     summary.live -= i64::from(live_before);
-    effect.add(&Effect { summary, last: Some(head) });
+    let digest = head.digest(key).wrapping_sub(digest_before);
+    effect.add(&Effect { summary, last: Some(head), digest });
     (head, history)
 }

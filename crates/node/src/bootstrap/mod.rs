@@ -79,6 +79,11 @@ pub(crate) struct Booted {
 }
 
 impl Booted {
+    /// Whether this member is the only voter.
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.initial_members.len() == 1 || self.conf_state.voters == [self.member_id.get()]
+    }
+
     /// Whether the WAL never held an entry or a vote, so the member has made no promises. A joining
     /// member may have stored a term in which it did not vote.
     pub(crate) fn is_blank(&self, cluster: ClusterState) -> bool {

@@ -64,12 +64,7 @@ impl BootContext<'_> {
         if self.snapshots.database(index).is_err() {
             return Err(Error::DatabaseMissing { database, applied, snapshot: index });
         }
-        snapshot::install::replace(
-            &*self.env.disk,
-            self.snapshots,
-            &self.options.paths.checksums(),
-            index,
-        )?;
+        snapshot::install::replace(&*self.env.disk, self.snapshots, &self.options.paths, index)?;
         let opened = database::open(self.env, self.options).await?;
         let applied = opened.0.last_committed().position().index;
         if applied < index {

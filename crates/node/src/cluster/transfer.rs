@@ -52,7 +52,8 @@ impl ClusterService {
         };
         let (view, me) = (self.state.view(), self.context.member_id());
         let peers = self.peers.transport();
-        let connected = progress.into_iter().filter_map(|(id, matched)| {
+        let connected = progress.into_iter().filter(|(id, _)| !self.peers.is_diverged(*id));
+        let connected = connected.filter_map(|(id, matched)| {
             view.cluster.member(id).filter(|member| id != me && !member.is_learner)?;
             Some((Reverse(matched), peers.active_since(id)?, id))
         });

@@ -14,6 +14,7 @@ use proto::etcdserverpb::InternalRaftRequest;
 use service::Caller;
 use types::{ClusterId, Index, MemberId, Term};
 
+use crate::agreement::{AgreementService, Provenance};
 use crate::cluster::ClusterService;
 use crate::inspection::InspectionService;
 use crate::leases::LeaseService;
@@ -47,6 +48,7 @@ struct Inner {
     streams: Arc<WatchStreams>,
     raft: Arc<RaftClient>,
     leases: LeaseService,
+    agreement: AgreementService,
     cluster: ClusterService,
     maintenance: MaintenanceService,
     inspection: InspectionService,
@@ -60,7 +62,12 @@ struct Inner {
 
 impl Node {
     /// Builds the services over the shared state.
-    pub(crate) fn new(owners: &Owners, options: &Options, auth_index: Index) -> Self {
+    pub(crate) fn new(
+        owners: &Owners,
+        options: &Options,
+        auth_index: Index,
+        provenance: Provenance,
+    ) -> Self {
         let raft = Arc::new(RaftClient::new(owners));
         let maintenance = MaintenanceService::new(owners, &raft, options);
         Self(Arc::new(Inner {
@@ -69,6 +76,7 @@ impl Node {
             lifecycle: Arc::clone(&owners.lifecycle),
             streams: Arc::clone(&owners.streams),
             leases: LeaseService::new(owners, &raft),
+            agreement: AgreementService::new(owners, &raft, options, provenance),
             cluster: ClusterService::new(owners, &raft),
             inspection: InspectionService::new(owners, &raft, options),
             tokens: TokenService::new(owners, &raft),
@@ -85,6 +93,12 @@ impl Node {
     #[must_use]
     pub fn leases(&self) -> &LeaseService {
         &self.0.leases
+    }
+
+    /// The comparison of this member's data with its peers', and resyncs.
+    #[must_use]
+    pub fn agreement(&self) -> &AgreementService {
+        &self.0.agreement
     }
 
     /// Membership changes, leadership transfer and versions.

@@ -9,13 +9,23 @@ use membership::Member;
 use mvcc::KvHash;
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
+use proto::outage::Outage;
 use proto::raftpb::Entry;
 use proto::version::Version;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
 use super::Node;
 use crate::leases::Requester;
-use crate::peer_api::{CopyKind, DbCopy, Handler, LeaseError, RepairError, SpaceReport};
+use crate::peer_api::{
+    CopyKind, DbCopy, DigestRequest, DigestResponse, Handler, LeaseError, RepairError, SpaceReport,
+};
+
+impl Node {
+    /// A diverged leader may lack a lease that the majority has, so the follower must try the next.
+    fn unless_diverged(&self, error: LeaseError) -> LeaseError {
+        if self.outages().has(Outage::Diverged) { LeaseError::NotPrimary } else { error }
+    }
+}
 
 impl Handler for Node {
     fn cluster_id(&self) -> ClusterId {
@@ -56,21 +66,31 @@ impl Handler for Node {
         let renewed = self.leases().renew_as_leader(id, Requester::Member, &check);
         let context = &self.0.context;
         let renewed = context.timeout(context.settings().request_timeout, renewed).await;
-        renewed.unwrap_or_else(|_| Err(LeaseError::Status(EtcdError::Timeout.into())))
+        let renewed = renewed.map_err(|_| LeaseError::Status(EtcdError::Timeout.into()))?;
+        renewed.map_err(|error| self.unless_diverged(error))
     }
 
     async fn lease_time_to_live(
         &self,
         request: &LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, LeaseError> {
-        self.leases().time_to_live_as_leader(request, Requester::Member, &|_| Ok(())).await
+        let found =
+            self.leases().time_to_live_as_leader(request, Requester::Member, &|_| Ok(())).await;
+        found.map_err(|error| self.unless_diverged(error))
     }
 
     async fn hash_kv(&self, revision: i64) -> Result<KvHash, Status> {
         self.maintenance().hash_at(revision).await
     }
 
+    async fn digest(&self, request: DigestRequest) -> DigestResponse {
+        self.agreement().respond(request).await
+    }
+
     async fn begin_copy(&self, kind: CopyKind, requester: MemberId) -> Result<DbCopy, RepairError> {
+        if kind != CopyKind::Chosen && !self.agreement().may_be_copied() {
+            return Err(RepairError::Unavailable("its data differs from its peers'".to_owned()));
+        }
         self.0.repair.begin_copy(kind, requester).await
     }
 

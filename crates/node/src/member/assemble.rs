@@ -11,6 +11,7 @@ use snap::Snapshots;
 use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
 
+use crate::agreement::Provenance;
 use crate::bootstrap::recovered::auth_index;
 use crate::bootstrap::{BootContext, Booted, check_cluster, lost_marker};
 use crate::database::{self, Loaded};
@@ -19,6 +20,7 @@ use crate::error::Error;
 use crate::handle::Node;
 use crate::index_saver::IndexSaver;
 use crate::maintenance::{HashClient, InitialError};
+use crate::markers::Markers;
 use crate::options::Options;
 use crate::peer_api::Identity;
 use crate::pipeline::apply::{ApplyCore, ApplyDriver};
@@ -29,7 +31,7 @@ use crate::pipeline::raft::{
 use crate::pipeline::wal::{WalDriver, WalWriter};
 use crate::pipeline::watch::WatchDriver;
 use crate::pipeline::{Drivers, Intervals, Owners, ReadWaiter};
-use crate::repair::with_repair;
+use crate::repair::{resync_if_requested, with_repair};
 use crate::snapshot::Installer;
 use crate::state::{
     Context, KnownPeers, LeaseDeadlines, PublishedState, RequestIds, TokenTable, register_gauges,
@@ -48,7 +50,11 @@ pub(crate) async fn assemble(
     registry: &Registry,
     options: &Options,
 ) -> Result<Assembled, Error> {
-    with_repair(env, options, || assemble_once(env, registry, options)).await
+    let resynced = Box::pin(resync_if_requested(env, options)).await?;
+    let assembled = with_repair(env, options, || assemble_once(env, registry, options)).await?;
+    assembled.node.agreement().set_resynced(resynced);
+    assembled.node.agreement().register_gauges(registry);
+    Ok(assembled)
 }
 
 async fn assemble_once(
@@ -69,6 +75,7 @@ async fn assemble_once(
 
     let raft = raft_core(options, env, &booted)?;
     let auth_index = auth_index(&booted.storage);
+    let is_alone = booted.is_sole_voter();
     let at = (booted.applied_term, booted.conf_state);
     let Loaded { applier, compaction } = database::load(
         options,
@@ -80,6 +87,8 @@ async fn assemble_once(
     let view = applier.view();
     tokens.reset(view.auth.is_enabled());
     check_data(env, options, cluster_id, member_id, &view).await?;
+    let markers = Markers { disk: &**disk, paths: &options.paths };
+    let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone)?;
 
     let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
     peers.join(&booted.remotes);
@@ -112,7 +121,7 @@ async fn assemble_once(
         commit: CommitDriver::new(CommitCore::new(booted.committer), &owners),
         watch: WatchDriver::new(&owners),
     };
-    Ok(Assembled { node: Node::new(&owners, options, auth_index), owners, drivers })
+    Ok(Assembled { node: Node::new(&owners, options, auth_index, provenance), owners, drivers })
 }
 
 /// Starts the raft transport and adds the known members as its peers.

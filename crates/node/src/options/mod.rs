@@ -85,6 +85,8 @@ pub struct Options {
     pub lease_checkpoints: bool,
     /// Persist lease checkpoints (feature `LeaseCheckpointPersist`).
     pub persist_checkpoints: bool,
+    /// `--enforce-agreement`.
+    pub enforce_agreement: bool,
     /// The enabled corruption checks.
     pub checks: Checks,
     /// The pause between two scrubs of the database and WAL.
@@ -135,6 +137,7 @@ impl Default for Options {
             auth_token_ttl: Duration::from_secs(300),
             lease_checkpoints: false,
             persist_checkpoints: false,
+            enforce_agreement: true,
             checks: Checks::default(),
             scrub_interval: SCRUB_INTERVAL,
             downgrade_check: Some(Duration::from_secs(5)),

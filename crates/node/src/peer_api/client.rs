@@ -13,10 +13,11 @@ use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::raftpb::Entry;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
+use super::digest::{DigestRequest, DigestResponse};
 use super::repair::{BUSY, CopyKind, DbCopy};
 use super::routes::{
-    CHUNKS, COPIES, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL, MEMBERS,
-    PROMOTE, PROTOBUF, SPACE, TEXT, VERSION,
+    CHUNKS, COPIES, DIGEST, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL,
+    MEMBERS, PROMOTE, PROTOBUF, SPACE, TEXT, VERSION,
 };
 use super::space::SpaceReport;
 use super::transport::{Method, Network, PeerRequest, PeerResponse};
@@ -154,6 +155,20 @@ pub(crate) async fn entry(
     request.cluster = Some(cluster);
     let response = send(network, request).await?;
     Entry::decode(response.body).map_err(|error| malformed("unmarshal entry", error))
+}
+
+/// Fetches the peer's digests. Go etcd responds with 404.
+pub(crate) async fn digest(
+    network: &dyn Network,
+    url: &str,
+    (cluster, message): (ClusterId, &DigestRequest),
+    timeout: Duration,
+) -> Result<DigestResponse> {
+    let mut request = PeerRequest::post(url, DIGEST, timeout);
+    request.cluster = Some(cluster);
+    request.body = Some((PROTOBUF, message.encode_to_vec().into()));
+    let response = send(network, request).await?;
+    DigestResponse::decode(response.body).map_err(|error| malformed("unmarshal digest", error))
 }
 
 /// The versions that a peer reports.

@@ -12,6 +12,7 @@ use proto::raftpb::Entry;
 use proto::version::Version;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
+use super::digest::{DigestRequest, DigestResponse};
 use super::repair::{CopyKind, DbCopy};
 use super::space::SpaceReport;
 
@@ -44,6 +45,9 @@ pub(crate) trait Handler {
 
     /// The KV hash up to `revision`.
     async fn hash_kv(&self, revision: i64) -> Result<KvHash, Status>;
+
+    /// The digests at an applied index.
+    async fn digest(&self, request: DigestRequest) -> DigestResponse;
 
     /// Starts the transfer of a database copy to `requester`.
     async fn begin_copy(&self, kind: CopyKind, requester: MemberId) -> Result<DbCopy, RepairError>;

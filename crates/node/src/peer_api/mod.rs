@@ -6,6 +6,7 @@
 //! [`PeerResponse`]. Raft's own paths under `/raft` belong to the `peer` crate.
 
 pub(crate) mod client;
+mod digest;
 mod handler;
 mod repair;
 mod routes;
@@ -14,10 +15,13 @@ mod space;
 mod transport;
 
 pub(crate) use self::client::{PeerError, PeerHash, PeerVersions};
+pub(crate) use self::digest::{DigestRequest, DigestResponse, Sample, ValueChunk};
 pub(crate) use self::handler::{Handler, LeaseError, RepairError};
 pub(crate) use self::repair::{CopyKind, DbCopy};
 pub(crate) use self::routes::MEMBERS;
-pub use self::routes::{CLUSTER_ID_HEADER, ROUTES, has_allow_header, is_repair_route, method};
+pub use self::routes::{
+    CLUSTER_ID_HEADER, DIGEST, ROUTES, has_allow_header, is_repair_route, method,
+};
 pub(crate) use self::server::serve;
 pub(crate) use self::space::SpaceReport;
 pub use self::transport::{

@@ -15,6 +15,8 @@ pub(crate) enum CopyKind {
     /// A state that includes everything acknowledged before the request: it follows an entry that a
     /// majority stored after the request arrived.
     Settled,
+    /// Any committed state, even one that differs from the majority's: an operator chose this peer.
+    Chosen,
 }
 
 impl CopyKind {
@@ -22,6 +24,7 @@ impl CopyKind {
         match self {
             Self::Any => "any",
             Self::Settled => "settled",
+            Self::Chosen => "chosen",
         }
     }
 
@@ -32,7 +35,9 @@ impl CopyKind {
 
     pub(super) fn decode(body: &[u8]) -> Option<(Self, MemberId)> {
         let (name, requester) = std::str::from_utf8(body).ok()?.split_once(' ')?;
-        let kind = [Self::Any, Self::Settled].into_iter().find(|kind| kind.name() == name)?;
+        let kind = [Self::Any, Self::Settled, Self::Chosen]
+            .into_iter()
+            .find(|kind| kind.name() == name)?;
         Some((kind, MemberId(u64::from_str_radix(requester, 16).ok()?)))
     }
 }
@@ -73,7 +78,7 @@ mod tests {
 
     #[test]
     fn copy_request_round_trips() {
-        for kind in [CopyKind::Any, CopyKind::Settled] {
+        for kind in [CopyKind::Any, CopyKind::Settled, CopyKind::Chosen] {
             let member = MemberId(0xfe01);
             assert_eq!(CopyKind::decode(&kind.encode(member)), Some((kind, member)));
         }

@@ -18,6 +18,9 @@ pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 pub(super) const PROTOBUF: &str = "application/protobuf";
 
+/// The route on which members compare their data, every second.
+pub const DIGEST: &str = "/members/digest";
+
 /// The header that carries the cluster ID in requests and responses.
 pub const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
 
@@ -33,6 +36,7 @@ pub const ROUTES: &[&str] = &[
     COPIES,
     CHUNKS,
     ENTRIES,
+    DIGEST,
     SPACE,
 ];
 
@@ -45,16 +49,16 @@ pub(super) fn route(path: &str) -> Option<&'static str> {
 #[must_use]
 pub fn method(path: &str) -> Option<Method> {
     route(path).map(|route| match route {
-        LEASES | LEASES_INTERNAL | COPIES | PROMOTE => Method::Post,
+        LEASES | LEASES_INTERNAL | COPIES | DIGEST | PROMOTE => Method::Post,
         _ => Method::Get,
     })
 }
 
-/// Whether a path is one of the routes that oxetcd adds for repairs. They serve stored data, so
-/// the transport must admit only other members.
+/// Whether a path is one of the routes that oxetcd adds for repairs and comparisons. They serve
+/// stored data, so the transport must admit only other members.
 #[must_use]
 pub fn is_repair_route(path: &str) -> bool {
-    matches!(route(path), Some(COPIES | CHUNKS | ENTRIES))
+    matches!(route(path), Some(COPIES | CHUNKS | ENTRIES | DIGEST))
 }
 
 /// Whether a 405 response for this path has an `Allow` header. As in Go, the lease routes omit it.

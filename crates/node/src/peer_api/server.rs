@@ -9,11 +9,12 @@ use proto::etcdserverpb as pb;
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use types::{Index, LeaseId, MemberId};
 
+use super::digest::DigestRequest;
 use super::handler::{Handler, LeaseError, RepairError};
 use super::repair::{BUSY, CopyKind};
 use super::routes::{
-    CHUNKS, COPIES, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL, MEMBERS,
-    PROMOTE, PROTOBUF, SPACE, TEXT, VERSION, method, route,
+    CHUNKS, COPIES, DIGEST, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL,
+    MEMBERS, PROMOTE, PROTOBUF, SPACE, TEXT, VERSION, method, route,
 };
 use super::transport::{PeerRequest, PeerResponse};
 
@@ -34,6 +35,7 @@ pub(crate) async fn serve(handler: &impl Handler, request: PeerRequest) -> PeerR
         HASH_KV => serve_hash_kv(handler, &request).await,
         LEASES => serve_renewal(handler, &request).await,
         LEASES_INTERNAL => serve_time_to_live(handler, &request).await,
+        DIGEST => serve_digest(handler, &request).await,
         COPIES => serve_copy(handler, &request).await,
         CHUNKS => serve_chunk(handler, argument).await,
         ENTRIES => serve_entry(handler, argument, &request).await,
@@ -118,6 +120,16 @@ async fn serve_time_to_live(handler: &impl Handler, request: &PeerRequest) -> Pe
             protobuf(&LeaseInternalResponse { lease_time_to_live_response: Some(response) })
         }
         Err(error) => lease_error(&error, 500),
+    }
+}
+
+async fn serve_digest(handler: &impl Handler, request: &PeerRequest) -> PeerResponse {
+    if request.cluster != Some(handler.cluster_id()) {
+        return text(412, "cluster ID mismatch");
+    }
+    match DigestRequest::decode(body(request)) {
+        Ok(request) => protobuf(&handler.digest(request).await),
+        Err(_) => text(400, "error unmarshalling request"),
     }
 }
 

@@ -108,6 +108,12 @@ impl Lifecycle {
         self.fail(error.to_string());
     }
 
+    /// Fails the member, so that it restarts and repairs its files.
+    pub(crate) fn fail_for_repair(&self, reason: String) {
+        self.has_corrupt_file.store(true, Ordering::Relaxed);
+        self.fail(reason);
+    }
+
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.borrow().clone()
     }

@@ -17,6 +17,8 @@
 //! Invariants: existing files are untouched until the copy is complete and durable; a crash at any
 //! point leaves either the corrupt files, which are detected again, or the repaired ones.
 
+pub(super) mod resync;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -240,6 +242,7 @@ impl RepairClient<'_> {
         known: Option<(ClusterId, MemberId)>,
         oldest: Option<Index>,
     ) -> Result<((ClusterId, MemberId), LocalCopy), Reason> {
+        let kind = if oldest.is_some() { CopyKind::Any } else { CopyKind::Settled };
         let mut urls = self.peer_urls.clone();
         let mut reason = "no other member responds".to_owned();
         let mut has_response = false;
@@ -263,7 +266,7 @@ impl RepairClient<'_> {
                 };
                 let others = members.into_iter().filter(|member| member.id != me.1);
                 urls.extend(others.flat_map(|member| member.peer_urls));
-                match self.fetch(&url, me, oldest).await {
+                match self.fetch(&url, me, oldest, kind).await {
                     Ok(copy) => return Ok((me, copy)),
                     Err(FetchError::Other(why)) => reason = format!("{url}: {why}"),
                     Err(FetchError::Broken(why)) => {
@@ -294,10 +297,10 @@ impl RepairClient<'_> {
         url: &str,
         (cluster, me): (ClusterId, MemberId),
         oldest: Option<Index>,
+        kind: CopyKind,
     ) -> Result<LocalCopy, FetchError> {
         let BootContext { env, options, snapshots } = self.boot;
         let network = &*env.network;
-        let kind = if oldest.is_some() { CopyKind::Any } else { CopyKind::Settled };
         let timeout = options.settings.request_timeout + self.peer_timeout();
         let copy = peer_api::client::copy(network, url, (cluster, me), kind, timeout).await;
         let copy = copy.map_err(|error| match error {
@@ -392,8 +395,7 @@ impl RepairClient<'_> {
                 )?;
             }
         }
-        let checksums = options.paths.checksums();
-        snapshot::install::replace(&*env.disk, snapshots, &checksums, copy.index)
+        snapshot::install::replace(&*env.disk, snapshots, &options.paths, copy.index)
     }
 
     fn peer_timeout(&self) -> Duration {

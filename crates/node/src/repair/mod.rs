@@ -7,6 +7,7 @@ mod client;
 mod scrub;
 mod source;
 
+pub(crate) use self::client::resync::resync_if_requested;
 pub(crate) use self::client::with_repair;
 pub(crate) use self::scrub::Scrubber;
 pub(crate) use self::source::RepairSource;

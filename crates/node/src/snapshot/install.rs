@@ -1,6 +1,5 @@
 //! Replaces this member's database with one that arrived with a snapshot, and loads it.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,8 +11,10 @@ use proto::raftpb::Snapshot;
 use snap::Snapshots;
 use types::{Index, MemberId, Term};
 
+use crate::data_dir::Paths;
 use crate::database::{self, Loaded};
 use crate::error::Error;
+use crate::markers::Markers;
 use crate::options::Options;
 use crate::store_loader::StoreLoader;
 
@@ -24,10 +25,11 @@ use crate::store_loader::StoreLoader;
 pub(crate) fn replace(
     disk: &dyn Disk,
     snapshots: &Snapshots,
-    checksums: &Path,
+    paths: &Paths,
     index: Index,
 ) -> Result<(), Error> {
-    backend::stage_checksums(disk, &snapshots.database(index)?, checksums)?;
+    backend::stage_checksums(disk, &snapshots.database(index)?, &paths.checksums())?;
+    Markers { disk, paths }.keep_database(index)?;
     snapshots.install_database(index)?;
     Ok(())
 }
@@ -63,8 +65,7 @@ impl Installer {
         env::fail_point!("applyBeforeOpenSnapshot");
         let index = Index(snapshot.metadata.index);
         let wrong = |reason: String| apply::Error::Entry { index, reason };
-        let installed =
-            replace(&*self.disk, &self.snapshots, &self.options.paths.checksums(), index);
+        let installed = replace(&*self.disk, &self.snapshots, &self.options.paths, index);
         if installed.as_ref().is_err_and(Error::is_corruption) {
             self.has_corrupt_file.store(true, Ordering::Relaxed);
         }
@@ -100,6 +101,8 @@ impl Installer {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use backend::{Backend, DefragProgress, Position};
     use bytes::Bytes;
     use env::{RealClock, SeededRng};
@@ -162,7 +165,7 @@ mod tests {
     }
 
     fn install_on(disk: &SimDisk) -> Result<(), Error> {
-        replace(disk, &snapshots_on(disk), Path::new(CHECKSUMS), Index(3))
+        replace(disk, &snapshots_on(disk), &Paths::new(Path::new("/"), None), Index(3))
     }
 
     fn defragment_on(disk: &SimDisk) {

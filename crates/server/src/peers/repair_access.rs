@@ -4,19 +4,59 @@
 //! of another current member's peer URL. File permissions guard unix sockets, so those pass.
 
 use std::net::IpAddr;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use httpd::Connection;
 use membership::Url;
-use node::Node;
+use node::{Node, peer_api};
 
 /// The deadline for resolving the members' host names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a connection stays admitted to comparisons. They come every second, which is too often
+/// for a DNS lookup.
+const COMPARISON_VALIDITY: Duration = Duration::from_secs(60);
+
+/// The access check of one connection.
+#[derive(Clone, Default)]
+pub struct RepairAccess {
+    /// When a comparison was last checked, and whether it was admitted.
+    comparison: Arc<Mutex<Option<(Instant, bool)>>>,
+}
+
+impl RepairAccess {
+    /// Whether the connection may use the repair route at `path`. Logs a refusal, but only one of
+    /// consecutive comparisons.
+    pub async fn admits(&self, node: &Node, connection: &Connection, path: &str) -> bool {
+        let comparison = || self.comparison.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = comparison().filter(|_| path == peer_api::DIGEST);
+        if matches!(last, Some((at, true)) if at.elapsed() < COMPARISON_VALIDITY) {
+            return true;
+        }
+        let is_admitted = is_from_member(node, connection).await;
+        if path == peer_api::DIGEST {
+            *comparison() = Some((Instant::now(), is_admitted));
+        }
+        // A member that is catching up does not know all its peers yet.
+        let is_expected = path == peer_api::DIGEST && node.outages().current().is_some();
+        if !is_admitted && !is_expected && !matches!(last, Some((_, false))) {
+            let common_name = connection.certificate.as_ref().map(tls::Certificate::common_name);
+            tracing::warn!(
+                "remote-addr" = connection.remote_text(),
+                "common-name" = common_name,
+                path,
+                "refused a repair request: neither the caller's certificate nor its address \
+                 matches the peer URL of another member"
+            );
+        }
+        is_admitted
+    }
+}
 
 /// Whether the connection comes from another current member.
-pub async fn is_from_member(node: &Node, connection: &Connection) -> bool {
+async fn is_from_member(node: &Node, connection: &Connection) -> bool {
     let Some(address) = connection.address else { return true };
     let hosts = other_members_hosts(node);
     let is_certified = connection

@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use types::ClusterId;
 
-use super::repair_access;
+use super::repair_access::RepairAccess;
 
 /// The limit on a request body, in bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -66,7 +66,7 @@ impl PeerService {
 
     /// The service for one connection.
     pub fn for_connection(&self, connection: Connection) -> PeerRouter {
-        PeerRouter { service: self.clone(), connection }
+        PeerRouter { service: self.clone(), connection, access: RepairAccess::default() }
     }
 }
 
@@ -74,6 +74,7 @@ impl PeerService {
 pub struct PeerRouter {
     service: PeerService,
     connection: Connection,
+    access: RepairAccess,
 }
 
 impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
@@ -106,10 +107,11 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
         let (node, connection) = (node.clone(), self.connection.clone());
+        let access = self.access.clone();
         // A `JoinSet`, so that the task is aborted when the peer disconnects.
         let mut work = JoinSet::new();
         work.spawn_on(
-            async move { serve_endpoint(&node, &connection, path, request).await },
+            async move { serve_endpoint(&node, &connection, &access, path, request).await },
             &self.service.others,
         );
         Box::pin(async move {
@@ -123,6 +125,7 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
 async fn serve_endpoint(
     node: &Node,
     connection: &Connection,
+    access: &RepairAccess,
     path: String,
     request: Request<RequestBody>,
 ) -> Response<Full<Bytes>> {
@@ -130,15 +133,7 @@ async fn serve_endpoint(
     let Some(wanted) = peer_api::method(&path) else {
         return text(StatusCode::NOT_FOUND, "404 page not found");
     };
-    if peer_api::is_repair_route(&path) && !repair_access::is_from_member(node, connection).await {
-        let common_name = connection.certificate.as_ref().map(tls::Certificate::common_name);
-        tracing::warn!(
-            "remote-addr" = connection.remote_text(),
-            "common-name" = common_name,
-            path,
-            "refused a repair request: neither the caller's certificate nor its address matches \
-             the peer URL of another member"
-        );
+    if peer_api::is_repair_route(&path) && !access.admits(node, connection, &path).await {
         return text(StatusCode::FORBIDDEN, "the caller is not a member of this cluster");
     }
     let (method, name) = match wanted {

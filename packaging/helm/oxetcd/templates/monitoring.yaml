@@ -31,6 +31,10 @@ spec:
           for: 1m
         - alert: EtcdAlarm
           expr: etcd_debugging_server_alarms{{ $job }} == 1
+        - alert: EtcdDataMismatch
+          expr: max_over_time(oxetcd_data_mismatch_peers{{ $job }}[5m]) > 0
+        - alert: EtcdNoAgreement
+          expr: oxetcd_agreement_age_seconds{{ $job }} > 300
         - alert: EtcdFrequentElections
           expr: increase(etcd_server_leader_changes_seen_total{{ $job }}[1h]) > 3
         - alert: EtcdSlowFsync

@@ -12,7 +12,7 @@ pub use leader::{leader, wait_for_leader};
 pub use loopback::{started, stopped};
 pub use membership::{Listed, Membership};
 pub use outages::{Outages, kinds};
-pub use scenario::{RunResult, Scenario, StopMode, Stopped, wait_for_calls};
+pub use scenario::{RunResult, Scenario, StopMode, Stopped, assert_no_mismatch, wait_for_calls};
 pub use versions::{
     enable_downgrade, wait_for_any_version, wait_for_downgrade_to_finish, wait_for_version,
 };

@@ -210,6 +210,7 @@ impl Scenario {
         self.membership(through).remove(id).await;
         let member = self.cluster.member(position);
         tokio::task::block_in_place(|| member.wait_exit(DEADLINE)).unwrap();
+        assert_no_mismatch(member);
         let logged = member.log();
         self.cluster.remove(position).unwrap();
         logged
@@ -231,6 +232,7 @@ impl Scenario {
     pub async fn finish(self) -> RunResult {
         let Self { cluster, load, mut outages, slowest, early_notifiers, .. } = self;
         let mut recording = load.finish().await.unwrap();
+        cluster.members().iter().for_each(assert_no_mismatch);
         for watch in &mut recording.history.watches {
             if early_notifiers.contains(&watch.member) {
                 watch.responses.retain(|response| !response.is_progress());
@@ -255,6 +257,13 @@ impl Scenario {
             slowest,
         }
     }
+}
+
+/// Fails if the member has ever found other data or another member list on a peer.
+pub fn assert_no_mismatch(member: &harness::Member) {
+    let alarms = ["found a data mismatch with a peer", "a peer has another member list"];
+    let alarm = member.log().into_iter().find(|line| alarms.contains(&&*line.message));
+    assert!(alarm.is_none(), "{}: {alarm:?}", member.name());
 }
 
 /// Waits until the load has completed `count` calls since its start, at whatever rate.

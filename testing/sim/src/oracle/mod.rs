@@ -1,6 +1,7 @@
 //! Oracles: each observes the members and reports violations of an invariant that must hold under
 //! any fault.
 
+pub(crate) mod agreement;
 mod index_file;
 mod ledger;
 mod raft;
@@ -46,6 +47,8 @@ pub struct Oracles {
     /// Counters of the comparisons so far.
     pub compared: Compared,
     is_reading: Arc<AtomicBool>,
+    /// The member in whose data a difference is planted.
+    pub(crate) diverged: Option<usize>,
     /// The member whose files may be corrupted.
     pub corrupted: Option<usize>,
 }
@@ -113,6 +116,10 @@ impl Oracles {
 
     /// Called when a member may have applied entries.
     pub(crate) fn applied(&mut self, kernel: &Kernel, number: usize, node: &Node) {
+        if self.diverged.is_some() {
+            return;
+        }
+        self.record(agreement::check_no_alarm(number, node));
         self.is_reading.store(true, Ordering::Relaxed);
         let result = self.states.observe(kernel, number, &node.view(), &mut self.compared);
         self.is_reading.store(false, Ordering::Relaxed);

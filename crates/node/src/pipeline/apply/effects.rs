@@ -9,9 +9,11 @@ use membership::Change;
 use prost::Message as _;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, RequestHeader};
+use proto::outage::Outage;
 use proto::raftpb::Message;
+use raft::SnapshotStatus;
 use raft::confchange::ConfChangeEntry;
-use types::{Index, Term};
+use types::{Index, MemberId, Term};
 
 use super::ApplyContext;
 use super::events::ApplyEvent;
@@ -152,6 +154,10 @@ impl ApplyContext {
         committed: &CommittedSnapshot,
         data: Bytes,
     ) {
+        if self.context.outages().has(Outage::Diverged) {
+            let failed = RaftEvent::SnapshotSent(MemberId(message.to), SnapshotStatus::Failure);
+            return self.queues.raft().push(failed);
+        }
         message.snapshot = Some(Box::new(snapshot::of_committed(committed, data)));
         let image = committed.state.image();
         let database = Database { size: image.len(), content: Box::new(ImageReader(image)) };

@@ -67,7 +67,7 @@ fn go_member_is_version_skew_and_its_gaps_are_listed() {
 
 #[test]
 fn members_restored_from_different_data_and_the_corrupt_alarm() {
-    let mut cluster = stopped(vec![oxetcd(); 3], &[]);
+    let mut cluster = stopped(vec![oxetcd(); 3], &["--enforce-agreement=false"]);
     let folder = cluster.folder().display().to_string();
     for value in ["a", "b"] {
         let source = Member::started("source", oxetcd(), &[]);
@@ -85,16 +85,16 @@ fn members_restored_from_different_data_and_the_corrupt_alarm() {
     }
     cluster.start().unwrap();
     let endpoint = &cluster.endpoints()[2];
-    let member_id = runtime().block_on(async {
+    runtime().block_on(async {
         let id = connect(endpoint).await.status(endpoint).await.unwrap().header.unwrap().member_id;
         let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Corrupt.into());
         let mut api = Api::connect(endpoint, None).await;
         api.maintenance.alarm(AlarmRequest { action, member_id: id, alarm }).await.unwrap();
-        id
     });
-    let (code, report) = diagnose(endpoint, "", &["hash-mismatch", "alarm-corrupt"]);
-    let remove = format!("etcdctl member remove {member_id:x}");
-    assert!(code == 11 && finding(&report, "hash-mismatch").contains(&remove), "{report}");
+    let (code, report) =
+        diagnose(endpoint, "", &["data-mismatch", "hash-mismatch", "alarm-corrupt"]);
+    let resync = "etcdctl member resync m3";
+    assert!(code == 11 && finding(&report, "data-mismatch").contains(resync), "{report}");
 }
 
 /// A learner, because the leader commits without it however slow the link between them is.

@@ -1,5 +1,6 @@
 //! `etcdctl doctor`, `space` and `history`, run as a user would.
 
+mod agreement;
 mod backup;
 mod certificates;
 mod dangers;

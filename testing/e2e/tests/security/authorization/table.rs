@@ -149,6 +149,7 @@ pub const RPCS: &[Row] = &[
     read("Inspect/Space", Root, r#"{"prefix":"app/"}"#),
     read("Inspect/Activity", Root, "{}"),
     read("Inspect/SelfCheck", Root, "{}"),
+    read("Inspect/Resync", Root, "{}").failing("the endpoint belongs to another member"),
     read("Inspect/BackupStatus", Root, "{}"),
     read("Inspect/BackupNow", Root, "{}").failing("the member runs without --backup-url"),
     read("Health/Check", Open, "{}"),

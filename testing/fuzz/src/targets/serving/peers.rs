@@ -15,7 +15,7 @@ use crate::input::Input;
 use crate::targets::raft_message;
 
 const COPIES: &str = "/members/copies";
-const PATHS: [&str; 13] = [
+const PATHS: [&str; 14] = [
     "/members",
     "/members/promote/5",
     "/members/promote/",
@@ -29,6 +29,7 @@ const PATHS: [&str; 13] = [
     "/members/entries/",
     "/nothing",
     "/members/space",
+    "/members/digest",
 ];
 
 /// Requests to the peer API: members, versions, leases, hashes and repair.

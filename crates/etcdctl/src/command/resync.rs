@@ -1,0 +1,122 @@
+//! `member resync`.
+
+use std::time::Duration;
+
+use cli::failure::{ERROR, Failure};
+use cli::{Flag, Spec, errln, flags};
+use client::messages::inspect::{Agreement, ResyncRequest};
+use proto::etcdserverpb::Member;
+
+use crate::context::{Context, Dialer};
+use crate::member_id::find;
+use crate::members::{describe_refusal, first_member_list, link_alone};
+use crate::print::json::Object;
+use crate::print::{Hex, Output, Reply};
+
+const FROM: Flag<String> =
+    Flag::new("from", "ID or name of the member to copy from; by default one of the majority");
+
+/// The pause between two checks for the member's return.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long to wait for the copy, unless `--command-timeout` is given.
+const COPY_TIMEOUT: Duration = Duration::from_secs(900);
+/// The length at which a path or an error of the member is cut, in characters.
+const TEXT_CHARS_MAX: usize = 4096;
+
+pub fn spec() -> Spec {
+    Spec {
+        name: "resync",
+        arguments: "<memberID or name> [options]",
+        summary: "Replaces a member's database with the majority's",
+        details: "Makes a member restart and take a peer's database. Its own database is kept in \
+                  its data directory. Waits until the member is back.",
+        flags: flags![FROM],
+        ..Spec::default()
+    }
+}
+
+pub async fn run(context: &Context) -> Result<(), Failure> {
+    if context.count() != 1 {
+        return Err(Failure::arguments("member resync takes one member ID or name"));
+    }
+    // An unsupported format must fail before anything changes.
+    context.is_json()?;
+    let dialer = context.dialer(context.globals.endpoints.clone())?;
+    let members = first_member_list(context, &dialer).await?.1.members;
+    let member = find(&members, &context.arguments.argument(0))?;
+    let from = context.arguments.get(FROM);
+    let from = if from.is_empty() { 0 } else { find(&members, &from)?.id };
+    let name = doctor::label(member);
+    let failed = |reason: &str| Failure::new(ERROR, format!("cannot resync {name}: {reason}"));
+    let link = link_alone(context, &dialer, member).await?;
+    let request = ResyncRequest { member: member.id, from };
+    let response =
+        link.client.resync(&link.endpoint, request).await.map_err(|error| {
+            match error.is_unimplemented() {
+                true => failed("it runs Go etcd or an older release; remove it and add it again"),
+                false => failed(&describe_refusal(&error)),
+            }
+        })?;
+    let sources = members.iter().filter(|member| response.sources.contains(&member.id));
+    let sources = sources.map(doctor::label).collect::<Vec<_>>().join(" or ");
+    errln!("Waiting until {name} has copied the database of {sources}");
+    let globals = &context.globals;
+    let timeout =
+        if globals.command_timeout_given { globals.command_timeout } else { COPY_TIMEOUT };
+    let restarted =
+        restarted(context, dialer.only(&link.endpoint), member, response.started_unix_ns);
+    let report = tokio::time::timeout(timeout, restarted).await;
+    let report =
+        report.unwrap_or_else(|_| Err("it is not back yet".to_owned())).map_err(|reason| {
+            Failure::new(ERROR, format!("see the log of {name} for the outcome, because {reason}"))
+        })?;
+    if !report.resync_error.is_empty() {
+        return Err(failed(&display::line(report.resync_error, TEXT_CHARS_MAX)));
+    }
+    context.print(&Resynced { name, kept: report.kept_database })
+}
+
+/// The member's report of its resync, or the reason why there is none.
+async fn restarted(
+    context: &Context,
+    dialer: Dialer,
+    member: &Member,
+    started_unix_ns: u64,
+) -> Result<Agreement, String> {
+    let endpoint = &dialer.config.endpoints[0];
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let check = async { dialer.clone().client().await?.self_check(endpoint).await };
+        let report = match context.timed(check).await {
+            Ok(check) if check.header.is_some_and(|it| it.member_id == member.id) => {
+                check.agreement
+            }
+            Err(error) if is_denied(&error) => return Err("it now needs another login".to_owned()),
+            _ => None,
+        };
+        if let Some(report) = report.filter(|report| report.started_unix_ns != started_unix_ns) {
+            let has_outcome = !report.kept_database.is_empty() || !report.resync_error.is_empty();
+            return has_outcome.then_some(report).ok_or("it has restarted again".to_owned());
+        }
+    }
+}
+
+fn is_denied(error: &client::Error) -> bool {
+    crate::members::needs_root(error) || error.known() == Some(client::EtcdError::AuthFailed)
+}
+
+struct Resynced {
+    name: String,
+    kept: String,
+}
+
+impl Reply for Resynced {
+    fn simple(&self, out: &mut Output) {
+        let kept = display::line(&self.kept, TEXT_CHARS_MAX);
+        out.line(format!("Member {} resynced; its former database is kept at {kept}", self.name));
+    }
+
+    fn json(&self, _: Hex) -> String {
+        Object::new().text("member", &self.name).text("kept_database", &self.kept).finish()
+    }
+}

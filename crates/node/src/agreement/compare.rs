@@ -1,0 +1,148 @@
+//! The requesting side of a comparison: picks an index and collects the peers' votes on it.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use apply::{Digest, DigestLog, Digests};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use membership::Member;
+use proto::outage::Outage;
+use types::Index;
+
+use super::AgreementService;
+use super::round::{Ballot, Contents, Round, Vote};
+use crate::peer_api::{self, DigestRequest, DigestResponse, PeerError, ValueChunk};
+
+/// The most bytes of records that a member puts into one chunk of values.
+pub(super) const CHUNK_BYTES_MAX: usize = 32 << 20;
+
+/// What to compare, and how long to wait.
+pub(super) struct Query {
+    /// The mod revisions of the values to compare too, and the bytes after which the chunk ends.
+    pub(super) values: Option<(Range<i64>, usize)>,
+    /// An earlier index could show a state from before a known difference.
+    pub(super) index_min: Index,
+    pub(super) timeout: Duration,
+    /// How long to wait for each further peer once a quorum agrees.
+    pub(super) linger: Duration,
+}
+
+impl AgreementService {
+    /// Compares at the applied index or, if more peers have that, at the last checkpoint. `None` if a
+    /// snapshot or a compaction intervenes.
+    pub(super) async fn compare(&self, query: &Query) -> Option<Round> {
+        let known =
+            |round: &Round| round.peers().filter(|it| matches!(it.vote, Vote::Holds(_))).count();
+        let index = self.state.view().index;
+        let (newest, checkpoint) =
+            (self.compare_at(index, query).await, DigestLog::checkpoint(index));
+        let is_complete = |round: &Round| round.peers().all(|it| it.vote != Vote::OtherIndex);
+        if newest.as_ref().is_some_and(is_complete) || checkpoint < query.index_min {
+            return newest;
+        }
+        self.compare_at(checkpoint, query).await.into_iter().chain(newest).max_by_key(known)
+    }
+
+    async fn compare_at(&self, index: Index, query: &Query) -> Option<Round> {
+        let Digests { data: digest, members } = self.digests.get(index)?;
+        let chunk = match query.values.clone() {
+            Some((written, bytes)) => {
+                Some(self.hash_values(digest.revision, written, bytes).await?)
+            }
+            None => None,
+        };
+        let own = Contents { digest, values: chunk.map(|chunk| chunk.hash) };
+        let cluster = self.state.view().cluster.clone();
+        let me = cluster.member(self.context.member_id())?;
+        let peers: Vec<&Member> = cluster.members().filter(|peer| peer.id != me.id).collect();
+        let mut ballots = vec![Ballot { vote: Vote::Holds(own), ..blank(me) }];
+        ballots.extend(peers.iter().copied().map(blank));
+        let mut round = Round { index, own, chunk, ballots };
+        let request = &round.request();
+        let mut pending = FuturesUnordered::new();
+        for (at, peer) in (1..).zip(peers) {
+            let is_connected = self.peers.transport().active_since(peer.id).is_some();
+            if is_connected {
+                round.ballots[at].vote = Vote::Failed;
+            }
+            // An empty member must not miss a restored one that raft has yet to connect to.
+            if is_connected || digest.is_empty() && self.has_outage(Outage::Unconfirmed) {
+                pending.push(async move { (at, self.request(peer, request, query.timeout).await) });
+            }
+        }
+        while !pending.is_empty() {
+            // A peer's first URL may use up a whole timeout.
+            let limit = if round.is_confirmed(&[]) { query.linger } else { 2 * query.timeout };
+            let Ok(Some((at, response))) = self.context.timeout(limit, pending.next()).await else {
+                break;
+            };
+            fill(&mut round.ballots[at], response, members, chunk.is_some());
+        }
+        Some(round)
+    }
+
+    /// Sends a request to the first of a peer's URLs that responds.
+    pub(super) async fn request(
+        &self,
+        peer: &Member,
+        request: &DigestRequest,
+        timeout: Duration,
+    ) -> Option<Result<DigestResponse, PeerError>> {
+        let (network, request) = (self.context.network(), (self.context.cluster_id(), request));
+        for url in &peer.peer_urls {
+            match peer_api::client::digest(network, url, request, timeout).await {
+                Err(PeerError::NoAnswer(_)) => {}
+                // Another member may have taken over the URL.
+                Ok(response) if response.member != peer.id.get() => {}
+                response => return Some(response),
+            }
+        }
+        None
+    }
+
+    /// Hashes the values that were live at `revision`, from the start of `written`.
+    pub(super) async fn hash_values(
+        &self,
+        revision: i64,
+        written: Range<i64>,
+        bytes_max: usize,
+    ) -> Option<ValueChunk> {
+        let hashed = self.read(move |view| {
+            let (from, mut hash) = (written.start, 0_u64);
+            let add = &mut |_: &[u8], value| hash = hash.wrapping_add(value);
+            let to = view.visit_value_hashes(revision, written, bytes_max, add)?;
+            Ok(ValueChunk { from, to, hash })
+        });
+        hashed.await
+    }
+}
+
+fn blank(member: &Member) -> Ballot {
+    Ballot { id: member.id, is_voter: !member.is_learner, ..Ballot::default() }
+}
+
+/// Enters a peer's response. `members` is this member's digest of the membership.
+fn fill(
+    ballot: &mut Ballot,
+    response: Option<Result<DigestResponse, PeerError>>,
+    members: u64,
+    has_chunk: bool,
+) {
+    ballot.vote = match response {
+        Some(Ok(response)) if response.version == Digest::VERSION => {
+            let DigestResponse { values, is_restored, is_unconfirmed, is_diverged, .. } = response;
+            let digests = response.digests.map(Digests::from);
+            let has_other_members = digests.is_some_and(|its| its.members != members);
+            *ballot =
+                Ballot { has_other_members, is_restored, is_unconfirmed, is_diverged, ..*ballot };
+            match digests.filter(|_| values.is_some() == has_chunk) {
+                Some(digests) => Vote::Holds(Contents { digest: digests.data, values }),
+                None => Vote::OtherIndex,
+            }
+        }
+        Some(Ok(_) | Err(PeerError::Refused { status: 404, .. })) => Vote::Unsupported,
+        Some(Err(PeerError::Refused { status: 403, .. })) => Vote::Refused,
+        _ => return,
+    };
+}

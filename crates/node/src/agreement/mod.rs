@@ -1,0 +1,226 @@
+//! Compares this member's data with its peers', and keeps it out of service while a majority differs
+//! (`docs/agreement.md`).
+//!
+//! `compare` and `respond` are the two sides of one comparison, and `round` counts its votes.
+//! `monitor` repeats comparisons and acts on them, and `hash_kv` covers the peers that have no
+//! digest. `report` and `resync` serve operators.
+//!
+//! Invariants: a member decides only about itself; a peer without a comparable digest never counts
+//! against it; no data is discarded.
+
+mod compare;
+mod hash_kv;
+mod monitor;
+mod report;
+mod respond;
+mod resync;
+mod round;
+mod sample;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use apply::{DigestLog, View};
+use env::{Monotonic, WallTime};
+use mvcc::ReadView;
+use proto::outage::Outage;
+use telemetry::{Kind, Registry};
+use types::{MemberId, Term};
+
+use crate::data_dir::Paths;
+use crate::error::Error;
+use crate::markers::{Marker, Markers};
+use crate::options::Options;
+use crate::pipeline::{Lifecycle, Owners, Queues};
+use crate::raft_client::RaftClient;
+use crate::state::{Context, KnownPeers, PublishedState};
+use crate::sync::locked;
+
+/// The term of the entries that a bootstrap or a restore writes. Every leader has a later one.
+const INITIAL_TERM: Term = Term(1);
+
+/// The file with the former database, or the reason why a resync failed.
+pub(crate) type Resynced = Result<PathBuf, String>;
+
+/// What a start finds out about the member's data.
+pub(crate) struct Provenance {
+    digests: DigestLog,
+    is_restored: bool,
+    is_diverged: bool,
+    is_new: bool,
+}
+
+impl Provenance {
+    /// Reads the markers. No restore tool writes one, so this marks a database that has data but no
+    /// entry of any leader. A sole voter is its own quorum.
+    pub(crate) fn load(
+        markers: Markers<'_>,
+        view: &View,
+        digests: DigestLog,
+        is_sole_voter: bool,
+    ) -> Result<Self, Error> {
+        let is_empty = view.digest().is_empty();
+        if !is_sole_voter && view.term <= INITIAL_TERM && !is_empty {
+            markers.write(Marker::Restored, "")?;
+        }
+        Ok(Self {
+            digests,
+            is_restored: markers.has(Marker::Restored)?,
+            is_diverged: markers.has(Marker::Diverged)?,
+            is_new: is_empty && !is_sole_voter,
+        })
+    }
+}
+
+/// What the comparisons have found so far.
+#[derive(Default)]
+struct Findings {
+    /// Whether [`Marker::Restored`] and [`Marker::Diverged`] apply.
+    is_restored: bool,
+    is_diverged: bool,
+    /// A recomputation has contradicted the digest, so the member acts as if it had none.
+    is_digest_faulty: bool,
+    /// The peers that differed in the last round, and in their last `HashKV`.
+    differing: BTreeSet<MemberId>,
+    differing_by_hash_kv: BTreeSet<MemberId>,
+    /// The peers that responded to the last round without a comparable digest.
+    without_digest: Vec<MemberId>,
+    /// The mod revisions of the values that differed most recently.
+    suspect: Option<Range<i64>>,
+    /// A peer's request has set `suspect`, and this member has yet to compare it with all peers.
+    is_suspect_new: bool,
+    /// When a quorum last agreed, or else when the member started.
+    agreed_at: Monotonic,
+    resynced: Option<Resynced>,
+}
+
+impl Findings {
+    fn mismatches(&self) -> usize {
+        self.differing.union(&self.differing_by_hash_kv).count()
+    }
+}
+
+/// Compares this member's data with its peers'.
+#[derive(Clone)]
+pub struct AgreementService {
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    lifecycle: Arc<Lifecycle>,
+    queues: Arc<Queues>,
+    peers: Arc<KnownPeers>,
+    raft: Arc<RaftClient>,
+    digests: DigestLog,
+    findings: Arc<Mutex<Findings>>,
+    paths: Arc<Paths>,
+    started: WallTime,
+    scrub_interval: Duration,
+    /// `--enforce-agreement`.
+    is_enforced: bool,
+    /// One of etcd's periodic hash checks is on, and its alarm replaces [`Outage::Diverged`].
+    has_alarm: bool,
+    is_forced_cluster: bool,
+}
+
+impl AgreementService {
+    /// Creates the service, and sets the outages that the member starts with.
+    pub(crate) fn new(
+        owners: &Owners,
+        raft: &Arc<RaftClient>,
+        options: &Options,
+        provenance: Provenance,
+    ) -> Self {
+        let Provenance { digests, is_restored, is_diverged, is_new } = provenance;
+        let agreed_at = owners.context.now();
+        let findings = Findings { is_restored, is_diverged, agreed_at, ..Findings::default() };
+        let service = Self {
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            queues: Arc::clone(&owners.queues),
+            peers: Arc::clone(&owners.peers),
+            raft: Arc::clone(raft),
+            digests,
+            findings: Arc::new(Mutex::new(findings)),
+            paths: Arc::new(options.paths.clone()),
+            started: owners.context.clock().wall(),
+            scrub_interval: options.scrub_interval,
+            is_enforced: options.enforce_agreement,
+            has_alarm: options.checks.period.or(options.checks.compaction).is_some(),
+            is_forced_cluster: options.force_new_cluster,
+        };
+        service.set_outage(Outage::Unconfirmed, is_restored || is_new);
+        service.set_outage(Outage::Diverged, is_diverged);
+        service
+    }
+
+    pub(crate) fn register_gauges(&self, registry: &Registry) {
+        let findings = Arc::clone(&self.findings);
+        let help = "Peers whose data differed from this member's at the last comparison.";
+        registry.collect("oxetcd_data_mismatch_peers", help, Kind::Gauge, move |samples| {
+            samples.add("", &[], locked(&findings).mismatches() as f64);
+        });
+        let (findings, context) = (Arc::clone(&self.findings), Arc::downgrade(&self.context));
+        let help = "Seconds since a quorum last had this member's data, or since its start.";
+        registry.collect("oxetcd_agreement_age_seconds", help, Kind::Gauge, move |samples| {
+            let Some(context) = context.upgrade() else { return };
+            let agreed_at = locked(&findings).agreed_at;
+            samples.add("", &[], context.now().since(agreed_at).as_secs_f64());
+        });
+    }
+
+    /// Whether any peer's data differed at the last comparison.
+    #[must_use]
+    pub fn has_mismatch(&self) -> bool {
+        self.findings().mismatches() > 0
+    }
+
+    /// Whether a peer may repair itself from this member's database without an operator's choice.
+    pub(crate) fn may_be_copied(&self) -> bool {
+        let is_disputed = self.has_outage(Outage::Unconfirmed) && self.has_mismatch();
+        !is_disputed && !self.findings().is_diverged || !self.is_enforced
+    }
+
+    fn findings(&self) -> MutexGuard<'_, Findings> {
+        locked(&self.findings)
+    }
+
+    fn has_outage(&self, outage: Outage) -> bool {
+        self.context.outages().has(outage)
+    }
+
+    /// Sets or clears an outage, as far as the flags allow it.
+    fn set_outage(&self, outage: Outage, applies: bool) {
+        let is_allowed = self.is_enforced && !(outage == Outage::Diverged && self.has_alarm);
+        self.context.outages().set(outage, applies && is_allowed);
+    }
+
+    /// Reads the newest view on a blocking thread. `None` after an error, such as a compacted
+    /// revision. A corrupt database also fails the member.
+    async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&ReadView) -> mvcc::Result<T> + Send + 'static,
+    ) -> Option<T> {
+        let view = self.state.view();
+        let result = self.context.blocking(move || read(&view.read)).await?;
+        // All members read a chunk at once, so an I/O error of shared storage must not stop them.
+        if let Err(error @ mvcc::Error::Backend(_)) = &result
+            && self.state.view().read.committed().is_damaged()
+        {
+            self.lifecycle.fail(format!("read the database: {error}"));
+        }
+        result.ok()
+    }
+
+    /// Changes the markers on a blocking thread.
+    async fn change_markers(
+        &self,
+        change: impl FnOnce(Markers<'_>) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        let (context, paths) = (Arc::clone(&self.context), Arc::clone(&self.paths));
+        let work = move || change(Markers { disk: context.disk(), paths: &paths });
+        self.context.blocking(work).await.unwrap_or(Err(Error::Stopped))
+    }
+}

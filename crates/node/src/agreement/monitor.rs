@@ -1,0 +1,311 @@
+//! The background task that repeats the comparison, and takes the member into and out of service.
+//!
+//! Each step compares the digests and, during a pass over the values, the next chunk. The leader
+//! starts a pass after each scrub interval, and a peer that differs in a chunk then compares that
+//! chunk itself. A restored or diverged member needs a whole pass before it serves.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use env::Monotonic;
+use proto::outage::Outage;
+use proto::oxetcd::v1::event::Kind as EventKind;
+use types::{Index, MemberId};
+
+use super::AgreementService;
+use super::compare::{CHUNK_BYTES_MAX, Query};
+use super::round::{Group, Round, Vote};
+use crate::markers::Marker;
+
+/// The pause between two comparisons of the digests.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The bytes of a chunk and the pause after it, which limit a background pass to 10 MiB/s.
+const CHUNK_BYTES: usize = 1 << 20;
+const CHUNK_PAUSE: Duration = Duration::from_millis(100);
+/// How long an admission waits for a peer that refuses the comparison, or that is about to go out of
+/// service.
+const GRACE: Duration = Duration::from_secs(5);
+/// The least time between two log lines about the same finding.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// A pass over all values. Its first round cuts it to the current revision.
+const ALL_VALUES: Range<i64> = 0..i64::MAX;
+
+struct Monitor {
+    service: AgreementService,
+    began: Monotonic,
+    /// The index of the last round.
+    index: Index,
+    /// The mod revisions that the current pass has yet to compare.
+    pass: Option<Range<i64>>,
+    next_pass: Monotonic,
+    chunk_bytes: usize,
+    /// The peers that were restored and unconfirmed when they last responded to this empty member.
+    restored_peers: BTreeSet<MemberId>,
+    /// Since when only a differing peer that still serves has delayed the admission.
+    contested_since: Option<Monotonic>,
+    /// When a mismatch of the data, one of the membership, and a wait may be logged again.
+    next_logs: [Monotonic; 3],
+}
+
+impl AgreementService {
+    /// Compares for as long as the member runs, once it has caught up with its cluster.
+    pub(crate) async fn monitor(self) {
+        self.lifecycle.ready().await;
+        let began = self.context.now();
+        let mut monitor = Monitor {
+            began,
+            index: self.state.view().index,
+            pass: self.is_marked().then_some(ALL_VALUES),
+            next_pass: began + self.scrub_interval,
+            chunk_bytes: CHUNK_BYTES,
+            restored_peers: BTreeSet::new(),
+            contested_since: None,
+            next_logs: [began, began, began + GRACE],
+            service: self.clone(),
+        };
+        while !self.findings().is_digest_faulty {
+            let leader = self.state.leadership().leader;
+            let pause = monitor.step().await;
+            if self.has_outage(Outage::Diverged) {
+                let _ = self.context.timeout(pause, self.state.leader_leaves(leader)).await;
+            } else {
+                self.context.sleep(pause).await;
+            }
+        }
+    }
+
+    fn is_marked(&self) -> bool {
+        let findings = self.findings();
+        findings.is_restored || findings.is_diverged
+    }
+
+    fn is_out_of_service(&self) -> bool {
+        self.has_outage(Outage::Unconfirmed) || self.has_outage(Outage::Diverged)
+    }
+
+    /// Takes the member out of service, unless a recomputation contradicts its digest.
+    async fn exclude(&self, round: &Round, majority: &Group) {
+        let view = self.state.view();
+        let is_sound = self.context.blocking(move || view.recompute_digest() == view.digest());
+        if is_sound.await == Some(false) {
+            tracing::error!(
+                "a recomputation contradicts this member's digest, which is a bug; it compares no \
+                 data until it restarts"
+            );
+            self.findings().is_digest_faulty = true;
+            return self.admit().await;
+        }
+        let differences = round.own.differences(&majority.contents).join(", ");
+        tracing::error!(
+            index = round.index.get(),
+            differences,
+            "a majority of the voters has other data than this member; etcdctl doctor shows both \
+             sides and the commands to choose one"
+        );
+        let event = format!("differs from the majority in: {differences}");
+        self.state.events().record(self.context.clock(), EventKind::Alarm, &event);
+        self.findings().is_diverged = true;
+        self.set_outage(Outage::Diverged, true);
+        if let Err(error) = self.change_markers(|it| it.write(Marker::Diverged, "")).await {
+            tracing::error!(%error, "failed to record that this member's data differs");
+        }
+    }
+
+    /// Ends both outages.
+    async fn admit(&self) {
+        if self.is_marked() {
+            let removed = self.change_markers(|markers| {
+                markers.remove(Marker::Restored)?;
+                markers.remove(Marker::Diverged)
+            });
+            if let Err(error) = removed.await {
+                tracing::warn!(%error, "the next start will compare all values again");
+            }
+            tracing::info!("compared the data with the other members; no majority differs");
+            let mut findings = self.findings();
+            (findings.is_restored, findings.is_diverged) = (false, false);
+        }
+        self.set_outage(Outage::Unconfirmed, false);
+        self.set_outage(Outage::Diverged, false);
+    }
+
+    /// Makes a diverged leader hand over to a voter of another group that has caught up.
+    fn hand_over(&self, round: &Round) {
+        if self.has_outage(Outage::Diverged)
+            && self.state.raft_status().is_leader
+            && let Some(peer) = round.differing().find(|peer| peer.is_voter && !peer.is_diverged)
+        {
+            tracing::warn!("transferee-member-id" = %peer.id,
+                "transferring the leadership, because this member's data differs");
+            self.raft.start_transfer(peer.id);
+        }
+    }
+}
+
+impl Monitor {
+    /// Runs one step, and returns the pause after it.
+    async fn step(&mut self) -> Duration {
+        self.begin_pass_if_due();
+        let Some(round) = self.compare().await else { return self.pause() };
+        self.index = round.index;
+        self.record(&round);
+        self.log(&round);
+        if let Some(majority) = round.outvoted_by()
+            && !self.service.findings().is_diverged
+        {
+            self.service.exclude(&round, &majority).await;
+            self.pass = Some(round.chunk.map_or(0, |chunk| chunk.from)..ALL_VALUES.end);
+        }
+        self.service.hand_over(&round);
+        if !self.passes(&round) {
+            self.chunk_bytes = CHUNK_BYTES;
+            return self.pause();
+        }
+        let rest = round.chunk.zip(self.pass.take()).map(|(chunk, pass)| chunk.to..pass.end);
+        self.pass = rest.filter(|rest| !rest.is_empty());
+        if self.pass.is_none() {
+            self.service.admit().await;
+            (self.chunk_bytes, self.contested_since) = (CHUNK_BYTES, None);
+            INTERVAL
+        } else if self.service.is_out_of_service() {
+            self.chunk_bytes = CHUNK_BYTES_MAX.min(2 * self.chunk_bytes);
+            Duration::ZERO
+        } else {
+            self.next_pass = self.service.context.now() + self.service.scrub_interval;
+            CHUNK_PAUSE
+        }
+    }
+
+    /// The pause after a step without progress. A starting member retries sooner.
+    fn pause(&self) -> Duration {
+        let is_starting = self.service.is_out_of_service() && !self.is_overdue(self.began);
+        if is_starting { CHUNK_PAUSE } else { INTERVAL }
+    }
+
+    fn is_overdue(&self, since: Monotonic) -> bool {
+        let context = &self.service.context;
+        context.now().since(since) >= context.settings().scaled(GRACE)
+    }
+
+    fn begin_pass_if_due(&mut self) {
+        let (service, now) = (&self.service, self.service.context.now());
+        let mut findings = service.findings();
+        if self.pass.is_some() || service.is_out_of_service() {
+            return;
+        }
+        if now >= self.next_pass {
+            self.next_pass = now + service.scrub_interval;
+            // If the leader has no digest, every member takes its place.
+            let status = service.state.raft_status();
+            let leads = status.is_leader || findings.without_digest.contains(&status.leader);
+            self.pass = leads.then_some(ALL_VALUES);
+        } else if std::mem::take(&mut findings.is_suspect_new) {
+            self.pass.clone_from(&findings.suspect);
+        }
+    }
+
+    /// Compares the digests, and then the pass's next chunk if a peer has the same digest.
+    async fn compare(&mut self) -> Option<Round> {
+        let settings = *self.service.context.settings();
+        let timeout = settings.peer_timeout();
+        let is_waiting = self.service.has_outage(Outage::Unconfirmed);
+        let linger = if is_waiting { settings.election / 2 } else { timeout };
+        let query = Query { values: None, index_min: self.index, timeout, linger };
+        let round = self.service.compare(&query).await?;
+        self.follow_restored_peers(&round);
+        let has_equal = round.peers().any(|peer| peer.vote == Vote::Holds(round.own));
+        let Some(pass) = self.pass.clone().filter(|_| has_equal && self.has_votes(&round)) else {
+            return Some(round);
+        };
+        let pass = self.pass.insert(pass.start..pass.end.min(round.own.digest.revision + 1));
+        let values = Some((pass.clone(), self.chunk_bytes));
+        self.service.compare(&Query { values, timeout: settings.request_timeout, ..query }).await
+    }
+
+    /// Keeps an empty member out of service beside a restored one, also while that one restarts.
+    fn follow_restored_peers(&mut self, round: &Round) {
+        let restored = round.peers().filter(|peer| match peer.vote {
+            Vote::Holds(_) | Vote::OtherIndex | Vote::Unsupported => peer.is_restored,
+            _ => self.restored_peers.contains(&peer.id),
+        });
+        let is_empty = self.service.state.view().digest().is_empty();
+        let restored: BTreeSet<_> = restored.filter(|_| is_empty).map(|peer| peer.id).collect();
+        if let Some(peer) = restored.difference(&self.restored_peers).next() {
+            tracing::error!("remote-peer-id" = %peer,
+                "this member started empty, but its peer was restored from a snapshot; etcdctl \
+                 doctor shows the commands to copy that data");
+            self.service.set_outage(Outage::Unconfirmed, true);
+        }
+        self.restored_peers = restored;
+    }
+
+    /// Whether a quorum confirms an unconfirmed member, or no majority differs from any other.
+    fn has_votes(&self, round: &Round) -> bool {
+        let findings = self.service.findings();
+        if !findings.is_restored && !self.service.has_outage(Outage::Unconfirmed) {
+            return round.rules_out_majority();
+        }
+        // Raft also works through address translation, and if only one side can dial.
+        let excused: &[Vote] = match (findings.is_restored, self.is_overdue(self.began)) {
+            _ if findings.is_diverged => &[],
+            (true, false) => &[],
+            (true, true) | (false, false) => &[Vote::Refused],
+            (false, true) => &[Vote::Refused, Vote::Failed],
+        };
+        round.is_confirmed(excused) && self.restored_peers.is_empty()
+    }
+
+    /// Whether the round lets the member continue with the next chunk, or serve after the last.
+    fn passes(&mut self, round: &Round) -> bool {
+        if !self.has_votes(round) {
+            self.contested_since = None;
+            return false;
+        }
+        if round.differing().all(|peer| peer.is_diverged || peer.is_unconfirmed) {
+            return true;
+        }
+        // A serving member stays at this chunk, so that the mismatch stays visible.
+        let since = *self.contested_since.get_or_insert(self.service.context.now());
+        self.service.is_out_of_service() && self.is_overdue(since)
+    }
+
+    fn record(&self, round: &Round) {
+        self.service.peers.set_diverged(round.peers().filter(|it| it.is_diverged).map(|it| it.id));
+        let mut findings = self.service.findings();
+        findings.differing = round.differing().map(|peer| peer.id).collect();
+        let without =
+            round.peers().filter(|it| matches!(it.vote, Vote::Unsupported | Vote::Refused));
+        findings.without_digest = without.map(|peer| peer.id).collect();
+        if let Some(chunk) = round.chunk.filter(|_| !findings.differing.is_empty()) {
+            findings.suspect = Some(chunk.from..chunk.to);
+        }
+        if round.is_confirmed(&[Vote::Refused]) {
+            findings.agreed_at = self.service.context.now();
+        }
+    }
+
+    fn log(&mut self, round: &Round) {
+        let now = self.service.context.now();
+        let [data, members, wait] = &mut self.next_logs;
+        let is_due = |next: &mut Monotonic| {
+            let is_due = now >= *next;
+            *next = if is_due { now + LOG_INTERVAL } else { *next };
+            is_due
+        };
+        let (index, own) = (round.index.get(), round.own.digest);
+        if let Some(Group { contents, members }) = round.groups().get(1).filter(|_| is_due(data)) {
+            tracing::error!(index, "remote-peer-id" = %members[0].id,
+                differences = round.own.differences(contents).join(", "),
+                "local-member-revision" = own.revision, "local-member-keys" = own.key_count,
+                "remote-peer-revision" = contents.digest.revision,
+                "remote-peer-keys" = contents.digest.key_count, "found a data mismatch with a peer");
+        }
+        if let Some(peer) = round.peers().find(|peer| peer.has_other_members && is_due(members)) {
+            tracing::warn!(index, "remote-peer-id" = %peer.id, "a peer has another member list");
+        }
+        if self.service.has_outage(Outage::Unconfirmed) && is_due(wait) {
+            tracing::warn!("waiting until a quorum is known to hold this member's data");
+        }
+    }
+}

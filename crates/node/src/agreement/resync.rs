@@ -1,0 +1,95 @@
+//! `etcdctl member resync`: chooses the peers to copy from, and restarts the member. The start then
+//! fetches the database (`repair/client/resync.rs`).
+
+use std::time::Duration;
+
+use proto::error::{Code, Status};
+use proto::outage::Outage;
+use proto::oxetcd::v1::{ResyncRequest, ResyncResponse};
+use tokio::sync::oneshot;
+use types::MemberId;
+
+use super::round::{Ballot, Round, Vote};
+use super::{AgreementService, Resynced};
+use crate::markers::Marker;
+use crate::pipeline::apply::ApplyEvent;
+
+/// The time for the response and for other calls in flight to leave before the restart.
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+
+impl AgreementService {
+    /// Makes the member restart and replace its database. The response has no header.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` if no peer can provide the database. Nothing has changed then.
+    pub async fn resync(&self, request: ResyncRequest) -> Result<ResyncResponse, Status> {
+        let refuse = |reason: &str| Status::new(Code::FailedPrecondition, reason.to_owned());
+        if request.member != self.context.member_id().get() {
+            return Err(refuse("the endpoint belongs to another member"));
+        }
+        if self.is_forced_cluster {
+            return Err(refuse("the member runs with --force-new-cluster; restart it without"));
+        }
+        let round = Box::pin(self.compare_now(self.context.settings().peer_timeout())).await;
+        let round = round.ok_or_else(|| refuse("the member cannot compare its data now"))?;
+        let sources = sources(&round, MemberId(request.from)).map_err(refuse)?;
+        let mut members = self.state.other_members();
+        members.retain(|member| sources.iter().any(|source| source.id == member.id));
+        let urls: Vec<String> = members.into_iter().flat_map(|member| member.peer_urls).collect();
+        let successor = sources.iter().find(|it| it.is_voter && !it.is_diverged).map(|it| it.id);
+        // A task of its own, so that a cancelled call cannot leave the marker for a later start.
+        let ((sender, recorded), service) = (oneshot::channel(), self.clone());
+        self.context.tasks().spawn(Box::pin(async move {
+            let written = service.change_markers(move |markers| {
+                let written = markers.write(Marker::Resync, &urls.join("\n"));
+                written.inspect_err(|_| _ = markers.remove(Marker::Resync))
+            });
+            let written = written.await.map_err(|error| error.to_string());
+            let _ = sender.send(written.clone());
+            if written.is_ok() {
+                service.restart(successor).await;
+            }
+        }));
+        recorded.await.map_err(|_| refuse("the member is stopping"))?.map_err(|it| refuse(&it))?;
+        let sources = sources.iter().map(|source| source.id.get()).collect();
+        Ok(ResyncResponse { header: None, sources, started_unix_ns: self.started.0 })
+    }
+
+    async fn restart(&self, successor: Option<MemberId>) {
+        self.context.outages().set(Outage::Repairing, true);
+        if let Some(successor) = successor.filter(|_| self.state.raft_status().is_leader) {
+            self.raft.start_transfer(successor);
+        }
+        self.context.sleep(RESTART_DELAY).await;
+        // The file that is kept must have everything that was applied.
+        let (sender, committed) = oneshot::channel();
+        self.queues.apply().push(ApplyEvent::CommittedSnapshot(sender));
+        drop(committed.await);
+        self.lifecycle.fail_for_repair("an operator requested a resync".to_owned());
+    }
+
+    /// Records the outcome of the resync that preceded this start, for the report.
+    pub(crate) fn set_resynced(&self, resynced: Option<Resynced>) {
+        self.findings().resynced = resynced;
+    }
+}
+
+/// The peer `from`, or for 0 the peers of the majority.
+fn sources(round: &Round, from: MemberId) -> Result<Vec<Ballot>, &'static str> {
+    if from == MemberId(0) {
+        let mut members = round.majority().map(|group| group.members).unwrap_or_default();
+        members.retain(|member| member.id != round.ballots[0].id && !member.is_diverged);
+        return Some(members)
+            .filter(|members| !members.is_empty())
+            .ok_or("no peer is known to hold the data of a majority; choose a member with --from");
+    }
+    let source = round.peers().find(|peer| peer.id == from);
+    let source = source.ok_or("the source must be another member of the cluster")?;
+    match source.vote {
+        Vote::Holds(_) | Vote::OtherIndex => Ok(vec![*source]),
+        Vote::Unsupported => Err("the source runs Go etcd or another release; remove the member \
+                                  and add it again instead"),
+        Vote::Refused => Err("the source does not recognize this member's certificate or address"),
+        Vote::Failed | Vote::Unreachable => Err("the source does not respond"),
+    }
+}

@@ -1,0 +1,188 @@
+//! Plants a difference in a running member. It must go out of service in time, stay out across a
+//! crash, give up the leadership, and return after a resync, also if that crashes.
+//!
+//! The difference is an entry that arrives altered. A backup would upload it, so this phase has a
+//! cluster of its own, with the seed's settings.
+
+use std::time::Duration;
+
+use env::{Rng as _, SeededRng};
+use node::{Checks, Node};
+use proto::authpb::UserAddOptions;
+use proto::etcdserverpb::{self as pb, InternalRaftRequest};
+use proto::outage::Outage;
+use proto::oxetcd::v1::ResyncRequest;
+
+use crate::load::{Load, SERVE_TIMEOUT, nodes, wait_until_all_serve};
+use crate::oracle::agreement::MARK;
+use crate::plan::{ELECTION, Plan, QUOTA};
+use crate::sim::{Exit, Sim};
+use crate::trace::Lines;
+
+/// How long a member may serve with other keys, leases or users. A value may take a scrub longer.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// A resync takes about this long, so a crash at a random time can hit each of its steps.
+const RESYNC_MICROS: u64 = 30_000;
+
+/// What differs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Part {
+    Key,
+    Value,
+    Lease,
+    User,
+}
+
+const PARTS: [Part; 4] = [Part::Key, Part::Value, Part::Lease, Part::User];
+
+/// Runs the phase for every other seed, and reports to `sim`.
+pub(crate) fn run(sim: &mut Sim, plan: &Plan) -> Option<()> {
+    let Some(part) = PARTS.get(plan.seed as usize % (2 * PARTS.len())) else { return Some(()) };
+    let mut plan = Plan { members: plan.members.max(3), spares: 0, ..*plan };
+    (plan.flags.checks, plan.flags.quota) = (Checks::default(), QUOTA);
+    let own = &mut Sim::new(plan.seed, plan.options(), Lines::Last(0));
+    (0..plan.members).for_each(|number| own.start(number, 0, 0));
+    let result = diverges_and_resyncs(own, *part);
+    let Some(violation) = own.oracles.violations().first().cloned().or(result.err()) else {
+        return Some(());
+    };
+    sim.oracles.report(format!("with a planted {part:?}: {violation}"));
+    None
+}
+
+fn diverges_and_resyncs(sim: &mut Sim, part: Part) -> Result<(), String> {
+    let rng = &mut sim.kernel.rng();
+    let victim = plant(sim, part)?;
+    let scrub = sim.machines[victim].options.scrub_interval;
+    let timeout = DETECTION_TIMEOUT + if part == Part::Value { scrub } else { Duration::ZERO };
+    expect(sim, timeout, "only that member is out of service", |sim| outages(sim) == [victim])?;
+    Load::default().run(sim, ELECTION);
+
+    sim.terminate(victim, Exit::PowerCut);
+    if !start(sim, victim)?.outages().has(Outage::Diverged) {
+        return Err("a restart ends the outage".to_owned());
+    }
+    lead(sim, victim)?;
+    expect(sim, DETECTION_TIMEOUT, "another member leads", |sim| {
+        leader(sim).is_some_and(|leader| leader != victim) && outages(sim) == [victim]
+    })?;
+
+    resync(sim, victim, 0, rng)?;
+    all_agree(sim)
+}
+
+/// Makes a follower apply another request than its peers. Returns that follower.
+fn plant(sim: &mut Sim, part: Part) -> Result<usize, String> {
+    wait_until_all_serve(sim)?;
+    expect(sim, SERVE_TIMEOUT, "all are in service", |sim| outages(sim).is_empty())?;
+    let victim = (leader(sim).ok_or("no leader")? + 1) % sim.machines.len();
+    sim.oracles.diverged = Some(victim);
+    let put = |key: &'static str, value: &'static str| {
+        Some(pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() })
+    };
+    let mut request = InternalRaftRequest::default();
+    match part {
+        Part::Key => request.put = put(MARK, "value"),
+        Part::Value => request.put = put("key", MARK),
+        Part::Lease => {
+            let id = proto::varint::take(&mut MARK.as_bytes()).expect("the mark is a varint");
+            request.lease_grant = Some(pb::LeaseGrantRequest { id: id as i64, ttl: 3600 });
+        }
+        Part::User => {
+            let (name, options) = (MARK.to_owned(), Some(UserAddOptions { no_password: true }));
+            request.auth_user_add =
+                Some(pb::AuthUserAddRequest { name, options, ..Default::default() });
+        }
+    }
+    let node = nodes(sim).swap_remove(victim);
+    call(sim, async move { node.propose_as_root(request).await.map(drop) })?;
+    Ok(victim)
+}
+
+/// Transfers the leadership to a member, and waits until it leads.
+fn lead(sim: &mut Sim, number: usize) -> Result<(), String> {
+    wait_until_all_serve(sim)?;
+    let all = nodes(sim);
+    let (old, to) = (all[leader(sim).ok_or("no leader")?].clone(), all[number].ids().1);
+    sim.spawn(Box::pin(async move { _ = old.cluster().move_leader(to).await }));
+    expect(sim, SERVE_TIMEOUT, "the leadership moves", |sim| leader(sim) == Some(number))
+}
+
+/// Resyncs a member through crashes, and checks that it has kept a database.
+fn resync(sim: &mut Sim, number: usize, from: u64, rng: &mut SeededRng) -> Result<(), String> {
+    let node = nodes(sim).swap_remove(number);
+    let request = ResyncRequest { member: node.ids().1.get(), from };
+    // This allows the member to exit, and to request a copy.
+    sim.oracles.corrupted = Some(number);
+    call(sim, async move { node.agreement().resync(request).await.map(drop) })?;
+    expect(sim, SERVE_TIMEOUT, "the member exits", |sim| sim.machines[number].is_down())?;
+    for _ in 0..rng.below(4) {
+        sim.start(number, 0, 0);
+        sim.run_until(sim.kernel.now() + Duration::from_micros(rng.below(RESYNC_MICROS)), |_| {
+            false
+        });
+        sim.terminate(number, Exit::PowerCut);
+    }
+    start(sim, number)?;
+    has_kept_database(sim, number).then_some(()).ok_or("the database is not kept".to_owned())
+}
+
+/// Whether a database with the mark, altered or not, is set aside.
+fn has_kept_database(sim: &Sim, number: usize) -> bool {
+    let (disk, mark) = (&sim.machines[number].disk, &MARK.as_bytes()[..MARK.len() - 1]);
+    let kept = disk.files().into_iter().filter(|it| it.to_string_lossy().contains("db.replaced-"));
+    kept.filter_map(|path| disk.content(&path))
+        .any(|it| it.windows(mark.len()).any(|it| it == mark))
+}
+
+/// Waits until all serve, and has the oracles compare their states.
+fn all_agree(sim: &mut Sim) -> Result<(), String> {
+    expect(sim, SERVE_TIMEOUT, "all agree", |sim| {
+        outages(sim).is_empty() && nodes(sim).iter().all(|node| !node.agreement().has_mismatch())
+    })?;
+    sim.oracles.diverged = None;
+    wait_until_all_serve(sim)
+}
+
+fn start(sim: &mut Sim, number: usize) -> Result<Node, String> {
+    sim.start(number, 0, 0);
+    sim.run_until(sim.kernel.now() + SERVE_TIMEOUT, |sim| sim.node(number).is_some());
+    sim.node(number).ok_or("the member does not start".to_owned())
+}
+
+fn call(
+    sim: &mut Sim,
+    request: impl Future<Output = Result<(), proto::error::Status>> + Send + 'static,
+) -> Result<(), String> {
+    let load = Load::default();
+    load.send(sim, "request", request);
+    load.finish(sim);
+    load.outcomes().errors.pop().map_or(Ok(()), Err)
+}
+
+fn expect(
+    sim: &mut Sim,
+    time: Duration,
+    what: &str,
+    met: impl FnMut(&mut Sim) -> bool,
+) -> Result<(), String> {
+    let is_met = sim.run_until(sim.kernel.now() + time, met);
+    is_met.then_some(()).ok_or_else(|| format!("not within {time:?}: {what}"))
+}
+
+fn members_with(sim: &Sim, property: impl Fn(Node) -> bool) -> Vec<usize> {
+    (0..sim.machines.len()).filter(|number| sim.node(*number).is_some_and(&property)).collect()
+}
+
+fn leader(sim: &Sim) -> Option<usize> {
+    members_with(sim, |node| node.raft().is_leader).pop()
+}
+
+/// The running members that are out of service.
+fn outages(sim: &Sim) -> Vec<usize> {
+    members_with(sim, |node| node.outages().current().is_some())
+}
+
+#[cfg(test)]
+#[path = "divergence_test.rs"]
+mod tests;

@@ -1,0 +1,120 @@
+//! Planted differences with default settings, in virtual time.
+
+use super::*;
+use crate::testing::{cluster, cluster_with};
+
+fn diverge(sim: &mut Sim, part: Part) -> usize {
+    let victim = plant(sim, part).unwrap();
+    expect(sim, SERVE_TIMEOUT, "it is out of service", |sim| outages(sim) == [victim]).unwrap();
+    victim
+}
+
+/// Writes until a leader has compacted its log.
+fn write_past_a_snapshot(sim: &mut Sim) {
+    Load::default().run(sim, 10 * ELECTION);
+}
+
+fn short_log(options: &mut node::Options) {
+    (options.snapshot_count, options.catchup_entries) = (8, 4);
+}
+
+#[test]
+fn each_difference_takes_the_member_out_of_service_until_a_resync() {
+    let report = &mut Sim::new(0, Vec::new(), Lines::Last(0));
+    (0..crate::count("OXETCD_SEEDS", 12)).for_each(|seed| _ = run(report, &Plan::of(seed)));
+    assert_eq!(report.oracles.violations(), [""; 0]);
+}
+
+#[test]
+fn operator_can_choose_the_minority_and_no_two_serving_members_differ() {
+    for part in [Part::Key, Part::Value] {
+        let sim = &mut cluster(3);
+        let (kept, rng) = (diverge(sim, part), &mut sim.kernel.rng());
+        let (from, first, last) = (nodes(sim)[kept].ids().1.get(), (kept + 1) % 3, (kept + 2) % 3);
+        resync(sim, first, from, rng).unwrap();
+        let has_flipped = |sim: &mut Sim| {
+            let out = outages(sim);
+            assert!(out.contains(&last) || out.len() == 2, "{part:?}: {out:?}");
+            out == [last]
+        };
+        expect(sim, SERVE_TIMEOUT, "the majority flips", has_flipped).unwrap();
+        resync(sim, last, 0, rng).unwrap();
+        all_agree(sim).unwrap();
+    }
+}
+
+#[test]
+fn all_serve_without_a_majority_or_without_enforcement() {
+    for sim in &mut [cluster(2), cluster_with(3, |options| options.enforce_agreement = false)] {
+        plant(sim, Part::Key).unwrap();
+        assert!(expect(sim, 2 * DETECTION_TIMEOUT, "", |sim| !outages(sim).is_empty()).is_err());
+        assert!(nodes(sim).iter().all(|node| node.agreement().has_mismatch()));
+    }
+}
+
+#[test]
+fn outage_ends_by_itself_when_the_value_is_overwritten() {
+    let sim = &mut cluster(3);
+    diverge(sim, Part::Value);
+    let put = Some(pb::PutRequest { key: "key".into(), ..Default::default() });
+    let (node, request) = (nodes(sim).remove(0), InternalRaftRequest { put, ..Default::default() });
+    call(sim, async move { node.propose_as_root(request).await.map(drop) }).unwrap();
+    expect(sim, DETECTION_TIMEOUT, "all serve", |sim| outages(sim).is_empty()).unwrap();
+}
+
+#[test]
+fn raft_snapshot_keeps_a_diverged_database() {
+    let sim = &mut cluster_with(3, short_log);
+    let victim = diverge(sim, Part::Key);
+    Load::default().run(sim, 2 * ELECTION);
+    sim.terminate(victim, Exit::Killed);
+    write_past_a_snapshot(sim);
+    start(sim, victim).unwrap();
+    all_agree(sim).unwrap();
+    assert!(has_kept_database(sim, victim));
+}
+
+#[test]
+fn diverged_member_votes_but_sends_no_snapshot() {
+    let sim = &mut cluster_with(3, short_log);
+    let victim = diverge(sim, Part::Key);
+    let (lagging, old_leader) = ((victim + 1) % 3, (victim + 2) % 3);
+    let right = nodes(sim)[old_leader].view().digest();
+    Load::default().run(sim, 2 * ELECTION);
+    sim.terminate(lagging, Exit::Killed);
+    write_past_a_snapshot(sim);
+    sim.terminate(old_leader, Exit::Killed);
+    let node = start(sim, lagging).unwrap();
+    expect(sim, SERVE_TIMEOUT, "it leads", |sim| leader(sim) == Some(victim)).unwrap();
+    assert!(expect(sim, DETECTION_TIMEOUT, "", |_| node.view().digest() != right).is_err());
+    start(sim, old_leader).unwrap();
+    wait_until_all_serve(sim).unwrap();
+    assert_eq!(node.view().digest(), right);
+}
+
+/// Members of two releases would take each other for diverged.
+#[test]
+fn hashes_do_not_change_within_a_digest_version() {
+    let view_with = |part| {
+        let sim = &mut cluster(2);
+        let victim = plant(sim, part).unwrap();
+        wait_until_all_serve(sim).unwrap();
+        nodes(sim)[1 - victim].view()
+    };
+    let [put, lease, user] = [Part::Value, Part::Lease, Part::User].map(view_with);
+    let mut value = 0;
+    put.read.visit_value_hashes(0, 0..3, 1, &mut |_, hash| value = hash).unwrap();
+    let hashes = [put.digest().keys, value, lease.digest().leases, user.digest().auth];
+    assert_eq!(
+        (apply::Digest::VERSION, hashes),
+        (
+            1,
+            [
+                0x04b2_658e_33de_6b0c,
+                0x47fd_c0b8_62df_2d1f,
+                0x6c54_cc54_7f49_8129,
+                0xb191_d19a_43ef_fcf4
+            ]
+        )
+    );
+}
