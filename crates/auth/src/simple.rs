@@ -45,6 +45,10 @@ impl Simple {
         Self { ttl, tokens: None, tokens_max: TOKENS_MAX }
     }
 
+    pub(crate) fn describe(&self) -> String {
+        format!("simple with --auth-token-ttl={}", self.ttl.as_secs())
+    }
+
     /// Generates the random part of a token, for the login proposal.
     #[must_use]
     pub fn prefix(rng: &mut (impl Rng + ?Sized)) -> String {

@@ -102,6 +102,16 @@ impl TokenProvider {
         }
     }
 
+    /// A text without secrets that is equal on members that issue and accept the same tokens.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Simple(simple) => simple.describe(),
+            Self::Jwt(jwt) => jwt.describe(),
+            Self::Nothing => String::new(),
+        }
+    }
+
     /// The signer and verifier, if tokens are JWTs.
     #[must_use]
     pub fn jwt(&self) -> Option<Arc<Jwt>> {

@@ -65,7 +65,7 @@ pub use election::{Leadership, Observer};
 pub use error::{Error, status_text};
 pub use keepalive::KeepAlive;
 pub use keys::Keys;
-pub use metrics::fetch_metrics;
+pub use metrics::{fetch_metrics, fetch_path};
 pub use mutex::Mutex;
 pub use namespace::Namespace;
 pub use proto::error::Error as EtcdError;

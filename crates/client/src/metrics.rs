@@ -21,6 +21,16 @@ pub(crate) type FetchError = Box<dyn std::error::Error + Send + Sync>;
 /// # Errors
 /// If the endpoint is invalid or unreachable, or the status is not 200.
 pub async fn fetch_metrics(endpoint: &str, tls: Option<&Tls>) -> Result<Bytes, FetchError> {
+    fetch_path(endpoint, "/metrics", tls).await
+}
+
+/// As [`fetch_metrics`], for any path. This is internal to `etcdctl doctor`.
+#[doc(hidden)]
+pub async fn fetch_path(
+    endpoint: &str,
+    path: &str,
+    tls: Option<&Tls>,
+) -> Result<Bytes, FetchError> {
     let target = Target::parse(endpoint)?;
     let mut socket = open(&target, if tls.is_some() { 443 } else { 80 }).await?;
     if let Some(tls) = tls {
@@ -31,7 +41,7 @@ pub async fn fetch_metrics(endpoint: &str, tls: Option<&Tls>) -> Result<Bytes, F
         hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
     // The task finishes when `sender` is dropped, and its errors reach the response.
     tokio::spawn(connection);
-    let request = Request::get("/metrics").header(header::HOST, target.authority());
+    let request = Request::get(path).header(header::HOST, target.authority());
     let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
     if response.status() != StatusCode::OK {
         return Err(format!("status {}", response.status()).into());

@@ -239,6 +239,8 @@ declare_config! {
         logging: Logging = logging,
         /// Profiling and tracing.
         diagnostics: telemetry::Diagnostics = crate::logging::diagnostics(settings),
+        /// Set if the configuration was read from a file.
+        file: Option<crate::ConfigFile> = None,
         /// The state of the feature gates.
         feature_gates: FeatureGates = feature_gates,
     }

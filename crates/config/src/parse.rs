@@ -172,7 +172,8 @@ fn configure_from_file(
     file::apply(flags, &content, notices)?;
     let config = configure(flags, context, notices).map_err(file::FileError::Refused)?;
     notices.push(Notice::FileUsed { path: path.to_owned() });
-    Ok(config)
+    let (path, default_host) = (path.to_owned(), context.default_host.clone());
+    Ok(Config { file: Some(crate::ConfigFile { path, default_host }), ..config })
 }
 
 fn configure_from_flags(

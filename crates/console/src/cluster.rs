@@ -1,5 +1,5 @@
-//! Queries the other members as `etcdctl doctor` does: through their client URLs, with the visitor's
-//! auth token. They authorize each request themselves.
+//! The transport of the doctor's collector: queries the other members through their client URLs, with
+//! the visitor's auth token. They authorize each request themselves.
 //!
 //! Invariants: nothing is dialed before the local member has accepted the visitor as root; every
 //! request has a timeout; a response counts only if it comes from the expected member; a member that
@@ -8,10 +8,14 @@
 use std::time::Duration;
 
 use client::{Client, EtcdError, Security, Tls};
-use doctor::{Facts, Hash, Metrics, NoCheck, Observation, Presented, State, View};
+use doctor::collect::{
+    HASH_TIMEOUT, Probe, Refusal, RefusalKind, Responses, SELF_CHECK_TIMEOUT, collect,
+    compare_hashes,
+};
+use doctor::{Cause, Facts, Metrics, Presented};
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_ok};
-use proto::etcdserverpb::{Member, StatusResponse};
+use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
 use proto::oxetcd::v1::{ActivityRequest, ActivityResponse, ReportResponse, SelfCheckResponse};
 use service::{Caller, Error};
 use tokio::time::timeout;
@@ -21,9 +25,7 @@ use crate::Source;
 /// The wait for a member's first response.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The wait for a report. The page must appear even if a file system hangs.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A hash reads the whole database.
-const HASH_TIMEOUT: Duration = Duration::from_secs(60);
+const REPORT_TIMEOUT: Duration = SELF_CHECK_TIMEOUT;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const REASON_CHARS_MAX: usize = 300;
 
@@ -51,7 +53,7 @@ struct Link {
 pub(crate) struct Survey {
     /// The local member's.
     pub(crate) report: ReportResponse,
-    pub(crate) check: Result<SelfCheckResponse, NoCheck>,
+    pub(crate) check: SelfCheckResponse,
     pub(crate) facts: Facts,
     /// In the order of `facts.members`.
     pub(crate) rows: Vec<Row>,
@@ -65,14 +67,11 @@ pub(crate) struct Row {
     pub(crate) activity: Option<ActivityResponse>,
 }
 
-/// The result of querying one member.
-struct Seen {
-    row: Row,
-    state: State,
-    presented: Vec<Presented>,
-}
-
 impl Contact {
+    fn link(&self) -> Result<&Link, String> {
+        self.link.as_ref().map_err(String::clone)
+    }
+
     pub(crate) const fn is_local(&self) -> bool {
         matches!(self.link, Ok(Link { client: None, .. }))
     }
@@ -107,140 +106,130 @@ impl<'a, S: Source> Cluster<'a, S> {
         member: &Contact,
         limit: u32,
     ) -> Result<ActivityResponse, String> {
-        let Link { url, client, .. } = member.link.as_ref().map_err(String::clone)?;
+        let Link { url, client, .. } = member.link()?;
         match client {
             Some(client) => client.activity(url, ActivityRequest { limit }).await.map_err(describe),
             None => self.source.activity(self.caller, limit).await.map_err(|it| line(&*it.message)),
         }
     }
 
-    /// Gathers the doctor's facts, except for the hashes.
-    pub(crate) async fn survey(&self) -> Result<Survey, Error> {
-        let (report, check, seen) = tokio::join!(
-            self.source.report(self.caller),
-            timeout(REPORT_TIMEOUT, self.source.self_check(self.caller)),
-            join_all(self.members.iter().map(|member| self.observe(member).boxed())),
-        );
-        let report = report?;
-        let check = match check {
-            Ok(check) => Ok(check?),
-            Err(_) => Err(NoCheck::TimedOut),
-        };
-        let links = self.members.iter().filter_map(|member| member.link.as_ref().ok());
-        let mut facts = Facts {
-            members: Vec::new(),
-            commit_index: links.map(|link| link.status.raft_index).max().unwrap_or(0),
-            hashes: Err("they read each member's whole database, so they are not automatic".into()),
-            ..Facts::of_member(&report, check.clone())
-        };
-        let mut rows = Vec::new();
-        for (member, Seen { mut row, mut state, presented }) in self.members.iter().zip(seen) {
-            if member.is_local() {
-                state = State::Observed(Box::new(Observation::of_report(&report, check.clone())));
-                row.status = Ok(report.status.clone().unwrap_or_default());
-                row.report = Some(report.clone());
-            }
-            if let (Ok(link), Ok(status)) = (&member.link, &row.status) {
-                let (endpoint, status) = (link.url.clone(), status.clone());
-                let members = row.report.as_ref().map(|it| it.members.clone()).unwrap_or_default();
-                facts.views.push(View { endpoint, status, members, started: None });
-            }
-            facts.presented.extend(presented);
-            facts.members.push(doctor::Member { info: member.info.clone(), state });
-            rows.push(row);
+    /// Runs the doctor's collector.
+    pub(crate) async fn survey(&self, with_hashes: bool) -> Result<Survey, Error> {
+        let probes =
+            Vec::from_iter(self.members.iter().map(|member| Visit { cluster: self, member }));
+        let activities = Vec::from_iter(self.members.iter().map(|member| self.activity(member, 1)));
+        let ((mut facts, responses), activities) =
+            tokio::join!(collect(&probes, now_unix()).boxed(), join_all(activities));
+        if with_hashes {
+            compare_hashes(&probes, &mut facts).boxed().await;
         }
-        Ok(Survey { report, check, facts, rows })
-    }
-
-    /// Of the local member, this gets only the activity.
-    async fn observe(&self, member: &Contact) -> Seen {
-        let (activity, (status, report, state)) =
-            tokio::join!(self.activity(member, 1), self.examine(member));
-        let needs_handshake = report.is_none() && !member.is_local();
-        let presented = if needs_handshake { self.presented(member).await } else { Vec::new() };
-        let row = Row { info: member.info.clone(), status, report, activity: activity.ok() };
-        Seen { row, state, presented }
-    }
-
-    async fn examine(
-        &self,
-        member: &Contact,
-    ) -> (Result<StatusResponse, String>, Option<ReportResponse>, State) {
-        let Ok(Link { url, client: Some(client), .. }) = &member.link else {
-            let status = member.link.as_ref().map(|link| link.status.clone());
-            return (status.map_err(String::clone), None, State::NotQueried);
+        let local = self.members.iter().position(Contact::is_local).unwrap_or(0);
+        let report = match responses[local].report.clone() {
+            Some(report) => report,
+            // The page needs the error itself, such as an expired login.
+            None => self.source.report(self.caller).await?,
         };
-        let refusal = match tokio::join!(client.report(url), client.self_check(url)) {
-            (Ok(report), check) => {
-                let check = check.map_err(|error| match error {
-                    client::Error::Deadline => NoCheck::TimedOut,
-                    error => NoCheck::Failed(describe(error)),
-                });
-                let state = State::Observed(Box::new(Observation::of_report(&report, check)));
-                return (Ok(report.status.clone().unwrap_or_default()), Some(report), state);
-            }
-            (Err(error), _) => describe(error),
-        };
-        // The applied index must be newer than the commit index that it is compared with.
-        let metrics =
-            timeout(REPORT_TIMEOUT, client::fetch_metrics(url, tls_for(self.source, url)));
-        let (status, metrics) = match tokio::join!(client.status(url), metrics) {
-            (Ok(status), metrics) => (status, metrics),
-            (Err(error), _) => return (Err(describe(error)), None, State::NotQueried),
-        };
-        let metrics = match metrics {
-            Ok(Ok(text)) => Ok(Metrics(String::from_utf8_lossy(&text).into_owned())),
-            Ok(Err(error)) => Err(line(error.to_string())),
-            Err(_) => Err("timed out".to_owned()),
-        };
-        let observation =
-            Observation::of_status(&member.info, status.clone(), metrics, refusal, now_unix());
-        (Ok(status), None, State::Observed(Box::new(observation)))
-    }
-
-    /// The certificates in the handshakes of a member that gave no report, as with an expired one.
-    async fn presented(&self, member: &Contact) -> Vec<Presented> {
-        let urls = self.source.client_urls(self.caller, &member.info);
-        let handshakes = urls.into_iter().map(|endpoint| async {
-            let tls = tls_for(self.source, &endpoint)?;
-            let contact = client::contact::attempt(&endpoint, Some(tls), CONTACT_TIMEOUT).await;
-            let (owner, certificates) = (doctor::label(&member.info), contact.presented);
-            Some(Presented { owner, endpoint, certificates, now_unix: now_unix() })
+        let check = facts.members[local].self_check().cloned().unwrap_or_default();
+        let rows = self.members.iter().zip(responses).zip(activities);
+        let rows = rows.map(|((member, Responses { status, report }), activity)| Row {
+            info: member.info.clone(),
+            status,
+            report,
+            activity: activity.ok(),
         });
+        Ok(Survey { report, check, facts, rows: rows.collect() })
+    }
+}
+
+/// The visitor's requests to one member.
+struct Visit<'a, S> {
+    cluster: &'a Cluster<'a, S>,
+    member: &'a Contact,
+}
+
+impl<S: Source> Probe for Visit<'_, S> {
+    const IS_CLIENT: bool = false;
+
+    fn info(&self) -> &Member {
+        &self.member.info
+    }
+
+    fn found(&self) -> Result<(&str, &StatusResponse), String> {
+        self.member.link().map(|link| (&*link.url, &link.status))
+    }
+
+    async fn status(&self) -> Result<StatusResponse, Refusal> {
+        match self.member.link()? {
+            Link { url, client: Some(client), .. } => client.status(url).await.map_err(refusal),
+            _ => locally(REPORT_TIMEOUT, self.cluster.source.status(self.cluster.caller)).await,
+        }
+    }
+
+    async fn report(&self) -> Result<ReportResponse, Refusal> {
+        match self.member.link()? {
+            Link { url, client: Some(client), .. } => client.report(url).await.map_err(refusal),
+            _ => locally(REPORT_TIMEOUT, self.cluster.source.report(self.cluster.caller)).await,
+        }
+    }
+
+    async fn self_check(&self) -> Result<SelfCheckResponse, Refusal> {
+        match self.member.link()? {
+            Link { url, client: Some(client), .. } => client.self_check(url).await.map_err(refusal),
+            _ => locally(REPORT_TIMEOUT, self.cluster.source.self_check(self.cluster.caller)).await,
+        }
+    }
+
+    async fn hash(&self, revision: i64) -> Result<HashKvResponse, Refusal> {
+        match self.member.link()? {
+            Link { url, client: Some(client), .. } => {
+                client.with_timeout(HASH_TIMEOUT).hash_kv(url, revision).await.map_err(refusal)
+            }
+            _ => {
+                locally(HASH_TIMEOUT, self.cluster.source.hash(self.cluster.caller, revision)).await
+            }
+        }
+    }
+
+    async fn metrics(&self) -> Result<Metrics, String> {
+        let url = &self.member.link()?.url;
+        let request = client::fetch_metrics(url, tls_for(self.cluster.source, url));
+        let text = timeout(REPORT_TIMEOUT, request).await.map_err(|_| "timed out")?;
+        let text = text.map_err(|error| line(error.to_string()))?;
+        Ok(Metrics(String::from_utf8_lossy(&text).into_owned()))
+    }
+
+    async fn handshakes(&self) -> Vec<(Presented, Cause)> {
+        let Cluster { source, caller, .. } = *self.cluster;
+        let handshakes =
+            source.client_urls(caller, self.info()).into_iter().map(|endpoint| async {
+                let tls = tls_for(source, &endpoint)?;
+                let contact = client::contact::attempt(&endpoint, Some(tls), CONTACT_TIMEOUT).await;
+                let (owner, certificates) = (doctor::label(self.info()), contact.presented);
+                Some((
+                    Presented { owner, endpoint, certificates, now_unix: now_unix() },
+                    Cause::Other,
+                ))
+            });
         join_all(handshakes).await.into_iter().flatten().collect()
     }
+}
 
-    /// The members' hashes at the newest revision that all voters have.
-    pub(crate) async fn hashes(&self) -> Result<Vec<Hash>, String> {
-        let linked: Vec<_> =
-            self.members.iter().filter_map(|it| Some((&it.info, it.link.as_ref().ok()?))).collect();
-        if linked.len() < 2 {
-            return Err("fewer than two members responded".to_owned());
-        }
-        let voters = linked.iter().filter(|(info, _)| !info.is_learner);
-        let revisions = voters.map(|(_, link)| link.status.header.unwrap_or_default().revision);
-        let revision = revisions.min().unwrap_or(0);
-        let mut queries = Vec::new();
-        for (info, link) in linked {
-            queries.push(self.hash(info, link, revision));
-        }
-        Ok(join_all(queries).await)
-    }
+/// Runs a request to the local member.
+async fn locally<T>(
+    limit: Duration,
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Refusal> {
+    let response = timeout(limit, request).await.map_err(|_| refusal(client::Error::Deadline))?;
+    response.map_err(|error| line(&*error.message).into())
+}
 
-    async fn hash(&self, info: &Member, link: &Link, revision: i64) -> Hash {
-        let response = match &link.client {
-            Some(client) => client
-                .with_timeout(HASH_TIMEOUT)
-                .hash_kv(&link.url, revision)
-                .await
-                .map_err(describe),
-            None => match timeout(HASH_TIMEOUT, self.source.hash(self.caller, revision)).await {
-                Ok(response) => response.map_err(|error| line(&*error.message)),
-                Err(_) => Err("timed out".to_owned()),
-            },
-        };
-        Hash { member: doctor::label(info), revision, response }
-    }
+fn refusal(error: client::Error) -> Refusal {
+    let kind = match error {
+        client::Error::Deadline => RefusalKind::TimedOut,
+        _ if error.is_unimplemented() => RefusalKind::Unimplemented,
+        _ => RefusalKind::Failed,
+    };
+    Refusal { kind, reason: describe(error) }
 }
 
 /// The first of a member's URLs at which it responds.

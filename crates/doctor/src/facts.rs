@@ -1,9 +1,10 @@
 //! What is known about a cluster.
 
 use proto::etcdserverpb as pb;
-use proto::oxetcd::v1::{Certificate, Peer, ReportResponse, SelfCheckResponse};
+use proto::outage::Outage;
+use proto::oxetcd::v1::{Certificate, Peer, SelfCheckResponse, Trial};
 
-use crate::{NoCheck, Observation};
+use crate::Observation;
 
 /// The input of the rules. Reasons and errors in it must be printable.
 #[derive(Clone, Debug)]
@@ -17,6 +18,8 @@ pub struct Facts {
     pub auth_enabled: Result<bool, String>,
     /// The members' hashes at one revision, or why there are none.
     pub hashes: Result<Vec<Hash>, String>,
+    /// A member refused its hash because the caller lacks the root role.
+    pub hashes_need_root: bool,
     /// The cluster behind each endpoint that responded.
     pub views: Vec<View>,
     /// The certificates that handshakes have shown, and that no member reports.
@@ -70,6 +73,8 @@ pub enum Cause {
     Hangs,
     /// It runs, but the caller does not accept its certificate.
     Untrusted,
+    /// It refuses every request, as during a repair.
+    OutOfService(Outage),
     /// The connection fails, or the cause is unknown.
     Other,
 }
@@ -119,7 +124,8 @@ impl Facts {
             members,
             commit_index: 0,
             auth_enabled: Err("no member reported it".to_owned()),
-            hashes: Err("etcdctl doctor compares them".to_owned()),
+            hashes: Err("they read each member's whole database, so they are not automatic".into()),
+            hashes_need_root: false,
             views: Vec::new(),
             presented: Vec::new(),
             failed_endpoints: Vec::new(),
@@ -129,8 +135,11 @@ impl Facts {
     }
 
     /// The cluster as one member sees it.
-    #[must_use]
-    pub fn of_member(report: &ReportResponse, check: Result<SelfCheckResponse, NoCheck>) -> Self {
+    #[cfg(test)]
+    pub(crate) fn of_member(
+        report: &proto::oxetcd::v1::ReportResponse,
+        check: Result<SelfCheckResponse, crate::NoCheck>,
+    ) -> Self {
         let own = report.header.unwrap_or_default().member_id;
         let member = |info: &pb::Member| Member {
             info: info.clone(),
@@ -139,25 +148,21 @@ impl Facts {
                 false => State::NotQueried,
             },
         };
-        // A learner refuses most commands.
-        let is_connected = |id| report.peers.iter().any(|peer| peer.id == id && peer.connected);
-        let voters = report.members.iter().filter(|it| !it.is_learner);
-        let voter = voters.max_by_key(|it| (it.id == own, is_connected(it.id)));
-        let url = voter.and_then(|voter| voter.client_urls.first());
         Self {
             commit_index: report.status.as_ref().map_or(0, |status| status.raft_index),
             auth_enabled: Ok(report.auth_enabled),
-            endpoint: url.cloned(),
             ..Self::new(report.members.iter().map(member).collect())
         }
     }
 
     /// The members that responded.
     pub(crate) fn observed(&self) -> impl Iterator<Item = (&Member, &Observation)> {
-        self.members.iter().filter_map(|member| match &member.state {
-            State::Observed(observation) => Some((member, &**observation)),
-            _ => None,
-        })
+        self.members.iter().filter_map(|member| Some((member, member.observation()?)))
+    }
+
+    /// The members that tried their next start.
+    pub(crate) fn trials(&self) -> impl Iterator<Item = (&Member, &Trial)> {
+        self.members.iter().filter_map(|member| Some((member, member.trial()?)))
     }
 
     /// One line of evidence for each member for which `describe` returns a text.
@@ -200,6 +205,31 @@ impl Facts {
 }
 
 impl Member {
+    /// The member's checks of itself, which are empty if it made none; `None` if it did not respond.
+    #[must_use]
+    pub fn self_check(&self) -> Option<&SelfCheckResponse> {
+        Some(&self.observation()?.check)
+    }
+
+    pub(crate) fn observation(&self) -> Option<&Observation> {
+        match &self.state {
+            State::Observed(observation) => Some(observation),
+            _ => None,
+        }
+    }
+
+    /// Why the member is out of service.
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        match self.state {
+            State::Unreachable(Cause::OutOfService(outage), _) => Some(outage),
+            _ => self.observation()?.outage(),
+        }
+    }
+
+    pub(crate) fn trial(&self) -> Option<&Trial> {
+        self.self_check()?.trial.as_ref()
+    }
+
     pub(crate) fn label(&self) -> String {
         label(&self.info)
     }

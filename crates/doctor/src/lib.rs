@@ -1,6 +1,9 @@
 //! The rules of `etcdctl doctor` and of the console's overview: [`Facts`] in, a [`Report`] out.
 //!
-//! The caller gathers the facts. A member that it could not query is known through its peers'
+//! Healthy means that the members hold the same data, that any one of them can be stopped and started
+//! again, and that any voter can lead.
+//!
+//! [`collect`] gathers the facts. A member that it could not query is known through its peers'
 //! reports. Of a Go member, only the status and the metrics are known. The two programs also share
 //! [`kubernetes`], which explains stored objects.
 //!
@@ -8,7 +11,9 @@
 //! as [`Unchecked`]; all text in a report is printable, and quoted in commands; the names
 //! of findings are stable.
 
+pub mod collect;
 pub mod kubernetes;
+pub mod migration;
 
 mod facts;
 mod metrics;

@@ -1,12 +1,14 @@
 //! The facts about one member, from oxetcd's report or from etcd's status and metrics.
 
 use proto::etcdserverpb::{self as pb, AlarmMember, AlarmType, StatusResponse};
+use proto::outage::Outage;
 use proto::oxetcd::v1::{
     Certificate, Latency, Listener, Peer, ReportResponse, SelfCheckResponse, event, listener,
 };
 use std::net::IpAddr;
 use std::time::Duration;
 
+use crate::collect::RefusalKind;
 use crate::{Metrics, Unchecked};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -37,6 +39,8 @@ pub struct Observation {
     pub(crate) check: SelfCheckResponse,
     /// The member responds, but not to the request that needs its file systems.
     pub(crate) check_timed_out: bool,
+    /// Why the report or the self-check is missing.
+    pub(crate) refused: Option<RefusalKind>,
     pub(crate) unchecked: Vec<Unchecked>,
 }
 
@@ -126,6 +130,7 @@ impl Observation {
             },
             check_timed_out: matches!(check, Err(NoCheck::TimedOut)),
             check: check.unwrap_or_default(),
+            refused: None,
         }
     }
 
@@ -199,6 +204,11 @@ impl Observation {
         }
         self.check.open_files = metrics.value("process_open_fds").unwrap_or(0.0) as u64;
         self.check.open_files_max = metrics.value("process_max_fds").unwrap_or(0.0) as u64;
+    }
+
+    /// Why the member is out of service.
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        self.status.errors.iter().find_map(|error| Outage::from_text(error))
     }
 
     /// The active alarms. `Status` lists them as text, and unlike `Alarm` needs no leader.

@@ -68,10 +68,12 @@ pub struct Report {
     pub findings: Vec<Finding>,
     /// What the findings do not cover.
     pub unchecked: Vec<Unchecked>,
+    /// One of those checks should have been possible, so the cluster is not known to be healthy.
+    pub is_incomplete: bool,
 }
 
 impl Report {
-    /// The highest severity; `None` for a healthy cluster.
+    /// The highest severity; `None` without findings.
     #[must_use]
     pub fn worst(&self) -> Option<Severity> {
         self.findings.iter().map(|finding| finding.severity).max()

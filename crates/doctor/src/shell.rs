@@ -33,6 +33,16 @@ impl Facts {
         self.etcdctl_at(self.endpoint.as_deref(), words)
     }
 
+    /// The argument for the member `id` in a command: its name if that is unambiguous, or else its ID.
+    pub(crate) fn argument(&self, id: u64) -> String {
+        let name = &self.label_of(id);
+        let is_unique = self.members.iter().filter(|it| it.info.name == *name).count() == 1;
+        // etcdctl takes a long hexadecimal number for an ID.
+        let is_id = name.len() > 8 && u64::from_str_radix(name, 16).is_ok();
+        let is_plain = quote(name) == *name && !name.starts_with('-') && !is_id;
+        if is_unique && is_plain { name.clone() } else { format!("{id:x}") }
+    }
+
     pub(crate) fn etcdctl_at(&self, endpoints: Option<&str>, words: &str) -> String {
         let endpoints =
             endpoints.map(|it| format!(" --endpoints={}", quote(it))).unwrap_or_default();

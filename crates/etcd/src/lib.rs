@@ -17,8 +17,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use config::{Logging, Notice, Outcome, ParseContext};
-use env::{Disk, OpenMode};
-use server::{Environment, go_error_text};
+use env::Disk;
+use server::{Environment, read_config_file};
 
 /// Reads the process's arguments and environment, and runs a subcommand, or the server on `disk`,
 /// until it exits.
@@ -39,7 +39,7 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
-    let read_file = &|path: &str| read_file(&*disk, path);
+    let read_file = &|path: &str| read_config_file(&*disk, path);
     let context = ParseContext { variables, default_host: default_host::default_host(), read_file };
     match config::parse(&arguments, &context) {
         Outcome::Exit { code, stdout, stderr } => {
@@ -64,22 +64,6 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
             run::run(*config, Environment { disk, command_line, http2_debug }, signals)
         }
     }
-}
-
-/// The most bytes that are read from a configuration file.
-const CONFIG_FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// Reads a configuration file. Errors have Go's texts.
-fn read_file(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, String> {
-    let describe =
-        |what: &str, error: &std::io::Error| format!("{what} {path}: {}", go_error_text(error));
-    let file =
-        disk.open(path.as_ref(), OpenMode::Read).map_err(|error| describe("open", &error))?;
-    let length = file.len().map_err(|error| describe("stat", &error))?.min(CONFIG_FILE_BYTES_MAX);
-    let mut content = vec![0; length as usize];
-    let read = file.read_at(&mut content, 0).map_err(|error| describe("read", &error))?;
-    content.truncate(read);
-    Ok(content)
 }
 
 /// Logs invalid flags and returns the exit code.

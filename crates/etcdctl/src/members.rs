@@ -233,6 +233,11 @@ pub fn needs_root(error: &client::Error) -> bool {
 
 /// The metrics of the member at `endpoint`, or a printable error.
 pub async fn metrics(context: &Context, endpoint: &str) -> Result<doctor::Metrics, String> {
-    let text = crate::metrics::fetch(endpoint, &context.globals).await;
-    text.map(doctor::Metrics).map_err(|error| display::line(error.to_string(), ERROR_CHARS_MAX))
+    page(context, endpoint, "/metrics").await.map(doctor::Metrics)
+}
+
+/// The body of an HTTP path at `endpoint`, or a printable error.
+pub async fn page(context: &Context, endpoint: &str, path: &str) -> Result<String, String> {
+    let text = crate::metrics::fetch_path(endpoint, path, &context.globals).await;
+    text.map_err(|error| display::line(error.to_string(), ERROR_CHARS_MAX))
 }

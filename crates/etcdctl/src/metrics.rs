@@ -11,8 +11,13 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// # Errors
 /// If the request fails or exceeds `--command-timeout`.
 pub async fn fetch(endpoint: &str, globals: &Globals) -> Result<String, Error> {
+    fetch_path(endpoint, "/metrics", globals).await
+}
+
+/// As [`fetch`], for any path.
+pub async fn fetch_path(endpoint: &str, path: &str, globals: &Globals) -> Result<String, Error> {
     let tls = tls(endpoint, globals)?;
-    let request = client::fetch_metrics(endpoint, tls.as_ref());
+    let request = client::fetch_path(endpoint, path, tls.as_ref());
     let body = tokio::time::timeout(globals.command_timeout, request).await;
     Ok(String::from_utf8_lossy(&body.map_err(|_| client::Error::Deadline)??).into_owned())
 }

@@ -95,6 +95,12 @@ impl TokenService {
         }
     }
 
+    /// See [`TokenProvider::describe`].
+    #[must_use]
+    pub fn describe(&self) -> String {
+        self.tokens.lock().describe()
+    }
+
     /// True if tokens are JWTs, whose identity does not depend on the member's state.
     #[must_use]
     pub fn has_signed_tokens(&self) -> bool {

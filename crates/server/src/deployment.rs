@@ -9,12 +9,15 @@ use env::Disk;
 use httpd::{Address, Security};
 use node::data_dir::Paths;
 use proto::oxetcd::v1::listener::Kind;
-use proto::oxetcd::v1::{Backup, Certificate, Listener, SelfCheckResponse, TlsDefect, Volume};
+use proto::oxetcd::v1::{
+    Backup, Certificate, Dial, Listener, SelfCheckResponse, TlsDefect, Volume,
+};
 use service::stream::Boxed;
 
 use crate::listeners::{Bound, ClientListeners, Listeners};
 use crate::peers::PeerConnections;
 use crate::transport_security::TransportSecurity;
+use crate::trial::Trials;
 use crate::unrestored::Unrestored;
 
 /// The sockets as they were bound, and the TLS files as they are reloaded.
@@ -24,6 +27,8 @@ pub struct Deployment {
     /// Set once the member runs.
     peer_connections: Option<PeerConnections>,
     unrestored: Option<Arc<Unrestored>>,
+    /// `None` until the member has started.
+    trials: Option<Trials>,
     disk: Arc<dyn Disk>,
     paths: Paths,
     force_new_cluster: bool,
@@ -49,6 +54,7 @@ impl Deployment {
             contexts: security.contexts(),
             peer_connections: None,
             unrestored: None,
+            trials: None,
             disk: Arc::clone(disk),
             paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
             force_new_cluster: config.force_new_cluster,
@@ -63,6 +69,10 @@ impl Deployment {
 
     pub fn with_watches(self, peers: PeerConnections, unrestored: Option<Arc<Unrestored>>) -> Self {
         Self { peer_connections: Some(peers), unrestored, ..self }
+    }
+
+    pub fn with_trials(self, trials: Trials) -> Self {
+        Self { trials: Some(trials), ..self }
     }
 
     fn volume(&self, directory: &Path) -> Volume {
@@ -113,9 +123,19 @@ impl api::Deployment for Deployment {
         certificates.collect()
     }
 
+    fn dial_peers(&self) -> Boxed<'_, Vec<Dial>> {
+        match &self.trials {
+            Some(trials) => Box::pin(trials.dial_peers()),
+            None => Box::pin(async { Vec::new() }),
+        }
+    }
+
     fn check(&self, check: &mut SelfCheckResponse) {
         check.unrestored_timelines =
             self.unrestored.as_ref().map(|it| it.timelines().clone()).unwrap_or_default();
+        if let Some(trials) = &self.trials {
+            trials.check(check.trial.get_or_insert_default());
+        }
         check.data_dir = absolute(&self.paths.data);
         check.database_volume = Some(self.volume(&self.paths.snap));
         check.wal_volume = Some(self.volume(&self.paths.wal));

@@ -19,6 +19,7 @@ use crate::peers::{PeerConnections, StartingPeers};
 use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
+use crate::trial::Trials;
 use crate::unrestored::Unrestored;
 use crate::{Environment, Error, go_error_text, member, metrics, repairing};
 
@@ -105,6 +106,7 @@ impl Instance {
             Unrestored::new(config, disk, backup.as_ref(), is_first_start, joiner.as_deref());
         let deployment = deployment
             .with_backup(backup.as_ref())
+            .with_trials(Trials::start(config, disk, &security, &node))
             .with_watches(PeerConnections::new(&node, &transport), unrestored.clone());
         let api = api::Server::new(node.clone(), member::api_settings(config));
         let ready = Arc::new(SetOnce::new());

@@ -17,6 +17,7 @@
 //! through `tracing`), catches no signals and never exits.
 
 mod access;
+mod config_file;
 mod console_source;
 mod continuous_backup;
 mod deployment;
@@ -39,8 +40,10 @@ mod runtimes;
 mod startup_log;
 mod supervisor;
 mod transport_security;
+mod trial;
 mod unrestored;
 
+pub use config_file::read_config_file;
 pub use continuous_backup::check_backup_flags;
 pub use discovery::ServiceError as DiscoveryError;
 pub use environment::Environment;

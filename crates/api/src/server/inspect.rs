@@ -34,6 +34,9 @@ pub trait Deployment: Send + Sync + 'static {
     /// Adds the disks, TLS files, flags and limits to `check`. Blocks on the file system.
     fn check(&self, check: &mut v1::SelfCheckResponse);
 
+    /// Makes a new connection to each peer URL of the other members.
+    fn dial_peers(&self) -> Boxed<'_, Vec<v1::Dial>>;
+
     /// The state of the continuous backup; `None` without one.
     fn backup(&self) -> Option<v1::Backup> {
         None
@@ -71,10 +74,13 @@ pub(crate) async fn self_check(
     _: v1::SelfCheckRequest,
 ) -> Result<v1::SelfCheckResponse, Error> {
     let check = Box::pin(server.node.inspection().self_check());
-    let (mut check, agreement) = tokio::join!(check, Box::pin(server.node.agreement().report()));
+    let agreement = Box::pin(server.node.agreement().report());
+    let dials = async { Some(server.deployment.as_ref()?.dial_peers().await) };
+    let (mut check, agreement, dials) = tokio::join!(check, agreement, dials);
     check.agreement = Some(agreement);
     check.header = server.header_now();
     let Some(deployment) = server.deployment.clone() else { return Ok(check) };
+    check.trial.get_or_insert_default().dials = dials.unwrap_or_default();
     check.backup = deployment.backup();
     let work = move || {
         deployment.check(&mut check);

@@ -216,6 +216,19 @@ impl Key {
         self.method
     }
 
+    /// The method and a fingerprint. That of a secret is derived from one signature,
+    /// so it reveals less than a token does.
+    pub(super) fn describe(&self) -> String {
+        let hash = |bytes: &[u8]| digest::digest(&digest::SHA256, bytes);
+        let (kind, hash) = match &self.material {
+            Material::Secret(secret) => ("key", hash(hmac::sign(secret, b"fingerprint").as_ref())),
+            Material::Pair(_, Some(private)) => ("key", hash(private.public_key())),
+            Material::Pair(public, None) => ("verify-only key", hash(public.as_ref())),
+        };
+        let start = hash.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes);
+        format!("{} with {kind} {start:08x}", self.method.name)
+    }
+
     /// True if `public` verifies what this key signs.
     pub(super) fn matches(&self, public: &Self) -> bool {
         const PROBE: &[u8] = b"key pair check";

@@ -88,6 +88,10 @@ impl Jwt {
         Self { key, ttl }
     }
 
+    pub(crate) fn describe(&self) -> String {
+        format!("jwt, {}, ttl {}", self.key.describe(), go_format::GoDuration::from(self.ttl))
+    }
+
     /// Issues a token. With a large RSA key this takes milliseconds of CPU time.
     ///
     /// # Errors

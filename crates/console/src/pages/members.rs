@@ -48,7 +48,7 @@ fn row(survey: &Survey, row: &Row) -> Markup {
     let (member, report, status) = (&row.info, &survey.report, row.status.as_ref().ok());
     let is_local = report.header.is_some_and(|header| header.member_id == member.id);
     let peer = report.peers.iter().find(|peer| peer.id == member.id);
-    let is_silent = survey.check.as_ref().is_ok_and(|it| it.silent_peers.contains(&member.id));
+    let is_silent = survey.check.silent_peers.contains(&member.id);
     let lag = applied_index(survey, row).map(|it| survey.facts.commit_index.saturating_sub(it));
     let traffic = |count| row.activity.as_ref().map(|it| rate(per_second(it, count)));
     let cell = |text: Option<String>| text.map_or_else(unknown, |text| html! { (text) });

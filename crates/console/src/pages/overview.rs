@@ -20,18 +20,15 @@ pub(super) async fn serve(
     caller: &Caller,
 ) -> Result<Reply, Problem> {
     let cluster = Cluster::contact(source, caller).await?;
-    let mut survey = cluster.survey().await?;
-    // The hashes come last, because computing them loads the members.
-    if frame.query().bytes("hashes").is_some() && !frame.is_refreshing() {
-        survey.facts.hashes = cluster.hashes().await;
-    }
+    let with_hashes = frame.query().bytes("hashes").is_some() && !frame.is_refreshing();
+    let survey = cluster.survey(with_hashes).await?;
     Ok(frame.page("Overview", &content(frame, &survey, &source.samples(caller).await?)))
 }
 
 fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
     let Survey { report, check, facts, .. } = survey;
-    let disk_free = check.as_ref().ok().and_then(doctor::disk_free);
-    let backup_card = check.as_ref().ok().and_then(|check| check.backup.as_ref()).map(backup);
+    let disk_free = doctor::disk_free(check);
+    let backup_card = check.backup.as_ref().map(backup);
     let diagnosis = doctor::examine(facts);
     let status = report.status.clone().unwrap_or_default();
     html! {
@@ -46,7 +43,7 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
 
 fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
     let (tone, sign, title) = match diagnosis.worst() {
-        None if survey.rows.iter().any(|row| row.report.is_none()) => {
+        None if diagnosis.is_incomplete || survey.rows.iter().any(|row| row.report.is_none()) => {
             ("accent", "?", "No findings, but some checks are missing")
         }
         None => ("good", "✓", "The cluster is healthy"),

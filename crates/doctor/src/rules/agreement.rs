@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use proto::oxetcd::v1::{Agreement, DataGroup};
 
-use crate::shell::{lines, quote};
+use crate::shell::lines;
 use crate::{Facts, Finding, Remedy, Severity, Unchecked};
 
 /// The comparison that shows a mismatch most completely.
@@ -59,20 +59,9 @@ fn is_majority(facts: &Facts, group: &DataGroup) -> bool {
 /// The commands that give every group the data of `kept`.
 fn resyncs(facts: &Facts, groups: &[&DataGroup], kept: &DataGroup) -> String {
     let source = kept.members.first().filter(|_| !is_majority(facts, kept));
-    let from = source.map(|id| format!(" --from={}", argument(facts, *id))).unwrap_or_default();
+    let from = source.map(|id| format!(" --from={}", facts.argument(*id))).unwrap_or_default();
     let others = groups.iter().filter(|group| **group != kept).flat_map(|group| &group.members);
-    lines(others.map(|id| facts.etcdctl(&format!("member resync {}{from}", argument(facts, *id)))))
-}
-
-/// A member's name if it is unique and a plain word, or else its ID.
-fn argument(facts: &Facts, id: u64) -> String {
-    let name = facts.label_of(id);
-    let is_unique = facts.members.iter().filter(|member| member.info.name == name).count() == 1;
-    if is_unique && quote(&name) == name && !name.starts_with('-') {
-        name
-    } else {
-        format!("{id:x}")
-    }
+    lines(others.map(|id| facts.etcdctl(&format!("member resync {}{from}", facts.argument(*id)))))
 }
 
 fn labels(facts: &Facts, ids: &[u64]) -> String {

@@ -1,5 +1,8 @@
 //! The leader, members that are down, and the quorum.
 
+use proto::outage::Outage;
+
+use super::tolerance;
 use crate::{Cause, Facts, Finding, Member, Remedy, Severity, State, quote, shell};
 
 /// Over a slower link, a peer that works may need more than a second to respond. In microseconds.
@@ -32,6 +35,7 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
     let works = !is_silent && views().any(|it| it.connected && it.round_trip_us.is_some());
     let is_connected = views().any(|peer| peer.connected);
     let (down, why) = match &member.state {
+        State::Unreachable(Cause::OutOfService(_), _) => return None,
         State::Unreachable(..) if works => return None,
         State::Unreachable(Cause::Hangs, why) => (Down::Hangs, &**why),
         State::Unreachable(Cause::Untrusted, _) if is_connected => return None,
@@ -45,6 +49,12 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
         State::NotQueried | State::Observed(_) => return None,
     };
     Some((down, why.to_owned()))
+}
+
+/// Whether the member is stopped, hangs or is being repaired, which explains why connections to it fail.
+pub fn is_absent(facts: &Facts, member: &Member) -> bool {
+    member.outage() == Some(Outage::Repairing)
+        || why_down(facts, member).is_some_and(|(down, _)| down != Down::CutOff)
 }
 
 fn down_members(facts: &Facts) -> Vec<(&Member, Down, String)> {
@@ -88,11 +98,15 @@ impl Voters {
 }
 
 impl Facts {
-    /// How many more voters can fail before the quorum is lost; `None` if it is lost.
+    /// How many more voters can fail before the quorum is lost; `None` if it is lost. Only the links
+    /// that can be opened anew count.
     #[must_use]
     pub fn failures_tolerated(&self) -> Option<usize> {
         let voters = Voters::count(self);
-        voters.up.checked_sub(voters.quorum)
+        let up =
+            self.members.iter().filter(|it| !it.info.is_learner && why_down(self, it).is_none());
+        (voters.up >= voters.quorum)
+            .then(|| tolerance::failures(&Vec::from_iter(up), voters.quorum))
     }
 }
 
@@ -128,20 +142,23 @@ pub fn no_leader(facts: &Facts) -> Finding {
         evidence,
         advice,
         command,
-        last_resort: force_new_cluster(facts).filter(|_| lacks_quorum),
+        last_resort: lacks_quorum.then(|| recover(facts)),
     }
 }
 
-/// Makes a cluster of the surviving voter that has committed most.
-fn force_new_cluster(facts: &Facts) -> Option<Remedy> {
-    let survivors = facts.observed().filter(|(member, _)| !member.info.is_learner);
-    let (survivor, _) = survivors.max_by_key(|(_, observation)| observation.status.raft_index)?;
-    Some(Remedy {
+/// Only the survivors' logs show which is the best, so the choice is left to `recover plan`.
+fn recover(facts: &Facts) -> Remedy {
+    let plans = facts.observed().map(|(member, observation)| {
+        let known = Some(&*observation.check.data_dir).filter(|dir| !dir.is_empty());
+        member.on_host(&format!("etcdutl recover plan {}", quote(known.unwrap_or("DATA_DIR"))))
+    });
+    Remedy {
         advice: "Only if those voters are lost for good, and not just cut off: stop all members, and \
-                 start this one as a new cluster. Writes that it has not received are lost. Then \
-                 restart it without the flag, and add the others with empty data directories.",
-        command: survivor.on_host(&survivor.etcd("--force-new-cluster")),
-    })
+                 make a plan from each directory that is left. Follow the one with the highest last \
+                 term, and then the highest last index; it says which writes may be lost. To keep \
+                 the cluster ID or v2 data, start that survivor once with --force-new-cluster instead.",
+        command: shell::lines(plans),
+    }
 }
 
 /// All removals come first: a cluster accepts no new voter while another is down.
@@ -214,12 +231,31 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
     }
 }
 
+pub fn member_out_of_service(facts: &Facts) -> Finding {
+    let line = |member: &Member| Some(format!("{}: {}", member.label(), member.outage()?.text()));
+    let evidence = facts.members.iter().filter_map(line).collect();
+    let voters = facts.members.iter().filter(|member| !member.info.is_learner);
+    let mut up = voters.filter(|member| why_down(facts, member).is_none());
+    let none_serves = up.all(|member| member.outage().is_some());
+    Finding {
+        name: "member-out-of-service",
+        severity: Severity::critical_if(none_serves),
+        summary: "A member runs, but serves no clients.".to_owned(),
+        evidence,
+        advice: "Follow the other findings, or read its log. It returns to service once the cause \
+                 is gone.",
+        command: facts.etcdctl("endpoint status --cluster -w table"),
+        last_resort: None,
+    }
+}
+
 /// The errors in a status that no other rule explains, such as that the member is not ready.
 pub fn member_error(facts: &Facts) -> Finding {
     let evidence = facts.evidence(|observation| {
         let errors = &observation.status.errors;
         let shortages = crate::disk_shortage(&observation.status).iter().count();
         let has_other = observation.status.leader != 0
+            && observation.outage().is_none_or(|outage| outage == Outage::NotReady)
             && errors.len() > observation.alarms().count() + shortages;
         has_other.then(|| errors.iter().map(display::name).collect::<Vec<_>>().join("; "))
     });
@@ -251,10 +287,15 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
     // A sole member that only its own machine can reach is not meant to be highly available.
     let mut listeners = facts.observed().flat_map(|(_, observation)| &observation.listeners);
     let is_local = voters.all == 1 && listeners.all(|listener| listener.loopback);
-    let is_at_limit = voters.up == voters.quorum && !is_local;
+    let is_at_limit = facts.failures_tolerated() == Some(0) && !is_local;
+    let mut evidence = Vec::from_iter(is_at_limit.then(|| voters.describe()));
     let learner =
         facts.members.iter().find(|it| it.info.is_learner && why_down(facts, it).is_none());
     let (advice, command) = match learner {
+        _ if is_at_limit && voters.up > voters.quorum => {
+            evidence.push("not all of them can connect to each other and store entries".to_owned());
+            ("Fix the other findings before you restart any member.", facts.etcdctl("doctor"))
+        }
         _ if voters.up < voters.all => (
             "Bring the other voters back before you restart any member that works.",
             shell::lines(down_members(facts).iter().map(|(member, down, _)| revive(member, *down))),
@@ -273,7 +314,7 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
         name: "no-failure-tolerated",
         severity: Severity::Warning,
         summary: "The cluster stops if one more voter fails.".to_owned(),
-        evidence: is_at_limit.then(|| voters.describe()).into_iter().collect(),
+        evidence,
         advice,
         command,
         last_resort: None,

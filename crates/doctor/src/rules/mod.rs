@@ -4,11 +4,15 @@ mod agreement;
 mod availability;
 mod backup;
 mod consistency;
+mod coverage;
 mod flags;
 mod host;
 mod latency;
+mod links;
+mod restart;
 mod security;
 mod space;
+mod tolerance;
 
 pub use backup::{backup_facts, backup_state, backups_are_split};
 pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};
@@ -27,6 +31,9 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     host::disk_failing,
     host::disk_nearly_full,
     host::open_files_nearly_used,
+    links::member_moved,
+    links::peer_link_broken,
+    restart::restart_fails,
     availability::member_down,
     availability::no_leader,
     flags::force_new_cluster_set,
@@ -37,6 +44,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     space::alarm_nospace,
     space::quota_nearly_used,
     space::no_compaction,
+    availability::member_out_of_service,
     availability::no_failure_tolerated,
     availability::member_error,
     availability::member_unreachable,
@@ -44,6 +52,9 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     backup::backup_failing,
     backup::backup_stale,
     backup::backup_not_shared,
+    restart::settings_differ,
+    restart::restart_changes_settings,
+    restart::clock_skew,
     latency::slow_fsync,
     latency::slow_peer,
     latency::member_lagging,
@@ -63,9 +74,10 @@ pub fn examine(facts: &Facts) -> Report {
     findings.sort_by_key(|finding| Reverse(finding.severity));
     let mut unchecked = unchecked_members(facts);
     unchecked.extend(agreement::unchecked_digests(facts));
+    unchecked.extend(coverage::unchecked_data(facts));
     unchecked.extend(consistency::unchecked_hashes(facts));
     unchecked.extend(security::unchecked_auth(facts));
-    Report { findings, unchecked }
+    Report { findings, unchecked, is_incomplete: coverage::is_incomplete(facts) }
 }
 
 fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
@@ -85,6 +97,16 @@ fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
                     what: format!("{} of {label}", it.what),
                     reason: it.reason.clone(),
                 }));
+                let check = &observation.check;
+                if check.trial.is_none()
+                    && (check.header.is_some() || observation.refused.is_some())
+                {
+                    let reason = observation.unchecked.first().map(|it| &*it.reason);
+                    unchecked.push(Unchecked {
+                        what: format!("next start, shared settings and new connections of {label}"),
+                        reason: reason.unwrap_or("its release does not report this").to_owned(),
+                    });
+                }
             }
         }
     }

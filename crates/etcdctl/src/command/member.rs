@@ -3,7 +3,6 @@
 use cli::failure::Failure;
 use cli::{Flag, Format, Spec, flags, write_out};
 use client::Safety;
-use go_format::strconv::parse_uint;
 use kv_cli::get::serializable;
 use proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberPromoteRequest,
@@ -44,7 +43,11 @@ pub fn spec() -> Spec {
             super::resync::spec(),
             Spec {
                 flags: flags![PEER_URLS],
-                ..command("update", "<memberID> [options]", "Changes a member's peer addresses")
+                ..command(
+                    "update",
+                    "<memberID or name> [options]",
+                    "Changes a member's peer addresses",
+                )
             },
         ],
         ..Spec::default()
@@ -126,7 +129,7 @@ async fn remove(context: &Context) -> Result<(), Failure> {
 }
 
 async fn update(context: &Context) -> Result<(), Failure> {
-    let id = member_of(context)?;
+    let id = member_or_name(context).await?;
     let request = MemberUpdateRequest { id, peer_urls: peer_urls(context)? };
     let client = context.client().await?;
     let response = context.timed(client.send(Safety::Write, &request)).await?;
@@ -143,18 +146,10 @@ async fn promote(context: &Context) -> Result<(), Failure> {
     context.print(&Changed { id, what: "promoted in", header, members })
 }
 
-/// Parses the single argument as a hexadecimal member ID.
-fn member_of(context: &Context) -> Result<u64, Failure> {
-    if context.count() != 1 {
-        return Err(Failure::arguments("member ID is not provided"));
-    }
-    parse_uint(&context.arguments.argument(0), 16).map_err(bad_id)
-}
-
-/// As [`member_of`], but the argument may be a name.
+/// The member whose hexadecimal ID or name is the single argument.
 async fn member_or_name(context: &Context) -> Result<u64, Failure> {
     if context.count() != 1 {
-        return member_of(context);
+        return Err(Failure::arguments("member ID is not provided"));
     }
     crate::member_id::resolve(context, bad_id).await
 }

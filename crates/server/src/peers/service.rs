@@ -24,6 +24,7 @@ use tokio::task::JoinSet;
 use types::ClusterId;
 
 use super::repair_access::RepairAccess;
+use crate::trial::MEMBER_ID_HEADER;
 
 /// The limit on a request body, in bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -168,7 +169,13 @@ async fn serve_endpoint(
         body: Some(("", body)),
         timeout: REQUEST_TIMEOUT,
     };
-    reply(node.serve_peer(question).await)
+    let mut reply = reply(node.serve_peer(question).await);
+    if parts.headers.contains_key(MEMBER_ID_HEADER)
+        && let Ok(id) = HeaderValue::from_str(&node.ids().1.to_string())
+    {
+        reply.headers_mut().insert(MEMBER_ID_HEADER, id);
+    }
+    reply
 }
 
 fn reply(answer: PeerResponse) -> Response<Full<Bytes>> {

@@ -1,132 +1,71 @@
-//! Queries the members for the facts that the rules need.
+//! Runs the collector over `etcdctl`'s connections, and adds what only the command line provides.
 
 use client::EtcdError;
-use doctor::{Cause, Facts, Hash, NoCheck, Observation, Presented, State, View};
+use doctor::collect::{self, HASH_TIMEOUT, Probe, Refusal, RefusalKind, SELF_CHECK_TIMEOUT};
+use doctor::migration::Pages;
+use doctor::{Cause, Facts, Metrics, Presented, View};
 use futures_util::future::{join, join_all};
-use proto::oxetcd::v1::ReportResponse;
-use std::sync::atomic::{AtomicBool, Ordering};
+use proto::etcdserverpb::{self as pb, HashKvResponse, StatusResponse};
+use proto::oxetcd::v1::{ReportResponse, SelfCheckResponse};
 
 use super::endpoints::{connection_flags, contact, is_in_environment, now_unix, presented};
 use crate::context::{Context, Dialer};
-use crate::members::{Link, Member, advertises, describe, describe_refusal, metrics, needs_root};
+use crate::members::{
+    Link, Member, advertises, describe, describe_refusal, metrics, needs_root, page,
+};
 
-/// The results of querying one member.
-struct Seen {
-    state: State,
-    report: Option<ReportResponse>,
-    /// Empty if there is a report, which lists the certificates.
-    presented: Vec<Presented>,
-}
-
-/// Queries all members at once. The hashes come last, because computing them loads the members.
-/// Also returns whether facts are missing because the caller lacks the root role.
+/// `views` are the results of examining `--endpoints`.
 pub async fn facts(
     context: &Context,
     dialer: &Dialer,
     members: &[Member],
     views: Vec<Result<View, (String, String)>>,
-) -> (Facts, bool) {
-    let lacks_root = AtomicBool::new(false);
-    let links = || members.iter().filter_map(|member| member.link.as_ref().ok());
-    let seen = join_all(members.iter().map(|member| observe(context, member, &lacks_root))).await;
-    let voter = links().max_by_key(|link| (!link.status.is_learner, link.status.leader != 0));
+) -> Facts {
+    let probes = Vec::from_iter(members.iter().map(|member| Remote { context, member }));
+    let (mut facts, _) = collect::collect(&probes, now_unix()).await;
+    if facts.auth_enabled.is_err() {
+        facts.auth_enabled = auth_status(members).await;
+    }
+    collect::compare_hashes(&probes, &mut facts).await;
     let may_name_endpoint = !["endpoints", "discovery-srv"].into_iter().any(is_in_environment);
-    let mut facts = Facts {
-        commit_index: links().map(|link| link.status.raft_index).max().unwrap_or(0),
-        auth_enabled: match seen.iter().find_map(|seen| seen.report.as_ref()) {
-            Some(report) => Ok(report.auth_enabled),
-            None => auth_status(links().find(|link| link.status.leader != 0)).await,
-        },
-        hashes: hashes(members, &lacks_root).await,
-        endpoint: may_name_endpoint.then(|| {
-            voter.map_or_else(|| dialer.config.endpoints.join(","), |it| it.endpoint.clone())
-        }),
-        connection_flags: connection_flags(context, dialer),
-        ..Facts::new(Vec::new())
-    };
+    let endpoint = facts.endpoint.take().unwrap_or_else(|| dialer.config.endpoints.join(","));
+    facts.endpoint = may_name_endpoint.then_some(endpoint);
+    facts.connection_flags = connection_flags(context, dialer);
+    let mut of_members = std::mem::take(&mut facts.views);
+    let owner = |url: &str| members.iter().position(|member| advertises(&member.info, url));
     for view in views {
         match view {
-            Ok(view) => facts.views.push(view),
-            Err((url, _)) if members.iter().any(|member| advertises(&member.info, &url)) => {}
+            Ok(view) => {
+                let is_same = |url: &str| {
+                    url == view.endpoint
+                        || owner(url).is_some() && owner(url) == owner(&view.endpoint)
+                };
+                of_members.retain(|it| !is_same(&it.endpoint));
+                facts.views.push(view);
+            }
+            Err((url, _)) if owner(&url).is_some() => {}
             Err((url, why)) => {
                 facts.failed_endpoints.push(format!("{}: {why}", display::name(url)))
             }
         }
     }
-    for (member, Seen { state, report, presented }) in members.iter().zip(seen) {
-        if let Ok(Link { endpoint, status, .. }) = &member.link
-            && !facts
-                .views
-                .iter()
-                .any(|it| it.endpoint == *endpoint || advertises(&member.info, &it.endpoint))
-        {
-            let (endpoint, status) = (endpoint.clone(), status.clone());
-            let members = report.map(|report| report.members).unwrap_or_default();
-            facts.views.push(View { endpoint, status, members, started: None });
-        }
-        facts.presented.extend(presented);
-        facts.members.push(doctor::Member { info: member.info.clone(), state });
-    }
-    (facts, lacks_root.into_inner())
+    facts.views.extend(of_members);
+    facts
 }
 
-async fn observe(context: &Context, member: &Member, lacks_root: &AtomicBool) -> Seen {
-    let Link { client, endpoint, .. } = match &member.link {
-        Ok(link) => link,
-        Err(reason) => return unreachable(context, member, reason.clone()).await,
-    };
-    let refusal = match join(client.report(endpoint), client.self_check(endpoint)).await {
-        (Ok(report), check) => {
-            let check = check.map_err(|error| match error {
-                client::Error::Deadline => NoCheck::TimedOut,
-                _ if error.is_unimplemented() => {
-                    NoCheck::Failed("its release does not report this".to_owned())
-                }
-                _ => NoCheck::Failed(describe(&error)),
-            });
-            let state = State::Observed(Box::new(Observation::of_report(&report, check)));
-            return Seen { state, report: Some(report), presented: Vec::new() };
-        }
-        (Err(error), _) => error,
-    };
-    // The applied index must be newer than the commit index that it is compared with.
-    let status = match client.status(endpoint).await {
-        Ok(status) => status,
-        Err(error) => return unreachable(context, member, describe(&error)).await,
-    };
-    lacks_root.fetch_or(needs_root(&refusal), Ordering::Relaxed);
-    let (reason, metrics) = (describe_refusal(&refusal), metrics(context, endpoint).await);
-    let observation = Observation::of_status(&member.info, status, metrics, reason, now_unix());
-    let mut seen =
-        Seen { state: State::Observed(Box::new(observation)), report: None, presented: Vec::new() };
-    if refusal.is_unimplemented() {
-        let certificates = contact(context, endpoint).await.presented;
-        seen.presented.push(presented(member.label(), endpoint, certificates));
-    }
-    seen
+/// The pages that `--before-migration` reads, of each member that responds.
+pub async fn pages(context: &Context, members: &[Member]) -> Vec<Pages> {
+    let all = members.iter().map(async |member| {
+        let url = &member.link.as_ref().ok()?.endpoint;
+        let (variables, v2) =
+            join(page(context, url, "/debug/vars"), page(context, url, "/v2/stats/self")).await;
+        Some(Pages { member_id: member.info.id, variables, serves_v2: v2.is_ok() })
+    });
+    join_all(all).await.into_iter().flatten().collect()
 }
 
-/// Finds out why a member's client URLs fail.
-async fn unreachable(context: &Context, member: &Member, mut reason: String) -> Seen {
-    let urls = &member.info.client_urls;
-    let contacts = join_all(urls.iter().map(|url| contact(context, url))).await;
-    let (mut cause, mut all) = (Cause::Other, Vec::new());
-    for (url, contact) in urls.iter().zip(contacts) {
-        if contact.hangs {
-            cause = Cause::Hangs;
-            reason = format!("{} accepts connections, but hangs", display::name(url));
-        } else if contact.is_untrusted && context.globals.tls.is_some() {
-            cause = Cause::Untrusted;
-        }
-        all.push(presented(member.label(), url, contact.presented));
-    }
-    if all.iter().any(Presented::has_expired) {
-        cause = Cause::Untrusted;
-    }
-    Seen { state: State::Unreachable(cause, reason), report: None, presented: all }
-}
-
-async fn auth_status(link: Option<&Link>) -> Result<bool, String> {
+async fn auth_status(members: &[Member]) -> Result<bool, String> {
+    let link = members.iter().flat_map(|member| &member.link).find(|it| it.status.leader != 0);
     match link.ok_or("there is no leader")?.client.auth_status().await {
         Ok(status) => Ok(status.enabled),
         Err(error) if error.known() == Some(EtcdError::PermissionDenied) => Ok(true),
@@ -134,23 +73,82 @@ async fn auth_status(link: Option<&Link>) -> Result<bool, String> {
     }
 }
 
-/// The members' hashes at the newest revision that all voters have. A Go learner refuses `HashKV`.
-async fn hashes(members: &[Member], lacks_root: &AtomicBool) -> Result<Vec<Hash>, String> {
-    let linked: Vec<_> =
-        members.iter().filter_map(|it| Some((it, it.link.as_ref().ok()?))).collect();
-    if linked.len() < 2 {
-        return Err("fewer than two members responded".to_owned());
+struct Remote<'a> {
+    context: &'a Context,
+    member: &'a Member,
+}
+
+impl Remote<'_> {
+    fn link(&self) -> Result<&Link, String> {
+        self.member.link.as_ref().map_err(String::clone)
     }
-    let voters = linked.iter().filter(|(member, _)| !member.info.is_learner);
-    let revision = voters.map(|(_, link)| link.revision()).min().unwrap_or(0);
-    let queries = linked.iter().map(|(member, link)| async move {
-        let response = link.client.hash_kv(&link.endpoint, revision).await;
-        lacks_root.fetch_or(response.as_ref().is_err_and(needs_root), Ordering::Relaxed);
-        let response = response.map_err(|error| match error {
-            client::Error::Deadline => "timed out; raise --command-timeout".to_owned(),
-            error => describe_refusal(&error),
+}
+
+impl Probe for Remote<'_> {
+    const IS_CLIENT: bool = true;
+
+    fn info(&self) -> &pb::Member {
+        &self.member.info
+    }
+
+    fn found(&self) -> Result<(&str, &StatusResponse), String> {
+        self.link().map(|link| (&*link.endpoint, &link.status))
+    }
+
+    async fn status(&self) -> Result<StatusResponse, Refusal> {
+        let Link { client, endpoint, .. } = self.link()?;
+        client.status(endpoint).await.map_err(refusal)
+    }
+
+    async fn report(&self) -> Result<ReportResponse, Refusal> {
+        let Link { client, endpoint, .. } = self.link()?;
+        client.report(endpoint).await.map_err(refusal)
+    }
+
+    async fn self_check(&self) -> Result<SelfCheckResponse, Refusal> {
+        let Link { client, endpoint, .. } = self.link()?;
+        let timeout = self.context.globals.command_timeout.max(SELF_CHECK_TIMEOUT);
+        client.with_timeout(timeout).self_check(endpoint).await.map_err(refusal)
+    }
+
+    async fn hash(&self, revision: i64) -> Result<HashKvResponse, Refusal> {
+        let (Link { client, endpoint, .. }, globals) = (self.link()?, &self.context.globals);
+        let timeout =
+            if globals.command_timeout_given { globals.command_timeout } else { HASH_TIMEOUT };
+        client.with_timeout(timeout).hash_kv(endpoint, revision).await.map_err(refusal)
+    }
+
+    async fn metrics(&self) -> Result<Metrics, String> {
+        metrics(self.context, &self.link()?.endpoint).await
+    }
+
+    async fn handshakes(&self) -> Vec<(Presented, Cause)> {
+        let urls = match self.link() {
+            Ok(link) => vec![link.endpoint.clone()],
+            Err(_) => self.member.info.client_urls.clone(),
+        };
+        let handshakes = urls.into_iter().map(|url| async move {
+            let contact = contact(self.context, &url).await;
+            let cause = match (contact.hangs, contact.is_untrusted) {
+                (true, _) => Cause::Hangs,
+                (_, true) if self.context.globals.tls.is_some() => Cause::Untrusted,
+                _ => Cause::Other,
+            };
+            (presented(self.member.label(), &url, contact.presented), cause)
         });
-        Hash { member: member.label(), revision, response }
-    });
-    Ok(join_all(queries).await)
+        join_all(handshakes).await
+    }
+}
+
+fn refusal(error: client::Error) -> Refusal {
+    let kind = match error {
+        client::Error::Deadline => {
+            let reason = "timed out; raise --command-timeout".to_owned();
+            return Refusal { kind: RefusalKind::TimedOut, reason };
+        }
+        _ if error.is_unimplemented() => RefusalKind::Unimplemented,
+        _ if needs_root(&error) => RefusalKind::NeedsRoot,
+        _ => RefusalKind::Failed,
+    };
+    Refusal { kind, reason: describe_refusal(&error) }
 }

@@ -36,7 +36,7 @@ fn only(facts: &Facts, name: &str, reason: &str) -> Option<Report> {
     let mut findings = doctor::examine(facts).findings.into_iter();
     let finding = findings.find(|it| it.name == name && it.severity == Severity::Critical)?;
     let rest = Unchecked { what: "everything else".to_owned(), reason: reason.to_owned() };
-    Some(Report { findings: vec![finding], unchecked: vec![rest] })
+    Some(Report { findings: vec![finding], unchecked: vec![rest], is_incomplete: true })
 }
 
 async fn expired(context: &Context) -> Option<Report> {
@@ -64,7 +64,7 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     guest.config.user = None;
     guest.config.endpoints = up.iter().map(|(url, _)| (*url).clone()).collect();
     if let Ok(members) = members::discover(context, &guest).await {
-        let report = doctor::examine(&gather::facts(context, dialer, &members, Vec::new()).await.0);
+        let report = doctor::examine(&gather::facts(context, dialer, &members, Vec::new()).await);
         return (report.worst() == Some(Severity::Critical)).then_some(report);
     }
     let mut members = BTreeMap::new();

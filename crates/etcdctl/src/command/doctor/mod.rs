@@ -5,8 +5,9 @@ mod gather;
 mod locked_out;
 
 use cli::failure::Failure;
-use cli::{Spec, write_out};
-use doctor::{Finding, Remedy, Report, Severity, Unchecked};
+use cli::{Flag, Spec, flags, write_out};
+use doctor::migration::{Step, advise};
+use doctor::{Facts, Finding, Remedy, Report, Severity, Unchecked};
 use futures_util::future::join;
 
 use super::top::wrap;
@@ -19,6 +20,9 @@ const WARNINGS: u8 = 10;
 const CRITICAL: u8 = 11;
 const INCOMPLETE: u8 = 12;
 
+const BEFORE_MIGRATION: Flag<bool> =
+    Flag::new("before-migration", "also list what swapping the Go members for oxetcd involves");
+
 /// The width at which advice is wrapped, in characters.
 const ADVICE_WIDTH: usize = 88;
 
@@ -28,8 +32,9 @@ pub fn spec() -> Spec {
         name: "doctor",
         summary: "Examines the cluster and explains how to fix its problems",
         details: "\
-Examines every member of the cluster: leader, quorum, lag, disk and network latency, space, alarms,
-hashes, versions, flags, certificates and open listeners, and whether all --endpoints are one cluster.
+Checks that the members hold the same data, that any one of them can be stopped and started again,
+and that any voter can lead. For this, each member connects to its peers anew and rereads its files.
+Also checks lag, latency, space, alarms, open listeners, and that all --endpoints are one cluster.
 Each finding has its evidence and a fix. Checks that were not possible are listed.
 Each member reads its whole database to compute its hash.
 
@@ -37,8 +42,9 @@ Exit codes:
   0   no finding
   10  warnings only
   11  a critical finding
-  12  no finding, but checks that need the root role were refused
+  12  no finding, but a check failed or needs the root role
   2   no member could be reached, or logging in failed",
+        flags: flags![BEFORE_MIGRATION],
         ..Spec::default()
     }
 }
@@ -55,25 +61,43 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let dialer = &context.dialer(context.globals.endpoints.clone())?;
     let found = join(members::discover(context, dialer), endpoints::views(context, dialer));
     let (members, views) = Box::pin(found).await;
-    let (report, members, lacks_root) = match members {
+    let (mut steps, mut verdict) = (Vec::new(), String::new());
+    let report = match members {
         Ok(members) => {
-            let (facts, lacks_root) = gather::facts(context, dialer, &members, views).await;
-            (doctor::examine(&facts), members.len(), lacks_root)
+            let facts = gather::facts(context, dialer, &members, views).await;
+            let mut report = doctor::examine(&facts);
+            if context.arguments.get(BEFORE_MIGRATION) {
+                steps = advise(&facts, &gather::pages(context, &members).await, &mut report);
+            }
+            verdict = without_findings(&facts, &report);
+            report
         }
-        Err(failure) => (Box::pin(locked_out::report(context, dialer, failure)).await?, 0, false),
+        Err(failure) => Box::pin(locked_out::report(context, dialer, failure)).await?,
     };
-    let output =
-        if is_json { json(&report, lacks_root) } else { text(&report, members, lacks_root) };
+    let output = if is_json { json(&report, &steps) } else { text(&report, &steps, verdict) };
     write_out(output.as_bytes())?;
     match report.worst() {
-        None if lacks_root => Err(Failure::silent(INCOMPLETE)),
+        None if report.is_incomplete => Err(Failure::silent(INCOMPLETE)),
         None => Ok(()),
         Some(Severity::Warning) => Err(Failure::silent(WARNINGS)),
         Some(Severity::Critical) => Err(Failure::silent(CRITICAL)),
     }
 }
 
-fn text(report: &Report, members: usize, lacks_root: bool) -> String {
+const fn plural(count: usize) -> &'static str {
+    if count == 1 { "" } else { "s" }
+}
+
+/// The last line of a report that has no findings.
+fn without_findings(facts: &Facts, report: &Report) -> String {
+    match facts.members.len() {
+        _ if facts.lacks_root() => "No findings, but some checks need root.".to_owned(),
+        _ if report.is_incomplete => "No findings, but some checks failed.".to_owned(),
+        members => format!("No findings in a cluster of {members} member{}.", plural(members)),
+    }
+}
+
+fn text(report: &Report, steps: &[Step], without_findings: String) -> String {
     let mut lines = Vec::new();
     for Finding { name, severity, summary, evidence, advice, command, last_resort } in
         &report.findings
@@ -87,16 +111,20 @@ fn text(report: &Report, members: usize, lacks_root: bool) -> String {
         }
         lines.push(String::new());
     }
+    for Step { name, text, command } in steps {
+        lines.push(format!("MIGRATION {name}:"));
+        lines.extend(wrap(text, ADVICE_WIDTH).iter().map(|line| format!("  {line}")));
+        lines.extend(command.iter().map(|line| format!("  $ {line}")));
+        lines.push(String::new());
+    }
     if !report.unchecked.is_empty() {
         lines.push("Not checked:".to_owned());
         lines.extend(report.unchecked.iter().map(|it| format!("  - {}: {}", it.what, it.reason)));
         lines.push(String::new());
     }
     let count = |severity| report.findings.iter().filter(|it| it.severity == severity).count();
-    let plural = |count| if count == 1 { "" } else { "s" };
     lines.push(match (count(Severity::Critical), count(Severity::Warning)) {
-        (0, 0) if lacks_root => "No findings, but some checks need root.".to_owned(),
-        (0, 0) => format!("No findings in a cluster of {members} member{}.", plural(members)),
+        (0, 0) => without_findings,
         (critical, warnings) => {
             format!("Findings: {critical} critical, {warnings} warning{}.", plural(warnings))
         }
@@ -104,7 +132,7 @@ fn text(report: &Report, members: usize, lacks_root: bool) -> String {
     lines.join("\n") + "\n"
 }
 
-fn json(report: &Report, lacks_root: bool) -> String {
+fn json(report: &Report, steps: &[Step]) -> String {
     let remedy =
         |it: &Remedy| Object::new().text("advice", it.advice).text("command", &it.command).finish();
     let finding = |finding: &Finding| {
@@ -116,10 +144,15 @@ fn json(report: &Report, lacks_root: bool) -> String {
     };
     let unchecked =
         |it: &Unchecked| Object::new().text("what", &it.what).text("reason", &it.reason).finish();
-    let without_findings = if lacks_root { "incomplete" } else { "healthy" };
+    let step = |it: &Step| {
+        let object = Object::new().text("name", it.name).text("text", &it.text);
+        object.maybe("command", it.command.as_deref().map(string)).finish()
+    };
+    let without_findings = if report.is_incomplete { "incomplete" } else { "healthy" };
     let object = Object::new()
         .always("status", string(report.worst().map_or(without_findings, Severity::name)))
         .always("findings", array(report.findings.iter().map(finding)))
-        .always("unchecked", array(report.unchecked.iter().map(unchecked)));
+        .always("unchecked", array(report.unchecked.iter().map(unchecked)))
+        .maybe("migration", (!steps.is_empty()).then(|| array(steps.iter().map(step))));
     object.finish() + "\n"
 }

@@ -51,11 +51,30 @@ fn healthy_cluster_then_elections_and_members_down() {
 }
 
 #[test]
+fn hashes_are_compared_after_a_compaction_of_the_newest_revision_and_a_restart() {
+    let mut cluster = started(vec![oxetcd(); 3], &[NO_FSYNC]);
+    let endpoint = &cluster.endpoints()[0];
+    for line in ["put k 1", "put k 2", "compaction --physical 3"] {
+        succeed(endpoint, line);
+    }
+    cluster.member(0).terminate().unwrap();
+    cluster.member(0).start().unwrap();
+    poll::until("no check is missing", || {
+        let (code, report) = diagnose(endpoint, "", &[]);
+        (code == 0 && report["unchecked"] == serde_json::json!([])).then_some(()).ok_or(report)
+    });
+}
+
+#[test]
 fn go_member_is_version_skew_and_its_gaps_are_listed() {
     let cluster = started(vec![go(), oxetcd(), oxetcd()], &[]);
     succeed(&cluster.endpoints()[0], "put a 1");
-    let what = "free disk space, flags and unadvertised listeners of m1";
-    let gap = serde_json::json!([{ "reason": "Go etcd does not report this", "what": what }]);
+    let gaps = [
+        "free disk space, flags and unadvertised listeners of m1",
+        "next start, shared settings and new connections of m1",
+    ];
+    let gap = |what| serde_json::json!({ "reason": "Go etcd does not report this", "what": what });
+    let gap = serde_json::Value::from_iter(gaps.map(gap));
     let report = poll::until("no other check is missing", || {
         let (_, report) = diagnose(&cluster.endpoints()[0], "", &["version-skew"]);
         if report["unchecked"] == gap { Ok(report) } else { Err(report) }

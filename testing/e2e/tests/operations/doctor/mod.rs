@@ -8,7 +8,10 @@ mod findings;
 mod full_disk;
 mod history;
 mod learners;
+mod migration;
+mod moved;
 mod outages;
+mod promise;
 mod space;
 
 use super::{go, oxetcd};

@@ -54,9 +54,12 @@ fn without_quorum_the_dead_are_named_and_the_remedy_works() {
         assert!(text.contains("voters down: m2, m3") && text.contains(&start), "{text}");
     }
     let command = named(&report, "no-leader")["last_resort"]["command"].as_str().unwrap();
-    let flags = command.split(' ').filter(|word| word.starts_with("--")).map(str::to_owned);
+    let words = command.strip_prefix("etcdutl ").unwrap().strip_suffix("  # on m1").unwrap();
     cluster.member(0).kill().unwrap();
-    cluster.member(0).options.arguments.extend(flags);
+    let plan = super::tool("etcdutl", words);
+    assert!(plan.out().contains("The best survivor is \"m1\""), "{plan:?}");
+    // The advice's other choice. The tests of `recover plan` follow the plan itself.
+    cluster.member(0).options.arguments.push("--force-new-cluster".to_owned());
     cluster.member(0).start().unwrap();
     assert_eq!(succeed(endpoint, "get k"), "k\nkept\n");
 }

@@ -1,0 +1,276 @@
+//! What `docs/migration.md` and `docs/compatibility.md` mean for one cluster of Go members.
+//!
+//! Invariant: of a command line, only the names of known flags are shown, since values may be secret.
+
+use proto::version::{V3_5, V3_6, Version};
+use serde_json::Value;
+
+use crate::collect::RefusalKind;
+use crate::{Facts, Finding, Member, Observation, Report, Severity, Unchecked};
+
+/// Parts of the names of the flags and feature gates that oxetcd accepts and ignores.
+const WITHOUT_EFFECT: [&str; 8] = [
+    "backend-bbolt-freelist-type",
+    "experimental-enable-v2v3",
+    "log-package-levels",
+    "next-cluster-version-compatible",
+    "txn-mode-write-with-shared-buffer",
+    "FastLeaseKeepAlive",
+    "PriorityRequest",
+    "TxnModeWriteWithSharedBuffer",
+];
+
+/// Flags that work differently, and how.
+const CHANGED: [(&str, &str); 5] = [
+    ("cipher-suites", "suites with RSA key exchange, CBC, 3DES or RC4 are dropped"),
+    (
+        "crl-file",
+        "a missing or malformed list stops the start, and the peers' list also applies to the peers that a member dials",
+    ),
+    ("auth-token", "a JWT from another issuer must have an exp claim, and at most 8 KiB"),
+    ("memory-mlock", "the whole process is locked into memory"),
+    ("enable-pprof", "only the CPU profile is served"),
+];
+
+/// The HTTP pages of one member that describe its configuration.
+#[derive(Clone, Debug)]
+pub struct Pages {
+    /// The member that served them.
+    pub member_id: u64,
+    /// `/debug/vars`, which has the command line; or a printable error.
+    pub variables: Result<String, String>,
+    /// Whether `/v2/stats/self` is served.
+    pub serves_v2: bool,
+}
+
+/// Something to do or to know before the first swap.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Step {
+    /// The identifier for scripts.
+    pub name: &'static str,
+    /// Printable sentences.
+    pub text: String,
+    /// A shell command, as in a [`Finding`].
+    pub command: Option<String>,
+}
+
+impl Step {
+    fn new(name: &'static str, text: impl Into<String>) -> Self {
+        Self { name, text: text.into(), command: None }
+    }
+}
+
+/// Returns the steps for this cluster, and adds what blocks them or was not checked to `report`.
+pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Step> {
+    let go = Vec::from_iter(facts.observed().filter(|(_, it)| is_go(it)));
+    if go.is_empty() {
+        let text = "None of the members that responded runs Go etcd.";
+        return vec![Step::new("no-go-member", text)];
+    }
+    report.findings.splice(..0, too_old(facts));
+    let save = facts.etcdctl("snapshot save before-migration.db");
+    let mut steps = vec![Step { command: Some(save), ..Step::new("backup", "Take a backup.") }];
+    steps.extend(version_steps(facts, &go));
+    if pages.iter().any(|it| it.serves_v2) {
+        let text = "The v2 API is served. Keep --enable-v2; it holds the cluster version at 3.5. \
+                    oxetcd's etcdctl has no v2 mode, so keep Go's for that.";
+        steps.push(Step::new("v2", text));
+    }
+    if go.iter().any(|(_, it)| it.listeners.iter().any(|listener| listener.tls)) {
+        let text = "Check the TLS files: RSA keys need 2048 to 8192 bits, P-224 is not supported, \
+                    and a CA file must not be empty.";
+        steps.push(Step::new("tls", text));
+    }
+    let pages = pages.iter().filter(|it| go.iter().any(|(go, _)| go.info.id == it.member_id));
+    steps.extend(flag_steps(facts, pages, &mut report.unchecked));
+    if let Err(reason) = facts.auth_enabled.clone() {
+        report.unchecked.push(Unchecked { what: "the changes with auth on".to_owned(), reason });
+    }
+    steps.push(swap(facts, go));
+    steps
+}
+
+fn is_go(observation: &Observation) -> bool {
+    // Without the root role, only the version tells.
+    let is_older = version(observation) < Some(proto::version::SERVER);
+    !observation.has_report && (observation.refused == Some(RefusalKind::Unimplemented) || is_older)
+}
+
+fn version(observation: &Observation) -> Option<Version> {
+    observation.status.version.parse().ok()
+}
+
+fn too_old(facts: &Facts) -> Option<Finding> {
+    let evidence = facts.evidence(|it| Some(version(it).filter(|it| *it < V3_5)?.to_string()));
+    (!evidence.is_empty()).then(|| Finding {
+        name: "migration-blocked",
+        severity: Severity::Critical,
+        summary: "oxetcd refuses to start beside a member of etcd 3.4 or earlier.".to_owned(),
+        evidence,
+        advice: "Upgrade every member to Go etcd 3.5 first.",
+        command: facts.etcdctl("endpoint status --cluster -w table"),
+        last_resort: None,
+    })
+}
+
+fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let mut add = |name, text: &str| steps.push(Step::new(name, text));
+    let unlike = Vec::from_iter(go.iter().filter_map(|(member, observation)| {
+        let version = version(observation).filter(|_| facts.members.len() > 1)?;
+        let advised = match (version.minor, version.patch) {
+            (5, ..31 | 33..) => "3.5.32",
+            (6, ..14) => "3.6.14",
+            (7, 0) => "3.7.1",
+            _ => return None,
+        };
+        Some(format!("{} from {version} to {advised}", member.label()))
+    }));
+    if !unlike.is_empty() {
+        let why = "Go's patch releases apply a few transactions and promotions differently, which \
+                   can make a mixed cluster diverge. Requests sent to oxetcd members are safe.";
+        add("patch-release", &format!("If you can, first change {}. {why}", unlike.join(", ")));
+    }
+    let lowest = go.iter().filter_map(|(_, it)| version(it)).min().map(Version::without_patch);
+    if lowest == Some(V3_6) {
+        add(
+            "cluster-version",
+            "Give oxetcd --max-cluster-version=3.6. Otherwise the cluster moves \
+             to 3.7 with the last swap, and going back needs a downgrade.",
+        );
+    } else if lowest == Some(V3_5) {
+        add(
+            "cluster-version",
+            "The cluster version stays at 3.5, so Go 3.5 can open the data \
+             until you raise --max-cluster-version. Clients see version 3.7.1, and etcdctl prints \
+             more columns for endpoint status and endpoint hashkv.",
+        );
+    }
+    if facts.auth_enabled == Ok(true) {
+        if lowest < Some(V3_6) {
+            add(
+                "auth-clients",
+                "Auth is on. MemberList and Status will need a login, and Compact \
+                 and MoveLeader the root role. Patroni 3.0.2 cannot start then; 4.1.5 can.",
+            );
+        }
+        add(
+            "auth-proxies",
+            "Replace any grpc-proxy of Go 3.5.16 with oxetcd's first: it renews \
+             leases without a token, so they would expire. A proxy that adds forwarding headers is \
+             not the user of its certificate.",
+        );
+    }
+    steps
+}
+
+fn flag_steps<'a>(
+    facts: &Facts,
+    pages: impl Iterator<Item = &'a Pages>,
+    unchecked: &mut Vec<Unchecked>,
+) -> Vec<Step> {
+    let mut lines = Vec::new();
+    for page in pages {
+        let label = facts.label_of(page.member_id);
+        match page.variables.clone().and_then(|text| command_line(&text)) {
+            Ok(line) => lines.push((label, line)),
+            Err(reason) => {
+                unchecked.push(Unchecked { what: format!("command line of {label}"), reason })
+            }
+        }
+    }
+    unchecked.push(Unchecked {
+        what: "settings in variables and configuration files".to_owned(),
+        reason: "Go etcd shows only its command line".to_owned(),
+    });
+    let users = |setting: &str| {
+        let users = lines.iter().filter(|(_, line)| line.iter().any(|word| sets(word, setting)));
+        Some(Vec::from_iter(users.map(|(label, _)| &**label)).join(", "))
+            .filter(|it| !it.is_empty())
+    };
+    let ignored = WITHOUT_EFFECT.iter().filter_map(|setting| {
+        let text = format!("{setting}, set on {}, is accepted and has no effect.", users(setting)?);
+        Some(Step::new("setting-without-effect", text))
+    });
+    let changed = CHANGED.iter().filter_map(|(setting, change)| {
+        let text = format!("With {setting}, set on {}, {change}.", users(setting)?);
+        Some(Step::new("setting-changed", text))
+    });
+    ignored.chain(changed).collect()
+}
+
+fn command_line(variables: &str) -> Result<Vec<String>, String> {
+    let variables: Value = serde_json::from_str(variables).unwrap_or_default();
+    let words = variables["cmdline"].as_array().ok_or("/debug/vars has no cmdline")?;
+    Ok(words.iter().filter_map(Value::as_str).map(str::to_owned).collect())
+}
+
+/// Whether a word of a command line sets a flag, with any prefix, or a feature gate.
+fn sets(word: &str, setting: &str) -> bool {
+    let (name, value) = word.split_once('=').unwrap_or((word, ""));
+    let is_flag = name.starts_with('-') && name.ends_with(setting);
+    let is_gate = setting.starts_with(char::is_uppercase) && word.contains(&format!("{setting}="));
+    is_flag && value != "simple" || is_gate
+}
+
+fn swap(facts: &Facts, mut go: Vec<(&Member, &Observation)>) -> Step {
+    // With the leader last, there is only one election.
+    go.sort_by_key(|(member, observation)| observation.status.leader == member.info.id);
+    let order = Vec::from_iter(go.iter().map(|(member, _)| member.label())).join(", ");
+    let effect = match facts.failures_tolerated() {
+        Some(1..) => "The cluster keeps serving.",
+        _ => "The cluster has no quorum while a voter is stopped.",
+    };
+    let text = format!(
+        "Swap one member at a time: {order}. Stop it with SIGTERM, and start oxetcd with the same \
+         flags and data directory. {effect} Before the next swap, wait until it is healthy."
+    );
+    Step { command: Some(facts.etcdctl("endpoint health --cluster")), ..Step::new("swap", text) }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::etcdserverpb::{self as pb, StatusResponse};
+
+    use super::*;
+    use crate::State;
+
+    fn advised(version: &str, auth: bool, flag: &str) -> String {
+        let member = |id| {
+            let status =
+                StatusResponse { version: version.into(), leader: 1, ..Default::default() };
+            let refused = Some(RefusalKind::Unimplemented);
+            let state =
+                State::Observed(Box::new(Observation { status, refused, ..Default::default() }));
+            Member { info: pb::Member { id, ..Default::default() }, state }
+        };
+        let facts = Facts { auth_enabled: Ok(auth), ..Facts::new((1..=3).map(member).collect()) };
+        let variables = Ok(serde_json::json!({ "cmdline": ["etcd", flag] }).to_string());
+        let mut report = Report::default();
+        let steps =
+            advise(&facts, &[Pages { member_id: 1, variables, serves_v2: false }], &mut report);
+        let steps = steps[1..steps.len() - 1].iter().map(|step| step.name);
+        Vec::from_iter(report.findings.iter().map(|it| it.name).chain(steps)).join(" ")
+    }
+
+    #[test]
+    fn only_the_steps_that_apply_are_given() {
+        assert_eq!(advised("3.7.1", false, "--auth-token-ttl=5"), "");
+        assert_eq!(advised("3.4.23", false, ""), "migration-blocked");
+        assert_eq!(advised("3.5.32", true, ""), "cluster-version auth-clients auth-proxies");
+        assert_eq!(advised("3.6.1", false, ""), "patch-release cluster-version");
+        assert_eq!(advised("3.7.1", false, "-peer-crl-file"), "setting-changed");
+    }
+
+    #[test]
+    fn every_setting_without_effect_in_the_manual_is_known() {
+        let manual = include_str!("../../../docs/compatibility.md");
+        let section = manual.split("\n## ").find(|it| it.starts_with("Settings without")).unwrap();
+        let rows = section.lines().filter(|line| line.starts_with('|'));
+        let names = Vec::from_iter(rows.filter_map(|row| row.split('`').nth(1)));
+        assert!(!names.is_empty());
+        for name in names {
+            assert_eq!(advised("3.7.1", false, &format!("{name}=true")), "setting-without-effect");
+        }
+    }
+}

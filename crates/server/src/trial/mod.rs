@@ -1,0 +1,66 @@
+//! A running member tries the steps of its next start, for `etcdctl doctor` and the console.
+//!
+//! Open connections and loaded files hide most faults until a restart. So the member dials its peers
+//! anew, and reads its files again.
+//!
+//! Invariants: a trial changes no file and no state of the member; it dials only registered peer
+//! URLs; its result holds no secret.
+
+mod dials;
+mod moved;
+mod settings;
+mod start;
+
+pub use dials::MEMBER_ID_HEADER;
+
+use std::sync::Arc;
+
+use config::Config;
+use env::Disk;
+use node::Node;
+use proto::oxetcd::v1::{Dial, Trial};
+
+use crate::transport_security::TransportSecurity;
+
+/// What a member was started with.
+pub struct Trials {
+    config: Config,
+    disk: Arc<dyn Disk>,
+    connector: Arc<dyn peer::Connector>,
+    node: Node,
+}
+
+impl Trials {
+    /// Also logs a warning, in the background, if the member has moved.
+    pub fn start(
+        config: &Config,
+        disk: &Arc<dyn Disk>,
+        security: &TransportSecurity,
+        node: &Node,
+    ) -> Self {
+        tokio::spawn(moved::warn_if_moved(config.clone(), node.clone()));
+        let connector = Arc::new(security.peer_connector(config));
+        Self { config: config.clone(), disk: Arc::clone(disk), connector, node: node.clone() }
+    }
+
+    /// Connects to every other member.
+    pub async fn dial_peers(&self) -> Vec<Dial> {
+        dials::dial_peers(&self.node, &self.connector).await
+    }
+
+    /// Adds everything but the dials. Blocks on the file system.
+    pub fn check(&self, trial: &mut Trial) {
+        let tokens = self.node.tokens().describe();
+        trial.settings = settings::shared(&self.config, &tokens);
+        trial.moved_to = moved::new_urls(&self.config, &self.node);
+        trial.start_errors = start::errors(&self.config, &*self.disk);
+        match start::reload(&self.config, &*self.disk) {
+            Ok((next, next_tokens)) => {
+                trial.pending_changes =
+                    settings::changes((&self.config, &tokens), (&next, &next_tokens));
+                trial.start_errors.extend(start::log_errors(&next));
+            }
+            Err(error) => trial.start_errors.push(error),
+        }
+    }
+}
