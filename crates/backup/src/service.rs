@@ -29,7 +29,7 @@ const EVENTS_MAX: usize = 64;
 const STOPPING: &str = "the member is stopping";
 
 enum Event {
-    /// The member is ready, or is stopping. A full queue wakes the thread as well.
+    /// The member is ready, is stopping, or must trim its WAL. A full queue wakes the thread as well.
     Wake,
     Requested(Reply),
     Finished(Box<Done>),
@@ -40,6 +40,8 @@ struct Shared {
     location: Location,
     runtime: Handle,
     is_ready: AtomicBool,
+    /// A trim of the WAL has woken the thread since its last round began.
+    is_woken: AtomicBool,
     /// Set by a stop: when the last round must be over.
     deadline: OnceLock<Instant>,
 }
@@ -66,8 +68,8 @@ impl Service {
     /// If a thread cannot be started. The store is not contacted yet.
     pub fn start(source: Source, location: Location) -> io::Result<Self> {
         let (source, runtime, deadline) = (Arc::new(source), Handle::current(), OnceLock::new());
-        let is_ready = AtomicBool::new(false);
-        let shared = Arc::new(Shared { source, location, runtime, is_ready, deadline });
+        let (is_ready, is_woken) = Default::default();
+        let shared = Arc::new(Shared { source, location, runtime, is_ready, is_woken, deadline });
         let ((events, inbox), (jobs, queue)) =
             (mpsc::sync_channel(EVENTS_MAX), mpsc::sync_channel::<Job>(1));
         let (alive, running) = mpsc::sync_channel(0);
@@ -180,6 +182,7 @@ impl Shared {
                 return;
             }
             if is_ready {
+                self.is_woken.store(false, Ordering::SeqCst);
                 let next = uploader.round();
                 next.job.into_iter().for_each(|job| _ = jobs.send(job));
                 wait = next.wait;
@@ -195,6 +198,10 @@ impl Monitor {
         let _ = self.events.try_send(Event::Wake);
         loop {
             tokio::time::sleep(self.shared.source.sample().await).await;
+            let is_awaited = self.shared.source.node.maintenance().awaits_backup();
+            if is_awaited && !self.shared.is_woken.swap(true, Ordering::SeqCst) {
+                let _ = self.events.try_send(Event::Wake);
+            }
         }
     }
 

@@ -41,6 +41,22 @@ impl Paths {
         self.snap.with_file_name("lost")
     }
 
+    /// The marker file of a member whose log lacks entries that it has acknowledged.
+    #[must_use]
+    pub fn rolled_back(&self) -> PathBuf {
+        self.snap.with_file_name("rolled-back")
+    }
+
+    /// The file that counts the member's repairs.
+    pub(crate) fn repairs(&self) -> PathBuf {
+        self.snap.with_file_name("repairs")
+    }
+
+    /// The file that identifies a NOSPACE alarm as raised for lack of disk space.
+    pub(crate) fn disk_alarm(&self) -> PathBuf {
+        self.snap.with_file_name("disk-alarm")
+    }
+
     /// The file with the database's page checksums.
     #[must_use]
     pub fn checksums(&self) -> PathBuf {

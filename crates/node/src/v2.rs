@@ -9,6 +9,7 @@ use proto::error::Status;
 use service::Caller;
 use v2store::{CLUSTER_PREFIX, Code, Error, Event, Method, Request, Stats, Watcher};
 
+use crate::maintenance::MaintenanceService;
 use crate::pipeline::Owners;
 use crate::raft_client::{MEMBER, RaftClient};
 use crate::state::{Context, PublishedState};
@@ -33,12 +34,17 @@ pub struct V2Service {
     context: Arc<Context>,
     state: Arc<PublishedState>,
     raft: Arc<RaftClient>,
+    maintenance: MaintenanceService,
 }
 
 impl V2Service {
-    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>) -> Self {
+    pub(crate) fn new(
+        owners: &Owners,
+        raft: &Arc<RaftClient>,
+        maintenance: &MaintenanceService,
+    ) -> Self {
         let (context, state) = (Arc::clone(&owners.context), Arc::clone(&owners.state));
-        Self { context, state, raft: Arc::clone(raft) }
+        Self { context, state, raft: Arc::clone(raft), maintenance: maintenance.clone() }
     }
 
     /// Whether `--enable-v2` is set and the cluster version allows it.
@@ -64,6 +70,11 @@ impl V2Service {
             return Ok(self.get(&request.path, request.recursive)?);
         }
         self.check(&request)?;
+        let cost = match request.method {
+            Method::Put | Method::Post => (request.path.len() + request.value.len()) as u64,
+            _ => 0,
+        };
+        let _space = self.maintenance.reserve_disk_for_v2(cost).await.map_err(V2Error::Server)?;
         match self.raft.propose_v2(caller, request).await.map_err(V2Error::Server)?.response {
             Response::V2(result) => Ok((*result)?),
             _ => Err(Error::new(Code::RaftInternal, "the request has no result", 0).into()),

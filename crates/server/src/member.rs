@@ -185,6 +185,7 @@ fn options(config: &Config) -> Options {
             Some(AutoCompaction::Revision(keep)) => Retention::Revisions(keep),
         },
         auto_defrag: config.auto_defrag,
+        has_backup: !config.backup_url.is_empty(),
         compaction_batch: usize::try_from(config.batching.compaction_limit).unwrap_or(usize::MAX),
         compaction_sleep: config.batching.compaction_sleep,
         watch_progress_interval: config.watch_progress_notify_interval,

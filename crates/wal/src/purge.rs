@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use env::{Disk, File, Lock, OpenMode};
+use types::Index;
 
 use crate::error::{Context, Result};
 use crate::name;
@@ -15,6 +16,15 @@ use crate::name;
 /// [`Error::Io`](crate::Error::Io).
 pub fn purge(disk: &dyn Disk, dir: &Path, keep_max: usize) -> Result<Vec<PathBuf>> {
     purge_with(disk, dir, keep_max, &mut drop)
+}
+
+/// Like [`purge`], but keeps the segments that are needed to read from `index` on.
+///
+/// # Errors
+/// [`Error::Io`](crate::Error::Io).
+pub fn purge_before(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<PathBuf>> {
+    let later = name::list(disk, dir)?.iter().rev().take_while(|name| name.first > index).count();
+    purge(disk, dir, later + 1)
 }
 
 /// Like [`purge`], but passes each removed segment to `close` while it is still open. The file

@@ -124,6 +124,11 @@ impl<H: History> Hub<H> {
         Ok(actions)
     }
 
+    /// Releases the compacted history. Watchers that still need it will be cancelled as compacted.
+    pub fn drop_earlier_views(&mut self) {
+        self.views.release(i64::MAX);
+    }
+
     /// Whether [`catch_up`](Self::catch_up) has work to do.
     #[must_use]
     pub fn needs_catch_up(&self) -> bool {

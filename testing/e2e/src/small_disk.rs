@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// A tmpfs in a private mount namespace. Removed on drop.
+/// A file system in a private mount namespace. Removed on drop.
 pub struct SmallDisk {
     /// Keeps the namespace alive; exits when its standard input is closed.
     holder: Child,
@@ -12,12 +12,23 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts a file system at `dir`. Needs root.
+    /// Mounts a tmpfs at `dir`. Needs root.
     pub fn mount(dir: &Path, megabytes: u32) -> Self {
+        Self::mount_with("mount -t tmpfs -o size=$0m tmpfs \"$1\"", dir, megabytes)
+    }
+
+    /// Mounts an ext4 image at `dir`, with half of its blocks reserved for root.
+    pub fn mount_ext4(dir: &Path, megabytes: u32) -> Self {
+        let mount =
+            "mkfs.ext4 -q -m 50 \"$1.img\" $0m >/dev/null && mount -o loop \"$1.img\" \"$1\"";
+        Self::mount_with(mount, dir, megabytes)
+    }
+
+    fn mount_with(mount: &str, dir: &Path, megabytes: u32) -> Self {
         std::fs::create_dir_all(dir).unwrap();
-        let script = "mount -t tmpfs -o size=$0m tmpfs \"$1\" && echo mounted && exec cat";
+        let script = format!("{mount} && echo mounted && exec cat");
         let mut holder = Command::new("unshare")
-            .args(["--mount", "sh", "-c", script, &megabytes.to_string()])
+            .args(["--mount", "sh", "-c", &script, &megabytes.to_string()])
             .arg(dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -25,7 +36,7 @@ impl SmallDisk {
             .expect("unshare of util-linux is there");
         let mut line = String::new();
         BufReader::new(holder.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        assert_eq!(line, "mounted\n", "a tmpfs in a namespace of its own; this needs root");
+        assert_eq!(line, "mounted\n", "a mount in a namespace of its own; this needs root");
         Self { holder, dir: dir.to_owned() }
     }
 
@@ -41,8 +52,29 @@ impl SmallDisk {
 
     /// Remounts the file system with another size.
     pub fn resize(&self, megabytes: u32) {
-        let command =
-            format!("{} mount -o remount,size={megabytes}m {}", self.inside(), self.dir.display());
+        self.run(&format!("mount -o remount,size={megabytes}m $0"));
+    }
+
+    /// Fills the file system as another program would, until `megabytes` are left for any user.
+    pub fn leave(&self, megabytes: u32) {
+        self.run(&format!(
+            "fallocate -l $(($(stat -fc %a*%S $0) - ({megabytes} << 20))) $0/filler"
+        ));
+    }
+
+    /// Removes what [`leave`](Self::leave) wrote.
+    pub fn clear(&self) {
+        self.run("rm $0/filler");
+    }
+
+    /// Remounts a tmpfs so that `count` inodes are free.
+    pub fn leave_inodes(&self, count: u32) {
+        self.run(&format!("mount -o remount,nr_inodes=$(($(stat -fc %c-%d $0) + {count})) $0"));
+    }
+
+    /// Runs a script in the namespace, with the mount point as `$0`.
+    fn run(&self, script: &str) {
+        let command = format!("{} sh -c '{script}' {}", self.inside(), self.dir.display());
         let status = Command::new("sh").args(["-c", &command]).status().unwrap();
         assert!(status.success(), "{command}");
     }

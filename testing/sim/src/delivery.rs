@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use types::{Index, MemberId};
 
 use crate::kernel::Owner;
+use crate::rollback;
 use crate::sim::Sim;
 
 /// The chunk size, in bytes, in which a received database is written.
@@ -82,6 +83,7 @@ impl Sim {
             self.net.learn(to, MemberId(message.from), number);
         }
         match self.node(to).filter(|_| !self.machines[to].has_replaced(id)) {
+            Some(_) if rollback::withholds(self, to, &message) => {}
             Some(node) => node.receive(Incoming::Message(Box::new(message))),
             None => {
                 let wait = self.net.latency();
@@ -99,6 +101,7 @@ impl Sim {
         content: Vec<u8>,
         kept: usize,
     ) {
+        let kept = if rollback::withholds(self, to, &message) { 0 } else { kept };
         let machine = &mut self.machines[to];
         let (id, is_whole) = (MemberId(message.to), kept == content.len());
         let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);

@@ -106,6 +106,8 @@ pub struct FaultCounts {
     pub wipes: u64,
     /// Corrupted files.
     pub corruptions: u64,
+    /// Rolled-back disks that their members noticed.
+    pub rollbacks: u64,
 }
 
 impl Faults {

@@ -47,6 +47,7 @@ mod record;
 #[cfg(test)]
 mod recovery_test;
 mod remark;
+mod rollback;
 mod run;
 mod scenario;
 mod servers;

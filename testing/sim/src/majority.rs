@@ -21,6 +21,7 @@ pub(crate) fn restore(sim: &mut Sim) -> bool {
     sim.kernel.trace("all", format_args!("except {broken:?} are restored"));
     sim.injected.majority_recoveries += 1;
     sim.faults_stopped = true;
+    crate::rollback::undo(sim);
     sim.net.restore_links();
     sim.net.set_faults(NetworkFaults::default());
     for number in &broken {

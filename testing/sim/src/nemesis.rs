@@ -19,6 +19,7 @@ use crate::leaders;
 use crate::majority;
 use crate::members::{self, Role};
 use crate::network::NetworkFaults;
+use crate::rollback;
 use crate::sim::{Exit, Sim};
 use crate::versions;
 
@@ -144,12 +145,16 @@ pub(crate) fn undo_wiped_start(sim: &mut Sim, number: usize) {
     sim.erase(number);
 }
 
-/// Corrupts a file, always on the same member. The others form a majority without it.
+/// Corrupts a file or rolls the disk back, always on the same member. The others form a majority
+/// without it.
 fn corrupt(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     if !sim.machines.iter().all(|machine| machine.is_past_bootstrap) {
         return;
     }
     let number = *sim.oracles.corrupted.get_or_insert(number);
+    if rng.below(3) == 0 {
+        return rollback::inject(sim, number, rng);
+    }
     let machine = &mut sim.machines[number];
     let (disk, paths) = (&machine.disk, &machine.options.paths);
     if let Some(message) = corruption::corrupt(disk, paths, &mut machine.corrupted, rng) {
@@ -263,6 +268,7 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
 pub fn stop_faults(sim: &mut Sim) {
     sim.kernel.trace("all", format_args!("faults stop"));
     sim.faults_stopped = true;
+    rollback::undo(sim);
     majority::reregister_broken(sim);
     sim.net.restore_links();
     sim.net.reconnect();

@@ -21,6 +21,7 @@ use crate::members::Role;
 use crate::nemesis;
 use crate::network::SimNetwork;
 use crate::oracle::Oracles;
+use crate::rollback;
 use crate::servers::Servers;
 use crate::trace::Lines;
 use crate::versions;
@@ -97,6 +98,7 @@ pub struct Sim {
     pub faults_stopped: bool,
     /// The member whose data was wiped.
     pub wiped: Option<usize>,
+    pub(crate) rollback: Option<rollback::Unnoticed>,
     /// Whether a power cut preserves the WAL's durable offsets (`wal::MARKS`). With corruption
     /// enabled, losing the newest one with the WAL's tail would look like a torn write.
     pub(crate) keeps_marks: bool,
@@ -142,6 +144,7 @@ impl Sim {
             is_recording: false,
             faults_stopped: false,
             wiped: None,
+            rollback: None,
             keeps_marks: false,
             downgrade_known: None,
             broken: Vec::new(),
@@ -426,7 +429,9 @@ impl Sim {
         if machine.disk.content(&index).is_none() {
             let _ = env::Disk::remove_file(&disk, &index);
         }
+        let old_disk = machine.disk.clone();
         machine.set_disk(disk, now);
+        rollback::on_failure(self, number, reason, &old_disk);
     }
 }
 

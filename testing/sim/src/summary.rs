@@ -213,6 +213,7 @@ impl Counts {
             ("faults: wall clock jump", injected.jumps),
             ("faults: clock drift", injected.drifts),
             ("faults: loss of all data", injected.wipes),
+            ("faults: rollback", injected.rollbacks),
             ("faults: corrupted file", injected.corruptions),
             ("requested: defragmentation", injected.defragmentations),
             ("requested: leadership transfer", injected.moves),

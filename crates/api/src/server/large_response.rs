@@ -3,7 +3,8 @@
 //! A response whose client pauses returns its share of the cache. It follows the newest view until
 //! its revision is compacted, and then pins the last view that has it.
 //!
-//! Invariant: a response fails for a compaction only after [`PINNED_IDLE_MAX`] without progress.
+//! Invariant: a response fails for a compaction only after [`PINNED_IDLE_MAX`] without progress,
+//! or after a shorter pause if the database needs the pinned pages.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -89,7 +90,7 @@ impl Server {
                 outcome => return outcome.map_err(|error| read_error(&self.node, error)),
             }
             let waiting = self.responses.places(connection, PLACE_BYTES);
-            let waited = wait(waiting, |_| draft.follow(&self.node.view().read)).await;
+            let waited = wait(self, waiting, |_| draft.follow(&self.node.view().read)).await;
             place = Some(waited.ok_or_else(|| Origin::Write.abandoned())?);
         }
     }
@@ -147,7 +148,8 @@ impl Server {
                 }
                 response.follow(&self.node.view().read)
             };
-            let slot = wait(slots.reserve(), paused).await.ok_or_else(|| origin.abandoned())?;
+            let slot =
+                wait(self, slots.reserve(), paused).await.ok_or_else(|| origin.abandoned())?;
             let Ok(slot) = slot else { break };
             if followed.elapsed() >= FOLLOW_INTERVAL {
                 followed = Instant::now();
@@ -193,8 +195,9 @@ impl Server {
 }
 
 /// Waits for `event`, and meanwhile calls `follow` with each multiple of [`FOLLOW_INTERVAL`] that
-/// has passed. Returns `None` if `follow` returns false after [`PINNED_IDLE_MAX`].
+/// has passed. Returns `None` if `follow` returns false and the old view must go.
 async fn wait<T>(
+    server: &Server,
     event: impl Future<Output = T>,
     mut follow: impl FnMut(Duration) -> bool,
 ) -> Option<T> {
@@ -204,7 +207,10 @@ async fn wait<T>(
             return Some(value);
         }
         idle += FOLLOW_INTERVAL;
-        if !follow(idle) && idle >= PINNED_IDLE_MAX {
+        if !follow(idle)
+            && (idle >= PINNED_IDLE_MAX || server.node.maintenance().needs_held_pages())
+        {
+            tracing::warn!(?idle, "aborted an unread response that held compacted database pages");
             return None;
         }
     }

@@ -2,13 +2,15 @@
 //! SHA-256.
 //!
 //! Invariants: the chunks are exactly the file of one committed state; a caller that does not read
-//! for [`SEND_TIMEOUT`] stops pinning the file's pages.
+//! for [`SEND_TIMEOUT`] stops pinning the file's pages, and sooner if the database needs them.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use backend::Image;
 use backend::schema::{Bucket, storage_version as row};
 use bytes::{Bytes, BytesMut};
+use node::Node;
 use proto::error::Code;
 use proto::etcdserverpb as pb;
 use sha2::{Digest, Sha256};
@@ -28,6 +30,9 @@ const MESSAGES_MAX: usize = 4;
 /// How long a caller may take to read a message. Go has no limit; this one exists because the
 /// database grows while an abandoned snapshot pins its pages.
 const SEND_TIMEOUT: Duration = Duration::from_mins(10);
+/// The same while the database needs the pinned pages.
+const STALLED_AFTER: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 type Sender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;
 
@@ -64,7 +69,8 @@ struct Transfer {
 
 impl Transfer {
     async fn send(self, sender: &Sender) -> Result<(), Error> {
-        let start = self.server.node.now();
+        let node = &self.server.node.clone();
+        let start = node.now();
         let version = self.version.clone();
         let total = self.image.len();
         tracing::info!("total-bytes" = total, "storage-version" = %version,
@@ -72,7 +78,7 @@ impl Transfer {
         let (mut transfer, mut block) = self.read().await?;
         while !block.is_empty() {
             let later = transfer.image.remaining();
-            let sending = send_block(sender, &version, block, later);
+            let sending = send_block(node, sender, &version, block, later);
             let (read, client) = tokio::join!(biased; transfer.read(), sending);
             if client? == Client::Disconnected {
                 return Ok(());
@@ -80,8 +86,7 @@ impl Transfer {
             (transfer, block) = read?;
         }
         let digest = transfer.digest.finalize();
-        send(sender, &version, 0, Bytes::copy_from_slice(&digest)).await?;
-        let node = &transfer.server.node;
+        send(node, sender, &version, 0, Bytes::copy_from_slice(&digest)).await?;
         node.metrics().storage.snapshot_sent(node.now().since(start));
         tracing::info!("total-bytes" = total, "storage-version" = %version,
             "successfully sent database snapshot to client");
@@ -117,6 +122,7 @@ enum Client {
 }
 
 async fn send(
+    node: &Node,
     sender: &Sender,
     version: &str,
     remaining_bytes: u64,
@@ -124,17 +130,25 @@ async fn send(
 ) -> Result<Client, Error> {
     let version = version.to_owned();
     let message = pb::SnapshotResponse { header: None, remaining_bytes, blob, version };
-    match tokio::time::timeout(SEND_TIMEOUT, sender.send(Ok(message))).await {
-        Ok(Ok(())) => Ok(Client::Connected),
-        Ok(Err(_)) => Ok(Client::Disconnected),
-        Err(_) => {
-            Err(Error::new(Code::DeadlineExceeded, "timed out sending the snapshot to the client"))
+    let (mut sending, mut idle) = (pin!(sender.send(Ok(message))), Duration::ZERO);
+    while idle < SEND_TIMEOUT {
+        if let Ok(sent) = tokio::time::timeout(CHECK_INTERVAL, &mut sending).await {
+            return Ok(sent.map_or(Client::Disconnected, |()| Client::Connected));
+        }
+        idle += CHECK_INTERVAL;
+        // Under the alarm nothing is left to prevent, and an operator may want a backup first.
+        let has_alarm = || node.view().alarms.is_active(pb::AlarmType::Nospace);
+        if idle >= STALLED_AFTER && node.maintenance().needs_held_pages() && !has_alarm() {
+            let text = "the client stopped reading the snapshot, and the database needs its space";
+            return Err(Error::new(Code::Aborted, text));
         }
     }
+    Err(Error::new(Code::DeadlineExceeded, "timed out sending the snapshot to the client"))
 }
 
 /// Sends a block in message-sized chunks. `later` bytes of the file follow it.
 async fn send_block(
+    node: &Node,
     sender: &Sender,
     version: &str,
     mut block: Bytes,
@@ -142,7 +156,9 @@ async fn send_block(
 ) -> Result<Client, Error> {
     while !block.is_empty() {
         let blob = block.split_to(block.len().min(CHUNK_BYTES));
-        if send(sender, version, later + block.len() as u64, blob).await? == Client::Disconnected {
+        if send(node, sender, version, later + block.len() as u64, blob).await?
+            == Client::Disconnected
+        {
             return Ok(Client::Disconnected);
         }
     }

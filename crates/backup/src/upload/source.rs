@@ -1,4 +1,4 @@
-//! The member as the uploader sees it. The uploader only reads, so the member never waits for it.
+//! The member as the uploader sees it. The uploader only reads; only a trim of the WAL waits for it.
 
 use std::io;
 use std::ops::ControlFlow;

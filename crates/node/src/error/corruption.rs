@@ -7,6 +7,8 @@ use super::Error;
 pub(crate) enum CorruptFile {
     Database,
     Wal,
+    /// The files are intact, but the log lacks acknowledged entries.
+    LostEntries,
 }
 
 /// How certain the corruption is.
@@ -29,6 +31,7 @@ impl CorruptFile {
             Error::DatabaseMissing { .. } | Error::Snap(snap::Error::Corrupted { .. }) => {
                 return Some((Self::Database, Certainty::Definite));
             }
+            Error::RolledBack => return Some((Self::LostEntries, Certainty::Definite)),
             Error::Metadata(_) | Error::Entry(_) => {
                 return Some((Self::Wal, Certainty::Definite));
             }

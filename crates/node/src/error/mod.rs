@@ -47,6 +47,12 @@ pub enum Error {
     #[error("member {member} was started before, and its data is not here: {REJOIN}")]
     LostData { member: MemberId },
     #[error(
+        "the data directory is an old copy: it lacks entries that this member has acknowledged. It \
+         is repaired once a quorum of the other members runs, at least one of them oxetcd. \
+         Otherwise {REJOIN}. If that quorum is lost for good, run `etcdutl recover plan`"
+    )]
+    RolledBack,
+    #[error(
         "the WAL in {} is empty and belongs to member {member} of cluster {cluster}, which does \
          not match the flags: remove it if the flags are correct", dir.display()
     )]

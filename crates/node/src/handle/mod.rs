@@ -81,7 +81,7 @@ impl Node {
             inspection: InspectionService::new(owners, &raft, options),
             tokens: TokenService::new(owners, &raft),
             passwords: PasswordService::new(&owners.context),
-            v2: V2Service::new(owners, &raft),
+            v2: V2Service::new(owners, &raft, &maintenance),
             repair: RepairSource::new(owners, &raft, &maintenance),
             maintenance,
             raft,

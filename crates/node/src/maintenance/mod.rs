@@ -25,7 +25,7 @@ use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::raft_client::RaftClient;
 use crate::runtime::blocking;
-use crate::state::{Context, DiskSpace, KnownPeers, PublishedState};
+use crate::state::{Context, DiskSpace, KnownPeers, PublishedState, needs_held_pages};
 
 /// Inspects and maintains this member's database.
 #[derive(Clone)]
@@ -59,6 +59,10 @@ impl MaintenanceService {
         // The limits must be in place before the first entry arrives.
         if service.guards_disk() {
             service.context.disk_space().set_window(DiskSpace::FIRST_WINDOW_BYTES);
+            if service.state.v2().lock().has_data() {
+                let bytes = service.state.v2().lock().save().len();
+                service.context.disk_space().set_snapshot_bytes(bytes);
+            }
             service.measure_now();
         }
         service
@@ -68,6 +72,13 @@ impl MaintenanceService {
     #[must_use]
     pub fn sizes(&self) -> &Sizes {
         self.state.sizes()
+    }
+
+    /// Whether a reader that has stalled on an old view must release it, because the pages that such
+    /// views hold are bringing the file to its quota or the disk to its reserve.
+    #[must_use]
+    pub fn needs_held_pages(&self) -> bool {
+        needs_held_pages(&self.context, self.sizes())
     }
 
     /// `--quota-backend-bytes`.

@@ -26,12 +26,12 @@ use crate::peer_api::Identity;
 use crate::pipeline::apply::{ApplyCore, ApplyDriver};
 use crate::pipeline::commit::{CommitCore, CommitDriver};
 use crate::pipeline::raft::{
-    Failover, Handover, READ_RETRY_INTERVAL, RaftCore, RaftDriver, RaftLogger,
+    DataLossGuard, Failover, Handover, READ_RETRY_INTERVAL, RaftCore, RaftDriver, RaftLogger,
 };
 use crate::pipeline::wal::{WalDriver, WalWriter};
 use crate::pipeline::watch::WatchDriver;
 use crate::pipeline::{Drivers, Intervals, Owners, ReadWaiter};
-use crate::repair::{resync_if_requested, with_repair};
+use crate::repair::{register_repair_counts, resync_if_requested, with_repair};
 use crate::snapshot::Installer;
 use crate::state::{
     Context, KnownPeers, LeaseDeadlines, PublishedState, RequestIds, TokenTable, register_gauges,
@@ -51,7 +51,9 @@ pub(crate) async fn assemble(
     options: &Options,
 ) -> Result<Assembled, Error> {
     let resynced = Box::pin(resync_if_requested(env, options)).await?;
-    let assembled = with_repair(env, options, || assemble_once(env, registry, options)).await?;
+    let assembled =
+        with_repair(env, options, || Box::pin(assemble_once(env, registry, options))).await?;
+    register_repair_counts(&*env.disk, &options.paths, registry);
     assembled.node.agreement().set_resynced(resynced);
     assembled.node.agreement().register_gauges(registry);
     Ok(assembled)
@@ -114,8 +116,9 @@ async fn assemble_once(
         .slow_beyond(options.settings.warning_apply)
         .compacting_index_by(options.limits.compacted_leaves);
     let (intervals, now) = (Intervals::new(options), clock.now());
+    let data_loss = DataLossGuard::new(lost, &options.paths, &owners);
     let drivers = Drivers {
-        raft: RaftDriver::new(raft, intervals, lost, &owners, now),
+        raft: RaftDriver::new(raft, intervals, data_loss, &owners, now),
         wal: WalDriver::new(wal, intervals, &owners),
         apply: ApplyDriver::new(apply, intervals, installer, &owners, now),
         commit: CommitDriver::new(CommitCore::new(booted.committer), &owners),

@@ -33,6 +33,8 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
         spawn(owners, maintenance().watch_peer_disks());
         spawn(owners, maintenance().trim_wal_when_due());
         spawn(owners, maintenance().respond_to_full_disk());
+        spawn(owners, maintenance().leave_service_while_full());
+        spawn(owners, maintenance().disarm_when_room_returns());
     }
     if owners.index_saver.is_enabled() {
         spawn(owners, maintenance().save_index(Arc::clone(&owners.index_saver)));

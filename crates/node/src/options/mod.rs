@@ -71,6 +71,8 @@ pub struct Options {
     pub retention: Retention,
     /// `--auto-defrag`.
     pub auto_defrag: bool,
+    /// Whether a backup reads the WAL, so that a trim waits for it from the start.
+    pub has_backup: bool,
     /// `--compaction-batch-limit`.
     pub compaction_batch: usize,
     /// `--compaction-sleep-interval`.
@@ -130,6 +132,7 @@ impl Default for Options {
             unsafe_no_fsync: false,
             retention: Retention::Off,
             auto_defrag: false,
+            has_backup: false,
             compaction_batch: 1000,
             compaction_sleep: Duration::from_millis(10),
             watch_progress_interval: Duration::from_secs(600),

@@ -1,4 +1,4 @@
-//! The body of `GET /members/space`: `true` or `false`, a space, and a decimal number.
+//! The body of `GET /members/space`: the fields of [`SpaceReport`], separated by spaces.
 
 /// A member's free disk space, as it reports it to its peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -7,11 +7,13 @@ pub(crate) struct SpaceReport {
     pub(crate) has_room: bool,
     /// The bytes of entries that the member is sure to be able to store.
     pub(crate) entry_bytes: u64,
+    /// False while the member is out of service. Earlier releases omit it.
+    pub(crate) is_serving: bool,
 }
 
 impl SpaceReport {
     pub(super) fn encode(self) -> String {
-        format!("{} {}", self.has_room, self.entry_bytes)
+        format!("{} {} {}", self.has_room, self.entry_bytes, self.is_serving)
     }
 
     pub(super) fn decode(body: &[u8]) -> Option<Self> {
@@ -19,6 +21,7 @@ impl SpaceReport {
         Some(Self {
             has_room: words.next()?.parse().ok()?,
             entry_bytes: words.next()?.parse().ok()?,
+            is_serving: words.next() != Some("false"),
         })
     }
 }

@@ -96,6 +96,13 @@ impl RaftClient {
         self.propose(&MEMBER, self.root(), request)
     }
 
+    /// Proposes a request that needs no permission, without admission and without a result.
+    pub(crate) fn propose_and_forget(&self, mut request: InternalRaftRequest) {
+        let id = self.context.next_id();
+        request.header = Some(RequestHeader { id, ..RequestHeader::default() });
+        self.queues.raft().push(RaftEvent::Propose { id, data: request.encode_to_vec().into() });
+    }
+
     /// The identity under which the member makes its own proposals.
     fn root(&self) -> Identity {
         let auth = &self.state.view().auth;

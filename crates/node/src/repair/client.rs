@@ -11,6 +11,8 @@
 //! - a forgotten vote can no longer elect a leader: the majority that has this entry votes for no
 //!   candidate that lacks it, and would not have stored it had it known of a later term.
 //!
+//! A member whose directory was rolled back has forgotten the same, and needs the same kind of copy.
+//!
 //! The corrupt segments are kept as `*.wal.damaged`. If no peer can help, the member does not
 //! start.
 //!
@@ -34,6 +36,7 @@ use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};
 use wal::{Contents, EntryId, Wal};
 
+use super::records;
 use crate::bootstrap::{BaseSnapshot, BootContext, decode_metadata, encode_metadata};
 use crate::environment::Env;
 use crate::error::{Certainty, CorruptFile, Error};
@@ -74,7 +77,11 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
     finish_wal_replacement(&*env.disk, &options.paths.wal)?;
     let (mut repairs, mut unreadable_since) = (0, None);
     loop {
-        let error = match open().await {
+        let opened = match records::check_rollback(&*env.disk, options) {
+            Ok(()) => open().await,
+            Err(error) => Err(error),
+        };
+        let error = match opened {
             // With `--force-new-cluster` there are no peers to repair from.
             Err(error) if repairs < REPAIRS_MAX && !options.force_new_cluster => error,
             outcome => return outcome,
@@ -106,6 +113,7 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
                 return Err(error);
             }
         }
+        records::on_repair(&*env.disk, &options.paths, corruption)?;
     }
 }
 
@@ -161,7 +169,7 @@ impl RepairClient<'_> {
         }
         let log = match corruption {
             CorruptFile::Wal => None,
-            CorruptFile::Database => self
+            CorruptFile::Database | CorruptFile::LostEntries => self
                 .open_log()
                 .inspect_err(|error| tracing::error!(%error, "the WAL is corrupt as well"))
                 .ok(),
@@ -170,7 +178,8 @@ impl RepairClient<'_> {
             Some(log) => decode_metadata(&log.contents.metadata).ok(),
             None => self.known_identity(),
         };
-        let oldest = log.as_ref().map(|log| Index(log.base.metadata.index));
+        let promises = log.as_ref().filter(|_| corruption != CorruptFile::LostEntries);
+        let oldest = promises.map(|log| Index(log.base.metadata.index));
         let (me, copy) = self.find_copy(known, oldest).await?;
         let index = copy.index;
         self.install(log, me, copy).map_err(|error| error.to_string())?;

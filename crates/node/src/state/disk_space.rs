@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use proto::error::{Code, Status};
-use proto::raftpb::Entry;
+use proto::raftpb::{Entry, EntryType};
 use tokio::sync::{Notify, watch};
 use types::Index;
 
@@ -22,6 +22,10 @@ use crate::sync::locked;
 const ENTRY_OVERHEAD: u64 = 48;
 /// The most unsettled batches that are told apart. Further ones join the last.
 const BATCHES_MAX: usize = 1024;
+/// The bytes of other entries that a follower still stores so that its admitted requests finish.
+const GRACE_BYTES: u64 = 64 << 10;
+/// A v2 value is in a snapshot up to three times: in its node, and in two events of the history.
+const V2_COPIES: u64 = 3;
 
 /// What a member does about its free disk space.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -64,6 +68,14 @@ pub(crate) struct DiskSpace {
     client_limit: AtomicU64,
     peer_limit: AtomicU64,
     essential_limit: AtomicU64,
+    /// Applies while requests are in flight that were admitted before the disk filled.
+    grace_limit: AtomicU64,
+    /// The bytes by which the database can grow before it reaches the reserve.
+    spare: AtomicU64,
+    /// An estimate of the next snapshot file, which holds the whole v2 store.
+    snapshot_bytes: AtomicU64,
+    /// The index of the last applied entry that raised or disarmed this member's NOSPACE alarm.
+    alarm_changed_at: AtomicU64,
     /// The value of `appended` at which the next measurement is due.
     measure_at: AtomicU64,
     /// The number of members, all of which admit requests against the same free space.
@@ -106,6 +118,10 @@ impl Default for DiskSpace {
             client_limit: unlimited(),
             peer_limit: unlimited(),
             essential_limit: unlimited(),
+            grace_limit: AtomicU64::new(0),
+            spare: unlimited(),
+            snapshot_bytes: AtomicU64::new(0),
+            alarm_changed_at: AtomicU64::new(0),
             measure_at: unlimited(),
             members: AtomicU64::new(1),
             ledger: Mutex::default(),
@@ -119,11 +135,10 @@ impl DiskSpace {
     /// The bound on the requests in flight until the other members have reported.
     pub(crate) const FIRST_WINDOW_BYTES: u64 = 8 << 20;
 
-    /// What a paused member tells its clients.
-    pub(crate) const PAUSED: &str =
-        "disk full: this member stores no more entries; use another one";
+    /// What a paused member tells its clients while it stays in service.
+    pub(crate) const PAUSED: &str = "disk full: this member stores no more entries";
 
-    /// `Unavailable`, so that clients try another member.
+    /// `Unavailable`, so that clients try a read on another member.
     pub(crate) fn paused_error() -> Status {
         Status::new(Code::Unavailable, Self::PAUSED)
     }
@@ -137,6 +152,37 @@ impl DiskSpace {
     /// The bytes that are counted for these entries.
     pub(crate) fn cost_of(entries: &[Entry]) -> u64 {
         entries.iter().map(|entry| ENTRY_OVERHEAD + entry.data.len() as u64).sum()
+    }
+
+    /// Whether an entry is a v2 request. It starts with its ID, a field that v3 leaves out.
+    pub(crate) fn is_v2(entry: &Entry) -> bool {
+        const ID_TAG: u8 = 1 << 3;
+        entry.entry_type == EntryType::Normal && entry.data.first() == Some(&ID_TAG)
+    }
+
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
+        self.snapshot_bytes.load(Relaxed)
+    }
+
+    /// Replaces the estimate with the size of a snapshot's data.
+    pub(crate) fn set_snapshot_bytes(&self, bytes: usize) {
+        self.snapshot_bytes.store(bytes as u64, Relaxed);
+    }
+
+    pub(crate) fn spare(&self) -> u64 {
+        self.spare.load(Relaxed)
+    }
+
+    pub(crate) fn set_spare(&self, bytes: u64) {
+        self.spare.store(bytes, Relaxed);
+    }
+
+    pub(crate) fn alarm_changed_at(&self) -> Index {
+        Index(self.alarm_changed_at.load(Relaxed))
+    }
+
+    pub(crate) fn on_alarm_change(&self, index: Index) {
+        self.alarm_changed_at.store(index.get(), Relaxed);
     }
 
     /// Reserves space for a client's request, if it fits.
@@ -160,6 +206,7 @@ impl DiskSpace {
     pub(crate) fn fits(&self, bytes: u64, is_essential: impl FnOnce() -> bool) -> bool {
         let end = self.appended() + bytes;
         end <= self.peer_limit.load(Relaxed)
+            || end <= self.grace_limit.load(Relaxed) && self.reserved.load(Relaxed) > 0
             || end <= self.essential_limit.load(Relaxed) && is_essential()
     }
 
@@ -179,6 +226,9 @@ impl DiskSpace {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
         let cost = Self::cost_of(entries);
         let appended = self.appended.fetch_add(cost, Relaxed) + cost;
+        for entry in entries.iter().filter(|entry| Self::is_v2(entry)) {
+            self.snapshot_bytes.fetch_add(V2_COPIES * entry.data.len() as u64, Relaxed);
+        }
         let batches = &mut locked(&self.ledger).batches;
         // Overwritten entries settle with their replacements.
         while batches.len() >= BATCHES_MAX
@@ -228,6 +278,10 @@ impl DiskSpace {
         members: u64,
         measure_after: u64,
     ) {
+        if self.appended() < self.client_limit.load(Relaxed) {
+            let end = self.appended() + self.reserved.load(Relaxed) + GRACE_BYTES;
+            self.grace_limit.store(end.min(self.peer_limit.load(Relaxed)), Relaxed);
+        }
         self.client_limit.store(settled.saturating_add(allowance.clients), Relaxed);
         self.peer_limit.store(settled.saturating_add(allowance.peers), Relaxed);
         self.essential_limit.store(settled.saturating_add(allowance.essential), Relaxed);
@@ -292,6 +346,16 @@ mod tests {
         assert!(space.fits(300, || true) && !space.fits(301, || true));
         space.allow(space.settle(Index(2)), allowance, 1, 1000);
         assert!(space.try_reserve(300).is_some());
+    }
+
+    #[test]
+    fn admitted_request_is_stored_although_the_disk_has_filled_since() {
+        let space = DiskSpace::default();
+        let admitted = space.try_reserve(200).unwrap();
+        space.allow(0, Allowance { clients: 0, peers: 0, essential: 0 }, 3, 1000);
+        assert!(space.fits(300, || false) && !space.fits(2 * GRACE_BYTES, || false));
+        drop(admitted);
+        assert!(!space.fits(300, || false));
     }
 
     #[test]

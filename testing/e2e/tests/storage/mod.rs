@@ -7,4 +7,6 @@ mod golden;
 mod index_file;
 mod kill_rounds;
 mod operator_directories;
+mod readers;
 mod recovery;
+mod rollback;

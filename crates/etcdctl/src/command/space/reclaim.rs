@@ -104,6 +104,7 @@ impl<'a> Reclaim<'a> {
         let Some((_, main)) = voters.find(|(_, link)| link.status.leader != 0) else {
             return Err(Failure::new(ERROR, "no reachable voter has a leader; run etcdctl doctor"));
         };
+        let was_active = main.status.errors.iter().any(|error| error.contains("alarm:NOSPACE"));
         let client = self.client_of(main).await?;
         // Go 3.5 lets any caller compact. Without root, the history would be gone for nothing.
         let is_root = client.with_timeout(self.context.globals.command_timeout).user_list().await;
@@ -125,7 +126,7 @@ impl<'a> Reclaim<'a> {
             self.check_disks(members)?;
             self.check_fit()?;
         }
-        self.disarm(&client).await?;
+        self.disarm(&client, was_active).await?;
         if down.is_empty() {
             return Ok(());
         }
@@ -288,12 +289,13 @@ impl<'a> Reclaim<'a> {
         Err(Failure::new(ERROR, format!("{message}. No alarm was disarmed.")))
     }
 
-    async fn disarm(&mut self, client: &Client) -> Result<(), Failure> {
+    /// An alarm that `was_active` for lack of disk space may have ended with the earlier steps.
+    async fn disarm(&mut self, client: &Client, was_active: bool) -> Result<(), Failure> {
         let client = client.with_timeout(self.context.globals.command_timeout);
         let list = client.alarm_list().await.map_err(|error| failed("list the alarms", error))?;
         let mut alarms = list.alarms;
         alarms.retain(|alarm| alarm.alarm() == AlarmType::Nospace);
-        if alarms.is_empty() {
+        if alarms.is_empty() && !was_active {
             return self.say("The NOSPACE alarm is not active.");
         }
         if self.is_dry {

@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use proto::error::{Error as EtcdError, Status};
+use proto::outage::Outage;
 
 use crate::maintenance::MaintenanceService;
 use crate::state::{DiskSpace, Reservation, Standing};
 
 /// How often the first waiting request checks for room.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long a rejected request waits for the alarm, so that its client finds the alarm active.
+/// How long a rejected request waits for the alarm, or for the member to go out of service.
 const ALARM_WAIT: Duration = Duration::from_secs(2);
 
 impl MaintenanceService {
@@ -28,6 +29,15 @@ impl MaintenanceService {
         }
     }
 
+    /// The same for a v2 request. NOSPACE does not apply to those, so under the alarm this member
+    /// asks whether the other voters' disks are its cause.
+    pub(crate) async fn reserve_disk_for_v2(&self, cost: u64) -> Result<Reservation<'_>, Status> {
+        if cost > 0 && self.is_alarm_active() && Box::pin(self.are_others_full()).await {
+            return Err(EtcdError::NoSpace.into());
+        }
+        self.reserve_disk(cost).await
+    }
+
     async fn wait_for_disk(&self, cost: u64) -> Result<Reservation<'_>, Status> {
         let start = self.context.now();
         let _first = self.disk.waiting.lock().await;
@@ -40,7 +50,10 @@ impl MaintenanceService {
             let is_too_large =
                 waited >= ALARM_WAIT && cost > self.disk.request_max.load(Ordering::Relaxed);
             match self.space().standing() {
-                Standing::Paused => return Err(DiskSpace::paused_error()),
+                _ if self.context.outages().has(Outage::DiskFull) => {
+                    return Err(Outage::DiskFull.into());
+                }
+                Standing::Paused if waited >= ALARM_WAIT => return Err(DiskSpace::paused_error()),
                 Standing::Minority if is_too_large => return Err(DiskSpace::paused_error()),
                 Standing::Room if is_too_large => return Err(EtcdError::NoSpace.into()),
                 Standing::Majority if waited >= ALARM_WAIT || self.is_alarm_active() => {
@@ -53,7 +66,7 @@ impl MaintenanceService {
                 Standing::Deciding | Standing::Majority => {
                     self.disk.has_demand.store(true, Ordering::Relaxed);
                 }
-                Standing::Room | Standing::Minority => {}
+                Standing::Room | Standing::Minority | Standing::Paused => {}
             }
             self.space().measure_soon();
             self.context.sleep(POLL_INTERVAL).await;

@@ -2,14 +2,18 @@
 //!
 //! This module measures the free space and sets the limits of [`DiskSpace`]. As space runs out,
 //! puts wait (`admit`), the WAL is trimmed (`trim`), and then the member either raises NOSPACE or
-//! leaves the writes to the members that have room (`verdict`). `volume` has the thresholds, and
-//! `peers` the other members' free space.
+//! leaves the writes to the members that have room (`verdict`), and at last its clients (`outage`).
+//! `alarm` disarms NOSPACE when room returns. `volume` has the thresholds, and `peers` the other
+//! members' free space.
 //!
 //! Invariant: the alarm is raised only if so many voters report a nearly full disk that the others
 //! are no quorum. A member whose free space is unknown counts as having room.
 
 mod admit;
+mod alarm;
+mod backup_hold;
 mod in_place;
+mod outage;
 mod peers;
 mod trim;
 mod verdict;
@@ -21,9 +25,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::Disk;
+use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
 use tokio::sync::Notify;
 
+use self::alarm::Claim;
+use self::backup_hold::BackupHold;
 use self::trim::Trims;
 use self::volume::{Volume, tombstone_bytes};
 use super::MaintenanceService;
@@ -64,6 +71,8 @@ pub(super) struct DiskGuard {
     trim_due: Notify,
     /// Held by the running trim.
     trimming: tokio::sync::Mutex<()>,
+    backup: Mutex<BackupHold>,
+    claim: Claim,
 }
 
 impl DiskGuard {
@@ -80,14 +89,18 @@ impl DiskGuard {
             trims: Mutex::new(Trims::new(options.keep.wals.is_some())),
             trim_due: Notify::new(),
             trimming: tokio::sync::Mutex::default(),
+            backup: Mutex::new(BackupHold::new(options.has_backup)),
+            claim: Claim::default(),
         }
     }
 }
 
-/// A file system's ID, size and available bytes. A failed query does not mean that it is full.
-fn query(disk: &dyn Disk, directory: &Path) -> (u64, (u64, u64)) {
+/// A file system's ID, its size and available bytes, and its available inodes. A failed query does
+/// not mean that it is full.
+fn query(disk: &dyn Disk, directory: &Path) -> (u64, (u64, u64), u64) {
     let (id, size) = disk.volume(directory).map_or((0, u64::MAX), |it| (it.id, it.size));
-    (id, (size, disk.available(directory).unwrap_or(u64::MAX)))
+    let inodes = disk.available_inodes(directory).unwrap_or(u64::MAX);
+    (id, (size, disk.available(directory).unwrap_or(u64::MAX)), inodes)
 }
 
 /// What all volumes allow.
@@ -105,6 +118,7 @@ impl MaintenanceService {
     #[must_use]
     pub fn disk_problem(&self) -> Option<&'static str> {
         match self.space().standing() {
+            _ if self.context.outages().has(Outage::DiskFull) => Some(Outage::DiskFull.text()),
             Standing::Room => None,
             Standing::Paused => Some(DiskSpace::PAUSED),
             _ => Some("disk nearly full: this member is using its reserve"),
@@ -186,6 +200,7 @@ impl MaintenanceService {
             // Only a commit settles entries, and the batch interval may be long.
             self.queues.apply().push(ApplyEvent::Tick);
         }
+        space.set_spare(volumes[0].available.saturating_sub(volumes[0].threshold));
         self.note_wal_volume(&volumes);
         *locked(&self.disk.volumes) = volumes;
         self.disk.measured.notify_one();
@@ -194,21 +209,26 @@ impl MaintenanceService {
 
     fn query_volumes(&self, tombstones: u64) -> Vec<Volume> {
         let (disk, reserve_max) = (self.context.disk(), self.context.limits().disk_reserve_bytes);
-        let (id, bytes) = query(disk, &self.disk.paths.snap);
-        let (wal_id, wal_bytes) = query(disk, &self.disk.paths.wal);
+        let (id, (size, available), inodes) = query(disk, &self.disk.paths.snap);
+        let bytes = (size, available.saturating_sub(self.space().snapshot_bytes()));
+        let (wal_id, wal_bytes, wal_inodes) = query(disk, &self.disk.paths.wal);
         if id == wal_id {
-            return vec![Volume::new(bytes.min(wal_bytes), reserve_max, Some(tombstones), true)];
+            let shared = Volume::new(bytes.min(wal_bytes), reserve_max, Some(tombstones), true);
+            return vec![Volume { inodes, ..shared }];
         }
         vec![
-            Volume::new(bytes, reserve_max, Some(tombstones), false),
-            Volume::new(wal_bytes, reserve_max, None, true),
+            Volume { inodes, ..Volume::new(bytes, reserve_max, Some(tombstones), false) },
+            Volume { inodes: wal_inodes, ..Volume::new(wal_bytes, reserve_max, None, true) },
         ]
     }
 
     /// The volume that was closest to its threshold at the last measurement.
     fn fullest(&self) -> Option<Volume> {
         let spare = |volume: &Volume| i128::from(volume.available) - i128::from(volume.threshold);
-        locked(&self.disk.volumes).iter().copied().min_by_key(spare)
+        locked(&self.disk.volumes)
+            .iter()
+            .copied()
+            .min_by_key(|it| (!it.is_low(0, false), spare(it)))
     }
 
     /// Logs a new standing, and records it for the console.
@@ -224,15 +244,12 @@ impl MaintenanceService {
             Standing::Majority => {
                 "the disk is nearly full, and no quorum of voters has room; rejecting puts"
             }
-            Standing::Paused => {
-                "the disk is full; this member stores no entries and sends clients away until it \
-                 has room"
-            }
+            Standing::Paused => "the disk is full; this member stores no entries until it has room",
         };
         let paths = &self.disk.paths;
         let path = if volume.has_database { &paths.snap } else { &paths.wal }.display();
         tracing::warn!(%path, "available-bytes" = volume.available,
-            "reserve-bytes" = volume.threshold, "{text}");
+            "reserve-bytes" = volume.threshold, "available-inodes" = volume.inodes, "{text}");
         self.state.events().record(self.context.clock(), EventKind::Alarm, text);
     }
 }

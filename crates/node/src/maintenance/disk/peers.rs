@@ -42,7 +42,22 @@ impl MaintenanceService {
     /// This member's report to its peers.
     pub(crate) fn space_report(&self) -> SpaceReport {
         let entry_bytes = super::allowance_of(locked(&self.disk.volumes).iter().copied()).peers;
-        SpaceReport { has_room: self.space().standing() == Standing::Room, entry_bytes }
+        let is_serving = self.context.outages().current().is_none();
+        SpaceReport { has_room: self.space().standing() == Standing::Room, entry_bytes, is_serving }
+    }
+
+    /// Whether the other voters that respond, serve and report no lack of room are a quorum.
+    pub(super) async fn do_others_serve(&self) -> bool {
+        let voters: Vec<Member> = self.state.view().cluster.voters().cloned().collect();
+        let (mut pending, mut serving) = (self.reports(&voters), 0);
+        while serving <= voters.len() / 2 {
+            serving += match pending.next().await {
+                None => return false,
+                Some((_, Report::Known(it))) => usize::from(it.has_room && it.is_serving),
+                Some((_, report)) => usize::from(report == Report::Unknown),
+            };
+        }
+        true
     }
 
     /// Keeps the puts in flight within what a quorum can store. Sends no request while the cluster

@@ -4,6 +4,7 @@
 //! The first step removes the segments that are no longer needed. If that is not enough, the member
 //! starts a new segment, takes a snapshot in it, and removes all earlier ones. A member that lags
 //! further than that then needs a snapshot, so a leader first lets its followers catch up.
+//! Segments that the backup needs stay until it has uploaded them (`backup_hold`).
 
 use std::time::Duration;
 
@@ -86,7 +87,10 @@ impl MaintenanceService {
         if !locked(&self.disk.trims).is_allowed || !is_needed() {
             return true;
         }
-        self.shrink(Shrink::Purge).await;
+        if let Some((needed_by_raft, _)) = self.shrink(Shrink::Purge).await {
+            self.backup_reaches(needed_by_raft).await;
+            self.shrink(Shrink::Purge).await;
+        }
         self.measure().await;
         if !is_needed() {
             return true;
@@ -94,11 +98,9 @@ impl MaintenanceService {
         self.state.wait_for_leader().await;
         let available = locked(&self.disk.volumes).iter().map(|it| it.available).min().unwrap_or(0);
         let appended = self.space().appended();
-        let timeout = self.context.settings().request_timeout;
-        let first = match available >= TRIM_BYTES {
-            true => self.context.timeout(timeout, self.release_all()).await.ok().flatten(),
-            false => None,
-        };
+        let has_inodes = locked(&self.disk.volumes).iter().all(Volume::can_create_files);
+        let first =
+            if available >= TRIM_BYTES && has_inodes { self.release_all().await } else { None };
         match first {
             Some(first) => tracing::info!(
                 "available-bytes" = available,
@@ -118,6 +120,16 @@ impl MaintenanceService {
 
     /// Removes all current segments. Returns the first index of the new one.
     async fn release_all(&self) -> Option<Index> {
+        let timeout = self.context.settings().request_timeout;
+        let first = self.context.timeout(timeout, self.restart_log()).await.ok()??;
+        self.backup_reaches(first).await;
+        self.shrink(Shrink::Purge).await?;
+        self.queues.wal().push(WalTask::Purge { applied: self.state.view().index });
+        Some(first)
+    }
+
+    /// Starts a segment before which raft needs nothing. Returns its first index.
+    async fn restart_log(&self) -> Option<Index> {
         let (_, first) = self.shrink(Shrink::CutAndPurge).await?;
         self.queues.apply().push(ApplyEvent::SnapshotFrom(first));
         // A restart reads from the segment of the snapshot's own entry, so the new segment needs one.
@@ -132,21 +144,24 @@ impl MaintenanceService {
         while self.shrink(Shrink::Purge).await?.0 < first {
             self.context.sleep(POLL_INTERVAL).await;
         }
-        self.queues.wal().push(WalTask::Purge { applied: self.state.view().index });
         Some(first)
     }
 
     /// Sees to it that the log gets an entry at `index`, even if no client writes. Never resolves.
     async fn bring_about_entry(&self, index: Index) {
         if self.state.raft_status().last.1 < index {
-            self.space().want_entry();
-            // Listing the alarms goes through raft and changes nothing.
-            let alarm = Some(AlarmRequest::default());
-            let request = InternalRaftRequest { alarm, ..InternalRaftRequest::default() };
-            // Any other entry does as well.
-            let _ = self.raft.propose_as_root(request).await;
+            self.propose_empty_request().await;
         }
         std::future::pending().await
+    }
+
+    /// Lists the alarms, which goes through raft and changes nothing.
+    pub(super) async fn propose_empty_request(&self) {
+        self.space().want_entry();
+        let alarm = Some(AlarmRequest::default());
+        let request = InternalRaftRequest { alarm, ..InternalRaftRequest::default() };
+        // Any other request does as well.
+        let _ = self.raft.propose_as_root(request).await;
     }
 
     /// Waits for the connected followers, except those that the last trim has left behind.
@@ -166,7 +181,8 @@ impl MaintenanceService {
     /// member is stopping.
     async fn shrink(&self, how: Shrink) -> Option<(Index, Index)> {
         let (sender, receiver) = oneshot::channel();
-        self.queues.wal().push(WalTask::Shrink(how, sender));
+        let keep_from = locked(&self.disk.backup).first();
+        self.queues.wal().push(WalTask::Shrink(how, keep_from, sender));
         receiver.await.ok()
     }
 }

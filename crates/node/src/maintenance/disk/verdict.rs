@@ -10,22 +10,17 @@ use std::time::Duration;
 use env::Monotonic;
 use futures_util::StreamExt;
 use membership::Member;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use types::MemberId;
 
 use super::peers::Report;
 use crate::maintenance::MaintenanceService;
 use crate::state::Standing;
-use crate::sync::locked;
 
 /// The time between two rounds of requests while entries arrive or puts wait, and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The election timeouts between two attempts to transfer the leadership.
 const TRANSFER_PAUSE: u32 = 3;
-/// The free space that storing the alarm needs.
-const ALARM_BYTES: u64 = 256 << 10;
 
 /// Whether the voters that remain without `nearly_full` ones are a quorum.
 const fn has_quorum(voters: usize, nearly_full: usize) -> bool {
@@ -59,8 +54,10 @@ impl MaintenanceService {
         }
     }
 
-    pub(super) fn is_alarm_active(&self) -> bool {
-        self.state.view().alarms.is_active(AlarmType::Nospace)
+    /// Whether so many other voters report a nearly full disk that no quorum has room.
+    pub(super) async fn are_others_full(&self) -> bool {
+        let voters: Vec<Member> = self.state.view().cluster.voters().cloned().collect();
+        self.reports_unless_full(&voters, false).await.is_none()
     }
 
     /// `transferred` is the time of the last leadership transfer.
@@ -128,33 +125,6 @@ impl MaintenanceService {
             "transferring the leadership, because this member's disk is nearly full");
         self.raft.start_transfer(to);
         *last = Some(now);
-    }
-
-    async fn raise_alarm(&self) {
-        if self.is_alarm_active()
-            || locked(&self.disk.volumes).iter().any(|volume| volume.available < ALARM_BYTES)
-        {
-            return;
-        }
-        tracing::warn!("raising the NOSPACE alarm, because no quorum of voters has disk space");
-        self.raise_no_space().await;
-    }
-
-    /// Raises the NOSPACE alarm for this member, and waits until it is applied or has failed.
-    pub async fn raise_no_space(&self) {
-        let member = self.context.member_id();
-        if self.state.view().alarms.is_raised_by(member, AlarmType::Nospace) {
-            return;
-        }
-        let alarm = AlarmRequest {
-            action: AlarmAction::Activate.into(),
-            member_id: member.get(),
-            alarm: AlarmType::Nospace.into(),
-        };
-        let request = InternalRaftRequest { alarm: Some(alarm), ..InternalRaftRequest::default() };
-        if let Err(error) = self.raft.propose_as_root(request).await {
-            tracing::warn!(%error, "failed to raise the NOSPACE alarm");
-        }
     }
 }
 

@@ -21,6 +21,10 @@ const TOMBSTONE_PART: u64 = 4;
 const TOMBSTONE_BYTES_MAX: u64 = 256 << 20;
 /// The most bytes that the database takes for a byte of entries: pages may be half empty.
 const DATABASE_GROWTH: u64 = 2;
+/// The inodes that a trim, a defragmentation and a restart need together.
+const RESERVE_INODES: u64 = 16;
+/// The inodes for the next WAL segment and snapshot file.
+const FLOOR_INODES: u64 = 4;
 
 /// A file system that holds the database, the WAL or both. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,6 +36,8 @@ pub(super) struct Volume {
     pub(super) threshold: u64,
     pub(super) has_database: bool,
     pub(super) has_wal: bool,
+    /// The number of files that can still be created.
+    pub(super) inodes: u64,
 }
 
 /// The bytes that deleting all keys adds to the database.
@@ -50,7 +56,14 @@ impl Volume {
         let reserve = (size / RESERVE_PART).max(RESERVE_BYTES_MIN).min(reserve_max);
         let deletes = tombstones.unwrap_or(0).min(size / TOMBSTONE_PART).min(TOMBSTONE_BYTES_MAX);
         let has_database = tombstones.is_some();
-        Self { available, reserve, threshold: reserve + deletes, has_database, has_wal }
+        Self {
+            available,
+            reserve,
+            threshold: reserve + deletes,
+            has_database,
+            has_wal,
+            inodes: u64::MAX,
+        }
     }
 
     /// The volume after the WAL has shrunk by `bytes`.
@@ -64,13 +77,21 @@ impl Volume {
         self.reserve / 4
     }
 
+    const fn lacks_inodes(&self) -> bool {
+        self.inodes < RESERVE_INODES
+    }
+
+    pub(super) const fn can_create_files(&self) -> bool {
+        self.inodes >= FLOOR_INODES
+    }
+
     /// The bytes of entries that fit.
     pub(super) fn allowance(&self) -> Allowance {
         let growth = DATABASE_GROWTH * u64::from(self.has_database) + u64::from(self.has_wal);
         let above = |bytes| self.available.saturating_sub(bytes) / growth;
         Allowance {
-            clients: above(self.threshold - self.reserve / 4),
-            peers: above(self.floor()),
+            clients: if self.lacks_inodes() { 0 } else { above(self.threshold - self.reserve / 4) },
+            peers: if self.can_create_files() { above(self.floor()) } else { 0 },
             essential: above(self.floor() / 4),
         }
     }
@@ -79,7 +100,8 @@ impl Volume {
     /// already written. One that `was_low` needs more room to count as recovered.
     pub(super) fn is_low(&self, unsettled: u64, was_low: bool) -> bool {
         let coming = if self.has_database { unsettled / 2 } else { 0 };
-        self.available < self.threshold + coming + if was_low { self.reserve / 8 } else { 0 }
+        let margin = if was_low { self.reserve / 8 } else { 0 };
+        self.lacks_inodes() || self.available < self.threshold + coming + margin
     }
 
     /// Whether the volume is close to its threshold.

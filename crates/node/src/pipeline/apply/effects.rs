@@ -78,7 +78,13 @@ impl ApplyContext {
                 self.peers.transport().set_advertised_version(self.state.advertised_version());
             }
             Effect::Compact(_) => unreachable!("the apply core runs compactions itself"),
-            Effect::AlarmChanged(_) | Effect::DowngradeChanged => {}
+            Effect::AlarmChanged(alarm) => {
+                let is_own = alarm.member_id == self.context.member_id().get();
+                if is_own && alarm.alarm == i32::from(AlarmType::Nospace) {
+                    self.context.disk_space().on_alarm_change(index);
+                }
+            }
+            Effect::DowngradeChanged => {}
         }
     }
 
@@ -136,6 +142,7 @@ impl ApplyContext {
     /// Starts saving a raft snapshot of a committed state. The commit thread writes the snapshot
     /// file, so that appends do not wait for it, and then the WAL records it.
     pub(super) fn save_snapshot(&self, committed: &CommittedSnapshot, data: Bytes) {
+        self.context.disk_space().set_snapshot_bytes(data.len());
         let snapshot = Box::new(snapshot::of_committed(committed, data));
         tracing::info!(
             "local-member-applied-index" = snapshot.metadata.index,

@@ -66,6 +66,8 @@ pub struct RaftCore<R> {
     compact_to: Index,
     /// The index of a pending [`RaftEvent::TrimLog`].
     pub(super) trim_to: Option<Index>,
+    /// The term whose leader has shown that the log lacks acknowledged entries.
+    pub(super) lost_entries_in: Option<Term>,
 }
 
 impl<R> RaftCore<R> {
@@ -98,6 +100,7 @@ impl<R> RaftCore<R> {
             in_flight: InFlight::default(),
             compact_to: Index(0),
             trim_to: None,
+            lost_entries_in: None,
         }
     }
 

@@ -1,16 +1,21 @@
-//! Stops a running member once a leader reveals that it lost its data. The check at start-up is in
-//! `bootstrap/data_loss.rs`.
+//! Stops a running member once a leader reveals that it lost all or part of its data. The check at
+//! start-up is in `bootstrap/data_loss.rs`.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use env::{Disk, OpenMode};
-use types::MemberId;
+use env::{Disk, Monotonic};
+use types::{MemberId, Term};
 
+use crate::data_dir::Paths;
 use crate::error::Error;
+use crate::number_file;
 use crate::pipeline::{Lifecycle, Owners};
 use crate::state::{Context, PublishedState};
+
+/// The election timeouts within which a leader without a quorum steps down, even on a slow disk.
+const STEP_DOWN_ELECTIONS: u32 = 10;
 
 /// The file `member/lost`. Once a leader has shown the loss, it keeps the member from starting
 /// again on the WAL that it created meanwhile.
@@ -26,23 +31,27 @@ impl LostMarker {
     }
 
     fn create(&self) -> io::Result<()> {
-        self.disk.open(&self.path, OpenMode::Truncate)?.sync_all()?;
-        self.path.parent().map_or(Ok(()), |dir| self.disk.sync_dir(dir))
+        number_file::write(&*self.disk, &self.path, &[])
     }
 }
 
 /// Handles the raft core's reports of data loss.
-pub(super) struct DataLossGuard {
+pub(crate) struct DataLossGuard {
     marker: Option<LostMarker>,
+    rollback_marker: PathBuf,
+    /// The term whose leader has shown a rollback, and when it first did.
+    rollback: Option<(Term, Monotonic)>,
     context: Arc<Context>,
     state: Arc<PublishedState>,
     lifecycle: Arc<Lifecycle>,
 }
 
 impl DataLossGuard {
-    pub(super) fn new(marker: Option<LostMarker>, owners: &Owners) -> Self {
+    pub(crate) fn new(marker: Option<LostMarker>, paths: &Paths, owners: &Owners) -> Self {
         Self {
             marker,
+            rollback_marker: paths.rolled_back(),
+            rollback: None,
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
             lifecycle: Arc::clone(&owners.lifecycle),
@@ -52,6 +61,33 @@ impl DataLossGuard {
     /// Stops a member whose empty log lacks entries that the leader knows it to have stored.
     pub(super) fn on_log_lost(&self) {
         self.stop(&Error::LostData { member: self.context.member_id() });
+    }
+
+    /// Records that the log lacks acknowledged entries, and stops the member for a repair. Its vote
+    /// could otherwise elect a leader that lacks them too.
+    ///
+    /// Of two voters, the other has every committed entry and is needed for any election. It steps
+    /// down for lack of responses, and sends the entries again in its next term. If it stays, the
+    /// cluster has grown in the lost entries.
+    pub(super) fn on_rollback(&mut self, term: Term, is_one_of_two: bool) {
+        let now = self.context.now();
+        self.rollback.take_if(|(shown_in, _)| *shown_in != term);
+        let (_, since) = *self.rollback.get_or_insert_with(|| {
+            let remedy =
+                if is_one_of_two { "catching up after an election" } else { "repairing it" };
+            tracing::error!("this member's log lacks entries that it has acknowledged; {remedy}");
+            (term, now)
+        });
+        if is_one_of_two
+            && now.since(since) < STEP_DOWN_ELECTIONS * self.context.settings().election
+        {
+            return;
+        }
+        let path = &self.rollback_marker;
+        match number_file::write(self.context.disk(), path, &[]) {
+            Ok(()) => self.lifecycle.fail_for_repair(Error::RolledBack.to_string()),
+            Err(source) => self.lifecycle.fail(Error::io("create", path, source).to_string()),
+        }
     }
 
     /// Stops a sole voter whose cluster is led by an unknown member: the cluster had grown, and

@@ -7,6 +7,7 @@
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, MessageType};
 use raft::Storage as _;
+use v2store::Method;
 
 use super::core::RaftCore;
 use super::events::{RaftAction, RaftEvent};
@@ -50,7 +51,14 @@ fn is_essential(entry: &Entry) -> bool {
             || request.lease_grant.is_some()
             || request.txn.as_ref().is_some_and(|txn| txn_cost(txn) > 0)
     };
-    entry.data.len() <= ESSENTIAL_BYTES_MAX && !proto::decode(entry.data.clone()).is_ok_and(grows)
+    let grows_v2 = |(_, request): (_, Option<v2store::Request>)| {
+        request.is_some_and(|request| matches!(request.method, Method::Put | Method::Post))
+    };
+    entry.data.len() <= ESSENTIAL_BYTES_MAX
+        && !match DiskSpace::is_v2(entry) {
+            true => v2store::Request::decode(&entry.data).is_ok_and(grows_v2),
+            false => proto::decode(entry.data.clone()).is_ok_and(grows),
+        }
 }
 
 impl<R> RaftCore<R> {

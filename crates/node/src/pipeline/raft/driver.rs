@@ -15,7 +15,7 @@ use super::backpressure::ApplyBackpressure;
 use super::batching::ProposalBatching;
 use super::coalesce::{Acknowledged, coalesce};
 use super::core::RaftCore;
-use super::data_loss::{DataLossGuard, LostMarker};
+use super::data_loss::DataLossGuard;
 use super::disk_gate::drop_unfit;
 use super::events::{RaftAction, RaftEvent};
 use super::leader_change::SlowDisk;
@@ -61,7 +61,7 @@ impl RaftDriver {
     pub(crate) fn new(
         core: RaftCore<ReadWaiter>,
         intervals: Intervals,
-        lost: Option<LostMarker>,
+        data_loss: DataLossGuard,
         owners: &Owners,
         now: Monotonic,
     ) -> Self {
@@ -78,7 +78,7 @@ impl RaftDriver {
             backpressure: ApplyBackpressure::new(intervals.tick),
             messages: Vec::new(),
             acknowledged: Acknowledged::default(),
-            data_loss: DataLossGuard::new(lost, owners),
+            data_loss,
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
             queues: Arc::clone(&owners.queues),
@@ -264,6 +264,9 @@ impl RaftDriver {
                 });
             }
             RaftAction::LogLost => self.data_loss.on_log_lost(),
+            RaftAction::RolledBack { term, is_one_of_two } => {
+                self.data_loss.on_rollback(term, is_one_of_two)
+            }
             RaftAction::UnknownLeader(leader) => self.data_loss.on_unknown_leader(leader),
             RaftAction::Leader(line) => tracing::info!("{line}"),
         }

@@ -131,6 +131,13 @@ pub enum RaftAction<R> {
     Fetch(raft::LogRead),
     /// The leader has this member's acknowledgement of entries that its log lacks.
     LogLost,
+    /// The log is not empty, but ends before an entry that this member has acknowledged.
+    RolledBack {
+        /// The term of the leader that has shown it.
+        term: Term,
+        /// Whether this member is one of exactly two voters.
+        is_one_of_two: bool,
+    },
     /// This member is the sole voter, and an unknown member claims to be its leader.
     UnknownLeader(MemberId),
     /// The leader has changed. Holds the log line in the wording of etcd's raft.

@@ -105,14 +105,23 @@ impl<R> RaftCore<R> {
 
     fn step(&mut self, message: Message, actions: &mut Vec<RaftAction<R>>) {
         let (from, kind) = (MemberId(message.from), message.message_type);
+        let term = Term(message.term);
+        // Even a rejection would keep that leader in office, with its wrong match index.
+        if kind == MessageType::App && self.lost_entries_in == Some(term) {
+            return;
+        }
         match self.raw.step(message) {
             Ok(()) => {}
-            // A log with entries after the bootstrap term has not lost its data: the next leader
-            // can still catch it up.
             Err(raft::Error::LogLost { .. }) if self.last().0 <= Term(BOOTSTRAP_TERM) => {
                 actions.push(RaftAction::LogLost);
             }
-            Err(error @ (raft::Error::LogLost { .. } | raft::Error::CommittedConflict { .. })) => {
+            Err(raft::Error::LogLost { .. }) => {
+                self.lost_entries_in = Some(term);
+                let voters = self.raw.config().conf_state().voters;
+                let is_one_of_two = voters.len() == 2 && voters.contains(&self.me.get());
+                actions.push(RaftAction::RolledBack { term, is_one_of_two });
+            }
+            Err(error @ raft::Error::CommittedConflict { .. }) => {
                 tracing::error!(%error, %from, "this member's log contradicts its acknowledgements: \
                     remove the member and add it anew");
             }

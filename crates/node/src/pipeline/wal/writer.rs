@@ -41,8 +41,8 @@ pub enum WalTask {
         /// The applied index. A received database after it may still be waiting to be installed.
         applied: Index,
     },
-    /// Free disk space, and report [`Wal::segment_starts`].
-    Shrink(Shrink, oneshot::Sender<(Index, Index)>),
+    /// Free disk space but keep the entries from an index on, and report [`Wal::segment_starts`].
+    Shrink(Shrink, Option<Index>, oneshot::Sender<(Index, Index)>),
     /// Create jobs that check the segments for corruption.
     Check,
     /// Set a corrupt segment aside if it is no longer needed.
@@ -191,7 +191,7 @@ impl WalWriter {
                 WalTask::Check => round.done.push(WalDone::Check(self.wal.check_jobs())),
                 WalTask::Corrupt(segment, error) => corrupt.push((segment, error)),
                 WalTask::Purge { applied } => purges.push(applied),
-                WalTask::Shrink(how, caller) => shrinks.push((how, caller)),
+                WalTask::Shrink(how, from, caller) => shrinks.push(((how, from), caller)),
                 WalTask::Read { low, high, bytes_max } => {
                     self.flush(sync, &mut pending, &mut round)?;
                     env::cover!("raft: entries are read from the log");
@@ -315,12 +315,18 @@ impl WalWriter {
 
     fn shrink(
         &mut self,
-        how: Shrink,
+        (how, keep_from): (Shrink, Option<Index>),
         caller: oneshot::Sender<(Index, Index)>,
         round: &mut WalRound,
     ) -> Result<(), WalWriterError> {
         self.wal.discard_prepared()?;
-        round.done.push(WalDone::Purged(wal::purge(&*self.disk, self.wal.dir(), 1)?));
+        let keep_from = keep_from.unwrap_or(Index(u64::MAX));
+        let mut removed = wal::purge_before(&*self.disk, self.wal.dir(), keep_from)?;
+        if self.keep.snapshots.is_some() {
+            // Each holds the whole v2 store.
+            removed.extend(self.snapshots.purge(Purge::Snapshots(self.recorded), 1)?);
+        }
+        round.done.push(WalDone::Purged(removed));
         if how == Shrink::CutAndPurge {
             round.add(self.wal.cut_early()?);
         }

@@ -4,13 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use backend::Sizes;
 use env::Monotonic;
 use mvcc::ReadView;
 use watch::{Event, Hub, Limits};
 
 use super::stream::{WatchStreams, permits_of};
 use crate::pipeline::{Owners, Queues};
-use crate::state::Context;
+use crate::state::{Context, needs_held_pages};
 use crate::sync::WakeOn;
 
 /// The delay before the stream and watcher gauges are updated. Counting visits every stream.
@@ -45,6 +46,7 @@ pub(crate) struct WatchDriver {
     gauges_due: Option<Monotonic>,
     /// Until this time, new views and drained streams do not wake the thread. Client requests do.
     paused_until: Monotonic,
+    sizes: Sizes,
     context: Arc<Context>,
     queues: Arc<Queues>,
     streams: Arc<WatchStreams>,
@@ -70,6 +72,7 @@ impl WatchDriver {
             events: Vec::new(),
             gauges_due: None,
             paused_until: Monotonic::default(),
+            sizes: owners.state.sizes().clone(),
             context: Arc::clone(&owners.context),
             queues: Arc::clone(&owners.queues),
             streams: Arc::clone(&owners.streams),
@@ -116,6 +119,9 @@ impl WatchDriver {
         }
         if self.hub.needs_catch_up() {
             self.streams.deliver(self.hub.catch_up()?);
+        }
+        if needs_held_pages(&self.context, &self.sizes) {
+            self.hub.drop_earlier_views();
         }
         if !self.hub.owes_recent_events(RECENT_REVISIONS) {
             self.context.watch_backlog().end();

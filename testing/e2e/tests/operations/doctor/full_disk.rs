@@ -9,14 +9,15 @@ use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnReques
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use tonic::Code;
 
-use super::{diagnose, etcdctl, finding, follow, go, json, named, oxetcd, succeed};
+use super::{
+    diagnose, etcdctl, etcdctl_may_time_out, finding, follow, go, json, named, oxetcd, succeed,
+};
 
-const MB: usize = 1 << 20;
+pub(super) const MB: usize = 1 << 20;
 
 /// Puts a member's `directory`, or its whole data directory, on a new volume.
-fn confine(
+pub(super) fn confine(
     cluster: &mut Cluster,
     position: usize,
     directory: Option<PathBuf>,
@@ -35,7 +36,7 @@ fn key(round: &str, number: usize) -> String {
 
 /// Puts values of `bytes` from `writers` clients at each endpoint, until `total` bytes are written
 /// or the cluster is out of space. No put may fail otherwise. Returns the number of values.
-fn fill(
+pub(super) fn fill(
     endpoints: &[String],
     round: &'static str,
     writers: usize,
@@ -89,7 +90,7 @@ fn delete_every(endpoint: &str, round: &str, nth: usize, count: usize) {
     });
 }
 
-fn count(endpoint: &str) -> usize {
+pub(super) fn count(endpoint: &str) -> usize {
     let request = RangeRequest {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -101,7 +102,7 @@ fn count(endpoint: &str) -> usize {
     response.unwrap().get_ref().count as usize
 }
 
-fn has_alarm(endpoint: &str) -> bool {
+pub(super) fn has_alarm(endpoint: &str) -> bool {
     succeed(endpoint, "alarm list").contains("NOSPACE")
 }
 
@@ -109,14 +110,14 @@ fn leader(cluster: &Cluster) -> usize {
     runtime().block_on(wait_for_leader(cluster))
 }
 
-fn lead_from_first(cluster: &Cluster) {
+pub(super) fn lead_from_first(cluster: &Cluster) {
     let endpoints = cluster.endpoints();
     let status = json(&endpoints[0], "endpoint status");
     let id = status[0]["Status"]["header"]["member_id"].as_u64().unwrap();
     succeed(&endpoints[leader(cluster)], &format!("move-leader {id:x}"));
 }
 
-fn log(cluster: &Cluster, position: usize) -> String {
+pub(super) fn log(cluster: &Cluster, position: usize) -> String {
     cluster.members()[position].server().unwrap().log()
 }
 
@@ -245,14 +246,13 @@ fn leader_on_a_small_volume_leaves_the_writes_to_the_others() {
     poll::until("the member pauses", || log(&cluster, 0).contains("stores no entries"));
     let text = log(&cluster, 0);
     assert!(text.contains("not raising NOSPACE") && text.contains("transferring the leadership"));
-    let refused =
-        runtime().block_on(async { Api::connect(small, None).await.put(b"a", b"1").await });
-    assert_eq!(refused.unwrap_err().code(), Code::Unavailable);
+    poll::until("it sends its clients away", || {
+        etcdctl_may_time_out(small, "get a --consistency=s").err().contains("use another one")
+    });
     poll::until("/health names the cause", || {
         let health = harness::http_get_at(small.parse().unwrap(), "/health").ok()?;
         health.body.contains("disk full").then_some(())
     });
-    succeed(small, "get /a/000001 --consistency=s --keys-only");
     let (_, report) = diagnose(&large[0], "", &["disk-nearly-full"]);
     assert!(finding(&report, "disk-nearly-full").contains("stores no more entries"), "{report}");
     assert!(succeed(&large[0], "space reclaim").contains("Enlarge the volume"));

@@ -4,6 +4,7 @@ mod agreement;
 mod backup;
 mod certificates;
 mod dangers;
+mod disk_guard;
 mod findings;
 mod full_disk;
 mod history;

@@ -1,0 +1,94 @@
+//! Keeps a trim from removing WAL entries that the backup has yet to upload.
+//!
+//! The trim asks for an upload and waits while the backup advances. A backup that stands still loses
+//! its hold until it advances again, so a dead store delays writes once, and briefly.
+
+use std::time::Duration;
+
+use types::Index;
+
+use crate::maintenance::MaintenanceService;
+use crate::sync::locked;
+
+/// How long a trim waits for the backup to advance.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// The same once the disk is nearly full. Below the request timeout, because puts wait meanwhile.
+const URGENT_WAIT_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The time after which the backup may be waiting for a request: it ends with no other entry.
+const REQUEST_AFTER: Duration = Duration::from_secs(1);
+
+/// What the backup needs of the WAL.
+#[derive(Default)]
+pub(super) struct BackupHold {
+    /// The first index that it needs; `None` without a backup.
+    needed: Option<Index>,
+    /// The value of `needed` at which a trim stopped waiting.
+    abandoned: Option<Index>,
+    /// The index that a trim waits for.
+    awaited: Index,
+}
+
+impl BackupHold {
+    pub(super) fn new(has_backup: bool) -> Self {
+        Self { needed: has_backup.then_some(Index(0)), ..Self::default() }
+    }
+
+    /// The first index that a trim must keep.
+    pub(super) fn first(&self) -> Option<Index> {
+        self.needed.filter(|_| self.needed != self.abandoned)
+    }
+
+    fn lagging_at(&self) -> Option<Index> {
+        self.first().filter(|first| *first < self.awaited)
+    }
+}
+
+impl MaintenanceService {
+    /// Records that the backup needs the WAL from `index` on.
+    pub fn keep_wal_from(&self, index: Index) {
+        locked(&self.disk.backup).needed = Some(index);
+    }
+
+    /// Whether the backup should upload now, because the disk needs the WAL's space.
+    #[must_use]
+    pub fn awaits_backup(&self) -> bool {
+        locked(&self.disk.backup).lagging_at().is_some()
+    }
+
+    /// Waits until the backup needs no entry before `index`, or has lost its hold.
+    pub(super) async fn backup_reaches(&self, index: Index) {
+        locked(&self.disk.backup).awaited = index;
+        tokio::select! {
+            biased;
+            () = self.follow_backup() => {}
+            () = async {
+                self.context.sleep(REQUEST_AFTER).await;
+                self.propose_empty_request().await;
+                std::future::pending().await
+            } => {}
+        }
+    }
+
+    async fn follow_backup(&self) {
+        let lagging_at = || locked(&self.disk.backup).lagging_at();
+        let (mut reached, mut since) = (Index(0), self.context.now());
+        while let Some(at) = lagging_at() {
+            if at > reached {
+                (reached, since) = (at, self.context.now());
+            }
+            let is_urgent = self.fullest().is_some_and(|volume| volume.is_low(0, false));
+            if self.context.now().since(since) >= if is_urgent { URGENT_WAIT_MAX } else { WAIT_MAX }
+            {
+                tracing::warn!(
+                    "backed-up-index" = at.get(),
+                    "trimming WAL entries that are not \
+                    backed up, because the disk is short of space and the backup makes no progress"
+                );
+                locked(&self.disk.backup).abandoned = Some(at);
+                return;
+            }
+            self.context.sleep(POLL_INTERVAL).await;
+        }
+    }
+}
