@@ -66,12 +66,20 @@ pub fn describe(catalog: &Catalog) -> String {
 /// store first, since the restored cluster may be lost before it uploads anything.
 pub fn reserve_revision(store: &dyn Store) -> io::Result<i64> {
     let reserved = store.list(RESTORES)?.into_iter().filter_map(|(name, _)| name.parse().ok());
-    let mut highest: i64 = reserved.max().unwrap_or(0);
-    for catalog in catalogs(store)? {
-        let head = catalog.head.iter().map(|head| head.revision);
-        highest = catalog.objects().map(|it| it.revision).chain(head).fold(highest, i64::max);
-    }
+    let highest = catalogs(store)?.iter().flat_map(revisions).chain(reserved).max().unwrap_or(0);
     let revision = highest.saturating_add_unsigned(REVISION_BUMP);
     store.create(&format!("{RESTORES}/{revision}"))?.finish()?;
     Ok(revision)
+}
+
+/// The `--bump-revision` that takes any point of `timeline`, or of any timeline, far above all.
+pub fn bump(catalogs: &[Catalog], timeline: Option<Timeline>) -> u64 {
+    let highest = catalogs.iter().flat_map(revisions).max().unwrap_or(0);
+    let candidates = catalogs.iter().filter(|it| timeline.is_none_or(|only| it.timeline == only));
+    let lowest = candidates.flat_map(revisions).min().unwrap_or(0);
+    highest.abs_diff(lowest).saturating_add(REVISION_BUMP)
+}
+
+fn revisions(catalog: &Catalog) -> impl Iterator<Item = i64> {
+    catalog.objects().map(|it| it.revision).chain(catalog.head.iter().map(|head| head.revision))
 }

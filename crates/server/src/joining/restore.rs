@@ -45,6 +45,8 @@ struct State {
     holding: Option<(Holding, Instant)>,
     /// The chosen timeline with the time in its head, and since when both are unchanged.
     chosen: Option<((Timeline, u64), Instant)>,
+    /// What the operator can do with that timeline.
+    choices: String,
     retry_after: Duration,
 }
 
@@ -63,7 +65,9 @@ impl StoredBackup {
         let catalog = match newest::choose(catalogs) {
             Ok(Some(catalog)) => catalog,
             Ok(None) => return Holding::Nothing,
-            Err(reason) => return Holding::Blocked(format!("{reason}. {}", self.choices(None))),
+            Err(reason) => {
+                return Holding::Blocked(format!("{reason}. {}", self.choices(catalogs, None)));
+            }
         };
         let (timeline, time_ms) =
             (catalog.timeline, catalog.head.as_ref().map_or(0, |it| it.time_ms));
@@ -77,14 +81,12 @@ impl StoredBackup {
                  be running"
             ));
         }
-        Holding::Restorable {
-            point: newest::describe(catalog),
-            choices: self.choices(Some(timeline)),
-        }
+        state.choices = self.choices(catalogs, Some(timeline));
+        Holding::Restorable { point: newest::describe(catalog), choices: state.choices.clone() }
     }
 
     /// What the operator can do. The text ends with a command.
-    fn choices(&self, timeline: Option<Timeline>) -> String {
+    fn choices(&self, catalogs: &[Catalog], timeline: Option<Timeline>) -> String {
         let config = &self.config;
         let absolute =
             |it: &Path| std::path::absolute(it).as_deref().unwrap_or(it).display().to_string();
@@ -112,7 +114,7 @@ impl StoredBackup {
             if lacks_key { "--identity-file, and " } else { "" },
             doctor::quote(&self.location.to_string()),
             flags.into_iter().filter_map(word).collect::<String>(),
-            newest::REVISION_BUMP,
+            newest::bump(catalogs, timeline),
         )
     }
 }
@@ -154,8 +156,7 @@ impl Backup for StoredBackup {
             built.await.map_err(|cause| {
                 let cause =
                     cause.replace("--identity-file", "--backup-identity-file").replace('\n', " ");
-                let reason =
-                    format!("the restore failed: {cause} {}", self.choices(Some(timeline)));
+                let reason = format!("the restore failed: {cause} {}", state.choices);
                 state.retry_after = (2 * state.retry_after).clamp(RETRY_MIN, RETRY_MAX);
                 let until = Instant::now() + state.retry_after;
                 state.holding = Some((Holding::Blocked(reason.clone()), until));

@@ -154,7 +154,7 @@ fn an_empty_start_is_critical_and_the_printed_command_undoes_it() {
     let mut cluster = with_backup(initial_members());
     cluster.start().unwrap();
     let earlier = put(&cluster, "a");
-    put(&cluster, "b");
+    let highest = put(&cluster, "b")["revision"].as_i64().unwrap();
     let is_reported = |it: &Cluster| etcdctl(it, 0, "doctor").out().contains("backup-not-restored");
     assert!(!is_reported(&cluster));
     restart_empty(&mut cluster, 3);
@@ -181,7 +181,7 @@ fn an_empty_start_is_critical_and_the_printed_command_undoes_it() {
     let point = format!("--timeline={timeline} --to-revision={}", earlier["revision"]);
     let restored = run_printed(&cluster, 1, &point);
     assert_eq!(restored.code, 0, "{}", restored.err());
-    assert_keys(&cluster, 3, 1);
+    assert!(assert_keys(&cluster, 3, 1)["revision"].as_i64() >= Some(highest + 1_000_000_000));
     assert!(run_printed(&cluster, 1, &point).err().contains("not empty"));
 
     // That choice settles which timeline is the cluster's.
