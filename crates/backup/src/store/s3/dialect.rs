@@ -2,13 +2,13 @@
 
 use super::error::{Refusal, element};
 
-/// The checksum of an upload. Object Lock requires one.
+/// The checksum of an upload. The signature covers the content already, but Object Lock requires one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Checksum {
     #[default]
+    None,
     Md5,
     Sha256,
-    None,
 }
 
 /// What the service has shown to need.
@@ -52,9 +52,9 @@ impl Dialect {
         ]) {
             next.is_virtual_hosted = true;
         } else if request == Request::Upload
-            && matches!(status, Some(400 | 501))
-            && says(&["md5", "checksum", "notimplemented"])
-            && !says(&["baddigest"])
+            && matches!(status, Some(400 | 403 | 501))
+            && says(&["md5", "checksum", "object lock", "notimplemented"])
+            && !says(&["baddigest", "signaturedoesnotmatch"])
         {
             next.checksum = match self.checksum {
                 Checksum::Md5 => Checksum::Sha256,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::mock::{Fault, MockS3};
-use super::{back_up_now, back_up_put, put};
+use super::{back_up_now, back_up_put, etcdctl, put};
 
 /// A server whose certificate is its own CA, as from `openssl req -x509`, and that certificate.
 fn self_signed(host: &str) -> (MockS3, String) {
@@ -56,21 +56,26 @@ fn self_signed_certificate_works_if_it_is_trusted_and_names_the_host() {
 #[test]
 fn uploads_have_the_checksum_that_the_bucket_requires() {
     let headers = ["content-md5", "x-amz-checksum-sha256"];
-    for required in [Some(headers[0]), Some(headers[1]), None] {
+    for required in headers {
         let store = MockS3::start();
         store.hook(move |request| {
             let signed =
                 headers.into_iter().find(|it| request.field("authorization").unwrap().contains(it));
-            (request.method == "PUT" && signed != required).then_some(match required {
-                Some(_) => Fault::Refuse(400, "InvalidRequest", "Object Lock requires a checksum"),
-                None => Fault::Refuse(501, "NotImplemented", "A header is not implemented"),
-            })
+            (request.method == "PUT" && signed != Some(required)).then_some(Fault::Refuse(
+                400,
+                "InvalidRequest",
+                "Object Lock requires a checksum",
+            ))
         });
-        let member = store.access.member(&[]);
+        let mut member = store.access.member(&[]);
         // A snapshot of two parts.
-        let puts = if required == Some(headers[0]) { 9 } else { 1 };
+        let puts = if required == headers[0] { 9 } else { 1 };
         let revision = (0..puts).map(|_| put(&member.endpoint(), 1 << 20)).max().unwrap();
-        back_up_now(&member.endpoint());
+        // The new process learns the requirement from the first part.
+        member.terminate();
+        member.start();
+        etcdctl(&member.endpoint(), "backup now");
+        poll::until("the snapshot is uploaded", || store.head().full.unwrap().revision == revision);
         store.access.assert_restores(&[], revision);
     }
 }
