@@ -26,7 +26,6 @@ const COUNTS: &[(&str, &str, &str)] = &[
     ("OXETCD_FLOOD", "1000", "5000"),
     ("OXETCD_IMAGES", "20", "1250"),
     ("OXETCD_INJURIES", "20", "80"),
-    ("OXETCD_JOIN_SEEDS", "4", "60"),
     ("OXETCD_KILL_ROUNDS", "3", "8"),
     ("OXETCD_LOAD_SECONDS", "2", "5"),
     ("OXETCD_RAFT_SEEDS", "100", "400"),

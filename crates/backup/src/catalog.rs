@@ -285,6 +285,7 @@ impl Catalog {
     pub fn expired(&self, index: u64, time_ms: u64) -> Vec<Object> {
         let is_old = |object: &&Object| object.link.index <= index && object.time_ms <= time_ms;
         let Some(base) = self.fulls.iter().rfind(is_old) else { return Vec::new() };
+        env::planted!("backup-expires-base", base = self.fulls.last().unwrap_or(base));
         let named = self.head.as_ref().ok().and_then(|head| head.full);
         let fulls = self.fulls.iter().filter(|full| *full < base && Some(**full) != named);
         let logs =

@@ -1,6 +1,6 @@
 //! Runs all checks, in order.
 
-use crate::history::History;
+use crate::history::{Final, History};
 use crate::report::Report;
 use crate::times::Times;
 use crate::{leases, log, members, order, place, refusals, watches};
@@ -8,6 +8,13 @@ use crate::{leases, log, members, order, place, refusals, watches};
 /// Checks a history and reports every violation.
 #[must_use]
 pub fn check(history: &History) -> Report {
+    check_with_restored(history, &[])
+}
+
+/// Like [`check`], and compares each state that was restored from a backup with the history at that
+/// state's revision.
+#[must_use]
+pub fn check_with_restored(history: &History, restored: &[Final]) -> Report {
     let mut report = Report::default();
     let store = log::build(history, &mut report);
     let places = place::place(history, &store, &mut report);
@@ -18,6 +25,7 @@ pub fn check(history: &History) -> Report {
     refusals::check(history, &compactions, &floors, &mut report);
     members::check_headers(history, &mut report);
     members::check_finals(history, &store, &places, &mut report);
+    members::check_restored(restored, &store, &mut report);
     members::check_hashes(history, &mut report);
     watches::check(history, &store, &compactions, &mut report);
     leases::check(history, &store, &places, &times, &mut report);

@@ -37,7 +37,7 @@ mod times;
 mod watches;
 
 pub use calls::{Calls, unchanged_since};
-pub use check::check;
+pub use check::{check, check_with_restored};
 pub use history::{
     Base, Call, Final, Hash, Header, History, Member, Operation, Outcome, RecordedResponse,
     Refusal, Reply, Time, Watch,

@@ -1,7 +1,7 @@
 //! Per-member checks: revision and term never decrease while a member runs, final states match the
 //! history, and hashes agree.
 
-use crate::history::{History, Member, Time};
+use crate::history::{Final, History, Member, Time};
 use crate::place::{Places, same_state, show};
 use crate::report::{Kind, Report};
 use crate::store::Store;
@@ -109,6 +109,15 @@ pub fn check_finals(history: &History, store: &Store, places: &Places, report: &
                     expected.len()
                 )
             });
+        }
+    }
+}
+
+/// Checks that each restored state is the history's at its revision.
+pub fn check_restored(restored: &[Final], store: &Store, report: &mut Report) {
+    for Final { revision, kvs, .. } in restored {
+        if !(store.base()..=store.last()).contains(revision) || !same_state(store, *revision, kvs) {
+            report.add(Kind::FinalDiffers, || format!("a restore differs at revision {revision}"));
         }
     }
 }

@@ -43,7 +43,7 @@ pub struct Faults {
     pub version: u64,
     /// The wall clock jumps.
     pub jump: u64,
-    /// A member loses its data, at most once per run, and restarts with its old id.
+    /// A member loses its data. Without `--join` that happens once, and it restarts with its old id.
     pub wipe: u64,
     /// A file is corrupted, always on the same member.
     pub corrupt: u64,

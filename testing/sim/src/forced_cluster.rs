@@ -1,4 +1,4 @@
-//! The last phase of a run: all members crash amid writes and a membership change, and one
+//! A late phase of a run: all members crash amid writes and a membership change, and one
 //! continues with `--force-new-cluster`. It must become the sole voter and keep every write in its
 //! WAL, also if that start crashes, and after a restart without the flag.
 

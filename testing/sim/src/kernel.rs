@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use env::{Monotonic, Rng, SeededRng, Task, Work};
 
+use crate::events::{EVENTS, EventCounts};
 use crate::executor::Woken;
 use crate::sim::Sim;
 use crate::trace::{Lines, Trace};
@@ -46,6 +47,7 @@ struct State {
     spawned: Vec<(Owner, Task)>,
     work: Vec<(Owner, Work)>,
     trace: Trace,
+    events: EventCounts,
 }
 
 struct Scheduled {
@@ -87,6 +89,7 @@ impl Kernel {
             spawned: Vec::new(),
             work: Vec::new(),
             trace: Trace::new(lines),
+            events: EventCounts::default(),
         };
         Self { state: Arc::new(Mutex::new(state)), woken: Woken::default() }
     }
@@ -198,6 +201,18 @@ impl Kernel {
         let mut state = self.state();
         let now = state.now;
         state.trace.line(now, actor, message);
+    }
+
+    /// Adds an event to the trace, and counts it if it is one of [`EVENTS`].
+    pub(crate) fn event(&self, name: &str) {
+        self.trace("all", format_args!("{name}"));
+        if let Some(at) = EVENTS.iter().position(|event| *event == name) {
+            self.state().events[at] += 1;
+        }
+    }
+
+    pub(crate) fn events(&self) -> EventCounts {
+        self.state().events
     }
 
     /// Mixes numbers into the trace hash without adding a line.

@@ -13,13 +13,17 @@
 
 #[cfg(test)]
 mod backup_test;
+mod backups;
+mod blocking;
 mod clients;
 mod compaction;
 mod corruption;
 mod delivery;
+mod disaster;
 mod disks;
 mod divergence;
 mod env_vars;
+mod events;
 mod executor;
 mod failover;
 mod faults;
@@ -67,7 +71,6 @@ pub use faults::{FaultCounts, FaultEvent, FaultKind, Faults};
 #[cfg(feature = "planted-bugs")]
 pub use hunt::{Hunt, hunt};
 pub use images::{Images, Recording, Workload};
-pub use joining::{JoinOutcome, Wiped, run_joins};
 pub use memory::{PEAK_MEMORY_MAX, bounded};
 pub use minimize::{Minimized, kind_of, minimize};
 pub use network::TrafficCounts;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::{Rng as _, SeededRng};
 
-use crate::nemesis::restart_down_members;
+use crate::nemesis::{restart_down_members, stop_injecting};
 use crate::network::NetworkFaults;
 use crate::sim::{Exit, Sim};
 
@@ -20,8 +20,7 @@ pub(crate) fn restore(sim: &mut Sim) -> bool {
     let Some(broken) = choose(sim, &mut rng) else { return false };
     sim.kernel.trace("all", format_args!("except {broken:?} are restored"));
     sim.injected.majority_recoveries += 1;
-    sim.faults_stopped = true;
-    crate::rollback::undo(sim);
+    stop_injecting(sim);
     sim.net.restore_links();
     sim.net.set_faults(NetworkFaults::default());
     for number in &broken {
@@ -44,6 +43,11 @@ fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
     let members = sim.machines.len();
     let most = members.saturating_sub(1) / 2;
     let mut broken: Vec<usize> = sim.wiped.into_iter().chain(sim.oracles.corrupted).collect();
+    broken.extend(sim.joins.victim);
+    // A bootstrap with `--join` needs all members.
+    if sim.machines.iter().any(|machine| machine.joining.is_some() && !machine.has_run) {
+        return None;
+    }
     let count = 1 + rng.below(most.max(1) as u64) as usize;
     while broken.len() < count {
         let number = rng.below(members as u64) as usize;

@@ -84,6 +84,9 @@ impl Sim {
                 Role::Member if machine.id.is_some_and(|id| cluster.is_removed(id)) => {
                     machine.role = Role::Removed;
                     let name = machine.name();
+                    if machine.joining.is_some() && !self.faults_stopped {
+                        self.oracles.report(format!("{name} has its data, and was removed"));
+                    }
                     self.kernel.trace(&name, format_args!("is removed"));
                     self.kernel
                         .after(REMOVAL_DELAY, move |sim| sim.terminate(number, Exit::Killed));

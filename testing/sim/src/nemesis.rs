@@ -11,10 +11,12 @@ use proto::etcdserverpb::{DefragmentRequest, MoveLeaderRequest};
 use service::Service as _;
 use types::Index;
 
+use crate::backups;
 use crate::clients::login::{ROOT, log_in};
 use crate::corruption;
 use crate::disks;
 use crate::faults::{FaultEvent, FaultKind, Faults};
+use crate::joining;
 use crate::leaders;
 use crate::majority;
 use crate::members::{self, Role};
@@ -25,6 +27,9 @@ use crate::versions;
 
 /// The interval at which down members are restarted once faults have stopped.
 const RESTART_INTERVAL: Duration = Duration::from_millis(500);
+
+/// One in this many faults comes with one of the backup's store.
+const STORE_FAULT_ODDS: u64 = 20;
 
 const HOUR_NANOS: u64 = 3_600_000_000_000;
 
@@ -51,6 +56,9 @@ fn run_event(sim: &mut Sim, faults: Faults, event: FaultEvent) {
     if let Some(kind) = event.kind {
         // A schedule may run with fewer machines than it was generated for.
         inject(sim, kind, event.number % sim.machines.len(), faults, &mut rng);
+    }
+    if rng.below(STORE_FAULT_ODDS) == 0 {
+        backups::inject_fault(sim, &mut rng);
     }
 }
 
@@ -117,6 +125,7 @@ fn inject(sim: &mut Sim, kind: FaultKind, number: usize, faults: Faults, rng: &m
         FaultKind::Version => {}
         FaultKind::Stop => sim.stop(number),
         FaultKind::Jump => jump(sim, number, rng),
+        FaultKind::Wipe if sim.machines[number].joining.is_some() => joining::wipe_one(sim, number),
         FaultKind::Wipe if faults.members == 0 => wipe(sim, number),
         FaultKind::Wipe => {}
         FaultKind::Corrupt => corrupt(sim, number, rng),
@@ -165,14 +174,17 @@ fn corrupt(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     }
 }
 
-/// Makes a wall clock jump by up to an hour.
+/// Makes a wall clock jump by five minutes to an hour, or to ten days.
 fn jump(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let machine = &sim.machines[number];
     if machine.running().is_none() {
         return;
     }
     sim.injected.jumps += 1;
-    let off = rng.below(2 * HOUR_NANOS) as i64 - HOUR_NANOS as i64;
+    let most = HOUR_NANOS * [1, 240][rng.below(2) as usize];
+    let off = rng.below(2 * most) as i64 - most as i64;
+    // The backup takes a smaller step soon after a start for a correction.
+    let off = off + off.signum() * HOUR_NANOS as i64 / 12;
     sim.kernel.trace(&machine.name(), format_args!("wall clock jumps by {off} ns"));
     let wall = WallTime(machine.clock.wall().0.saturating_add_signed(off));
     machine.clock.set_wall(wall);
@@ -263,12 +275,18 @@ fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     });
 }
 
+/// Injects no further fault, and repairs the backup's store.
+pub(crate) fn stop_injecting(sim: &mut Sim) {
+    sim.faults_stopped = true;
+    rollback::undo(sim);
+    sim.bucket.iter().for_each(|bucket| bucket.clear_fault());
+}
+
 /// Clears all faults and starts every member that is down, except a wiped one, whose data cannot be
 /// restored.
 pub fn stop_faults(sim: &mut Sim) {
     sim.kernel.trace("all", format_args!("faults stop"));
-    sim.faults_stopped = true;
-    rollback::undo(sim);
+    stop_injecting(sim);
     majority::reregister_broken(sim);
     sim.net.restore_links();
     sim.net.reconnect();

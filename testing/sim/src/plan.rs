@@ -8,6 +8,7 @@ use node::Retention;
 use node::data_dir::Paths;
 use node::{Checks, Limits, Options, Settings, WatchLimits};
 
+use crate::backups::BackupFlags;
 use crate::clients::ClientMix;
 use crate::faults::{FaultEvent, Faults};
 use crate::network::url;
@@ -50,6 +51,10 @@ pub struct Plan {
     pub faults: Faults,
     /// The members' flags.
     pub flags: Flags,
+    /// The flags of their continuous backup.
+    pub backup: BackupFlags,
+    /// Whether the members have `--join` from the start, so that a wiped one replaces itself.
+    pub joins: bool,
 }
 
 /// The flags that all members of a cluster share.
@@ -99,17 +104,24 @@ impl Plan {
         let mut faults = Faults::of(rng);
         // A leader with a fast clock expires leases early by the checker's clock.
         faults.drift &= clients.lease_clients == 0;
+        let mut spares = if faults.members > 0 { rng.below(4) as usize } else { 0 };
+        // `--join` takes the place of an operator who would rarely change the members.
+        if members >= 3 && (1..=2).contains(&faults.members) {
+            (faults.members, faults.version, faults.wipe, spares) = (0, 0, 5, 0);
+        }
+        // A member that joins during a downgrade would need a starting version.
+        let joins = members > 1 && faults.members == 0 && (faults.wipe == 0 || faults.version == 0);
         // A corrupted member and a wiped one would be too many failures at once.
         let is_steady = members >= 3 && faults.members == 0 && faults.wipe == 0;
         faults.corrupt = if is_steady { 6 } else { 0 };
-        let spares = if faults.members > 0 { rng.below(4) as usize } else { 0 };
         flags.limits = random_limits(rng);
         // In two of three runs, even a small store has an index file.
         flags.limits.index_file_bytes_min = if seed.is_multiple_of(3) { u64::MAX } else { 0 };
         clients.keys = if rng.below(4) == 0 { MANY_KEYS } else { KEYS };
         let small = SMALL_QUOTA + clients.keys * SMALL_QUOTA_OF_KEY;
         flags.quota = if rng.below(4) == 0 { small } else { QUOTA };
-        Self { seed, members, spares, time: Duration::from_secs(120), clients, faults, flags }
+        let (time, backup) = (Duration::from_secs(120), BackupFlags::of(rng));
+        Self { seed, members, spares, time, clients, faults, flags, backup, joins }
     }
 
     /// The seed's fault schedule.

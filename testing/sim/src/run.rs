@@ -14,12 +14,16 @@ use node::Node;
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::Event;
 
+use crate::backups::{self, Bucket};
 use crate::clients::{self, Probe, Tally, Writer};
 use crate::compaction;
+use crate::disaster;
 use crate::divergence;
+use crate::events::EventCounts;
 use crate::failover;
 use crate::faults::{FaultCounts, FaultEvent};
 use crate::forced_cluster;
+use crate::joining;
 use crate::machine::Machine;
 use crate::majority;
 use crate::members::Role;
@@ -96,6 +100,7 @@ pub struct Counts {
     pub logins: u64,
     pub auth_changes: u64,
     pub tally: Tally,
+    pub events: EventCounts,
     pub marks: Reached,
 }
 
@@ -115,12 +120,16 @@ fn run_through(plan: &Plan, schedule: &[FaultEvent], lines: Lines) -> Outcome {
     // Discard coverage marks from this thread's earlier runs.
     let _ = env::marks::take();
     let mut sim = Sim::new(plan.seed, plan.options(), lines);
+    sim.bucket = Some(Bucket::new(&sim.kernel, plan.backup));
+    if plan.joins {
+        joining::enable(&mut sim, plan.members, plan.members);
+    }
     let tasks = SimTasks::external(&sim.kernel);
     let record = Record::new(&sim.kernel, tasks, Arc::clone(&sim.servers));
     let mut checked = Checked::default();
     let ran = catch_unwind(AssertUnwindSafe(|| run_phases(&mut sim, &record, plan, schedule)));
     match ran {
-        Ok(Some(history)) => checked = sim.oracles.history(&history).counts,
+        Ok(Some((history, restored))) => checked = sim.oracles.history(&history, &restored).counts,
         Ok(None) => {}
         Err(panic) => {
             let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -148,18 +157,20 @@ fn run_through(plan: &Plan, schedule: &[FaultEvent], lines: Lines) -> Outcome {
             logins: seen.logins,
             auth_changes: seen.auth_changes,
             tally: seen.tally,
+            events: sim.kernel.events(),
             marks: env::marks::take(),
         },
     }
 }
 
-/// Runs all phases. Returns the client history, or `None` if a violation stopped the run early.
+/// Runs all phases. Returns the client history and the states that were restored from its backup,
+/// or `None` if a violation stopped the run early.
 fn run_phases(
     sim: &mut Sim,
     record: &Arc<Record>,
     plan: &Plan,
     schedule: &[FaultEvent],
-) -> Option<History> {
+) -> Option<(History, Vec<Final>)> {
     let mut rng = sim.kernel.rng();
     for machine in &mut sim.machines[plan.members..] {
         machine.role = Role::Spare;
@@ -176,6 +187,9 @@ fn run_phases(
     }
     nemesis::stop_faults(sim);
     record.loss.store(0, Ordering::Relaxed);
+    if joining::is_pending(sim) {
+        within(sim, DISKS_TIMEOUT, "all members have joined", |sim| joining::is_complete(sim))?;
+    }
     within(sim, START_TIMEOUT, "all members run", all_run)?;
     // A slow sync that has already started still takes its full time, up to a minute.
     within(sim, DISKS_TIMEOUT, "a quorum's disks are done", |sim| quorum_is_done(sim))?;
@@ -205,6 +219,7 @@ fn run_phases(
     let (finals, converged_at) = (wait_for_convergence(sim)?, record.now());
     let settled = finals.iter().map(|found| found.revision).max().unwrap_or_default();
     wait_for_watches(sim, record, settled)?;
+    let restored = backups::restore::points(sim, plan, settled, &mut rng)?;
     compaction::interrupt(sim, &mut rng)?;
     if sim.oracles.has_violations() {
         return None;
@@ -215,7 +230,8 @@ fn run_phases(
     shared_faults::run(sim, plan, &mut rng)?;
     failover::run(sim, plan, &mut rng)?;
     forced_cluster::run(sim, plan, &mut rng)?;
-    Some(history)
+    disaster::run(sim, plan, &mut rng)?;
+    Some((history, restored))
 }
 
 /// Checks that a majority serves while the other members are still broken.
@@ -378,7 +394,7 @@ fn converged_states(sim: &mut Sim) -> Option<Vec<Final>> {
         return None;
     }
     sim.oracles.check_quiescent(&nodes);
-    let finals = nodes.iter().map(|(number, node)| content(*number, node));
+    let finals = nodes.iter().map(|(number, node)| content(*number, &node.view()));
     match finals.collect() {
         Ok(finals) => Some(finals),
         Err(error) => {
@@ -388,8 +404,8 @@ fn converged_states(sim: &mut Sim) -> Option<Vec<Final>> {
     }
 }
 
-fn content(number: usize, node: &Node) -> Result<Final, String> {
-    let view = node.view();
+/// All keys of a view.
+pub(crate) fn content(number: usize, view: &apply::View) -> Result<Final, String> {
     let all = Bytes::from_static(b"\0");
     let range = RangeRequest { key: all.clone(), range_end: all, ..RangeRequest::default() };
     let found = view.read.range(&range);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use env::marks::MARKS;
 
+use crate::events::EVENTS;
 use crate::plan::Plan;
 use crate::run::{Counts, Outcome, run};
 use crate::trace::Lines;
@@ -195,6 +196,7 @@ impl Counts {
             ("compared: lease permissions", tally.lease_permissions_checked),
         ];
         all.extend(self.named_faults());
+        all.extend(EVENTS.iter().copied().zip(self.events));
         all
     }
 

@@ -286,6 +286,11 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
     if rosters.iter().any(|roster| !roster.contains(&directory)) {
         return Some(Step::Store(Record::Joining));
     }
+    env::planted!("join-ignores-silence", {
+        if !missing.is_empty() && empty.len() + missing.len() == initial.others.len() {
+            return Some(Step::Bootstrap);
+        }
+    });
     if !missing.is_empty() {
         let missing = missing.join("; ");
         let reason = format!("not all initial members confirm that the cluster is new: {missing}");

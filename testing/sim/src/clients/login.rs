@@ -26,7 +26,7 @@ pub(super) fn is_already_exists(status: &Status) -> bool {
 }
 
 /// Whether the error calls for a login or a new token.
-pub(super) fn needs_login(refusal: &str) -> bool {
+pub(crate) fn needs_login(refusal: &str) -> bool {
     let error = parse_error(refusal);
     let is_unauthenticated = matches!(
         error,

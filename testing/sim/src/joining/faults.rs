@@ -1,11 +1,8 @@
 //! The faults of a run with `--join`. Each step of a join is short, so crashes are aimed at them.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use env::Monotonic;
-
-use super::{REQUEST_TIMEOUT, Shared};
+use super::REQUEST_TIMEOUT;
 use crate::kernel::Kernel;
 use crate::sim::{Exit, Sim};
 
@@ -16,67 +13,74 @@ const LOST_RESPONSE: u64 = 80_000;
 /// About the time from a change's request to its response.
 const CHANGE_MICROS: u64 = 12_000;
 /// The states of the join record, as its JSON names them.
-const RECORDS: [&str; 4] = ["empty", "agreed", "joining", "joined"];
+const RECORDS: [&str; 5] = ["empty", "agreed", "joining", "joined", "restored"];
+/// The longest that a member stays down after such a crash.
+const DOWN_MAX: Duration = Duration::from_secs(1);
 
 /// Whether a connection between two machines fails.
 pub(super) fn is_cut(sim: &Sim, one: usize, other: usize) -> bool {
     sim.net.is_cut(one, other) || sim.net.is_cut(other, one)
 }
 
-fn happens(shared: &Shared, millionths: u64) -> bool {
-    shared.has_faults.load(Ordering::Relaxed) && shared.kernel.happens(millionths)
+fn happens(sim: &Sim, millionths: u64) -> bool {
+    !sim.faults_stopped && sim.kernel.happens(millionths)
 }
 
-/// Kills a member or cuts its power, after `delay`.
+/// Kills a member or cuts its power, after `delay`, and soon starts it again.
 pub(super) fn crash(kernel: &Kernel, number: usize, delay: Duration) {
     let how = if kernel.below(2) == 0 { Exit::Killed } else { Exit::PowerCut };
-    kernel.after(delay, move |sim| sim.terminate(number, how));
+    kernel.after(delay, move |sim| {
+        if !sim.faults_stopped {
+            sim.terminate(number, how);
+        }
+    });
+    kernel.after(delay + kernel.time_up_to(DOWN_MAX), move |sim| {
+        if !sim.faults_stopped {
+            sim.start(number, 0, 0);
+        }
+    });
 }
 
 /// May crash either side of a change while it is in flight. Returns the request's delay.
-pub(super) fn on_change(shared: &Shared, change: &str, from: usize, to: usize) -> Duration {
-    let kernel = &shared.kernel;
+pub(super) fn on_change(sim: &Sim, change: &str, from: usize, to: usize) -> Duration {
+    let kernel = &sim.kernel;
     for (number, side) in [(from, "joiner"), (to, "server")] {
-        if happens(shared, CRASH) {
-            shared.count(&format!("crashes: {side} in {change}"));
+        if happens(sim, CRASH) {
+            kernel.event(&format!("join: crash of the {side} in {change}"));
             crash(kernel, number, Duration::from_micros(kernel.below(CHANGE_MICROS)));
         }
     }
-    if !happens(shared, LATE_REQUEST) {
+    if !happens(sim, LATE_REQUEST) {
         return Duration::ZERO;
     }
-    shared.count("late requests");
+    kernel.event("join: late request");
     REQUEST_TIMEOUT + kernel.time_up_to(REQUEST_TIMEOUT)
 }
 
 /// Whether the response to a change is lost.
-pub(super) fn loses_response(shared: &Shared) -> bool {
-    let is_lost = happens(shared, LOST_RESPONSE);
+pub(super) fn loses_response(sim: &Sim) -> bool {
+    let is_lost = happens(sim, LOST_RESPONSE);
     if is_lost {
-        shared.count("lost responses");
+        sim.kernel.event("join: lost response");
     }
     is_lost
 }
 
-/// May crash each starting member during or just after the disk operations that it has begun since
-/// the last call. `seen` has the time at which each machine's earlier ones finish.
-pub(super) fn on_writes(sim: &Sim, shared: &Shared, seen: &mut [Monotonic]) {
-    let (kernel, now) = (&sim.kernel, sim.kernel.now());
-    for (machine, seen) in sim.machines.iter().zip(seen) {
-        let until = machine.disk_until;
-        if until <= now || std::mem::replace(seen, until) == until || !happens(shared, CRASH) {
-            continue;
-        }
-        let report = machine.joining.as_ref().and_then(|it| it.report()).unwrap_or_default();
+/// May crash a starting member during or just after the disk operations of its last step.
+pub(crate) fn on_writes(sim: &Sim, number: usize) {
+    let (kernel, machine) = (&sim.kernel, &sim.machines[number]);
+    let nanos = machine.disk_until.since(kernel.now()).as_nanos() as u64;
+    if let Some(joining) = machine.joining.as_ref().filter(|_| nanos > 0 && happens(sim, CRASH)) {
+        let report = joining.report().unwrap_or_default();
         let record = RECORDS.iter().find(|name| report.contains(&format!("\"{name}\"")));
-        shared.count(&format!("crashes: start with record {}", record.unwrap_or(&"none")));
-        let nanos = until.since(now).as_nanos() as u64;
-        crash(kernel, machine.number, Duration::from_nanos(kernel.below(nanos + nanos / 4)));
+        kernel.event(&format!("join: crash with record {}", record.unwrap_or(&"none")));
+        crash(kernel, number, Duration::from_nanos(kernel.below(nanos + nanos / 4)));
     }
 }
 
 /// Splits the machines into two random sides, sometimes in one direction only.
 pub(super) fn partition(sim: &Sim) {
+    sim.kernel.event("join: partition");
     let count = sim.machines.len();
     let (sides, is_one_way) = (sim.kernel.below(1 << count), sim.kernel.below(4) == 0);
     sim.kernel.trace("network", format_args!("splits into {sides:b}, one way: {is_one_way}"));

@@ -12,8 +12,9 @@ use service::{Caller, Service as _};
 use tokio::sync::oneshot;
 use types::MemberId;
 
-use super::{PROBE_TIMEOUT, REQUEST_TIMEOUT, Shared, faults};
-use crate::kernel::Owner;
+use super::{PROBE_TIMEOUT, REQUEST_TIMEOUT, faults};
+use crate::clients::login::{ROOT, log_in, needs_login};
+use crate::kernel::{Kernel, Owner};
 use crate::network::number_of;
 use crate::servers::ServerHandle;
 use crate::sim::Sim;
@@ -21,7 +22,7 @@ use crate::sim::Sim;
 /// The [`Host`] of a simulated process.
 #[derive(Clone)]
 pub(super) struct SimHost {
-    pub(super) shared: Arc<Shared>,
+    pub(super) kernel: Kernel,
     pub(super) owner: Owner,
     pub(super) tasks: Arc<dyn Tasks>,
 }
@@ -43,7 +44,7 @@ impl Host for SimHost {
     }
 
     fn random(&self) -> u64 {
-        self.shared.kernel.rng().next_u64()
+        self.kernel.rng().next_u64()
     }
 }
 
@@ -64,31 +65,35 @@ impl SimConnection {
         T: Send + 'static,
         F: Future<Output = Result<T, Status>> + Send + 'static,
     {
-        let (SimHost { shared, owner, tasks }, to) = (self.host.clone(), self.to);
+        let (SimHost { kernel, owner, tasks }, to) = (self.host.clone(), self.to);
         let Owner::Process(from, _) = owner else { unreachable!("a joiner is in a process") };
         Box::pin(async move {
             // The task resumes only after its earlier writes to the disk have finished.
             tasks.sleep(Duration::from_micros(100)).await;
             let (sender, receiver) = oneshot::channel();
-            let kernel = shared.kernel.clone();
-            let delay = change.map(|change| faults::on_change(&shared, change, from, to));
-            kernel.after(delay.unwrap_or_default(), move |sim: &mut Sim| {
+            let deliver = move |sim: &mut Sim| {
                 let Some(handle) = sim.servers.get(to).filter(|_| !faults::is_cut(sim, from, to))
                 else {
                     return;
                 };
-                let (serving, latency) = (serve(handle), sim.net.latency());
+                let (serving, latency, kernel) =
+                    (serve(handle), sim.net.latency(), sim.kernel.clone());
                 let respond = async move {
                     let result = serving.await;
                     if let (Some(change), true) = (change, result.is_ok()) {
-                        shared.count(&format!("changes: {change}"));
-                        shared.kernel.trace(&format!("m{}", from + 1), format_args!("{change}"));
+                        kernel.event(&format!("join: {change}"));
                     }
-                    if change.is_none() || !faults::loses_response(&shared) {
-                        shared.kernel.after(latency, move |_| drop(sender.send(result)));
-                    }
+                    kernel.after(latency, move |sim| {
+                        if change.is_none() || !faults::loses_response(sim) {
+                            drop(sender.send(result));
+                        }
+                    });
                 };
                 sim.kernel.spawn(sim.machines[to].owner(), Box::pin(respond));
+            };
+            kernel.after(Duration::ZERO, move |sim| {
+                let delay = change.map(|change| faults::on_change(sim, change, from, to));
+                sim.kernel.after(delay.unwrap_or_default(), deliver);
             });
             match env::timeout(&*tasks, self.timeout, receiver).await {
                 Ok(Ok(result)) => result.map_err(|status| failure(&status.message)),
@@ -99,26 +104,34 @@ impl SimConnection {
     }
 }
 
+/// Logs in if that is needed.
+async fn root(handle: &ServerHandle) -> Caller {
+    let is_enabled = handle.node.view().auth.is_enabled();
+    if is_enabled { log_in(&handle.server, ROOT).await } else { Caller::default() }
+}
+
 fn failure(text: &str) -> CallError {
-    CallError { known: EtcdError::from_text(text), text: text.to_owned(), cause: text.to_owned() }
+    // The password is right, so the login timed out or auth changed meanwhile.
+    let known = EtcdError::from_text(text).filter(|_| !needs_login(text));
+    CallError { known, text: text.to_owned(), cause: text.to_owned() }
 }
 
 impl Connection for SimConnection {
     fn status(&self) -> Call<'_, pb::StatusResponse> {
         self.call(None, async |handle: ServerHandle| {
-            handle.server.status(&Caller::default(), pb::StatusRequest {}).await
+            handle.server.status(&root(&handle).await, pb::StatusRequest {}).await
         })
     }
 
     fn member_list(&self) -> Call<'_, pb::MemberListResponse> {
         self.call(None, async |handle: ServerHandle| {
             let request = pb::MemberListRequest { linearizable: true };
-            handle.server.member_list(&Caller::default(), request).await
+            handle.server.member_list(&root(&handle).await, request).await
         })
     }
 
     fn add(&self, peer_urls: Vec<String>, is_learner: bool) -> Call<'_, pb::MemberAddResponse> {
-        let kernel = self.host.shared.kernel.clone();
+        let kernel = self.host.kernel.clone();
         self.call(Some("add"), move |handle| {
             add(handle, peer_urls, is_learner, WallTime(kernel.now().0))
         })
@@ -127,14 +140,14 @@ impl Connection for SimConnection {
     fn remove(&self, id: MemberId) -> Call<'_, ()> {
         self.call(Some("remove"), async move |handle: ServerHandle| {
             let request = pb::MemberRemoveRequest { id: id.get() };
-            handle.server.member_remove(&Caller::default(), request).await.map(drop)
+            handle.server.member_remove(&root(&handle).await, request).await.map(drop)
         })
     }
 
     fn promote(&self, id: MemberId) -> Call<'_, ()> {
         self.call(Some("promote"), async move |handle: ServerHandle| {
             let request = pb::MemberPromoteRequest { id: id.get() };
-            handle.server.member_promote(&Caller::default(), request).await.map(drop)
+            handle.server.member_promote(&root(&handle).await, request).await.map(drop)
         })
     }
 }

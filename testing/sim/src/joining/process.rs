@@ -3,30 +3,34 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use join::{Joiner, Settings};
+use join::{Joiner, Policy, Settings};
 use node::peer_api::PeerResponse;
 use node::stepped::SteppedNode;
 use node::{ClusterState, Env, Options};
 use telemetry::Registry;
 use tokio::sync::oneshot;
 
+use super::backup::SimBackup;
+use super::faults;
 use super::host::SimHost;
-use super::{Shared, faults};
-use crate::kernel::Owner;
+use crate::backups::Bucket;
+use crate::kernel::{Kernel, Owner};
 use crate::sim::Sim;
 
 /// The reasons for which a member may exit, and the name of each one's counter.
 const EXITS: [(&str, &str); 3] = [
-    ("cannot join the cluster: the cluster has member", "refused: the name is taken"),
-    ("cannot join the cluster: another server is running", "refused: the URL is taken"),
-    ("and is running: stop it", "refused: the URL is taken"),
+    ("cannot join the cluster: the cluster has member", "join: refused, the name is taken"),
+    ("cannot join the cluster: another server is running", "join: refused, the URL is taken"),
+    ("and is running: stop it", "join: refused, the URL is taken"),
 ];
 
 /// The `--join` state of a machine.
 #[derive(Clone)]
 pub(crate) struct Joining {
     pub(super) settings: Settings,
-    pub(super) shared: Arc<Shared>,
+    pub(super) kernel: Kernel,
+    /// Set if the member has `--restore-from-backup=auto`.
+    pub(super) bucket: Option<Arc<Bucket>>,
     pub(super) owner: Owner,
     /// The joiner of the current process.
     pub(super) joiner: Arc<OnceLock<Joiner>>,
@@ -46,10 +50,19 @@ impl Joining {
         registry: &Registry,
         mut options: Options,
     ) -> Result<SteppedNode, String> {
-        let Self { settings, shared, owner, joiner: slot } = self;
-        let host = Box::new(SimHost { shared, owner, tasks: Arc::clone(&env.tasks) });
+        let Self { settings, kernel, bucket, owner, joiner: slot } = self;
+        let host = Box::new(SimHost { kernel, owner, tasks: Arc::clone(&env.tasks) });
         let joiner = Joiner::new(settings, host, Arc::clone(&env.disk));
-        let joiner = joiner.map_err(|error| error.to_string())?;
+        let mut joiner = joiner.map_err(|error| error.to_string())?;
+        if let Some(bucket) = bucket {
+            let backup = SimBackup {
+                bucket,
+                disk: Arc::clone(&env.disk),
+                name: options.name.clone(),
+                peer_urls: options.peer_urls.clone(),
+            };
+            joiner = joiner.with_backup(Policy::Auto, Box::new(backup));
+        }
         let joiner = slot.get_or_init(|| joiner);
         if node::data_dir::is_first_start(&*env.disk, &options.paths) {
             check_database(env, &options).await?;
@@ -71,11 +84,10 @@ impl Joining {
     /// Whether a duplicate or an unreachable cluster explains an exit.
     pub(crate) fn expects_exit(&self, reason: &str) -> bool {
         if reason.ends_with(&node::Error::Incompatible.to_string()) {
-            self.shared.count("exits: no peer reports its version");
             return true;
         }
         let exit = EXITS.iter().find(|(text, _)| reason.contains(text));
-        exit.inspect(|(_, counter)| self.shared.count(counter)).is_some()
+        exit.inspect(|(_, counter)| self.kernel.event(counter)).is_some()
     }
 
     /// The report that the process serves.
@@ -106,7 +118,7 @@ impl Sim {
         to: usize,
         sender: oneshot::Sender<PeerResponse>,
     ) {
-        let machine = &self.machines[to];
+        let Some(machine) = self.machines.get(to) else { return };
         if machine.is_down() || faults::is_cut(self, from, to) {
             return;
         }

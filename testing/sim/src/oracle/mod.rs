@@ -11,7 +11,7 @@ mod states;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use checker::{History, Report};
+use checker::{Final, History, Report};
 use node::Node;
 use types::Index;
 
@@ -176,9 +176,9 @@ impl Oracles {
         }
     }
 
-    /// Checks the client history.
-    pub fn history(&mut self, history: &History) -> Report {
-        let report = checker::check(history);
+    /// Checks the client history, and the states that were restored from its backup.
+    pub fn history(&mut self, history: &History, restored: &[Final]) -> Report {
+        let report = checker::check_with_restored(history, restored);
         for violation in &report.violations {
             self.report(format!("{violation:?}"));
         }

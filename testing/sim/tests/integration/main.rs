@@ -4,7 +4,6 @@
 mod arguments;
 mod corruption;
 mod images;
-mod joining;
 mod memory;
 mod minimize;
 mod page;

@@ -9,7 +9,7 @@ use sim::{Lines, Scenario, run_with};
 /// Bugs that few seeds or images expose. `OXETCD_BUGS` selects others, or `all`.
 const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watches-on,\
     compare-needs-no-right,compare-of-records-holds,defrag-keeps-old-index,\
-    forced-cluster-drops-tail,index-ahead-of-entry,\
+    backup-expires-base,forced-cluster-drops-tail,index-ahead-of-entry,join-ignores-silence,\
     lease-needs-no-right,log-repair-missing,progress-before-events,proposed-again,\
     range-decides-txn,read-before-first-commit,slow-watch-loses,watch-hears-the-past,watch-id-zero-is-none,\
     watch-skips-compacted";

@@ -3,18 +3,22 @@
 //! Invariants: one step runs at a time, chosen by the seed from all runnable ones; time advances
 //! only when nothing is runnable.
 
+mod control;
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use env::{Monotonic, Work};
-use node::stepped::{PendingIo, SteppedNode, Worker};
+use node::stepped::{PendingIo, Worker};
 use node::{ClusterState, Options};
 use types::{Index, MemberId};
 
+use crate::backups::{self, Bucket};
 use crate::executor::{Executor, TaskId};
 use crate::faults::FaultCounts;
+use crate::joining::{self, Joins};
 use crate::kernel::{Kernel, Owner};
 use crate::machine::{Machine, Stage};
 use crate::members::Role;
@@ -29,9 +33,6 @@ use crate::versions;
 /// I/O completions for a paused member wait until it resumes. They poll at this interval, because a
 /// pause may be cut short.
 const PAUSE_POLL: Duration = Duration::from_millis(5);
-
-/// The interval at which a member that is shutting down is polled.
-const STOP_POLL: Duration = Duration::from_millis(2);
 
 /// A run that takes this many steps is considered stuck.
 const STEPS_MAX: u64 = 5_000_000;
@@ -110,6 +111,10 @@ pub struct Sim {
     pub(crate) promoting: BTreeSet<MemberId>,
     /// The number of membership changes in flight.
     pub(crate) changing: usize,
+    /// The store that the members back up to, if they do.
+    pub(crate) bucket: Option<Arc<Bucket>>,
+    /// The state of the members that have `--join`.
+    pub(crate) joins: Joins,
     executor: Executor,
     work: Vec<(Owner, Work)>,
     choices: Vec<Choice>,
@@ -150,6 +155,8 @@ impl Sim {
             broken: Vec::new(),
             promoting: BTreeSet::new(),
             changing: 0,
+            bucket: None,
+            joins: Joins::default(),
             executor: Executor::new(kernel.woken.clone()),
             work: Vec::new(),
             choices: Vec::new(),
@@ -297,6 +304,7 @@ impl Sim {
                 Err(error) => self.failed(number, &format!("does not start: {error}")),
             }
         }
+        joining::faults::on_writes(self, number);
     }
 
     fn do_work(&mut self, index: usize) {
@@ -346,6 +354,9 @@ impl Sim {
         let node = stepped.node();
         machine.is_past_bootstrap =
             machine.is_past_bootstrap || node.view().index > Index(bootstrap_entries);
+        if let (Some(bucket), Worker::Apply) = (&self.bucket, part) {
+            bucket.applied(node.view().read.revision());
+        }
         match part {
             Worker::Raft => self.oracles.raft(&self.kernel, number, &node),
             Worker::Apply => self.oracles.applied(&self.kernel, number, &node),
@@ -378,6 +389,8 @@ impl Sim {
             return;
         };
         let node = stepped.node();
+        joining::check_id(self, number, node.ids().1);
+        let machine = &mut self.machines[number];
         (machine.id, machine.has_run) = (Some(node.ids().1), true);
         machine.opened_at = node.view().index;
         self.kernel.trace(
@@ -395,6 +408,7 @@ impl Sim {
         self.servers.register(machine, &node);
         machine.stage = Stage::Up(stepped);
         self.net.set_up(number, true);
+        backups::start(self, number);
         self.check_failure(number);
     }
 
@@ -432,140 +446,6 @@ impl Sim {
         let old_disk = machine.disk.clone();
         machine.set_disk(disk, now);
         rollback::on_failure(self, number, reason, &old_disk);
-    }
-}
-
-/// Process control.
-impl Sim {
-    /// Starts a member that is down, with `drift` ppm of clock drift and a wall clock offset of
-    /// `wall_off` nanoseconds.
-    pub fn start(&mut self, number: usize, drift: i64, wall_off: i64) {
-        let machine = &mut self.machines[number];
-        let is_closing = machine.closed.is_some_and(|(done, _)| done > self.kernel.now());
-        if !machine.is_down() || is_closing || machine.role != Role::Member {
-            return;
-        }
-        self.kernel.trace(&machine.name(), format_args!("starts"));
-        self.starts.push((number, self.kernel.now()));
-        let (task, outcome) = machine.begin(&self.kernel, &self.net, (drift, wall_off));
-        let id = self.executor.spawn(machine.owner(), task);
-        machine.stage = Stage::Starting(id, outcome);
-    }
-
-    /// Kills a member's process, or cuts its machine's power.
-    pub fn terminate(&mut self, number: usize, how: Exit) {
-        let now = self.kernel.now();
-        let machine = &self.machines[number];
-        let (is_up, is_down) = (machine.running().is_some(), machine.is_down());
-        if is_down && how == Exit::Killed {
-            return;
-        }
-        self.kernel.trace(&machine.name(), format_args!("{how:?}"));
-        // A power cut may interrupt a graceful shutdown.
-        if machine.closed.is_some_and(|(done, _)| done > now) {
-            self.machines[number].closed = None;
-        }
-        match how {
-            _ if is_down => {}
-            _ if !is_up => self.exits.in_start += 1,
-            Exit::Killed => self.exits.kills += 1,
-            Exit::PowerCut => self.exits.power_cuts += 1,
-        }
-        self.drop_process(number, how);
-        let mut rng = self.kernel.rng();
-        let disk = &self.machines[number].disk;
-        let disk = match how {
-            Exit::Killed => disk.killed_at(now),
-            Exit::PowerCut => disk.crash_at(now).sampled(&mut rng),
-        };
-        let marks = self.machines[number].options.paths.wal.join(wal::DURABLE_OFFSETS_FILE);
-        if self.keeps_marks && disk.content(&marks).is_some() {
-            let noted = self.machines[number].disk.killed_at(now).content(&marks);
-            noted.iter().for_each(|noted| disk.put_file(&marks, noted));
-        }
-        self.machines[number].set_disk(disk, now);
-    }
-
-    /// Shuts a member down gracefully, as soon as it has no write in flight.
-    pub(crate) fn stop(&mut self, number: usize) {
-        let owner = self.machines[number].owner();
-        let Some(node) = self.node(number) else { return };
-        self.kernel.trace(&self.machines[number].name(), format_args!("begins shutdown"));
-        node.begin_stop();
-        self.kernel.after(STOP_POLL, move |sim| sim.stop_now(owner));
-    }
-
-    fn stop_now(&mut self, owner: Owner) {
-        let Owner::Process(number, _) = owner else { return };
-        let now = self.kernel.now();
-        let machine = &mut self.machines[number];
-        if machine.owner() != owner || machine.running().is_none() {
-            return;
-        }
-        let can_stop = machine.running().is_some_and(SteppedNode::can_stop);
-        if !can_stop || machine.paused_until > now {
-            self.kernel.after(STOP_POLL, move |sim| sim.stop_now(owner));
-            return;
-        }
-        machine.disk.begin_at(now);
-        let Stage::Up(stepped) = std::mem::replace(&mut machine.stage, Stage::Down) else { return };
-        let applied = stepped.node().view().index;
-        let stopped = stepped.stop();
-        let done = machine.disk.time().max(now);
-        let disk = machine.disk.killed_at(done);
-        // A corrupted member may lose its database's newest transaction, which its WAL has.
-        let is_corrupted = self.oracles.corrupted == Some(number);
-        let kept = if is_corrupted { Index(0) } else { applied };
-        machine.closed = stopped.is_ok().then_some((done, kept));
-        if let Err(reason) = stopped {
-            self.failed(number, &format!("does not stop: {reason}"));
-            return;
-        }
-        self.exits.stops += 1;
-        let name = self.machines[number].name();
-        self.kernel.trace(&name, format_args!("stops, applied {applied}"));
-        self.drop_process(number, Exit::Killed);
-        self.machines[number].set_disk(disk, now);
-    }
-
-    /// Kills a member's process and erases its disk.
-    pub(crate) fn erase(&mut self, number: usize) {
-        self.terminate(number, Exit::Killed);
-        let disk = Machine::empty_disk(&self.machines[number].options);
-        self.machines[number].set_disk(disk, self.kernel.now());
-    }
-
-    fn drop_process(&mut self, number: usize, how: Exit) {
-        if how == Exit::Killed && self.servers.get(number).is_some() {
-            self.close_sockets(number);
-        }
-        let owner = self.machines[number].owner();
-        self.net.set_up(number, false);
-        self.servers.unregister(number);
-        self.oracles.exited(&self.kernel, number);
-        self.machines[number].stop();
-        self.executor.cancel_all(owner);
-        self.work.retain(|(of, _)| *of != owner);
-    }
-
-    /// Pauses a member's process.
-    pub fn pause(&mut self, number: usize, time: Duration) {
-        let machine = &mut self.machines[number];
-        if machine.running().is_some() {
-            self.kernel.trace(&machine.name(), format_args!("is paused for {time:?}"));
-            machine.paused_until = self.kernel.now() + time;
-        }
-    }
-
-    /// Pauses one thread of a member's process.
-    pub(crate) fn pause_part(&mut self, number: usize, part: Worker, time: Duration) {
-        let machine = &mut self.machines[number];
-        if machine.running().is_some() {
-            let message = format_args!("pauses thread {part:?} for {time:?}");
-            self.kernel.trace(&machine.name(), message);
-            let free_at = &mut machine.free_at[part as usize];
-            *free_at = (self.kernel.now() + time).max(*free_at);
-        }
     }
 
     /// Spawns a task that belongs to no member.

@@ -1,0 +1,88 @@
+//! The backup's part of a process, as in `backup::Service`: the sampler, the rounds and the jobs.
+
+use std::rc::Rc;
+use std::sync::{Arc, mpsc};
+
+use backup::layout::Recipients;
+use backup::upload::{Context, Settings, Source, Uploader};
+use env::Tasks;
+use offline::origin::Origin;
+use tokio::sync::Notify;
+
+use super::{BackupFlags, Bucket};
+use crate::blocking::{self, Blocker};
+use crate::sim::Sim;
+use crate::tasks::SimTasks;
+
+#[derive(Clone)]
+struct Process {
+    source: Arc<Source>,
+    bucket: Arc<Bucket>,
+    tasks: Arc<dyn Tasks>,
+    /// Starts the next round early.
+    wake: Arc<Notify>,
+}
+
+/// Starts the backup of a running member, if the run has a store.
+pub(crate) fn start(sim: &Sim, number: usize) {
+    let (Some(bucket), Some(node)) = (sim.bucket.clone(), sim.node(number)) else { return };
+    let machine = &sim.machines[number];
+    let BackupFlags { log_interval, full_interval, retention } = bucket.flags;
+    let origin = Origin::load(&machine.disk, &machine.options.paths.data.join("member"));
+    let settings = Settings {
+        full_interval,
+        log_interval,
+        retention,
+        recipients: Recipients::parse("").expect("no key is valid"),
+        starts_timeline: machine.options.force_new_cluster,
+        continues: if let Some(Origin::Restored(timeline)) = origin {
+            Some(timeline)
+        } else {
+            None
+        },
+    };
+    let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));
+    let source =
+        Source::new(node.clone(), settings, clock, disk, machine.options.paths.wal.clone());
+    let tasks = Arc::new(SimTasks::new(sim.kernel.clone(), machine.owner(), machine.clocks));
+    let process = Process { source: Arc::new(source), bucket, tasks, wake: Arc::default() };
+    let sampler = async move {
+        node.ready().await;
+        let own = process.clone();
+        process.tasks.spawn(Box::pin(blocking::run(move |blocker| own.run_rounds(&blocker))));
+        loop {
+            process.tasks.sleep(process.source.sample().await).await;
+        }
+    };
+    sim.kernel.spawn(machine.owner(), Box::pin(sampler));
+}
+
+impl Process {
+    fn context(&self, blocker: &Rc<Blocker>) -> Context {
+        let (waiting, tasks) = (Rc::clone(blocker), Arc::clone(&self.tasks));
+        let wait = move |task: env::Task, limit| waiting.wait(env::timeout(&*tasks, limit, task));
+        Context::new(
+            Arc::clone(&self.source),
+            Box::new(self.bucket.client(blocker)),
+            Box::new(wait),
+        )
+    }
+
+    fn run_rounds(&self, blocker: &Rc<Blocker>) {
+        let mut uploader = Uploader::new(self.context(blocker));
+        let (finish, finished) = mpsc::sync_channel(1);
+        loop {
+            finished.try_iter().for_each(|done| uploader.finish(done));
+            let next = uploader.round();
+            if let Some(job) = next.job {
+                let (process, finish) = (self.clone(), finish.clone());
+                self.tasks.spawn(Box::pin(blocking::run(move |blocker| {
+                    let _ = finish.send(job.run(&mut process.context(&blocker)));
+                    process.wake.notify_one();
+                })));
+            }
+            let woken = Arc::clone(&self.wake).notified_owned();
+            blocker.wait(env::timeout(&*self.tasks, next.wait, woken));
+        }
+    }
+}
