@@ -13,7 +13,7 @@ fn moved_member_logs_its_update_and_doctor_prints_it() {
     member.terminate().unwrap();
     member.address.peer.set_port(port.number());
     member.address.advertised_peer = member.address.peer;
-    member.start().unwrap();
+    member.spawn().unwrap();
 
     let (_, report) = diagnose(endpoint, "", &["member-moved", "no-failure-tolerated"]);
     let flag = format!("--peer-urls={}", port.url());

@@ -17,15 +17,16 @@ use harness::poll::{self, DEADLINE};
 
 use self::bench::{Bench, SECRET};
 use self::changes::{CHANGES, Change, Verdict};
-use super::etcdctl_may_time_out;
+use super::{etcdctl, etcdctl_may_time_out};
 
 /// Whether `doctor` exits with 0. It is repeated only after other findings than the expected one,
 /// which a busy machine can cause.
 fn is_green(bench: &Bench, expected: Verdict) -> Result<bool> {
     let endpoints = [0, 1, 2].map(|at| bench.client_url(at)).join(",");
     let line = format!("doctor --user=root:root --cacert={}", bench.ca.cert_file.display());
+    let etcdctl = if expected == Verdict::LockedOut { etcdctl_may_time_out } else { etcdctl };
     poll::within(DEADLINE, &format!("the verdict is {expected:?}"), || {
-        let finished = etcdctl_may_time_out(&endpoints, &line);
+        let finished = etcdctl(&endpoints, &line);
         let text = finished.out() + &finished.err();
         assert!(!text.contains(SECRET), "{text}");
         match (finished.code, expected) {
