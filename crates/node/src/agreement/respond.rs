@@ -24,7 +24,10 @@ impl AgreementService {
             return response;
         }
         let (index, wait) = (Index(request.index), APPLY_TICKS * self.context.settings().tick);
-        let _ = self.context.timeout(wait, self.state.wait_applied(index)).await;
+        // Without a leader, the wait would only delay the start of the others.
+        if self.state.has_leader() {
+            let _ = self.context.timeout(wait, self.state.wait_applied(index)).await;
+        }
         response.is_restored =
             !self.state.view().digest().is_empty() && self.findings().is_restored;
         response.is_unconfirmed = self.has_outage(Outage::Unconfirmed);
