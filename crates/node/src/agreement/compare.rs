@@ -72,8 +72,11 @@ impl AgreementService {
             }
         }
         while !pending.is_empty() {
+            // For an empty member, a connected peer that is slow to respond may be a restored one.
+            let must_wait = digest.is_empty() && round.peers().any(|it| it.vote == Vote::Failed);
+            let is_decided = round.is_confirmed(&[]) && !must_wait;
             // A peer's first URL may use up a whole timeout.
-            let limit = if round.is_confirmed(&[]) { query.linger } else { 2 * query.timeout };
+            let limit = if is_decided { query.linger } else { 2 * query.timeout };
             let Ok(Some((at, response))) = self.context.timeout(limit, pending.next()).await else {
                 break;
             };
