@@ -145,6 +145,6 @@ pub const CHANGES: &[Change] = &[
         it.remove(at, &format!("data/member/wal/{0:016}-{0:016}.wal", 0))
     }),
     ("log file is rotated", &[Green; 2], |it, at| it.remove(at, "logs/etcd.log")),
-    ("checksums are gone", &[Green; 2], |it, at| it.remove(at, "data/member/db.sums")),
+    ("stray file beside the data", &[Green; 2], |it, at| it.write(at, "data/notes", "text")),
     ("configuration has another log level", &[Green; 2], |it, at| it.edit(at, "log-level", "warn")),
 ];
