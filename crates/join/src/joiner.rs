@@ -79,6 +79,11 @@ impl Joiner {
         *joiner.record() = Record::load(&*joiner.disk, &path)
             .map_err(|error| Error(format!("read {}: {error}", path.display())))?;
         joiner.move_files()?;
+        // A repair that crashed while it replaced the WAL must not look like a first start.
+        if data_dir::is_first_start(&*joiner.disk, &joiner.paths) {
+            wal::finish_replace(&*joiner.disk, &joiner.paths.wal)
+                .map_err(|error| Error(format!("finish the repair of the WAL: {error}")))?;
+        }
         Ok(joiner)
     }
 

@@ -168,3 +168,11 @@ fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
     let outcome = run(&Plan::of(50_005_333), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
+
+/// A member with `--join` loses power while a repair replaces its WAL.
+#[test]
+#[ignore = "full tier: long run"]
+fn interrupted_wal_repair_is_not_a_first_start() {
+    let outcome = run(&Plan::of(148), Lines::Last(0));
+    assert_eq!(outcome.violations, Vec::<String>::new());
+}
