@@ -30,7 +30,7 @@ impl AgreementService {
         if self.is_forced_cluster {
             return Err(refuse("the member runs with --force-new-cluster; restart it without"));
         }
-        let round = Box::pin(self.compare_now(self.context.settings().peer_timeout())).await;
+        let round = Box::pin(self.compare_for_resync()).await;
         let round = round.ok_or_else(|| refuse("the member cannot compare its data now"))?;
         let sources = sources(&round, MemberId(request.from)).map_err(refuse)?;
         let mut members = self.state.other_members();
@@ -53,6 +53,17 @@ impl AgreementService {
         recorded.await.map_err(|_| refuse("the member is stopping"))?.map_err(|it| refuse(&it))?;
         let sources = sources.iter().map(|source| source.id.get()).collect();
         Ok(ResyncResponse { header: None, sources, started_unix_ns: self.started.0 })
+    }
+
+    /// Compares a second time if a lagging peer hides the majority, as during a leader change.
+    async fn compare_for_resync(&self) -> Option<Round> {
+        let timeout = self.context.settings().peer_timeout();
+        let round = self.compare_now(timeout).await?;
+        if round.majority().is_some() || round.peers().all(|peer| peer.vote != Vote::OtherIndex) {
+            return Some(round);
+        }
+        self.context.sleep(self.context.settings().election).await;
+        self.compare_now(timeout).await
     }
 
     async fn restart(&self, successor: Option<MemberId>) {
