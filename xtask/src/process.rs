@@ -6,22 +6,12 @@ use crate::workspace;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, PipeReader};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 /// The capacity of the queue between the reader thread and the caller.
 const LINES_MAX: usize = 1024;
-
-/// A process that is killed on drop.
-pub struct Background(pub Child);
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = (self.0.kill(), self.0.wait());
-    }
-}
 
 /// Runs a command, by default in the workspace's root, and passes each line of its standard output
 /// and error to `each`.

@@ -59,6 +59,7 @@ const FIRST: &[&str] = &[
 const EXCLUSIVE: &[&str] = &[
     "e2e cluster catchup",
     "e2e cluster faults",
+    "e2e cluster incidents",
     "e2e cluster load",
     "e2e cluster mixed",
     "e2e startup process_limits",

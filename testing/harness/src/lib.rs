@@ -31,6 +31,7 @@ mod protobuf;
 mod reference;
 mod sequence;
 mod server;
+pub mod slow_syncs;
 mod this_test;
 
 pub use cluster::{Cluster, ClusterOptions, Member, Network};
@@ -43,7 +44,7 @@ pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route, Tool};
 pub use oxetcd::{oxetcd, oxetcd_on_faulty_disk, oxetcd_with_fail_points};
 pub use pins::{Compared, Pins};
 pub use port::Port;
-pub use process::{Finished, Run, run};
+pub use process::{Background, Finished, Run, run};
 pub use reference::{Reference, older_reference, reference};
 pub use sequence::{Command, Outcome, Sequence};
 pub use server::{Address, Exit, Server, ServerOptions};

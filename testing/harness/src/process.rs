@@ -1,4 +1,4 @@
-//! Runs a command to completion, with a deadline.
+//! Runs a command to completion, with a deadline, or in the background.
 
 use crate::poll;
 use anyhow::{Context, Result, bail};
@@ -6,6 +6,17 @@ use std::io::{Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+/// A process that is killed on drop.
+#[derive(Debug)]
+pub struct Background(pub Child);
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
 
 /// A command to run.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use harness::{LinkDelay, Port, Proxy, Route};
 
 use super::probe::{History, Probe, now};
 use super::subject::{Load, Run, Subject};
-use super::{slow_syncs, timeline};
+use super::timeline;
 
 /// The consecutive successful puts, half a second's worth, after which a client has recovered.
 const RECOVERY_PUTS: usize = 100;
@@ -128,7 +128,8 @@ fn slow_disk(run: &mut Run, row: &str) -> Result<()> {
     let mut probe = Probe::start(subject.client_of(follower), None)?;
     let pid = subject.cluster.members()[leader].server()?.pid();
     let start = lead_in();
-    let _strace = slow_syncs::inject(pid, SYNC_DELAY, &subject.cluster.folder().join("strace"))?;
+    let _strace =
+        harness::slow_syncs::inject(pid, SYNC_DELAY, &subject.cluster.folder().join("strace"))?;
     let [from, to] = SLOW_DISK_PERIOD.map(|seconds| start + seconds);
     let history = probe.wait_for_successes(1, to)?;
     run.record(&format!("{row}.p50"), history.median_ms(from, to)?);

@@ -16,7 +16,6 @@ mod plan;
 mod plot;
 mod probe;
 mod results;
-mod slow_syncs;
 mod subject;
 mod table;
 mod timeline;

@@ -9,9 +9,9 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
+use harness::Background;
 
 use super::results::median;
-use crate::process::Background;
 
 /// The longest wait for the client: several of the servers' request timeouts.
 const WAIT_MAX: Duration = Duration::from_secs(30);

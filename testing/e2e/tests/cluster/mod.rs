@@ -9,6 +9,7 @@ mod elections;
 mod faults;
 mod golden;
 mod harness;
+mod incidents;
 mod join;
 mod load;
 mod manual;

@@ -8,12 +8,12 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use harness::Member;
+use harness::{Background, Member};
 use serde_json::Value;
 
 use super::options::joined;
 use crate::bench::subject::{Subject, Subjects, log_tail};
-use crate::process::{self, Background};
+use crate::process;
 
 /// A quota of 64 GiB.
 const FLAGS: [&str; 1] = ["--quota-backend-bytes=68719476736"];
