@@ -81,7 +81,7 @@ pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>,
         let link = match link(client, dialer, cluster_id, &info).await {
             Ok(link) => Ok(link),
             Err(LinkError::Unreachable(reason)) => Err(reason),
-            // Members with different data can differ in whether auth is on.
+            // Members can differ in whether auth is on, and in the tokens that they accept.
             Err(LinkError::NotLoggedIn) if dialer.config.user.is_some() => {
                 link_alone(context, dialer, &info).await.map_err(|it| it.message().to_owned())
             }
@@ -138,7 +138,9 @@ async fn link(
             return Err(failed("not tried, because it would get credentials without TLS"));
         }
         let status = client.status(endpoint).await.map_err(|error| match error.known() {
-            Some(client::EtcdError::UserEmpty) => LinkError::NotLoggedIn,
+            Some(client::EtcdError::UserEmpty | client::EtcdError::InvalidAuthToken) => {
+                LinkError::NotLoggedIn
+            }
             _ => failed(&describe(&error)),
         })?;
         let header = status.header.unwrap_or_default();
