@@ -201,7 +201,9 @@ fn expiring_certificate_is_found_through_tls_and_auth() {
 
     // A second voter that never starts takes the quorum, and with it the means to log in.
     let (root, absent) = (format!("{tls} --user=root:r"), Port::take().unwrap());
-    etcdctl_may_time_out(&url, &format!("{root} member add absent --peer-urls={}", absent.url()));
+    // A busy machine can exceed the default dial timeout, and the request would never be sent.
+    let add = format!("member add absent --dial-timeout=30s --peer-urls={}", absent.url());
+    etcdctl_may_time_out(&url, &format!("{root} {add}"));
     assert_eq!(diagnose(&url, &root, &["no-leader"]).0, 11);
 }
 
