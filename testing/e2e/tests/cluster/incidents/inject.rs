@@ -68,7 +68,8 @@ impl<'a> Setup<'a> {
         let setup = Self { strace: None, cluster, disks, network, runtime, incident };
         match incident {
             Incident::Defragmentation => setup.put_filler(64),
-            Incident::Repair => setup.put_filler(1),
+            // Several leaves, because each put rewrites the last one from the cache.
+            Incident::Repair => setup.put_filler(12),
             _ => {}
         }
         setup
@@ -135,8 +136,8 @@ impl<'a> Setup<'a> {
             Incident::SlowDisk => self.strace = None,
             Incident::FullDisk => {
                 self.disks[TARGET].resize(LARGE_MB);
-                // Go etcd exits on a full disk.
-                if reference_is_under_test() {
+                // Go etcd has exited, and so has oxetcd if a write met the last free block.
+                if std::net::TcpStream::connect(member.endpoint()).is_err() {
                     member.wait_exit(poll::DEADLINE).unwrap();
                 }
             }
@@ -177,7 +178,9 @@ impl<'a> Setup<'a> {
         }
         // Unlike a range, a snapshot bypasses the member's cache.
         let save = format!("snapshot save {}/snapshot", self.cluster.folder().display());
-        self.etcdctl(TARGET, &save).unwrap_err();
+        // Go's client repeats the call, so it can succeed after the repair.
+        let endpoint = member.endpoint();
+        std::thread::spawn(move || etcdctl(&endpoint, &save));
         poll::until("the repair starts", || {
             member.server().unwrap().log().contains("restarting to repair")
         });
