@@ -105,7 +105,7 @@ impl Plan {
         // A leader with a fast clock expires leases early by the checker's clock.
         faults.drift &= clients.lease_clients == 0;
         let mut spares = if faults.members > 0 { rng.below(4) as usize } else { 0 };
-        // `--join` takes the place of an operator who would rarely change the members.
+        // `--join` replaces the operator where membership changes would be rare.
         if members >= 3 && (1..=2).contains(&faults.members) {
             (faults.members, faults.version, faults.wipe, spares) = (0, 0, 5, 0);
         }

@@ -79,7 +79,7 @@ pub struct Diff<'a> {
     pub current: Source<'a>,
     /// Keys that exist are left as they are.
     pub deleted_only: bool,
-    /// Keys with a lease are not deleted. A backup says nothing of who holds a lock now, and on a
+    /// Keys with a lease are not deleted. A backup does not show the current lock holder, and on a
     /// restored member every lease expires, since no client renews it there.
     pub keeps_leased: bool,
 }
