@@ -28,8 +28,6 @@ pub use stream::StreamMeter;
 pub use timeline::{Role, Stage, Timeline};
 pub use window::Activity;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use bytes::Bytes;
 
 /// The most rows of each list in a report.
@@ -47,9 +45,4 @@ pub fn row_limit(limit: u32) -> usize {
 #[must_use]
 pub fn shortened(key: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX)])
-}
-
-/// Locks a mutex, ignoring poisoning: counts stay usable after a panic.
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use env::Monotonic;
 use proto::oxetcd::v1::RequestWaits;
+use types::locked;
 
-use crate::locked;
 use crate::message::Kind;
 
 /// The marks that are kept of each stage.

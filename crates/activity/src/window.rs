@@ -11,12 +11,13 @@ use std::sync::{Arc, Mutex};
 
 use env::{Clock, Monotonic};
 use proto::oxetcd::v1::{ActivityResponse, SlowRequest};
+use types::locked;
 
 use crate::counts::{self, Counts, Totals};
 use crate::held::{Cause, HeldBack, HeldBackTable, Outcome};
 use crate::report::Report;
 use crate::tables::{Sender, Tables};
-use crate::{ROWS_MAX, Timeline, locked, row_limit};
+use crate::{ROWS_MAX, Timeline, row_limit};
 
 /// The whole seconds that a report covers, besides the current one.
 const WINDOW_SECONDS: u64 = 10;

@@ -11,9 +11,10 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use types::locked;
 
 use crate::store::{Location, Remote};
-use crate::upload::{Context, Done, Job, Reply, Source, Uploader, lock};
+use crate::upload::{Context, Done, Job, Reply, Source, Uploader};
 
 /// How long a stopping member may take to upload its last entries.
 const LAST_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
@@ -109,7 +110,7 @@ impl Service {
         self.monitor.shared.deadline.get_or_init(|| Instant::now() + last_round);
         let _ = self.monitor.events.try_send(Event::Wake);
         self.sampler.abort();
-        let _ = lock(&self.running).recv_timeout(last_round + join);
+        let _ = locked(&self.running).recv_timeout(last_round + join);
     }
 }
 

@@ -26,17 +26,7 @@ pub struct RealRng;
 
 impl Rng for RealRng {
     fn next_u64(&mut self) -> u64 {
-        let mut bytes = [0; 8];
-        let mut filled = 0;
-        while filled < bytes.len() {
-            let flags = rustix::rand::GetRandomFlags::empty();
-            match rustix::rand::getrandom(&mut bytes[filled..], flags) {
-                Ok(count) => filled += count,
-                Err(rustix::io::Errno::INTR) => {}
-                Err(error) => panic!("read the system's random source: {error}"),
-            }
-        }
-        u64::from_le_bytes(bytes)
+        getrandom::u64().unwrap_or_else(|error| panic!("read the system's random source: {error}"))
     }
 }
 

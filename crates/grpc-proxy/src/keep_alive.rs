@@ -11,8 +11,8 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use service::{Caller, Error, Method};
 use tokio::sync::oneshot;
+use types::locked;
 
-use crate::lock;
 use crate::stream_renewals::{StreamRenewals, jwt_stream};
 use crate::upstream::Upstream;
 
@@ -65,7 +65,7 @@ impl KeepAlives {
         let key =
             Key { lease, token: caller.token.clone(), requires_leader: caller.requires_leader };
         let (sender, response) = oneshot::channel();
-        lock(&self.waiting)
+        locked(&self.waiting)
             .entry(key)
             .or_insert_with_key(|key| {
                 tokio::spawn(Arc::clone(self).run(key.clone(), caller.clone()));
@@ -91,7 +91,7 @@ impl KeepAlives {
 
     /// The waiting requests. If there is none, removes the key.
     fn take_batch(&self, key: &Key) -> Option<Vec<oneshot::Sender<Renewed>>> {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = locked(&self.waiting);
         let mut batch = std::mem::take(waiting.get_mut(key)?);
         batch.retain(|sender| !sender.is_closed());
         if batch.is_empty() {

@@ -26,11 +26,4 @@ mod stream_renewals;
 mod upstream;
 mod watches;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use program::{Host, main};
-
-/// Locks a mutex, also after another task has panicked with it.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -13,8 +13,8 @@ use client::RelayStream;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use service::{Caller, Error, Method, StreamLogin};
+use types::locked;
 
-use crate::lock;
 use crate::upstream::{Upstream, encode, is_auth_refusal, next};
 
 /// How often it is checked whether a client stream has closed.
@@ -63,7 +63,7 @@ impl StreamRenewals {
 
     fn slot(&self, login: &Login) -> Slot {
         let address = Arc::as_ptr(login).addr();
-        let mut slots = lock(&self.0);
+        let mut slots = locked(&self.0);
         let slot = slots.entry(address).or_insert_with(|| {
             // The weak reference keeps the address from being reused.
             let (slots, login) = (Arc::clone(&self.0), Arc::downgrade(login));
@@ -71,7 +71,7 @@ impl StreamRenewals {
                 while login.strong_count() > 0 {
                     tokio::time::sleep(CLOSE_POLL_INTERVAL).await;
                 }
-                lock(&slots).remove(&address);
+                locked(&slots).remove(&address);
             });
             Slot::default()
         });

@@ -9,10 +9,10 @@
 //! before it is deleted. So each record that a logged compaction saw is in the view, a log or both.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use proto::varint;
-use types::{RecordKey, Revision};
+use types::{RecordKey, Revision, locked};
 
 use crate::hash::{Digest, Hasher};
 use crate::{KvHash, ReadView, Result};
@@ -161,11 +161,6 @@ impl ReadView {
             deleted[at].next();
         }
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Neither a log nor a hash is left half written by a panic.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

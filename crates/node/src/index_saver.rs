@@ -12,10 +12,10 @@ use apply::View;
 use backend::index_file::{Draft, Error, IndexFile, IndexFileSize};
 use backend::{Committer, Sizes};
 use env::Clock;
+use types::locked;
 
 use crate::environment::Env;
 use crate::options::Options;
-use crate::sync::locked;
 
 /// A new file is due once the journal is this part of the saved index, and this part of
 /// `Limits::index_file_bytes_min`. Replaying such a journal takes about as long as loading the index.

@@ -9,8 +9,7 @@ use std::time::Duration;
 use env::{Task, Tasks, Work};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-
-use crate::sync::locked;
+use types::locked;
 
 /// Runs tasks on a tokio runtime.
 #[derive(Clone)]

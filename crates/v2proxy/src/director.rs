@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use liveness::{Member, Monitor, Probe, Schedule};
 use peer::PeerUrl;
+use types::locked;
 
 use crate::dialer::{Dialer, TimedIo};
 
@@ -54,20 +55,20 @@ impl Director {
     pub(crate) fn available(&self) -> Vec<Arc<Endpoint>> {
         let is_available = |endpoint: &&Arc<Endpoint>| {
             !endpoint.member.is_hung()
-                && lock(&endpoint.failed_at).is_none_or(|at| at.elapsed() >= self.failure_wait)
+                && locked(&endpoint.failed_at).is_none_or(|at| at.elapsed() >= self.failure_wait)
         };
-        lock(&self.endpoints).iter().filter(is_available).cloned().collect()
+        locked(&self.endpoints).iter().filter(is_available).cloned().collect()
     }
 
     /// Replaces the endpoints. They are shuffled, so that several proxies spread their load. An
     /// endpoint that stays keeps its connections, and its failure wait is over, as in Go.
     pub(crate) fn replace(&self, urls: Vec<PeerUrl>) {
-        let mut endpoints = lock(&self.endpoints);
+        let mut endpoints = locked(&self.endpoints);
         let mut next = Vec::new();
         for url in urls {
             let known = endpoints.iter().find(|endpoint| endpoint.url == url).cloned();
             let endpoint = known.unwrap_or_else(|| Arc::new(Endpoint::new(self, url)));
-            *lock(&endpoint.failed_at) = None;
+            *locked(&endpoint.failed_at) = None;
             next.insert(RealRng.below(next.len() as u64 + 1) as usize, endpoint);
         }
         *endpoints = next;
@@ -91,7 +92,7 @@ impl Endpoint {
 
     /// Makes the endpoint unavailable for the failure wait.
     pub(crate) fn mark_failed(&self) {
-        *lock(&self.failed_at) = Some(Instant::now());
+        *locked(&self.failed_at) = Some(Instant::now());
         tracing::info!(endpoint = %self.url, "marked endpoint unavailable");
     }
 }
@@ -107,10 +108,6 @@ fn responds(client: &Client<Target, Full<Bytes>>, url: &PeerUrl) -> Probe {
         while let Some(Ok(_)) = response.frame().await {}
         true
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Opens the connections of one endpoint's pool. The pool for probes has no member.

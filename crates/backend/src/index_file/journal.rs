@@ -4,12 +4,12 @@
 //! not journaled leaves the file stale, never wrong.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bolt::{Prepared, Writer};
 use env::File;
 use proto::varint;
-use types::RecordKey;
+use types::{RecordKey, locked};
 
 use super::frames::{Kind, Tail};
 use super::{Error, IndexFile, Result, Summarize};
@@ -55,11 +55,6 @@ impl JournalStatus {
         let appended = lengths.current.load(Ordering::Relaxed) - lengths.saved;
         Some(IndexFileSize { saved: lengths.saved, appended })
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // The values are replaced as a whole.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl IndexFile {

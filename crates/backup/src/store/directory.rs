@@ -15,11 +15,11 @@ use bytes::Bytes;
 use env::{Disk as _, RealDisk};
 use futures_util::{StreamExt as _, stream};
 use rustix::io::Errno;
+use types::locked;
 
 use super::backend::{Backend, Body, Call, Listing, Page, Parts};
 use super::retry::{COMPLETE_TIMEOUT, Kind, TIMEOUT};
 use crate::layout::Object;
-use crate::upload::lock;
 
 /// The temporary file of an upload that has not grown for this long belongs to a killed process.
 const ABANDONED_AFTER: Duration = Duration::from_hours(1);
@@ -166,7 +166,7 @@ struct Staged {
 
 impl Staged {
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
-        match &mut *lock(&self.file) {
+        match &mut *locked(&self.file) {
             Some(file) => file.write_all(bytes),
             none => none.insert(self.create()?).write_all(bytes),
         }
@@ -191,7 +191,7 @@ impl Staged {
     }
 
     fn publish(&self) -> io::Result<()> {
-        let file = lock(&self.file).take().ok_or(ErrorKind::NotFound)?;
+        let file = locked(&self.file).take().ok_or(ErrorKind::NotFound)?;
         match file.sync_all() {
             Err(error)
                 if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => {}
@@ -241,7 +241,7 @@ impl Parts for Arc<Staged> {
 
     fn abort(&self) -> Call<'_, ()> {
         self.run(|staged| {
-            drop(lock(&staged.file).take());
+            drop(locked(&staged.file).take());
             fs::remove_file(&staged.temporary)
         })
     }

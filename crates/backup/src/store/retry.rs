@@ -8,8 +8,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use types::locked;
+
 use super::Failure;
-use crate::upload::lock;
 
 /// The limit for one request, or one chunk of a response.
 pub const TIMEOUT: Duration = Duration::from_secs(15);
@@ -111,7 +112,7 @@ impl Policy {
     }
 
     fn warn(&self, error: &str, left: Duration) {
-        let mut warned_at = lock(&self.warned_at);
+        let mut warned_at = locked(&self.warned_at);
         if self.is_restore && warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
             tracing::warn!(

@@ -23,7 +23,6 @@ mod timeline;
 mod uploader;
 
 pub use self::job::{Done, Job};
-pub(crate) use self::source::lock;
 pub use self::source::{Context, Source, Wait};
 pub use self::uploader::{Next, Reply, Uploader};
 

@@ -4,7 +4,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::time::Duration;
 
 use apply::Quota;
@@ -15,7 +15,7 @@ use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use proto::outage::Outage;
 use proto::oxetcd::v1;
 use proto::raftpb::Entry;
-use types::Index;
+use types::{Index, locked};
 use wal::{CommittedReader, EntryId};
 
 use super::Settings;
@@ -90,20 +90,20 @@ impl Source {
     }
 
     pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
-        lock(&self.status)
+        locked(&self.status)
     }
 
     /// Records when entries were applied. Returns the time until the next call.
     pub async fn sample(&self) -> Duration {
         let is_recent = |at: Monotonic| self.clock.now().since(at) <= PAUSE_MAX;
-        let was_current = lock(&self.current_at).is_some_and(is_recent);
+        let was_current = locked(&self.current_at).is_some_and(is_recent);
         let is_current = self.node.has_leader()
             && (was_current || {
                 self.record(false);
                 self.node.linearize().await.is_ok()
             });
         self.record(is_current);
-        *lock(&self.current_at) = is_current.then(|| self.clock.now());
+        *locked(&self.current_at) = is_current.then(|| self.clock.now());
         SAMPLE_INTERVAL.min(self.settings.log_interval)
     }
 
@@ -117,7 +117,7 @@ impl Source {
     }
 
     pub(super) fn marks(&self) -> MutexGuard<'_, Marks> {
-        lock(&self.marks)
+        locked(&self.marks)
     }
 
     /// Fails while the member's data may differ from the cluster's.
@@ -134,17 +134,17 @@ impl Source {
 
     /// The time of the [`SteadyClock`], in milliseconds since 1970.
     pub(super) fn time_ms(&self) -> u64 {
-        lock(&self.steady).time_ms(self.reading())
+        locked(&self.steady).time_ms(self.reading())
     }
 
     pub(super) fn stamp(&self, last: Option<Stamp>) -> Stamp {
-        lock(&self.steady).stamp(self.reading(), last)
+        locked(&self.steady).stamp(self.reading(), last)
     }
 
     /// Calls [`SteadyClock::reconcile`]. Returns whether this member's clock is the better one.
     pub(super) fn reconcile_clock(&self, start: Reading, head: Option<(Stamp, bool)>) -> bool {
         let mut marks = self.marks();
-        let verdict = lock(&self.steady).reconcile(start, self.reading(), head);
+        let verdict = locked(&self.steady).reconcile(start, self.reading(), head);
         if verdict.shift_ms != 0 {
             marks.shift(verdict.shift_ms);
         }
@@ -173,10 +173,6 @@ impl Source {
         let reason = "the store is so slow that the database file grew during the upload";
         (has_grown && is_tight).then(|| reason.to_owned())
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// One thread's blocking access to the member and the store.

@@ -4,7 +4,9 @@
 //! process.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+
+use types::locked;
 
 use super::terms::{Effect, Terms, Value};
 use super::{POINTS, Takes};
@@ -61,10 +63,6 @@ pub type Blocking = fn(&mut dyn FnMut());
 static ON_PANIC: OnceLock<PanicAction> = OnceLock::new();
 static BLOCKING: OnceLock<Blocking> = OnceLock::new();
 static NO_PANICS: Mutex<()> = Mutex::new(());
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn find(name: &str) -> Result<&'static Point, Failure> {
     let at = POINTS.iter().position(|(known, _)| *known == name).ok_or(Failure::NoExist)?;

@@ -21,11 +21,11 @@ use proto::mvccpb::event::EventType;
 use service::{Caller, Error};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
+use types::locked;
 
 use super::op::{self, Op, OpResponse, branch, response_as};
 use super::ownership::Ownership;
 use super::store::Store;
-use crate::lock;
 use crate::session::{RETRY_DELAY, Session, bounded};
 use crate::upstream::{ANONYMOUS, is_auth_refusal, malformed};
 use crate::watches::{Cursor, Watches};
@@ -62,7 +62,7 @@ impl Leasing {
 
     /// Gives up all keys.
     pub fn reset(&self) {
-        lock(&self.owned).clear();
+        locked(&self.owned).clear();
         self.reset.notify_one();
     }
 
@@ -73,10 +73,10 @@ impl Leasing {
         if !is_plain || caller.token.is_some() || self.prefix.strip_key(&mut key.clone()) {
             return self.store.range(caller, read).await;
         }
-        if let Some(value) = lock(&self.owned).get(&key, Instant::now()) {
+        if let Some(value) = locked(&self.owned).get(&key, Instant::now()) {
             return Ok(value);
         }
-        let attempt = (!serializable).then(|| lock(&self.owned).begin(&key, Instant::now()));
+        let attempt = (!serializable).then(|| locked(&self.owned).begin(&key, Instant::now()));
         let Some(attempt) = attempt.flatten() else { return self.store.range(caller, read).await };
         let (leasing_key, _) = self.leasing_range(key.clone(), Bytes::new());
         // A key with a lease of its own can disappear without a write.
@@ -98,7 +98,7 @@ impl Leasing {
         let is_acquired = response.succeeded;
         let value = response_as!(ResponseRange, first_response(response))?;
         if is_acquired {
-            lock(&self.owned).finish(&key, &attempt, &value);
+            locked(&self.owned).finish(&key, &attempt, &value);
         }
         Ok(value)
     }
@@ -168,7 +168,7 @@ impl Leasing {
             result = self.keep_alive(&mut session) => result,
             result = self.release_on_request(lease, changes) => result,
         };
-        lock(&self.owned).clear();
+        locked(&self.owned).clear();
         session.close().await;
         result
     }
@@ -181,7 +181,7 @@ impl Leasing {
 
     async fn keep_alive(&self, session: &mut Session) -> Result<Infallible, Error> {
         loop {
-            lock(&self.owned).set_session(session.lease, session.deadline);
+            locked(&self.owned).set_session(session.lease, session.deadline);
             session.renew().await?;
             // Some versions of etcd renew a lease for anyone.
             if let Some(refusal) = self.check_access().await.err().filter(is_auth_refusal) {
@@ -203,7 +203,7 @@ impl Leasing {
                 let is_revoked = leasing_key.lease == lease && leasing_key.value == REVOKE;
                 let mut key = leasing_key.key.clone();
                 if (is_deleted || is_revoked) && self.prefix.strip_key(&mut key) {
-                    lock(&self.owned).release(&key, Instant::now());
+                    locked(&self.owned).release(&key, Instant::now());
                 }
                 if is_revoked {
                     let key = leasing_key.key.clone();

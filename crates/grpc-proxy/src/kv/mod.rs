@@ -12,9 +12,8 @@ use std::time::Instant;
 use proto::etcdserverpb::RangeRequest;
 use proto::raw;
 use service::{Caller, Error};
-use types::KeyRange;
+use types::{KeyRange, locked};
 
-use crate::lock;
 use crate::metrics::Metrics;
 use cache::{Cache, Key};
 pub use leasing::Leasing;
@@ -43,7 +42,7 @@ impl Kv {
             return self.fetch(caller, request).await;
         }
         let key = Key::new(caller.token.as_deref(), &request);
-        let cached = lock(&self.cache).get(&key, Instant::now());
+        let cached = locked(&self.cache).get(&key, Instant::now());
         let is_in_order =
             |cached: &raw::RangeResponse| op::revision(cached.header) >= self.store.revision_min();
         if let Some(cached) = cached.filter(is_in_order) {
@@ -55,11 +54,11 @@ impl Kv {
             return Ok(cached);
         }
         self.metrics.cache_misses.inc();
-        let reservation = lock(&self.cache).reserve(&key, &request, Instant::now());
+        let reservation = locked(&self.cache).reserve(&key, &request, Instant::now());
         let response = self.fetch(caller, request).await;
         match &response {
-            Ok(response) => lock(&self.cache).fill(&key, reservation, response),
-            Err(_) => lock(&self.cache).remove(&key),
+            Ok(response) => locked(&self.cache).fill(&key, reservation, response),
+            Err(_) => locked(&self.cache).remove(&key),
         }
         response
     }
@@ -105,6 +104,6 @@ pub struct Invalidation<'a> {
 
 impl Drop for Invalidation<'_> {
     fn drop(&mut self) {
-        lock(self.cache).invalidate(&self.ranges);
+        locked(self.cache).invalidate(&self.ranges);
     }
 }

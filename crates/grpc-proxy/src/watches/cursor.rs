@@ -9,11 +9,11 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest};
 use proto::mvccpb::Event;
 use service::{Caller, Error};
+use types::locked;
 
 use super::feed::{Feed, Source};
 use super::history::Closed;
 use crate::kv::Store;
-use crate::lock;
 use crate::metrics::Metrics;
 use crate::upstream::{decode, requiring_leader};
 
@@ -59,7 +59,7 @@ impl Watches {
         };
         self.store.namespace.prefix_watch(&mut request);
         let key = (caller.token.clone(), request.encode_to_vec());
-        let mut groups = lock(&self.groups);
+        let mut groups = locked(&self.groups);
         if let Some(group) = groups.get(&key).and_then(Weak::upgrade) {
             return group;
         }
@@ -86,7 +86,7 @@ struct Group {
 impl Group {
     /// The most advanced feed that has or will have the events from `revision` on, or a new one.
     fn feed_from(&self, revision: i64) -> Arc<Feed> {
-        let mut feeds = lock(&self.feeds);
+        let mut feeds = locked(&self.feeds);
         feeds.retain(|feed| feed.strong_count() > 0);
         let usable = feeds.iter().rev().filter_map(Weak::upgrade).filter_map(|feed| {
             let next = position(&feed, revision)?;
@@ -102,7 +102,7 @@ impl Group {
 
     /// The oldest feed before `current` that has reached `revision` and still has its events.
     fn older_feed(&self, current: &Arc<Feed>, revision: i64) -> Option<Arc<Feed>> {
-        let feeds = lock(&self.feeds);
+        let feeds = locked(&self.feeds);
         let older = feeds.iter().take_while(|feed| feed.as_ptr() != Arc::as_ptr(current));
         older.filter_map(Weak::upgrade).find(|feed| position(feed, revision) >= Some(revision))
     }
@@ -116,7 +116,7 @@ fn position(feed: &Feed, revision: i64) -> Option<i64> {
 
 impl Drop for Group {
     fn drop(&mut self) {
-        let mut groups = lock(&self.watches.groups);
+        let mut groups = locked(&self.watches.groups);
         // A new group may already have taken the key.
         if groups.get(&self.key).is_some_and(|group| group.strong_count() == 0) {
             groups.remove(&self.key);

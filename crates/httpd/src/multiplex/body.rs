@@ -2,12 +2,13 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
+use types::locked;
 
 /// The body of a request. Its reader may run in any task.
 #[derive(Debug)]
@@ -33,10 +34,6 @@ struct Pipe {
     sender: Option<Waker>,
 }
 
-fn lock(pipe: &Mutex<Pipe>) -> MutexGuard<'_, Pipe> {
-    pipe.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The connection's end of an HTTP/2 request body. If it is dropped before the end, the body fails.
 pub(super) struct BodySender(Arc<Mutex<Pipe>>);
 
@@ -47,7 +44,7 @@ impl BodySender {
     }
 
     pub(super) fn send(&self, data: &[u8], end: bool) {
-        let mut pipe = lock(&self.0);
+        let mut pipe = locked(&self.0);
         pipe.unread.extend_from_slice(data);
         pipe.has_ended |= end;
         pipe.reader.take().into_iter().for_each(Waker::wake);
@@ -55,7 +52,7 @@ impl BodySender {
 
     /// The bytes that were read since the last call. The next read wakes the context.
     pub(super) fn take_consumed(&self, context: &Context<'_>) -> usize {
-        let mut pipe = lock(&self.0);
+        let mut pipe = locked(&self.0);
         pipe.sender = Some(context.waker().clone());
         std::mem::take(&mut pipe.consumed)
     }
@@ -63,7 +60,7 @@ impl BodySender {
 
 impl Drop for BodySender {
     fn drop(&mut self) {
-        let mut pipe = lock(&self.0);
+        let mut pipe = locked(&self.0);
         pipe.is_sender_gone = true;
         pipe.reader.take().into_iter().for_each(Waker::wake);
     }
@@ -105,7 +102,7 @@ impl Body for RequestBody {
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut self.get_mut().0 {
             Source::Http1(body) => Pin::new(body).poll_frame(context).map_err(io::Error::other),
-            Source::Http2(pipe) => lock(pipe).poll_read(context).map_ok(Frame::data),
+            Source::Http2(pipe) => locked(pipe).poll_read(context).map_ok(Frame::data),
         }
     }
 
@@ -113,7 +110,7 @@ impl Body for RequestBody {
         match &self.0 {
             Source::Http1(body) => body.is_end_stream(),
             Source::Http2(pipe) => {
-                let pipe = lock(pipe);
+                let pipe = locked(pipe);
                 pipe.has_ended && pipe.unread.is_empty()
             }
         }
@@ -123,7 +120,7 @@ impl Body for RequestBody {
         match &self.0 {
             Source::Http1(body) => body.size_hint(),
             Source::Http2(pipe) => {
-                lock(pipe).remaining.map(SizeHint::with_exact).unwrap_or_default()
+                locked(pipe).remaining.map(SizeHint::with_exact).unwrap_or_default()
             }
         }
     }

@@ -28,7 +28,7 @@ use env::{Monotonic, WallTime};
 use mvcc::ReadView;
 use proto::outage::Outage;
 use telemetry::{Kind, Registry};
-use types::{MemberId, Term};
+use types::{MemberId, Term, locked};
 
 use crate::data_dir::Paths;
 use crate::error::Error;
@@ -37,7 +37,6 @@ use crate::options::Options;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::raft_client::RaftClient;
 use crate::state::{Context, KnownPeers, PublishedState};
-use crate::sync::locked;
 
 /// The term of the entries that a bootstrap or a restore writes. Every leader has a later one.
 const INITIAL_TERM: Term = Term(1);

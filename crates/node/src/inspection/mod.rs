@@ -10,6 +10,7 @@ use env::Monotonic;
 use futures_util::future::join_all;
 use membership::{InitialCluster, Member};
 use proto::oxetcd::v1::{Peer, ReportResponse, SelfCheckResponse};
+use types::locked;
 
 use self::samples::Samples;
 use crate::options::{Options, Retention};
@@ -17,7 +18,6 @@ use crate::peer_api;
 use crate::pipeline::Owners;
 use crate::raft_client::RaftClient;
 use crate::state::{Context, KnownPeers, PublishedState};
-use crate::sync::locked;
 
 /// The period in which a report counts leader changes.
 const ELECTIONS_PERIOD: Duration = Duration::from_hours(1);

@@ -6,11 +6,11 @@ use std::time::Duration;
 use env::Monotonic;
 use proto::inspection::Sample;
 use proto::oxetcd::v1::Latency;
+use types::locked;
 
 use super::InspectionService;
 use crate::metrics::Distribution;
 use crate::state::Context;
-use crate::sync::locked;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// One hour of samples.

@@ -17,13 +17,13 @@ use proto::etcdserverpb::InternalRaftRequest;
 use service::Caller;
 use service::admission::{FairQueue, Permit};
 use telemetry::OnAbandon;
+use types::locked;
 
 use super::RaftClient;
 use super::held_permits::HeldPermits;
 use super::window::{BURST_BYTES, ENTRY_BYTES, WINDOW_BYTES_MIN, Window};
 use crate::pipeline::ApplyResult;
 use crate::pipeline::raft::RaftEvent;
-use crate::sync::locked;
 
 /// Connections with a backlog are refused while apply lags by this many entries more than the
 /// window holds. Go etcd refuses all connections at this lag.

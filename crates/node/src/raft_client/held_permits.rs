@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use env::Monotonic;
 use service::admission::{FairQueue, Permit};
+use types::locked;
 
 use super::window::BURST_BYTES;
 use crate::state::Context;
-use crate::sync::locked;
 
 const HOLD_MAX: Duration = Duration::from_millis(400);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);

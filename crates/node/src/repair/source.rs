@@ -17,7 +17,7 @@ use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use proto::raftpb::Entry;
-use types::{Index, MemberId};
+use types::{Index, MemberId, locked};
 
 use crate::maintenance::MaintenanceService;
 use crate::options::Settings;
@@ -27,7 +27,6 @@ use crate::raft_client::RaftClient;
 use crate::runtime::blocking;
 use crate::snapshot;
 use crate::state::{Context, PublishedState};
-use crate::sync::locked;
 
 /// The size of every chunk but the last.
 const CHUNK_BYTES: usize = 1 << 20;

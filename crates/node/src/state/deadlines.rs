@@ -3,9 +3,9 @@
 use std::sync::{Mutex, MutexGuard};
 
 use lease::Deadlines;
+use types::locked;
 
 use crate::options::Options;
-use crate::sync::locked;
 
 /// The deadlines, shared by apply (grants and revocations), raft (demotion) and the lease service.
 pub(crate) struct LeaseDeadlines(Mutex<Deadlines>);

@@ -14,9 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use proto::error::{Code, Status};
 use proto::raftpb::{Entry, EntryType};
 use tokio::sync::{Notify, watch};
-use types::Index;
-
-use crate::sync::locked;
+use types::{Index, locked};
 
 /// The bytes that are counted for an entry in addition to its data.
 const ENTRY_OVERHEAD: u64 = 48;

@@ -10,9 +10,7 @@ use membership::{Cluster, Member};
 use proto::etcdserverpb::AlarmType;
 use proto::oxetcd::v1::Event;
 use proto::oxetcd::v1::event::Kind;
-use types::{MemberId, Term};
-
-use crate::sync::locked;
+use types::{MemberId, Term, locked};
 
 /// The most events, and the most elections, that are kept.
 const EVENTS_MAX: usize = 512;

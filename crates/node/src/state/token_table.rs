@@ -3,8 +3,7 @@
 use std::sync::{Mutex, MutexGuard};
 
 use auth::TokenProvider;
-
-use crate::sync::locked;
+use types::locked;
 
 /// The token provider, shared by apply (logins and invalidations) and the token service.
 pub(crate) struct TokenTable(Mutex<TokenProvider>);

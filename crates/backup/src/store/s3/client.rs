@@ -14,11 +14,11 @@ use object_store::client::{
 };
 use object_store::{ClientConfigKey as ClientKey, ClientOptions, RetryConfig};
 use tls::WebTrust;
+use types::locked;
 
 use super::dialect::{Checksum, Dialect};
 use super::error::convert;
 use crate::store::retry::{Kind, Result};
-use crate::upload::lock;
 
 /// Below the time after which Amazon closes an idle connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -93,7 +93,7 @@ impl Client {
 
     /// The bucket's region, if a response has named it.
     pub fn named_region(&self) -> Option<String> {
-        lock(&self.transport.region).clone()
+        locked(&self.transport.region).clone()
     }
 }
 
@@ -182,7 +182,7 @@ impl HttpService for Transport {
             let client = if self.allows_http { &self.any_scheme } else { &self.https_only };
             let response = client.call(request).await?;
             if let Some(region) = response.headers().get("x-amz-bucket-region") {
-                *lock(&self.region) = region.to_str().ok().map(str::to_owned);
+                *locked(&self.region) = region.to_str().ok().map(str::to_owned);
             }
             Ok(response)
         })

@@ -15,13 +15,13 @@ use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStore as _, ObjectStoreExt as _};
 use tokio::time::Instant;
+use types::locked;
 
 use self::client::Client;
 use self::dialect::{Dialect, Request};
 use self::error::{Refusal, convert};
 use super::backend::{Backend, Body, Call, Listing, Page, Parts};
 use super::retry::{Error, Kind, Result};
-use crate::upload::lock;
 
 /// R2 and Google Cloud Storage allow one write to a key in this time.
 const REWRITE_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl Bucket {
     }
 
     fn client(&self) -> Result<Arc<Client>> {
-        match &mut *lock(&self.state) {
+        match &mut *locked(&self.state) {
             (_, Some(client)) => Ok(Arc::clone(client)),
             (dialect, none) => {
                 Ok(Arc::clone(none.insert(Client::new(&self.name, dialect.clone())?.into())))
@@ -69,7 +69,7 @@ impl Bucket {
         if matches!(error.kind, Kind::Transient | Kind::Unreachable) {
             return error;
         }
-        let mut state = lock(&self.state);
+        let mut state = locked(&self.state);
         let Some(next) = client.dialect.after(request, &refusal, client.named_region().as_deref())
         else {
             // The next client reads AWS_CA_BUNDLE again.
@@ -87,7 +87,7 @@ impl Bucket {
     }
 
     async fn space_rewrite(&self, key: &Path) {
-        let last = lock(&self.written).iter().rfind(|it| it.0 == *key).map(|it| it.1);
+        let last = locked(&self.written).iter().rfind(|it| it.0 == *key).map(|it| it.1);
         if let Some(last) = last.filter(|_| self.spaces_rewrites.load(Relaxed)) {
             tokio::time::sleep_until(last + REWRITE_INTERVAL).await;
         }
@@ -185,7 +185,7 @@ struct Upload<'a> {
 
 impl Upload<'_> {
     fn target(&self) -> Result<(Arc<Client>, Path, Option<String>)> {
-        Ok((self.bucket.client()?, self.bucket.key(&self.path)?, lock(&self.id).clone()))
+        Ok((self.bucket.client()?, self.bucket.key(&self.path)?, locked(&self.id).clone()))
     }
 }
 
@@ -201,7 +201,7 @@ impl Parts for Upload<'_> {
                 .put(&key, content.into())
                 .await
                 .map_err(failed)?;
-            let mut written = lock(&self.bucket.written);
+            let mut written = locked(&self.bucket.written);
             written.retain(|it| it.1.elapsed() < REWRITE_INTERVAL);
             written.push((key, Instant::now()));
             Ok(())
@@ -216,20 +216,21 @@ impl Parts for Upload<'_> {
                 Some(id) => id,
                 None => client.s3.create_multipart(&key).await.map_err(failed)?,
             };
-            *lock(&self.id) = Some(id.clone());
-            let (s3, number) = (client.for_upload(&part).map_err(failed)?, lock(&self.parts).len());
+            *locked(&self.id) = Some(id.clone());
+            let (s3, number) =
+                (client.for_upload(&part).map_err(failed)?, locked(&self.parts).len());
             let sent = s3.put_part(&key, &id, number, part.into()).await.map_err(failed);
             if number == 0 && sent.as_ref().is_err_and(|error| error.kind == Kind::Fallback) {
                 // The kind of checksum is fixed when an upload starts.
                 let _ = self.abort().await;
             }
-            sent.map(|part| lock(&self.parts).push(part))
+            sent.map(|part| locked(&self.parts).push(part))
         })
     }
 
     fn complete(&self) -> Call<'_, ()> {
         Box::pin(async move {
-            let ((client, key, id), parts) = (self.target()?, lock(&self.parts).clone());
+            let ((client, key, id), parts) = (self.target()?, locked(&self.parts).clone());
             client
                 .s3
                 .complete_multipart(&key, &id.unwrap_or_default(), parts)
@@ -241,7 +242,7 @@ impl Parts for Upload<'_> {
 
     fn abort(&self) -> Call<'_, ()> {
         Box::pin(async move {
-            let Some(id) = lock(&self.id).take() else { return Ok(()) };
+            let Some(id) = locked(&self.id).take() else { return Ok(()) };
             let (client, key, _) = self.target()?;
             client.s3.abort_multipart(&key, &id).await.map_err(convert)
         })

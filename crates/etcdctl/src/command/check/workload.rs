@@ -12,10 +12,11 @@ use proto::etcdserverpb::{
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::future::Future;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use types::locked;
 
 use super::stats::Stats;
 use super::{AUTO_COMPACT, AUTO_DEFRAG, PREFIX, print_line};
@@ -107,23 +108,23 @@ impl Workload {
             writers.spawn(write(context, client.clone(), prefix, plan, schedule.clone()));
         }
         let mut finished = std::pin::pin!(writers.join_all());
-        let mut progress = Progress::new(lock(&schedule).progress().1);
+        let mut progress = Progress::new(locked(&schedule).progress().1);
         let mut ticks = tokio::time::interval(PROGRESS_INTERVAL);
         let signal = loop {
             tokio::select! {
                 _ = &mut finished => break None,
                 code = signals.next() => break Some(code),
-                _ = ticks.tick() => progress.set(lock(&schedule).progress().0),
+                _ = ticks.tick() => progress.set(locked(&schedule).progress().0),
             }
         };
         drop(progress);
         // The handlers stay installed, so without this task nothing could stop a slow cleanup.
         tokio::spawn(async move { std::process::exit(signals.next().await.into()) });
         if signal.is_some() {
-            lock(&schedule).is_stopped = true;
+            locked(&schedule).is_stopped = true;
             finished.await;
         }
-        let stats = lock(&schedule).stats.clone();
+        let stats = locked(&schedule).stats.clone();
         Ok((stats, signal))
     }
 
@@ -224,7 +225,7 @@ async fn write(
 ) {
     let (random, value) = (RandomState::new(), Bytes::from(vec![0; plan.value_bytes]));
     for number in 0_u64.. {
-        let Some(due) = lock(&schedule).reserve(Instant::now()) else { return };
+        let Some(due) = locked(&schedule).reserve(Instant::now()) else { return };
         if due > Instant::now() {
             tokio::time::sleep_until(due).await;
         }
@@ -234,14 +235,10 @@ async fn write(
         let sent = Instant::now();
         let outcome = timed(context.send_kv(&client, Safety::Write, &request)).await;
         let outcome = outcome.map(|_| sent.elapsed()).map_err(|error| error.to_string());
-        let mut schedule = lock(&schedule);
+        let mut schedule = locked(&schedule);
         schedule.stats.elapsed = schedule.start.elapsed();
         schedule.stats.record(outcome);
     }
-}
-
-fn lock(schedule: &Mutex<Schedule>) -> MutexGuard<'_, Schedule> {
-    schedule.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn timed<T>(

@@ -11,12 +11,11 @@ use std::time::Duration;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use tokio::sync::{Mutex, Notify};
-use types::Index;
+use types::{Index, locked};
 
 use crate::maintenance::MaintenanceService;
 use crate::number_file;
 use crate::state::Standing;
-use crate::sync::locked;
 
 /// The free space that storing the alarm needs.
 const ALARM_BYTES: u64 = 256 << 10;

@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
-use types::Index;
+use types::{Index, locked};
 
 use crate::maintenance::MaintenanceService;
-use crate::sync::locked;
 
 /// How long a trim waits for the backup to advance.
 const WAIT_MAX: Duration = Duration::from_secs(30);

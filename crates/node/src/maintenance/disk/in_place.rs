@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use backend::Committer;
 use proto::error::Status;
-use types::Revision;
+use types::{Revision, locked};
 
 use super::volume::Volume;
 use crate::maintenance::MaintenanceService;
 use crate::state::Standing;
-use crate::sync::locked;
 
 /// The pause between two steps of repacking, in which readers let go of the previous pages.
 const STEP_PAUSE: Duration = Duration::from_millis(2);

@@ -28,6 +28,7 @@ use env::Disk;
 use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
 use tokio::sync::Notify;
+use types::locked;
 
 use self::alarm::Claim;
 use self::backup_hold::BackupHold;
@@ -39,7 +40,6 @@ use crate::options::Options;
 use crate::pipeline::apply::ApplyEvent;
 use crate::runtime::blocking;
 use crate::state::{Allowance, DiskSpace, Standing};
-use crate::sync::locked;
 
 /// The time between measurements, which notice other programs' files.
 const INTERVAL: Duration = Duration::from_secs(1);

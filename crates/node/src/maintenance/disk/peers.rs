@@ -8,12 +8,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use membership::Member;
-use types::MemberId;
+use types::{MemberId, locked};
 
 use crate::maintenance::MaintenanceService;
 use crate::peer_api::{SpaceReport, client};
 use crate::state::{DiskSpace, Standing};
-use crate::sync::locked;
 
 /// How long a peer may take to report, at the default election timeout.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(500);

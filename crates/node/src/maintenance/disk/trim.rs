@@ -10,14 +10,13 @@ use std::time::Duration;
 
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use tokio::sync::oneshot;
-use types::Index;
+use types::{Index, locked};
 
 use super::volume::Volume;
 use crate::maintenance::MaintenanceService;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::raft::RaftEvent;
 use crate::pipeline::wal::{Shrink, WalTask};
-use crate::sync::locked;
 
 /// The free space that the writes of a trim need.
 const TRIM_BYTES: u64 = 1 << 20;

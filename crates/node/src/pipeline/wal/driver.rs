@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use types::Index;
+use types::{Index, locked};
 
 use super::scrub::WalScrub;
 use super::writer::{WalDone, WalRound, WalTask, WalWriter};
@@ -11,7 +11,6 @@ use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::raft::RaftEvent;
 use crate::pipeline::{Intervals, Lifecycle, Owners, Queues};
 use crate::state::Context;
-use crate::sync::locked;
 
 /// Connects the WAL writer to the queues.
 pub(crate) struct WalDriver {

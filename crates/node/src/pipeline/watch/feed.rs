@@ -7,11 +7,10 @@
 use std::sync::{Arc, Mutex};
 
 use mvcc::ReadView;
-use types::Index;
+use types::{Index, locked};
 use watch::{Event, StreamId};
 
 use crate::pipeline::Queues;
-use crate::sync::locked;
 
 /// Orders views and the opening and closing of streams in the hub's queue.
 pub(crate) struct ViewFeed {

@@ -7,10 +7,8 @@ use bytes::Bytes;
 use mvcc::ReadView;
 use proto::oxetcd::v1::LaggingWatcher;
 use tokio::sync::oneshot;
-use types::KeyRange;
+use types::{KeyRange, locked};
 use watch::{Hub, Lag, StreamId};
-
-use crate::sync::locked;
 
 /// The state of a member's watchers.
 #[derive(Clone, Default)]

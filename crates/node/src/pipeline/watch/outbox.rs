@@ -9,8 +9,7 @@ use std::task::{Context, Poll, Waker};
 
 use env::Monotonic;
 use proto::raw::WatchResponse;
-
-use crate::sync::locked;
+use types::locked;
 
 /// A queue with one producer and one consumer.
 #[derive(Default)]

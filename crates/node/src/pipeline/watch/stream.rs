@@ -9,6 +9,7 @@ use activity::Source;
 use mvcc::ReadView;
 use proto::raw::WatchResponse;
 use tokio::sync::Semaphore;
+use types::locked;
 use watch::{Action, Create, Event, Hub, StreamId};
 
 use super::feed::ViewFeed;
@@ -17,7 +18,6 @@ use super::outbox::Outbox;
 use crate::metrics::Sent;
 use crate::pipeline::Queues;
 use crate::state::Context;
-use crate::sync::locked;
 
 /// How many requests of one stream may be queued for the hub.
 const WAITING_MAX: u32 = 1024;
