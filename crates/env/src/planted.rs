@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 57] = [
+pub const BUGS: [Bug; 60] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -95,6 +95,7 @@ pub const BUGS: [Bug; 57] = [
         "raft thesis 6.4",
         "any heartbeat response confirms all pending reads",
     ),
+    bug("learner-confirms-read", "oxetcd", "a learner counts as the second voter of a read"),
     bug("learner-promoted-unready", "#15096", "a learner is promoted before it has caught up"),
     bug(
         "learner-refuses-vote",
@@ -148,8 +149,10 @@ pub const BUGS: [Bug; 57] = [
         "#20418",
         "a late read index response is matched to the next attempt",
     ),
+    bug("read-joins-sent-round", "oxetcd", "a read joins a round that was already sent"),
     bug("removed-members-forgotten", "#13196", "removed members are forgotten on restart"),
     bug("renewal-before-grant", "#13932", "a renewal looks up a lease before its grant is applied"),
+    bug("renewal-lost-in-handover", "oxetcd", "a renewed lease keeps its old deadline"),
     bug("restored-revision-too-low", "#17780", "revisions whose records were compacted are reused"),
     bug("scrubs-coincide", "oxetcd", "members that start together scrub at the same time"),
     bug("slow-votes-time-out", "oxetcd", "an election restarts before slow disks store its votes"),
