@@ -1,7 +1,6 @@
 //! Configures `object_store` from the `AWS_*` variables, with oxetcd's verifier for certificates.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use env::{RealClock, RealDisk};
@@ -16,13 +15,10 @@ use object_store::{ClientConfigKey as ClientKey, ClientOptions, RetryConfig};
 use tls::WebTrust;
 use types::locked;
 
+use super::connections::{Variables, is_true};
 use super::dialect::{Checksum, Dialect};
 use super::error::convert;
 use crate::store::retry::{Kind, Result};
-
-/// Below the time after which Amazon closes an idle connection.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The library's client for one dialect.
 pub struct Client {
@@ -85,8 +81,11 @@ impl Client {
         let mut headers = HeaderMap::new();
         headers.insert("content-md5", md5.expect("base64 is printable"));
         let allows_http = is_true(value(Key::Client(ClientKey::AllowHttp)));
-        let options =
+        let mut options =
             ClientOptions::new().with_allow_http(allows_http).with_default_headers(headers);
+        if let Some(content_type) = value(Key::Client(ClientKey::DefaultContentType)) {
+            options = options.with_default_content_type(content_type);
+        }
         let builder = self.builder.clone().with_credentials(Arc::clone(self.s3.credentials()));
         builder.with_client_options(options).build()
     }
@@ -101,11 +100,6 @@ fn is_endpoint(text: &str) -> bool {
     let is_http = text.starts_with("http://") || text.starts_with("https://");
     let parses = text.parse::<http::Uri>().is_ok() && url::Url::parse(text).is_ok();
     is_http && parses && !text.contains(['@', '?'])
-}
-
-/// The library's spellings.
-fn is_true(value: Option<String>) -> bool {
-    value.is_some_and(|it| matches!(&*it.to_lowercase(), "1" | "true" | "on" | "yes" | "y"))
 }
 
 /// HTTP for the bucket and for the services that give credentials.
@@ -135,22 +129,13 @@ impl Transport {
                 .add_roots(pem.as_bytes())
                 .map_err(|why| format!("cannot use AWS_PROXY_CA_CERTIFICATE: {why}"))?;
         }
-        let tls = trust.into_config();
-        let duration = |key| Some(go_format::parse_duration(&value(key)?).ok()?.or_zero());
+        let (mut tls, variables) = (trust.into_config(), Variables(&value));
+        tls.alpn_protocols = variables.alpn_protocols();
         let client = |is_https_only| {
-            let mut builder = reqwest::Client::builder()
+            let builder = variables
+                .builder()?
                 .tls_backend_preconfigured(tls.clone())
-                .https_only(is_https_only)
-                .http1_only()
-                .user_agent(value(ClientKey::UserAgent).unwrap_or_else(|| "oxetcd".to_owned()))
-                .connect_timeout(duration(ClientKey::ConnectTimeout).unwrap_or(CONNECT_TIMEOUT))
-                .pool_idle_timeout(duration(ClientKey::PoolIdleTimeout).unwrap_or(IDLE_TIMEOUT));
-            if let Some(url) = value(ClientKey::ProxyUrl) {
-                let excluded = value(ClientKey::ProxyExcludes)
-                    .and_then(|it| reqwest::NoProxy::from_string(&it));
-                let proxy = reqwest::Proxy::all(url).map_err(|_| "AWS_PROXY_URL is not a URL")?;
-                builder = builder.proxy(proxy.no_proxy(excluded));
-            }
+                .https_only(is_https_only);
             builder.build().map_err(|error| format!("create the HTTP client: {error}"))
         };
         Ok(Self {

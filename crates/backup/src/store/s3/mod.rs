@@ -1,6 +1,7 @@
 //! A store in a bucket of Amazon S3 or of a compatible service, on the `object_store` crate.
 
 mod client;
+mod connections;
 mod dialect;
 mod error;
 

@@ -1,5 +1,6 @@
 //! What S3 services require or refuse.
 
+use e2e::Member;
 use harness::Folder;
 use harness::poll::{self, DEADLINE};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
@@ -9,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::mock::{Fault, MockS3};
-use super::{back_up_now, back_up_put, etcdctl, put};
+use super::{back_up_now, back_up_put, etcdctl, oxetcd, put, wait_for_status};
 
 /// A server whose certificate is its own CA, as from `openssl req -x509`, and that certificate.
 fn self_signed(host: &str) -> (MockS3, String) {
@@ -112,4 +113,27 @@ fn bucket_in_another_region_is_found() {
     });
     let revision = back_up_put(&store.access.member(&[]).endpoint());
     store.access.assert_restores(&[], revision);
+}
+
+#[test]
+fn variables_select_http2_and_a_read_timeout() {
+    let (mut store, methods) = (MockS3::start(), Arc::new(Mutex::new(Vec::new())));
+    let recorded = Arc::clone(&methods);
+    store.hook(move |request| {
+        recorded.lock().unwrap().push(request.method.clone());
+        Some(Fault::Silence)
+    });
+    let mut start = |name: &str, value: &str| {
+        store.access.variables.push((name.to_owned(), value.to_owned()));
+        let mut member = Member::new("variables", oxetcd(), &[]);
+        store.access.configure(&mut member.options, &[]);
+        member.start();
+        member
+    };
+    let member = start("AWS_READ_TIMEOUT", "200 msec");
+    wait_for_status(&member.endpoint(), "the HTTP client's timeout", |it| {
+        it["error"].to_string().contains("timed out")
+    });
+    let _member = start("AWS_HTTP2_ONLY", "true");
+    poll::until("the preface of HTTP/2", || methods.lock().unwrap().iter().any(|it| it == "PRI"));
 }
