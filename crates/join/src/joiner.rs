@@ -27,8 +27,6 @@ use crate::{Error, files};
 pub const REPORT_PATH: &str = "/members/join";
 /// The rounds without any response after which a removed member exits.
 const SILENT_ROUNDS_MAX: u32 = 3;
-/// The file that an interrupted [`wal::replace`] leaves in the WAL directory.
-const REPAIRED_WAL: &str = "repaired.tmp";
 
 /// The join state of one start of a member.
 pub struct Joiner {
@@ -82,7 +80,7 @@ impl Joiner {
             .map_err(|error| Error(format!("read {}: {error}", path.display())))?;
         joiner.move_files()?;
         // A repair that crashed while it replaced the WAL must not look like a first start.
-        if joiner.disk.exists(&joiner.paths.wal.join(REPAIRED_WAL)).unwrap_or(false) {
+        if wal::is_replace_unfinished(&*joiner.disk, &joiner.paths.wal) {
             wal::finish_replace(&*joiner.disk, &joiner.paths.wal)
                 .map_err(|error| Error(format!("finish the repair of the WAL: {error}")))?;
         }

@@ -136,6 +136,11 @@ pub fn replace(
     finish_replace(&**disk, dir)
 }
 
+/// Whether [`finish_replace`] has work to do. Does not list `dir`, and counts an error as no.
+pub fn is_replace_unfinished(disk: &dyn Disk, dir: &Path) -> bool {
+    disk.exists(&dir.join(REPLACEMENT)).unwrap_or(false)
+}
+
 /// Completes a [`replace`] that was interrupted after its commit point; otherwise does nothing.
 /// Call it before anything else reads `dir`.
 ///

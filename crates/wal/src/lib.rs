@@ -66,7 +66,7 @@ mod snapshots;
 pub use check::CheckJob;
 pub use clean_shutdown::is_written_by_another;
 pub use committed::CommittedReader;
-pub use create::{finish_replace, replace};
+pub use create::{finish_replace, is_replace_unfinished, replace};
 #[allow(deprecated)]
 pub use deprecated::{MARKS, settle};
 pub use durable_offsets::NAME as DURABLE_OFFSETS_FILE;
