@@ -3,10 +3,12 @@
 //! A state that exists in no file yet is built in a temporary directory. That directory is removed
 //! once its database is open, so a closed pipe leaves nothing behind.
 
+use backup::Target;
 use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Spec, flags};
 use kv_cli::{HEX, RangeWriter};
 use mvcc::{RangeStream, ReadView, Store};
+use offline::continuous::{Restore, newest};
 use offline::data_dir::{MemberDir, open_with_checksums};
 use offline::database::Database;
 use offline::error::{Result, failure};
@@ -19,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::continuous;
-use crate::continuous::arguments::{TO_INDEX, TO_REVISION, TO_TIME};
+use crate::continuous::arguments::{TO_INDEX, TO_REVISION, TO_TIME, catalogs, source, target};
 use crate::flags::{TIMEOUT, WRITE_OUT, path_of};
 
 /// About how much of a range is read at once.
@@ -79,7 +81,14 @@ fn open_url(url: &[u8], arguments: &mut Arguments, revision: i64) -> Result<Data
     if revision > 0 && !has_point {
         arguments.set_if_valid(TO_REVISION.spec(), revision.to_string().into());
     }
-    let mut restore = continuous::open(url, arguments)?;
+    let (target, source) = (target(arguments)?, source(url, arguments)?);
+    let mut catalogs = catalogs(&source, arguments)?;
+    // Each restore adds a timeline, and all of them have a newest point.
+    if let (Target::Newest, Ok(Some(current))) = (target, newest::choose(&catalogs)) {
+        let current = current.timeline;
+        catalogs.retain(|catalog| catalog.timeline == current);
+    }
+    let mut restore = Restore::new(source, catalogs, target)?;
     build(|member| restore.build(&member.database()).map(drop))
 }
 

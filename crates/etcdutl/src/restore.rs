@@ -4,11 +4,13 @@
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
+use env::RealDisk;
 use membership::Url;
 use offline::data_dir::MemberDir;
 use offline::database::{Database, Summary};
 use offline::digest;
-use offline::error::{Result, failure};
+use offline::error::{IoContext as _, Result, failure};
+use offline::origin::Origin;
 use offline::progress::catch_interrupts;
 use offline::restore::{self, Destination, NewCluster, Staging, wal_tail};
 use std::fmt::Display;
@@ -135,6 +137,8 @@ impl Job<'_> {
             let recovered = wal_tail::recover(member, &source, &staging.member, &self.cluster)?;
             summary = recovered.unwrap_or(summary);
         }
+        let staged = &staging.member.0;
+        Origin::of_database(&source.state).store(&RealDisk, staged).context("write to", staged)?;
         self.publish(staging, summary, &path.display())
     }
 

@@ -1,24 +1,45 @@
 //! The file `member/origin`: how the cluster's history relates to the timelines that its backup's
 //! store already had (`docs/formats/side-files.md`).
 
+use backend::schema::member;
+use backend::{Bucket, Committed};
 use backup::layout::Timeline;
+use backup::upload::Settings;
 use env::{Disk, OpenMode};
 use std::io;
 use std::path::Path;
 
 const FILE_NAME: &str = "origin";
-const BYTES_MAX: usize = 64;
+const BYTES_MAX: usize = 1024;
 
 /// How a cluster began.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Origin {
     /// It was restored from this timeline.
     Restored(Timeline),
+    /// It was restored from a database whose members had these IDs. A database has no cluster ID.
+    Members(Vec<u64>),
     /// It started empty without a look at the store, at this time in milliseconds since 1970.
     Empty(u64),
 }
 
 impl Origin {
+    /// The origin of a restore from a snapshot or from a member's database.
+    pub fn of_database(state: &Committed) -> Self {
+        let rows = state.rows(Bucket::Members).unwrap_or_default();
+        let ids = rows.iter().filter_map(|(key, _)| member::decode_key(Bucket::Members, key).ok());
+        Self::Members(ids.map(types::MemberId::get).collect())
+    }
+
+    /// Sets which timeline the cluster's backup continues.
+    pub fn configure(self, settings: &mut Settings) {
+        match self {
+            Self::Restored(timeline) => settings.continues = Some(timeline),
+            Self::Members(ids) => settings.former_members = ids,
+            Self::Empty(_) => {}
+        }
+    }
+
     /// Reads the file in the directory `member`. An unusable file counts as none.
     pub fn load(disk: &dyn Disk, member: &Path) -> Option<Self> {
         let mut bytes = [0; BYTES_MAX];
@@ -26,6 +47,10 @@ impl Origin {
         let len = file.read_at(&mut bytes, 0).ok()?;
         match str::from_utf8(&bytes[..len]).ok()?.strip_suffix('\n')?.split_once(' ')? {
             ("restored", timeline) => Timeline::parse(timeline).map(Self::Restored),
+            ("members", ids) => {
+                let ids = ids.split(',').map(|id| u64::from_str_radix(id, 16).ok());
+                ids.collect::<Option<_>>().map(Self::Members)
+            }
             ("empty", time_ms) => time_ms.parse().ok().map(Self::Empty),
             _ => None,
         }
@@ -35,6 +60,10 @@ impl Origin {
     pub fn store(self, disk: &dyn Disk, member: &Path) -> io::Result<()> {
         let line = match self {
             Self::Restored(timeline) => format!("restored {timeline}\n"),
+            Self::Members(ids) => {
+                let ids: Vec<_> = ids.iter().map(|id| format!("{id:x}")).collect();
+                format!("members {}\n", ids.join(","))
+            }
             Self::Empty(time_ms) => format!("empty {time_ms}\n"),
         };
         let file = disk.open(&member.join(FILE_NAME), OpenMode::Truncate)?;

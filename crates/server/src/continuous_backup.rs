@@ -51,6 +51,7 @@ impl BackupFlags {
             recipients,
             starts_timeline: config.force_new_cluster,
             continues: None,
+            former_members: Vec::new(),
         };
         Ok(Some(Self(location, settings)))
     }
@@ -104,9 +105,8 @@ pub fn start(
     registry: &Registry,
 ) -> Result<(Member, Option<Service>), Error> {
     let Some(BackupFlags(location, mut settings)) = flags else { return Ok((member, None)) };
-    if let Some(Origin::Restored(timeline)) = Origin::load(&**disk, &config.data_dir.join("member"))
-    {
-        settings.continues = Some(timeline);
+    if let Some(origin) = Origin::load(&**disk, &config.member_dir()) {
+        origin.configure(&mut settings);
     }
     tracing::info!(url = %location, encrypted = settings.recipients.encrypts(),
         "starting continuous backup");

@@ -16,6 +16,7 @@ use crate::continuous_backup::{self, BackupFlags};
 use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
 use crate::peers::{PeerConnections, StartingPeers};
+use crate::restored_alarms::disarm_when_ready;
 use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
@@ -31,6 +32,8 @@ pub enum ExitReason {
     Removed,
     /// The member's data is corrupt, and a restart can repair it from a peer.
     Corrupt(String),
+    /// An operator has requested a resync, which the next start performs.
+    Resync,
     /// Any other fatal error.
     Failed(String),
 }
@@ -125,7 +128,8 @@ impl Instance {
             clients.serve(routes.clone(), client_limits(config, &node), clients_closed.clone());
         client_tasks.spawn(crate::joining::promote(joiner, node.clone(), clients_closed.clone()));
         client_tasks.spawn(crate::unrestored::watch(unrestored, clients_closed.clone()));
-        client_tasks.spawn(serve_clients(node, serve, Arc::clone(&ready), clients_closed));
+        let started = disarm_when_ready(node.clone(), Arc::clone(disk), config.member_dir());
+        client_tasks.spawn(serve_clients(node, started, serve, Arc::clone(&ready), clients_closed));
         other_tasks.spawn(metrics.serve_metrics(routes, listeners::limits(config), others_closed));
 
         let clients = Tasks { close: close_clients, running: client_tasks };
@@ -147,7 +151,9 @@ impl Instance {
         };
         tokio::select! {
             biased;
-            reason = node.failed() => if node.is_repairable() {
+            reason = node.failed() => if node.is_repairable() && node.outages().has(Outage::Repairing) {
+                ExitReason::Resync
+            } else if node.is_repairable() {
                 ExitReason::Corrupt(reason)
             } else {
                 ExitReason::Failed(reason)
@@ -239,16 +245,17 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
     }
 }
 
-/// Sets `ready` once the member has published itself to its cluster, and its data is confirmed.
+/// Sets `ready` once the member has `started`, and its data is confirmed.
 /// Runs `serve` from then on, or after [`START_GRACE`].
 async fn serve_clients(
     node: Node,
+    started: impl Future<Output = ()>,
     serve: impl Future<Output = ()>,
     ready: Arc<SetOnce<()>>,
     closed: watch::Receiver<bool>,
 ) {
     let set_ready = async {
-        node.ready().await;
+        started.await;
         node.outages().set(Outage::NotReady, false);
         node.outages().wait_for(|_| !node.outages().has(Outage::Unconfirmed)).await;
         // Before the line, because a probe that follows it must succeed.

@@ -35,6 +35,7 @@ mod metrics;
 mod peers;
 mod proxy;
 mod repairing;
+mod restored_alarms;
 mod router;
 mod runtimes;
 mod startup_log;

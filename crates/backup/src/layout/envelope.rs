@@ -83,6 +83,17 @@ impl Identities {
         Ok(Self(identities))
     }
 
+    /// Whether these keys can read what is uploaded for `recipients`.
+    #[must_use]
+    pub fn can_read(&self, recipients: &Recipients) -> bool {
+        let attempt = || -> io::Result<()> {
+            let Some(encryptor) = recipients.encryptor()? else { return Ok(()) };
+            let sample = encryptor.wrap_output(Vec::new())?.finish()?;
+            self.decrypt(Box::new(io::Cursor::new(sample))).map(drop)
+        };
+        attempt().is_ok()
+    }
+
     fn decrypt<'a>(&self, input: Box<dyn Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
         if self.0.is_empty() {
             return Err(corrupt("it is encrypted, and --identity-file is not set"));

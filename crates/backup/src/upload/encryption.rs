@@ -10,9 +10,12 @@ use env::Monotonic;
 use types::MemberId;
 
 use super::Context;
+use crate::layout::Timeline;
 
 const ENCRYPTED: &[u8] = b"encrypted\n";
 const PLAIN: &[u8] = b"plain\n";
+/// How long the other members have to join a restored one, and to declare encryption.
+const JOIN_WAIT: Duration = Duration::from_secs(60);
 
 /// The answer to a member that wants to upload plaintext, unless it is refused.
 #[derive(PartialEq, Eq)]
@@ -44,6 +47,26 @@ impl Declaration {
             self.written_at = Some(source.clock.now());
         }
         Ok(self.written_at.map_or(Duration::ZERO, |at| source.clock.now().since(at)))
+    }
+}
+
+/// Delays a plain timeline that follows an encrypted one. A restored member is alone at first, so no
+/// other member could object.
+#[derive(Default)]
+pub struct JoinWait {
+    since: Option<Monotonic>,
+}
+
+impl JoinWait {
+    /// Fails until [`JOIN_WAIT`] after the first call.
+    pub fn check(&mut self, encrypted: Timeline, now: Monotonic) -> io::Result<()> {
+        if now.since(*self.since.get_or_insert(now)) >= JOIN_WAIT {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "refusing to upload plaintext for {JOIN_WAIT:?}, in case a member that encrypts joins: \
+             timeline {encrypted} is encrypted, and this member has no --backup-recipient"
+        )))
     }
 }
 

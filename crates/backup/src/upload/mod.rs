@@ -44,4 +44,6 @@ pub struct Settings {
     pub starts_timeline: bool,
     /// The timeline that the member was restored from.
     pub continues: Option<Timeline>,
+    /// After a restore from a database, the IDs of its members, which identify that timeline.
+    pub former_members: Vec<u64>,
 }

@@ -37,8 +37,10 @@ pub struct Finder {
     /// A timeline of the member's history that it cannot or must not extend.
     left: Option<Timeline>,
     rounds_until_search: u32,
-    /// The highest generation in the last listing.
-    generation: u32,
+    /// The timeline of the cluster whose database the member was restored from.
+    former: Option<Timeline>,
+    /// The last timeline in the last listing.
+    newest: Option<Timeline>,
     /// The timelines that the member must not continue; `None` until the first listing.
     excluded: Option<Vec<Timeline>>,
     /// The root whose head the store refused. A retry continues from it, so that a read-only store
@@ -84,7 +86,10 @@ impl Finder {
             }
         }
         let mut timelines = Timeline::list(&*context.store)?;
-        self.generation = timelines.last().map_or(0, |newest| newest.generation);
+        self.newest = timelines.last().copied();
+        if self.excluded.is_none() {
+            self.former = of_former_members(context, &timelines)?;
+        }
         let starts_timeline = context.source.settings.starts_timeline;
         let all_or_none = || if starts_timeline { timelines.clone() } else { Vec::new() };
         let excluded = self.excluded.get_or_insert_with(all_or_none);
@@ -151,8 +156,15 @@ impl Finder {
 
     /// The timeline that `timeline` continues, if this member knows of one.
     pub fn predecessor(&self, context: &Context, timeline: Timeline) -> Option<Timeline> {
-        let known = self.left.or(context.source.settings.continues);
+        let known = self.left.or(context.source.settings.continues).or(self.former);
         known.filter(|it| it.generation < timeline.generation)
+    }
+
+    /// The store's newest timeline, if its last upload was encrypted.
+    pub fn newest_if_encrypted(&self, context: &Context) -> io::Result<Option<Timeline>> {
+        let Some(newest) = self.newest else { return Ok(None) };
+        let read = usable_head(context, newest)?;
+        Ok(read.is_some_and(|(head, ledger)| ledger.is_encrypted(&head)).then_some(newest))
     }
 
     /// Writes a head that no log leads to, after `last` or else in a new timeline. Needs a quorum.
@@ -162,15 +174,16 @@ impl Finder {
         last: Option<(Timeline, Head)>,
         ages: Ages,
     ) -> io::Result<()> {
+        let highest = self.newest.map_or(0, |newest| newest.generation);
         if last.is_none() && self.left.is_none() {
-            self.left = origin(context, self.generation)?;
+            self.left = origin(context, highest)?;
         }
         let advanced = self.refused.take().and_then(|root| root.advance(context));
         let root = advanced.map_or_else(|| Root::propose(context), Ok)?;
         let Root { unique, link, sample } = root;
         let (cluster, member) = context.source.node.ids();
         let time_ms = sample.time_ms.max(last.map_or(0, |(_, head)| head.time_ms));
-        let generation = self.generation.saturating_add(1);
+        let generation = highest.saturating_add(1);
         let new = Timeline { generation, id: time_ms << 16 | unique.digest & 0xffff };
         let timeline = last.map_or(new, |(timeline, _)| timeline);
         let head = Head {
@@ -197,6 +210,31 @@ impl Finder {
     }
 }
 
+/// `None` if the head is missing or corrupt.
+fn usable_head(context: &Context, timeline: Timeline) -> io::Result<Option<(Head, Ledger)>> {
+    match Head::read_with_ledger(&*context.store, timeline) {
+        Err(error) if Failure::is(&error) => Err(error),
+        read => Ok(read.ok()),
+    }
+}
+
+/// The newest backup whose head was written by a member of the restored database.
+fn of_former_members(context: &Context, timelines: &[Timeline]) -> io::Result<Option<Timeline>> {
+    let former = &context.source.settings.former_members;
+    if former.is_empty() {
+        return Ok(None);
+    }
+    for timeline in timelines.iter().rev() {
+        if let Some((head, _)) = usable_head(context, *timeline)?
+            && head.full.is_some()
+            && former.contains(&head.member)
+        {
+            return Ok(Some(*timeline));
+        }
+    }
+    Ok(None)
+}
+
 /// The cluster's newest timeline up to `generation`, unless the member's history contradicts it, as
 /// after a start without data. The survivor of a lost quorum may lack its last requests, and after a
 /// long outage of the store the WAL has none of them.
@@ -206,9 +244,8 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
     let node = &context.source.node;
     let (cluster, revision) = (node.ids().0.get(), node.view().read.revision());
     for timeline in timelines.into_iter().filter(|it| it.generation <= generation) {
-        let head = match Head::read(&*context.store, timeline) {
-            Err(error) if Failure::is(&error) => return Err(error),
-            Ok(head) if head.cluster == cluster => head,
+        let head = match usable_head(context, timeline)? {
+            Some((head, _)) if head.cluster == cluster => head,
             _ => continue,
         };
         let Some(full) = head.full else { continue };

@@ -13,7 +13,7 @@ use proto::outage::Outage;
 use tokio::sync::oneshot;
 
 use super::clock::BEHIND_MS_MAX;
-use super::encryption::{Consent, Declaration, consent_to_plaintext};
+use super::encryption::{Consent, Declaration, JoinWait, consent_to_plaintext};
 use super::job::Kind;
 use super::retention::{Expiry, Retention};
 use super::schedule::Schedule;
@@ -75,6 +75,7 @@ pub struct Uploader {
     /// The head that this round tries to extend. Its objects expire even if that fails.
     attempted: Option<(Timeline, Head)>,
     declaration: Declaration,
+    join_wait: JoinWait,
     /// Whether the last round found the member's timeline, and whether that was ever encrypted.
     had_timeline: bool,
     was_encrypted: bool,
@@ -101,6 +102,7 @@ impl Uploader {
             retention: Retention::default(),
             attempted: None,
             declaration: Declaration::default(),
+            join_wait: JoinWait::default(),
             had_timeline: false,
             was_encrypted: false,
             has_better_clock: false,
@@ -177,8 +179,8 @@ impl Uploader {
         let Found::Own(timeline, head) = self.find()? else {
             return Ok(());
         };
-        // Other keys would need a full snapshot, for which there is no time.
-        if self.change_of_keys(&head) == Some(Reason::ChangedKeys) {
+        // Other keys or other data would need a full snapshot, for which there is no time.
+        if self.change_of_keys(&head) == Some(Reason::ChangedKeys) || self.is_replaced(&head) {
             return Ok(());
         }
         let mut head = self.prepare(timeline, head);
@@ -236,6 +238,9 @@ impl Uploader {
         let left = wait.saturating_sub(declared?);
         let is_agreed =
             consent_to_plaintext(&self.context, None)? == Consent::All || left.is_zero();
+        if let Some(encrypted) = self.finder.newest_if_encrypted(&self.context)? {
+            self.join_wait.check(encrypted, self.now())?;
+        }
         Ok((!is_agreed).then_some(left.min(START_POLL)))
     }
 
@@ -250,6 +255,9 @@ impl Uploader {
             return Ok(after(wait));
         }
         match found {
+            Found::Own(timeline, head) | Found::Lost(timeline, head) if self.is_replaced(&head) => {
+                self.leave_gap(timeline, head, "a resync replaced data that the backup may hold")
+            }
             Found::Own(timeline, head) => self.upload_or_stand_by(timeline, head),
             Found::Lost(timeline, head) => self.bridge(timeline, head),
             Found::Unknown(head) => {
@@ -283,10 +291,19 @@ impl Uploader {
         if let Some(wait) = wait.filter(|_| !is_alone && self.requested.is_empty()) {
             return Ok(after(wait));
         }
+        self.leave_gap(timeline, head, "the WAL no longer has the entries after the backup")
+    }
+
+    /// Whether the head's logs may start from data that a resync has replaced.
+    fn is_replaced(&self, head: &Head) -> bool {
+        head.root <= self.context.source.node.agreement().resynced_at().get()
+    }
+
+    fn leave_gap(&mut self, timeline: Timeline, head: Head, reason: &str) -> io::Result<Next> {
         let (head, ages) = (self.prepare(timeline, head), self.retention.ages(&head, self.now()));
         self.finder.start_root(&mut self.context, Some((timeline, head)), ages)?;
         tracing::warn!(%timeline, "last-backed-up-revision" = head.revision,
-            "the WAL no longer has the entries after the backup; leaving a gap until a new full backup");
+            "{reason}; leaving a gap until a new full backup");
         Ok(after(Duration::ZERO))
     }
 

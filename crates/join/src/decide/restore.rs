@@ -20,12 +20,21 @@ impl Identity {
         let reports = initial.others.iter().map(|other| round.report_of(initial, other).ok());
         let reports: Vec<Report> = reports.collect::<Option<_>>()?;
         let would_agree = matches!(bootstrap, Some(Step::Store(Record::Agreed { .. })));
+        let is_undecided = |it: &&Report| matches!(it.record, Record::Empty { .. });
+        let guard = reports.iter().filter(is_undecided).find(|it| it.restore.is_some());
         let Some(policy) = self.restore else {
-            let is_undecided = |it: &&Report| matches!(it.record, Record::Empty { .. });
-            let guard = reports.iter().filter(is_undecided).find(|it| it.restore.is_some())?;
-            let reason = format!("{:?} has --restore-from-backup; see its log", guard.name);
+            let reason = format!("{:?} has --restore-from-backup; see its log", guard?.name);
             return would_agree.then_some(Step::Wait(reason));
         };
+        // This member may have agreed with a wrong URL or an empty mount point. It can still withdraw,
+        // since no member bootstraps before the guard agrees.
+        if let (Record::Agreed { .. }, Some(Step::Wait(_)), Some(_)) = (own, bootstrap, guard) {
+            return match round.holding {
+                None => Some(Step::Examine),
+                Some(Holding::Restorable { .. }) => Some(Step::Store(Record::Joining)),
+                Some(Holding::Nothing | Holding::Blocked(_)) => None,
+            };
+        }
         // Volumes are rarely lost at one instant, so a member may have seen the old cluster.
         let is_free = |record: &Record| matches!(record, Record::Empty { .. } | Record::Joining);
         let are_all_empty = matches!(round.view, View::Silent(_))

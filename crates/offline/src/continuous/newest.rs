@@ -12,6 +12,8 @@ pub const REVISION_BUMP: u64 = 1_000_000_000;
 const RESTORES: &str = "v1/restores";
 /// How far the clocks of two uploaders may differ.
 const CLOCK_DIFFERENCE_MS: u64 = 60_000;
+/// How long the members of one cluster may take to move to its new timeline.
+const MOVE_MS: u64 = 15 * 60_000;
 
 /// Lists all timelines. A missing directory or bucket is an error.
 pub fn catalogs(store: &dyn Store) -> io::Result<Vec<Catalog>> {
@@ -27,8 +29,8 @@ pub const fn start_ms(timeline: Timeline) -> u64 {
 /// The timeline with the cluster's newest point; `None` if no timeline ever had a full snapshot.
 ///
 /// A timeline that continues another came from a restore, which was a choice among all earlier ones.
-/// So it replaces those of its own cluster, and those that had ended by then. Any other is unrelated,
-/// and an error.
+/// So it replaces those that had ended by then. Any other is unrelated, and an error, even with the
+/// same cluster ID: the operator may have gone back to the old data directories.
 pub fn choose(catalogs: &[Catalog]) -> Result<Option<&Catalog>, String> {
     let backups = || catalogs.iter().filter(|catalog| catalog.spans(Target::Newest));
     // Members that start timelines at once all move to the one with the lowest ID.
@@ -40,10 +42,12 @@ pub fn choose(catalogs: &[Catalog]) -> Result<Option<&Catalog>, String> {
         .as_ref()
         .map_err(|reason| format!("the head of timeline {timeline} is unusable: {reason}"))?;
     let end_ms = head.time_ms.min(start_ms(timeline) + CLOCK_DIFFERENCE_MS);
+    let moved_ms =
+        head.time_ms.saturating_add(CLOCK_DIFFERENCE_MS).min(start_ms(timeline) + MOVE_MS);
     let is_replaced = |other: &Catalog| match &other.head {
         Ok(Head { cluster, time_ms, .. }) if *cluster == head.cluster => {
             let is_twin = other.timeline.generation == timeline.generation && *time_ms <= end_ms;
-            is_twin || head.continues.is_some()
+            is_twin || head.continues.is_some() && *time_ms <= moved_ms
         }
         // A copy that was restored beside the running cluster continues its timeline too.
         Ok(Head { time_ms, .. }) => head.continues.is_some() && *time_ms <= end_ms,

@@ -1,6 +1,6 @@
 //! The restored database: a copy of the backup, with the members and raft position of the new
-//! cluster. Its rows equal those that Go writes, so members restored by either tool hash alike, except
-//! that Go keeps the old members' alarms and downgrade.
+//! cluster. Its rows equal those that Go writes, so members restored by either tool hash alike. Only
+//! a cluster of one member, which has no peer to differ from, loses the old alarms and downgrade.
 
 use backend::Bucket;
 use backend::schema::{cluster, compact_revision, consistent_index, member, term};
@@ -82,12 +82,13 @@ fn copy(source: &Database, path: &Path) -> Result<()> {
 pub fn rewrite(dir: &MemberDir, summary: Summary, cluster: &NewCluster, bump: u64) -> Result<()> {
     let mut writer = open_copy(dir)?;
     summary.footprints.into_iter().for_each(|footprint| writer.learn(footprint));
-    // An alarm of the old members would refuse writes, and their downgrade would refuse new members.
-    if writer.has_bucket(Bucket::Alarm.as_bytes()) {
-        writer.delete_bucket(Bucket::Alarm.as_bytes())?;
-    }
     replace_members(&mut writer, &cluster.members)?;
-    writer.delete(Bucket::Cluster.as_bytes(), Bytes::from_static(cluster::DOWNGRADE))?;
+    // An alarm of the old members would refuse writes, and their downgrade would refuse new members.
+    if cluster.members.len() == 1 {
+        writer.delete_bucket(Bucket::Alarm.as_bytes())?;
+        writer.create_bucket(Bucket::Alarm.as_bytes())?;
+        writer.delete(Bucket::Cluster.as_bytes(), Bytes::from_static(cluster::DOWNGRADE))?;
+    }
     let index = consistent_index::encode(cluster.last_index());
     put(&mut writer, Bucket::Meta, consistent_index::KEY, &index)?;
     put(&mut writer, Bucket::Meta, term::KEY, &term::encode(TERM))?;

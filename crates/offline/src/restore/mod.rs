@@ -5,6 +5,7 @@
 //! snapshot, and `staging` keeps them out of sight until all are durable. `wal_tail` adds the writes
 //! that a member's own database lacks, through `state`.
 
+pub mod alarms;
 mod cluster;
 mod contents;
 mod raft_state;
@@ -24,6 +25,7 @@ use crate::progress::check_interrupt;
 /// Makes a member of the staged database, raises its revision by `bump`, and moves it into place.
 pub fn publish(staging: Staging, summary: Summary, cluster: &NewCluster, bump: u64) -> Result<()> {
     contents::rewrite(&staging.member, summary, cluster, bump)?;
+    alarms::record(&staging.member)?;
     raft_state::write(cluster, &staging.wal, &staging.member.snap())?;
     check_interrupt()?;
     staging.publish()

@@ -1,7 +1,8 @@
 //! Builds the restored directories under temporary names, and renames them into place.
 //!
 //! The data directory may be a mount point, so it is neither renamed nor replaced: `member` is
-//! staged inside it. A separate WAL directory is staged next to its final name.
+//! staged inside it. A separate WAL directory is staged next to its final name, or inside it if a
+//! waiting member has it already.
 //!
 //! Invariant: only directories that this process created are removed, and those of a member that is
 //! still waiting to join, which hold no data.
@@ -42,14 +43,10 @@ impl Destination {
         let member = MemberDir(data.join("member"));
         let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
-        let is_free = match fs::read_dir(&data) {
-            Ok(_) if is_waiting(&member.0) => true,
-            // A new ext4 file system is not empty.
-            Ok(mut entries) => {
-                entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
-            }
-            Err(error) => error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty(),
-        };
+        let is_free = is_waiting(&member.0)
+            || is_unused(&data).unwrap_or_else(|error| {
+                error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty()
+            });
         if !is_free {
             let mut message =
                 format!("{data_flag} {} not empty or could not be read", quoted(&data));
@@ -62,7 +59,8 @@ impl Destination {
             }
             return Err(failure(message));
         }
-        if fs::symlink_metadata(&wal).is_ok() && !(wal == member.wal() && is_waiting(&member.0)) {
+        let may_exist = is_waiting(&member.0) && is_unused(&wal).unwrap_or(false);
+        if fs::symlink_metadata(&wal).is_ok() && !may_exist {
             return Err(failure(format!("{wal_flag} {} exists", quoted(&wal))));
         }
         if absolute(&member.snap())?.starts_with(absolute(&wal)?) {
@@ -90,8 +88,10 @@ impl Staging {
         let (member, wal) = (absolute(&destination.member.0)?, absolute(&destination.wal)?);
         let staged_member = member.with_added_extension(EXTENSION);
         let inside = wal.strip_prefix(&member).ok().map(|rest| staged_member.join(rest));
+        let separate =
+            if wal.is_dir() { wal.join(EXTENSION) } else { wal.with_added_extension(EXTENSION) };
         let mut staging = Self {
-            wal: inside.clone().unwrap_or_else(|| wal.with_added_extension(EXTENSION)),
+            wal: inside.clone().unwrap_or(separate),
             member: MemberDir(staged_member),
             trees: Vec::new(),
             ancestors: Vec::new(),
@@ -140,6 +140,10 @@ impl Staging {
         }
         self.ancestors.iter().try_for_each(|dir| sync_parent(dir))?;
         for (current, target) in &mut self.trees {
+            if current.starts_with(&target) {
+                move_wal(current, target).context("move files to", target)?;
+                continue;
+            }
             if is_waiting(target) {
                 vacate(target).context("empty", target)?;
             }
@@ -163,6 +167,22 @@ impl Drop for Staging {
             let _ = fs::remove_dir(dir);
         }
     }
+}
+
+/// Whether a directory is empty, or is a new ext4 file system.
+fn is_unused(dir: &Path) -> io::Result<bool> {
+    Ok(fs::read_dir(dir)?.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found")))
+}
+
+/// Durably moves the files of a WAL. The segment is last, since a waiting member starts on seeing it.
+fn move_wal(from: &Path, to: &Path) -> io::Result<()> {
+    let mut entries = RealDisk.list(from)?;
+    entries.sort_by_key(|entry| Path::new(&entry.name).extension().is_some_and(|it| it == "wal"));
+    for entry in entries {
+        fs::rename(from.join(&entry.name), to.join(&entry.name))?;
+        RealDisk.sync_dir(to)?;
+    }
+    fs::remove_dir(from)
 }
 
 /// Whether `member` holds the record of `--join`, and otherwise only empty directories.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use config::{Config, Join, RestoreFromBackup};
 use env::{Disk, RealClock};
 use join::{Joiner, Policy};
-use membership::Url;
+use membership::{InitialCluster, Url};
 use node::data_dir::Paths;
 use node::peer_api::Network;
 use node::{ClusterState, Node, Options};
@@ -54,7 +54,10 @@ pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner
 /// The settings of a member that bootstraps alone, and has no URL to join at.
 fn as_sole_member(config: &Config) -> Option<Join> {
     let mut join = Join::default();
-    join.initial_cluster = Some(config.initial_cluster.parse().ok()?);
+    let initial: InitialCluster = config.initial_cluster.parse().ok()?;
+    // An empty member then fails its start, and one with data must ignore the flag.
+    initial.verify_join(config.name.trim()).ok()?;
+    join.initial_cluster = Some(initial);
     (config.cluster_state == config::ClusterState::New).then_some(join)
 }
 

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use backup::layout::{Identities, Timeline};
+use backup::layout::{Identities, Recipients, Timeline};
 use backup::store::{Guard, Location, Remote};
 use backup::{Catalog, Target};
-use config::Config;
+use config::{Config, RestoreFromBackup};
 use env::{Clock as _, RealClock};
 use futures_util::future::BoxFuture;
 use join::{Backup, Holding};
@@ -15,7 +15,7 @@ use membership::{InitialCluster, Url};
 use node::data_dir::Paths;
 use offline::continuous::source::Source;
 use offline::continuous::{Restore, newest};
-use offline::error::{IoContext as _, Result};
+use offline::error::{IoContext as _, Result, failure};
 use offline::restore::{Destination, NewCluster, Staging};
 use tokio::sync::Mutex;
 
@@ -54,7 +54,7 @@ impl StoredBackup {
     /// Sends no request.
     pub fn new(config: &Config) -> Result<Self, Error> {
         // A member with data must start without the keys.
-        if let Err(error) = identities(config) {
+        if let Err(error) = check_keys(config) {
             tracing::warn!(error = error.message(), "this member could not restore its backup");
         }
         let location = Location::parse(&config.backup_url).map_err(Error::Start)?;
@@ -105,11 +105,17 @@ impl StoredBackup {
         };
         let lacks_key =
             !config.backup_recipient.is_empty() && config.backup_identity_file.is_none();
+        let older = if timeline.is_some() && catalogs.len() > 1 {
+            let bump = newest::bump(catalogs, None);
+            format!(" (for an older timeline, also its --timeline and --bump-revision={bump})")
+        } else {
+            String::new()
+        };
         format!(
             "To start empty, give all members --restore-from-backup=never. To restore, run this command \
              for one member only, as its user, while all keep running; add {}{}--to-time for an earlier \
-             point: etcdutl snapshot restore {}{} --initial-cluster-token=restored-$(date +%s) \
-             --bump-revision={} --mark-compacted",
+             point{older}: etcdutl snapshot restore {}{} \
+             --initial-cluster-token=restored-$(date +%s) --bump-revision={} --mark-compacted",
             if timeline.is_none() { "--timeline, and " } else { "" },
             if lacks_key { "--identity-file, and " } else { "" },
             doctor::quote(&self.location.to_string()),
@@ -169,6 +175,17 @@ impl Backup for StoredBackup {
 fn identities(config: &Config) -> Result<Identities> {
     let Some(path) = &config.backup_identity_file else { return Ok(Identities::default()) };
     Identities::read(path).context("read --backup-identity-file", path)
+}
+
+/// Fails if a restore could not decrypt what this member uploads.
+fn check_keys(config: &Config) -> Result<()> {
+    let recipients = Recipients::parse(&config.backup_recipient).map_err(failure)?;
+    let needs_keys = config.restore_from_backup == RestoreFromBackup::Auto
+        || config.backup_identity_file.is_some();
+    if needs_keys && !identities(config)?.can_read(&recipients) {
+        return Err(failure("--backup-identity-file must hold a key of --backup-recipient"));
+    }
+    Ok(())
 }
 
 fn sole_cluster(config: &Config) -> InitialCluster {

@@ -30,6 +30,18 @@ fn started(members: usize, retention: Duration) -> Rc<World> {
     world
 }
 
+/// A sole member that backs up, and whose WAL holds less than a minute of writes.
+fn with_short_wal() -> Rc<World> {
+    let world = World::new(1, &Rc::default(), FOR_EVER, |options| {
+        (options.segment_bytes, options.keep.wals) = (32 << 10, Some(1));
+        (options.snapshot_count, options.catchup_entries) = (10, 5);
+    });
+    world.writes.lock().unwrap().value_bytes = 1000;
+    world.start(0);
+    world.run(LOG_INTERVAL * 2);
+    world
+}
+
 fn reader(bucket: &Rc<Bucket>) -> Client {
     Client { bucket: Rc::clone(bucket), delay: None }
 }
@@ -157,13 +169,7 @@ fn members_that_missed_each_others_timeline_continue_the_first() {
 
 #[test]
 fn outage_beyond_the_wal_is_reported_and_leaves_a_listed_gap() {
-    let world = World::new(1, &Rc::default(), FOR_EVER, |options| {
-        (options.segment_bytes, options.keep.wals) = (32 << 10, Some(1));
-        (options.snapshot_count, options.catchup_entries) = (10, 5);
-    });
-    world.writes.lock().unwrap().value_bytes = 1000;
-    world.start(0);
-    world.run(LOG_INTERVAL * 2);
+    let world = with_short_wal();
     world.bucket.failure_percent.set(100);
     let before = world.puts().len();
     world.run(Duration::from_secs(70));

@@ -8,7 +8,7 @@ use env::{Clock as _, WallTime};
 
 use super::recovery::RECIPIENT;
 use super::world::{FULL_INTERVAL, LOG_INTERVAL, World};
-use super::{FOR_EVER, assert_restorable, catalog, catalogs, due_puts, started};
+use super::{FOR_EVER, assert_restorable, catalog, catalogs, due_puts, started, with_short_wal};
 
 const WEEK: Duration = Duration::from_hours(7 * 24);
 /// Longer than a step of the wall clock is ignored.
@@ -84,13 +84,7 @@ fn ages_add_up_across_uploaders_that_each_run_for_less_than_the_retention() {
 
 #[test]
 fn timeline_after_an_outage_beyond_the_wal_and_a_restart_continues_the_last_one() {
-    let world = World::new(1, &Rc::default(), FOR_EVER, |options| {
-        (options.segment_bytes, options.keep.wals) = (32 << 10, Some(1));
-        (options.snapshot_count, options.catchup_entries) = (10, 5);
-    });
-    world.writes.lock().unwrap().value_bytes = 1000;
-    world.start(0);
-    world.run(LOG_INTERVAL * 2);
+    let world = with_short_wal();
     world.stop_backup(0);
     world.run(Duration::from_secs(70));
     world.start(0);
@@ -113,4 +107,23 @@ fn member_without_a_recipient_uploads_nothing_even_if_it_is_first_or_last() {
     world.stop_backup(0);
     let catalog = catalog(&world);
     assert!(catalog.plan(Target::Newest).is_some() && catalog.objects().all(|it| it.encrypted));
+}
+
+#[test]
+fn plain_timeline_follows_an_encrypted_one_after_a_minute() {
+    let world = World::new(1, &Rc::default(), FOR_EVER, |_| {});
+    world.recipient.set(RECIPIENT);
+    world.start(0);
+    world.run(LOG_INTERVAL * 2);
+    world.kill(0);
+    world.sim.borrow_mut().oracles.fork();
+    world.sim.borrow_mut().machines[0].options.force_new_cluster = true;
+    world.recipient.set("");
+    world.start(0);
+    run_idle(&world, Duration::from_secs(55));
+    assert!(world.status(0).error.contains("refusing to upload plaintext"));
+    assert!(catalog(&world).objects().all(|it| it.encrypted));
+    run_idle(&world, Duration::from_secs(20));
+    assert!(catalogs(&world.bucket)[1].plan(Target::Newest).is_some());
+    assert_eq!(world.status(0).error, "");
 }

@@ -114,6 +114,7 @@ impl World {
             recipients: Recipients::parse(self.recipient.get()).unwrap(),
             starts_timeline: machine.options.force_new_cluster,
             continues: None,
+            former_members: Vec::new(),
         };
         let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));
         let wal_dir = machine.options.paths.wal.clone();

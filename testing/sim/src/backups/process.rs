@@ -29,18 +29,18 @@ pub(crate) fn start(sim: &Sim, number: usize) {
     let machine = &sim.machines[number];
     let BackupFlags { log_interval, full_interval, retention } = bucket.flags;
     let origin = Origin::load(&machine.disk, &machine.options.paths.data.join("member"));
-    let settings = Settings {
+    let mut settings = Settings {
         full_interval,
         log_interval,
         retention,
         recipients: Recipients::parse("").expect("no key is valid"),
         starts_timeline: machine.options.force_new_cluster,
-        continues: if let Some(Origin::Restored(timeline)) = origin {
-            Some(timeline)
-        } else {
-            None
-        },
+        continues: None,
+        former_members: Vec::new(),
     };
+    if let Some(origin) = origin {
+        origin.configure(&mut settings);
+    }
     let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));
     let source =
         Source::new(node.clone(), settings, clock, disk, machine.options.paths.wal.clone());

@@ -2,9 +2,11 @@
 
 use std::fs;
 
+use backup::layout::{Head, Timeline};
+use backup::store::{Location, Remote};
 use e2e::ETCDCTL_TIMEOUTS;
 use e2e::clusters::stopped;
-use harness::{Cluster, Finished, Member, oxetcd, poll};
+use harness::{Cluster, Finished, Member, oxetcd, poll, reference};
 use serde_json::Value;
 
 use super::{
@@ -130,7 +132,11 @@ fn a_sole_member_restores_itself_each_time_with_new_ids_and_a_higher_revision() 
         assert!(["cluster_id", "member_id"].iter().all(|id| pair[0][id] != pair[1][id]));
     }
 
+    let get = run(&folder, &format!("etcdutl get {} b --identity-file=identity", url(&cluster)));
+    assert_eq!(get.out(), "b\nvalue\n", "{}", get.err());
+
     cluster.member(0).kill().unwrap();
+    set(&mut cluster, "--initial-cluster=renamed=http://localhost:1");
     cluster.start().unwrap();
     assert_eq!(assert_keys(&cluster, 1, 2)["cluster_id"], third["cluster_id"]);
 }
@@ -200,6 +206,16 @@ fn wait_starts_a_first_cluster_and_leaves_a_restore_to_the_operator() {
     assert_waits(cluster.member(0), "--restore-from-backup is wait");
     assert_eq!(run_printed(&cluster, 0, "").code, 0);
     assert_keys(&cluster, 1, 1);
+
+    // The operator goes back to a point from before that restore.
+    let highest = put(&cluster, "b")["revision"].as_i64().unwrap();
+    restart_empty(&mut cluster, 1);
+    assert_waits(cluster.member(0), "--mark-compacted");
+    let log = log_text(cluster.member(0));
+    let (bump, _) = log.split_once("its --timeline and ").unwrap().1.split_once(')').unwrap();
+    let older = format!("--timeline=$(basename backup/v1/1-*) {bump}");
+    assert_eq!(run_printed(&cluster, 0, &older).code, 0);
+    assert!(assert_keys(&cluster, 1, 1)["revision"].as_i64() >= Some(highest + 1_000_000_000));
 }
 
 #[test]
@@ -220,15 +236,22 @@ fn the_hint_of_a_restore_makes_no_second_cluster() {
     assert_eq!(restore(&format!("{} {own}", hint.unwrap())).code, 0);
 }
 
-#[test]
-fn a_restored_cluster_has_none_of_the_old_alarms() {
+/// A wiped member, and its `saved.db` with an alarm.
+fn saved_with_an_alarm() -> Cluster {
     let mut cluster = sole_member();
+    set(&mut cluster, "--max-cluster-version=3.5");
     set(&mut cluster, "--quota-backend-bytes=1");
     cluster.start().unwrap();
     assert!(etcdctl(&cluster, 0, "put a b").err().contains("database space exceeded"));
     poll::until("an alarm", || etcdctl(&cluster, 0, "alarm list").out().contains("NOSPACE"));
     assert_eq!(etcdctl(&cluster, 0, "snapshot save saved.db").code, 0);
     wipe(&mut cluster, 1);
+    cluster
+}
+
+#[test]
+fn a_restored_cluster_has_none_of_the_old_alarms() {
+    let mut cluster = saved_with_an_alarm();
     assert_eq!(
         run(cluster.folder(), "etcdutl snapshot restore saved.db --data-dir=m1/data").code,
         0
@@ -237,4 +260,134 @@ fn a_restored_cluster_has_none_of_the_old_alarms() {
     spawn(cluster.member(0));
     assert_keys(&cluster, 1, 0);
     assert_eq!(etcdctl(&cluster, 0, "put a b").err(), "");
+}
+
+#[test]
+fn members_that_either_tool_restored_agree_on_the_alarms_and_take_writes() {
+    let saved = saved_with_an_alarm();
+    let programs = [oxetcd().unwrap().join("etcd"), reference().unwrap().program("etcd")];
+    let mut cluster = stopped(programs.to_vec(), &[]);
+    let tools = [oxetcd().unwrap().join("etcdutl"), reference().unwrap().program("etcdutl")];
+    for ((member, tool), name) in cluster.members().iter().zip(tools).zip(["m1", "m2"]) {
+        let line = format!(
+            "{} snapshot restore saved.db --name={name} --data-dir={} --initial-cluster={} \
+             --initial-advertise-peer-urls=http://{}",
+            tool.display(),
+            member.options.data_dir.display(),
+            member.address.initial_cluster,
+            member.address.advertised_peer
+        );
+        let restored = run(saved.folder(), &line);
+        assert_eq!(restored.code, 0, "{}", restored.err());
+    }
+    (0..2).for_each(|position| spawn(cluster.member(position)));
+    json(&cluster, 0, "put a b");
+    assert_keys(&cluster, 2, 1);
+    assert!(!cluster.folder().join("m1/data/member/restored-alarms").exists());
+}
+
+#[test]
+fn the_printed_command_restores_to_an_existing_wal_directory() {
+    let mut cluster = sole_member();
+    let wal = cluster.folder().join("volume");
+    set(&mut cluster, "--restore-from-backup=wait");
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    fs::create_dir_all(wal.join("lost+found")).unwrap();
+    set(&mut cluster, &format!("--wal-dir={}", wal.display()));
+    restart_empty(&mut cluster, 1);
+    let restored = run_printed(&cluster, 0, "");
+    assert_eq!(restored.code, 0, "{}", restored.err());
+    assert_keys(&cluster, 1, 1);
+    assert!(wal.join("lost+found").exists() && !wal.join("restoring").exists());
+}
+
+#[test]
+fn a_cluster_that_was_recovered_from_a_database_restores_itself() {
+    let mut cluster = sole_member();
+    set(&mut cluster, AUTO);
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    cluster.member(0).terminate().unwrap();
+    let restore =
+        "etcdutl snapshot restore old/member/snap/db --skip-hash-check --data-dir=m1/data";
+    let peer = format!("http://{}", cluster.member(0).address.advertised_peer);
+    let restore = format!(
+        "{restore} --name=m1 --initial-cluster=m1={peer} --initial-advertise-peer-urls={peer} \
+         --initial-cluster-token=recovered"
+    );
+    for line in ["mv m1/data old", &restore] {
+        assert_eq!(run(cluster.folder(), line).code, 0);
+    }
+    cluster.start().unwrap();
+    put(&cluster, "b");
+    restart_empty(&mut cluster, 1);
+    assert_keys(&cluster, 1, 2);
+}
+
+#[test]
+fn an_abandoned_timeline_with_the_same_cluster_id_is_not_restored() {
+    let mut cluster = sole_member();
+    set(&mut cluster, AUTO);
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    cluster.member(0).terminate().unwrap();
+    assert_eq!(run(cluster.folder(), "cp -a m1/data original").code, 0);
+    set(&mut cluster, "--force-new-cluster");
+    cluster.start().unwrap();
+    put(&cluster, "abandoned");
+    wipe(&mut cluster, 1);
+    assert_eq!(run(cluster.folder(), "mv -T original m1/data").code, 0);
+    cluster.member(0).options.arguments.pop();
+    cluster.start().unwrap();
+    put(&cluster, "b");
+    put(&cluster, "c");
+    wipe(&mut cluster, 1);
+
+    // As if the original had run for two more minutes.
+    let store = Remote::new(Location::parse(&url(&cluster)).unwrap(), Box::new(|| None)).unwrap();
+    let original = Timeline::list(&store).unwrap()[0];
+    let head = Head::read(&store, original).unwrap();
+    Head { time_ms: head.time_ms + 120_000, ..head }.write(&store, original).unwrap();
+    spawn(cluster.member(0));
+    assert_waits(cluster.member(0), "unrelated timelines");
+}
+
+#[test]
+fn a_restored_member_without_a_recipient_uploads_no_plaintext_before_the_others_join() {
+    let mut cluster = sole_member();
+    let (key, recipient) =
+        (cluster.folder().join("key"), format!("--backup-recipient={RECIPIENT}"));
+    fs::write(&key, IDENTITY).unwrap();
+    for flag in [AUTO, &format!("--backup-identity-file={}", key.display()), &recipient] {
+        set(&mut cluster, flag);
+    }
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    assert!(!log_text(cluster.member(0)).contains("could not restore"));
+    cluster.member(0).options.arguments.pop();
+    restart_empty(&mut cluster, 1);
+    wait_for_log(cluster.member(0), "refusing to upload plaintext");
+    let flags = [&format!("--backup-url={}", url(&cluster)), "--backup-log-interval=100ms", AUTO];
+    join_another(&mut cluster, &[&flags.map(String::from)[..], &[recipient]].concat());
+    put(&cluster, "b");
+    assert_eq!(run(cluster.folder(), "find backup -name '*.zst'").out(), "");
+    // The second member encrypts, and has no identity.
+    wait_for_log(cluster.member(1), "must hold a key of --backup-recipient");
+}
+
+#[test]
+fn the_restore_goes_on_once_a_member_with_an_empty_mount_point_sees_the_backup() {
+    let mut cluster = with_backup(initial_members());
+    set(&mut cluster, AUTO);
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    let mount = cluster.folder().join("mount");
+    fs::create_dir(&mount).unwrap();
+    add_flags(cluster.member(0), &[format!("--backup-url=file://{}", mount.display())]);
+    restart_empty(&mut cluster, 3);
+    assert_waits(cluster.member(1), "another initial member sees none");
+    fs::remove_dir(&mount).unwrap();
+    std::os::unix::fs::symlink("backup", &mount).unwrap();
+    assert_keys(&cluster, 2, 1);
 }
