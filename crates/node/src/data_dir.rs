@@ -52,6 +52,11 @@ impl Paths {
         self.snap.with_file_name("repairs")
     }
 
+    /// The file with the index at which a resync last replaced data that the member had served.
+    pub(crate) fn resynced(&self) -> PathBuf {
+        self.snap.with_file_name("resynced")
+    }
+
     /// The file that identifies a NOSPACE alarm as raised for lack of disk space.
     pub(crate) fn disk_alarm(&self) -> PathBuf {
         self.snap.with_file_name("disk-alarm")

@@ -14,6 +14,7 @@
 
 // Foundations.
 pub mod data_dir;
+pub mod next_start;
 mod number_file;
 pub mod peer_api;
 mod runtime;

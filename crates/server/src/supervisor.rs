@@ -153,9 +153,11 @@ impl Supervisor {
             ExitReason::Corrupt(reason) if may_restart(&self.config) => {
                 tracing::error!(error = %reason,
                     "the data is corrupt; restarting to repair it from another member");
-                instance.leave_for_repair().await;
-                let _ = self.repair_began.set(());
-                Next::Restart
+                self.restart_for_repair(&mut instance).await
+            }
+            ExitReason::Resync => {
+                tracing::warn!("restarting to copy another member's database, as requested");
+                self.restart_for_repair(&mut instance).await
             }
             ExitReason::Corrupt(reason) | ExitReason::Failed(reason) => {
                 self.fail(Error::Fatal(reason))
@@ -163,6 +165,12 @@ impl Supervisor {
         };
         instance.abort().await;
         next
+    }
+
+    async fn restart_for_repair(&self, instance: &mut Instance) -> Next {
+        instance.leave_for_repair().await;
+        let _ = self.repair_began.set(());
+        Next::Restart
     }
 
     async fn rejoin(&self, removed: types::MemberId) -> Next {

@@ -53,6 +53,15 @@ fn all_serve_without_a_majority_or_without_enforcement() {
 }
 
 #[test]
+fn member_that_serves_until_an_alarm_still_withholds_its_database() {
+    let sim = &mut cluster_with(3, |it| it.checks.compaction = Some(Duration::from_secs(60)));
+    let victim = plant(sim, Part::Key).unwrap();
+    let disputed = |sim: &Sim| members_with(sim, |node| node.agreement().is_disputed());
+    expect(sim, DETECTION_TIMEOUT, "it is disputed", |sim| disputed(sim) == [victim]).unwrap();
+    assert!(outages(sim).is_empty());
+}
+
+#[test]
 fn outage_ends_by_itself_when_the_value_is_overwritten() {
     let sim = &mut cluster(3);
     diverge(sim, Part::Value);

@@ -3,12 +3,12 @@
 //! | calls | not ready | unconfirmed | other reasons |
 //! |---|---|---|---|
 //! | reports on the member | served | served | served |
-//! | other calls of operators | wait | served | served |
+//! | other calls of operators | wait | served | served, except changes of the cluster if diverged |
 //! | all others | wait | wait | refused |
 //!
 //! Invariants: a member that is out of service returns no value and no lease; a call that fails
-//! with an [`Outage`] has not been executed; a starting member checks no caller against rights that
-//! it had already revoked.
+//! with an [`Outage`] has not been executed, or is a waiter that can be repeated; a starting member
+//! checks no caller against rights that it had already revoked.
 
 use proto::error::Error as EtcdError;
 use service::{Caller, Error, Method, Outage};
@@ -105,6 +105,10 @@ impl Server {
         if !is_report(method) || self.node.has_leader() && !self.node.has_recovered_auth() {
             self.wait_until_ready().await?;
         }
+        // Only this member would check the caller, against users that may not be the cluster's.
+        if changes_cluster(method) && self.node.outages().has(Outage::Diverged) {
+            return Err(Outage::Diverged.into());
+        }
         Ok(())
     }
 
@@ -120,6 +124,11 @@ fn is_for_operators(method: Method) -> bool {
     matches!(method, Method::Authenticate | Method::AuthStatus | Method::Compact)
         || matches!(method.service(), "etcdserverpb.Maintenance" | "etcdserverpb.Cluster")
         || is_extension(method)
+}
+
+fn changes_cluster(method: Method) -> bool {
+    matches!(method, Method::Compact | Method::Downgrade)
+        || method.service() == "etcdserverpb.Cluster" && method != Method::MemberList
 }
 
 /// Whether `method` needs only the member's own state, however old.

@@ -125,6 +125,7 @@ impl Source {
         let mut doubts = [Outage::Diverged, Outage::Unconfirmed].into_iter();
         doubts
             .find(|it| self.node.outages().has(*it))
+            .or_else(|| self.node.agreement().is_disputed().then_some(Outage::Diverged))
             .map_or(Ok(()), |it| Err(io::Error::other(it.text())))
     }
 

@@ -132,6 +132,18 @@ fn equal_hashes_do_not_replace_a_missing_digest() {
 }
 
 #[test]
+fn resync_is_advised_only_if_the_peers_recognize_each_other() {
+    for (refusing_peers, command) in [(vec![], "member resync 1"), (vec![2], "member remove 1")] {
+        let mut facts = facts(3, |members| {
+            members.iter_mut().for_each(|it| it.agreement = Some(Agreement::default()));
+            members[0].agreement.get_or_insert_default().refusing_peers = refusing_peers;
+        });
+        facts.hashes.as_mut().unwrap()[0].response.as_mut().unwrap().hash = 1;
+        assert!(examine(&facts).findings[0].command.contains(command));
+    }
+}
+
+#[test]
 fn hashes_are_repeated_after_a_compaction() {
     assert!(!examine(&facts(3, |it| it[1].lags = true.into())).is_incomplete);
 }

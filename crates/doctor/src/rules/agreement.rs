@@ -93,7 +93,8 @@ pub fn unchecked_digests(facts: &Facts) -> impl Iterator<Item = Unchecked> {
             what: format!("leases and users of {}", member.label()),
             reason: format!(
                 "neither its certificate nor its address matches its peer URL, so {} will not \
-                 compare or repair its data",
+                 compare or repair its data; behind NAT, use peer certificates with \
+                 --peer-client-cert-auth",
                 labels(facts, peers)
             ),
         })

@@ -1,6 +1,7 @@
 //! Differences between members: clusters, data and versions.
 
 use proto::etcdserverpb::{AlarmType, HashKvResponse};
+use proto::oxetcd::v1::Agreement;
 use std::collections::BTreeSet;
 
 use super::agreement;
@@ -65,8 +66,12 @@ pub fn alarm_corrupt(facts: &Facts) -> Finding {
         severity: Severity::Critical,
         summary: "The CORRUPT alarm is active, so the cluster rejects reads and writes.".to_owned(),
         evidence: alarm_evidence(facts, AlarmType::Corrupt),
-        advice: "Remove the member whose data differs, and add it again with an empty data \
-                 directory. Then disarm the alarm.",
+        advice: if agreement::mismatch(facts).is_some() {
+            "Follow the advice for data-mismatch. Then disarm the alarm."
+        } else {
+            "If a member's data still differs, remove that member, and add it again with an empty \
+             data directory. Then disarm the alarm."
+        },
         command: facts.etcdctl("alarm disarm"),
         last_resort: None,
     }
@@ -97,9 +102,10 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
             outvoted = response.header.map(|header| header.member_id);
         }
     }
+    let can_resync = |it: &Agreement| it.refusing_peers.is_empty();
     let (advice, words) = if agreement::mismatch(facts).is_some() {
         ("Follow the advice for data-mismatch.", None)
-    } else if facts.observed().all(|(_, observation)| observation.check.agreement.is_some()) {
+    } else if facts.observed().all(|(_, it)| it.check.agreement.as_ref().is_some_and(can_resync)) {
         let advice = "Decide which members are right, and resync the others from one of them with \
                       --from. A resync keeps the member's former database.";
         (advice, outvoted.map(|id| format!("member resync {id:x}")))

@@ -28,11 +28,12 @@ use env::{Monotonic, WallTime};
 use mvcc::ReadView;
 use proto::outage::Outage;
 use telemetry::{Kind, Registry};
-use types::{MemberId, Term, locked};
+use types::{Index, MemberId, Term, locked};
 
 use crate::data_dir::Paths;
 use crate::error::Error;
 use crate::markers::{Marker, Markers};
+use crate::number_file;
 use crate::options::Options;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::raft_client::RaftClient;
@@ -50,6 +51,7 @@ pub(crate) struct Provenance {
     is_restored: bool,
     is_diverged: bool,
     is_new: bool,
+    resynced_at: Index,
 }
 
 impl Provenance {
@@ -65,8 +67,12 @@ impl Provenance {
         if !is_sole_voter && view.term <= INITIAL_TERM && !is_empty {
             markers.write(Marker::Restored, "")?;
         }
+        let path = markers.paths.resynced();
+        let [resynced_at] = number_file::read(markers.disk, &path)
+            .map_err(|source| Error::io("read", &path, source))?;
         Ok(Self {
             digests,
+            resynced_at: Index(resynced_at).min(view.index),
             is_restored: markers.has(Marker::Restored)?,
             is_diverged: markers.has(Marker::Diverged)?,
             is_new: is_empty && !is_sole_voter,
@@ -115,6 +121,7 @@ pub struct AgreementService {
     findings: Arc<Mutex<Findings>>,
     paths: Arc<Paths>,
     started: WallTime,
+    resynced_at: Index,
     scrub_interval: Duration,
     /// `--enforce-agreement`.
     is_enforced: bool,
@@ -131,7 +138,7 @@ impl AgreementService {
         options: &Options,
         provenance: Provenance,
     ) -> Self {
-        let Provenance { digests, is_restored, is_diverged, is_new } = provenance;
+        let Provenance { digests, is_restored, is_diverged, is_new, resynced_at } = provenance;
         let agreed_at = owners.context.now();
         let findings = Findings { is_restored, is_diverged, agreed_at, ..Findings::default() };
         let service = Self {
@@ -145,6 +152,7 @@ impl AgreementService {
             findings: Arc::new(Mutex::new(findings)),
             paths: Arc::new(options.paths.clone()),
             started: owners.context.clock().wall(),
+            resynced_at,
             scrub_interval: options.scrub_interval,
             is_enforced: options.enforce_agreement,
             has_alarm: options.checks.period.or(options.checks.compaction).is_some(),
@@ -176,10 +184,23 @@ impl AgreementService {
         self.findings().mismatches() > 0
     }
 
-    /// Whether a peer may repair itself from this member's database without an operator's choice.
-    pub(crate) fn may_be_copied(&self) -> bool {
-        let is_disputed = self.has_outage(Outage::Unconfirmed) && self.has_mismatch();
-        !is_disputed && !self.findings().is_diverged || !self.is_enforced
+    /// Whether the database must reach no peer and no backup without an operator's choice.
+    #[must_use]
+    pub fn is_disputed(&self) -> bool {
+        self.peers.is_disputed()
+    }
+
+    /// The index at which a resync last replaced data that this member had served; 0 for never. A
+    /// backup that began earlier may hold the replaced data.
+    #[must_use]
+    pub const fn resynced_at(&self) -> Index {
+        self.resynced_at
+    }
+
+    fn publish_dispute(&self) {
+        let is_contested = self.has_outage(Outage::Unconfirmed) && self.has_mismatch();
+        let is_diverged = self.is_enforced && self.findings().is_diverged;
+        self.peers.set_disputed(is_contested || is_diverged);
     }
 
     fn findings(&self) -> MutexGuard<'_, Findings> {
@@ -194,6 +215,7 @@ impl AgreementService {
     fn set_outage(&self, outage: Outage, applies: bool) {
         let is_allowed = self.is_enforced && !(outage == Outage::Diverged && self.has_alarm);
         self.context.outages().set(outage, applies && is_allowed);
+        self.publish_dispute();
     }
 
     /// Reads the newest view on a blocking thread. `None` after an error, such as a compacted

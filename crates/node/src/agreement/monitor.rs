@@ -67,7 +67,7 @@ impl AgreementService {
         while !self.findings().is_digest_faulty {
             let leader = self.state.leadership().leader;
             let pause = monitor.step().await;
-            if self.has_outage(Outage::Diverged) {
+            if self.is_disputed() {
                 let _ = self.context.timeout(pause, self.state.leader_leaves(leader)).await;
             } else {
                 self.context.sleep(pause).await;
@@ -130,11 +130,15 @@ impl AgreementService {
         self.set_outage(Outage::Diverged, false);
     }
 
-    /// Makes a diverged leader hand over to a voter of another group that has caught up.
+    /// Makes a diverged leader hand over to a voter of another group that has caught up. A leader that
+    /// no quorum confirms does so if that voter serves.
     fn hand_over(&self, round: &Round) {
-        if self.has_outage(Outage::Diverged)
-            && self.state.raft_status().is_leader
-            && let Some(peer) = round.differing().find(|peer| peer.is_voter && !peer.is_diverged)
+        let is_diverged = self.has_outage(Outage::Diverged);
+        let is_unconfirmed = self.has_outage(Outage::Unconfirmed) && !round.is_confirmed(&[]);
+        let mut voters = round.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
+        if self.state.raft_status().is_leader
+            && let Some(peer) =
+                voters.find(|it| is_diverged || is_unconfirmed && !it.is_unconfirmed)
         {
             tracing::warn!("transferee-member-id" = %peer.id,
                 "transferring the leadership, because this member's data differs");
@@ -150,6 +154,7 @@ impl Monitor {
         let Some(round) = self.compare().await else { return self.pause() };
         self.index = round.index;
         self.record(&round);
+        self.service.publish_dispute();
         self.log(&round);
         if let Some(majority) = round.outvoted_by()
             && !self.service.findings().is_diverged

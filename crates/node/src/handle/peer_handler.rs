@@ -21,9 +21,10 @@ use crate::peer_api::{
 };
 
 impl Node {
-    /// A diverged leader may lack a lease that the majority has, so the follower must try the next.
+    /// A leader with other data may lack a lease that the follower has, which must try the next one.
     fn unless_diverged(&self, error: LeaseError) -> LeaseError {
-        if self.outages().has(Outage::Diverged) { LeaseError::NotPrimary } else { error }
+        let hands_over = self.agreement().is_disputed() && self.outages().current().is_some();
+        if hands_over { LeaseError::NotPrimary } else { error }
     }
 }
 
@@ -80,6 +81,10 @@ impl Handler for Node {
     }
 
     async fn hash_kv(&self, revision: i64) -> Result<KvHash, Status> {
+        // A member of the majority would fail its initial corruption check, and exit.
+        if self.outages().has(Outage::Diverged) {
+            return Err(Outage::Diverged.into());
+        }
         self.maintenance().hash_at(revision).await
     }
 
@@ -88,7 +93,7 @@ impl Handler for Node {
     }
 
     async fn begin_copy(&self, kind: CopyKind, requester: MemberId) -> Result<DbCopy, RepairError> {
-        if kind != CopyKind::Chosen && !self.agreement().may_be_copied() {
+        if kind != CopyKind::Chosen && self.agreement().is_disputed() {
             return Err(RepairError::Unavailable("its data differs from its peers'".to_owned()));
         }
         self.0.repair.begin_copy(kind, requester).await

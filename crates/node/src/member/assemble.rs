@@ -21,7 +21,7 @@ use crate::handle::Node;
 use crate::index_saver::IndexSaver;
 use crate::maintenance::{HashClient, InitialError};
 use crate::markers::Markers;
-use crate::options::Options;
+use crate::options::{Checks, Options};
 use crate::peer_api::Identity;
 use crate::pipeline::apply::{ApplyCore, ApplyDriver};
 use crate::pipeline::commit::{CommitCore, CommitDriver};
@@ -51,6 +51,9 @@ pub(crate) async fn assemble(
     options: &Options,
 ) -> Result<Assembled, Error> {
     let resynced = Box::pin(resync_if_requested(env, options)).await?;
+    // The peers that are next to be resynced still differ, and after a failure this member does.
+    let checks = Checks { initial: options.checks.initial && resynced.is_none(), ..options.checks };
+    let options = &Options { checks, ..options.clone() };
     let assembled =
         with_repair(env, options, || Box::pin(assemble_once(env, registry, options))).await?;
     register_repair_counts(&*env.disk, &options.paths, registry);
@@ -196,6 +199,6 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     let (tick, election) = (options.tick, options.settings.election);
     let failover = options.pre_vote.then(|| Failover::new(tick, election));
     let handover = options.slow_leader_handover.then(|| Handover::new(tick, election));
-    let core = core.replacing_leaders(failover, handover);
+    let core = core.replacing_leaders(failover, handover).noticing_freezes(election);
     Ok(core.bootstrapped_with(initial_members).retrying_reads_after(read_retry))
 }

@@ -11,7 +11,7 @@ use crate::number_file;
 use crate::options::Options;
 
 /// The label of each count, in the order of the file's lines.
-const CAUSES: [&str; 3] = ["database", "wal", "rollback"];
+const CAUSES: [&str; 4] = ["database", "wal", "rollback", "resync"];
 
 type Counts = [u64; CAUSES.len()];
 
@@ -41,6 +41,16 @@ pub(super) fn on_repair(disk: &dyn Disk, paths: &Paths, cause: CorruptFile) -> R
         CorruptFile::Wal => 1,
         CorruptFile::LostEntries => 2,
     };
+    count(disk, paths, line);
+    if cause == CorruptFile::LostEntries { clear_rollback(disk, paths) } else { Ok(()) }
+}
+
+/// Records a completed resync.
+pub(super) fn on_resync(disk: &dyn Disk, paths: &Paths) {
+    count(disk, paths, 3);
+}
+
+fn count(disk: &dyn Disk, paths: &Paths, line: usize) {
     let counted = number_file::read(disk, &paths.repairs()).and_then(|mut counts: Counts| {
         counts[line] = counts[line].saturating_add(1);
         number_file::write(disk, &paths.repairs(), &counts)
@@ -48,7 +58,6 @@ pub(super) fn on_repair(disk: &dyn Disk, paths: &Paths, cause: CorruptFile) -> R
     if let Err(error) = counted {
         tracing::warn!(%error, "failed to count the repair");
     }
-    if cause == CorruptFile::LostEntries { clear_rollback(disk, paths) } else { Ok(()) }
 }
 
 /// Adds the metric `oxetcd_repairs_total`.

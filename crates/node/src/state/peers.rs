@@ -20,6 +20,7 @@ struct Known {
     members: BTreeSet<MemberId>,
     removed: BTreeSet<MemberId>,
     diverged: BTreeSet<MemberId>,
+    is_disputed: bool,
 }
 
 impl KnownPeers {
@@ -45,6 +46,16 @@ impl KnownPeers {
     /// Whether the peer is diverged, and so should not lead.
     pub(crate) fn is_diverged(&self, id: MemberId) -> bool {
         self.known().diverged.contains(&id)
+    }
+
+    pub(crate) fn set_disputed(&self, is_disputed: bool) {
+        self.known().is_disputed = is_disputed;
+    }
+
+    /// Whether this member is diverged, or unconfirmed while a peer differs. Its database must not
+    /// spread then.
+    pub(crate) fn is_disputed(&self) -> bool {
+        self.known().is_disputed
     }
 
     /// Closes all connections.

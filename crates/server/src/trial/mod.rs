@@ -53,7 +53,7 @@ impl Trials {
         let tokens = self.node.tokens().describe();
         trial.settings = settings::shared(&self.config, &tokens);
         trial.moved_to = moved::new_urls(&self.config, &self.node);
-        trial.start_errors = start::errors(&self.config, &*self.disk);
+        trial.start_errors = start::errors(&self.config, &*self.disk, &self.node);
         match start::reload(&self.config, &*self.disk) {
             Ok((next, next_tokens)) => {
                 trial.pending_changes =

@@ -7,7 +7,8 @@ use std::path::Path;
 use auth::TokenProvider;
 use config::{Config, LogOutput};
 use env::Disk;
-use node::data_dir::{self, Paths};
+use node::Node;
+use node::data_dir::Paths;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 
 use crate::go_error_text;
@@ -31,7 +32,7 @@ pub fn reload(config: &Config, disk: &dyn Disk) -> Result<(Config, String), Stri
 }
 
 /// Why a start would fail to open the member's data or its listeners.
-pub fn errors(config: &Config, disk: &dyn Disk) -> Vec<String> {
+pub fn errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
     let mut errors = Vec::new();
     for path in [&paths.data, &config.member_dir(), &paths.snap, &paths.wal, &paths.database()] {
@@ -39,9 +40,8 @@ pub fn errors(config: &Config, disk: &dyn Disk) -> Vec<String> {
         let access = check_writable(path).err().filter(|it| it.kind() != ErrorKind::NotFound);
         errors.extend(disk.metadata(path).err().or(access).map(|error| describe(path, &error)));
     }
-    if data_dir::is_first_start(disk, &paths) {
-        errors.push(format!("{} has no WAL file", paths.wal.display()));
-    }
+    let version = node.view().cluster.version();
+    errors.extend(node::next_start::wal_error(disk, &paths, version));
     let peers = config.listen_peer_urls.iter().chain(&config.listen_metrics_urls);
     for url in peers.chain(&config.listen_client_urls).chain(&config.listen_client_http_urls) {
         if let (false, Ok(address)) = (url.is_unix(), url.hostname().parse::<IpAddr>())

@@ -35,6 +35,8 @@ spec:
           expr: max_over_time(oxetcd_data_mismatch_peers{{ $job }}[5m]) > 0
         - alert: EtcdNoAgreement
           expr: oxetcd_agreement_age_seconds{{ $job }} > 300
+        - alert: EtcdMemberRepaired
+          expr: increase(oxetcd_repairs_total{{ $job }}[1h]) > 0
         - alert: EtcdFrequentElections
           expr: increase(etcd_server_leader_changes_seen_total{{ $job }}[1h]) > 3
         - alert: EtcdSlowFsync

@@ -9,7 +9,6 @@ use membership::Change;
 use prost::Message as _;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, RequestHeader};
-use proto::outage::Outage;
 use proto::raftpb::Message;
 use raft::SnapshotStatus;
 use raft::confchange::ConfChangeEntry;
@@ -78,13 +77,16 @@ impl ApplyContext {
                 self.peers.transport().set_advertised_version(self.state.advertised_version());
             }
             Effect::Compact(_) => unreachable!("the apply core runs compactions itself"),
-            Effect::AlarmChanged(alarm) => {
-                let is_own = alarm.member_id == self.context.member_id().get();
-                if is_own && alarm.alarm == i32::from(AlarmType::Nospace) {
-                    self.context.disk_space().on_alarm_change(index);
+            Effect::AlarmChanged(alarm) if alarm.alarm == i32::from(AlarmType::Nospace) => {
+                let (member, space) = (MemberId(alarm.member_id), self.context.disk_space());
+                if member == self.context.member_id() {
+                    space.on_alarm_change(index);
+                }
+                if self.state.view().alarms.is_raised_by(member, AlarmType::Nospace) {
+                    space.on_alarm_raised(index);
                 }
             }
-            Effect::DowngradeChanged => {}
+            Effect::AlarmChanged(_) | Effect::DowngradeChanged => {}
         }
     }
 
@@ -161,7 +163,7 @@ impl ApplyContext {
         committed: &CommittedSnapshot,
         data: Bytes,
     ) {
-        if self.context.outages().has(Outage::Diverged) {
+        if self.peers.is_disputed() {
             let failed = RaftEvent::SnapshotSent(MemberId(message.to), SnapshotStatus::Failure);
             return self.queues.raft().push(failed);
         }

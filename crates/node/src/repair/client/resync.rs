@@ -15,17 +15,17 @@ use wal::EntryId;
 
 use super::{
     BUSY_TIMEOUT, COPY_TIMEOUT, FetchError, IntactWal, LocalCopy, RETRY_INTERVAL, Reason,
-    RepairClient,
+    RepairClient, records,
 };
 use crate::agreement::Resynced;
 use crate::bootstrap::{BootContext, decode_metadata};
-use crate::database;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::markers::{Marker, Markers};
 use crate::options::Options;
 use crate::peer_api::CopyKind;
 use crate::pipeline::wal::record_of;
+use crate::{database, number_file};
 
 /// Performs a pending resync, and returns its outcome.
 pub(crate) async fn resync_if_requested(
@@ -45,9 +45,16 @@ pub(crate) async fn resync_if_requested(
     let outcome = match client.fetch_chosen().await {
         Ok((log, me, copy)) => {
             let index = copy.index;
+            // A member that was never confirmed has uploaded nothing.
+            if !markers.has(Marker::Restored)? {
+                let path = options.paths.resynced();
+                number_file::write(&*env.disk, &path, &[index.get()])
+                    .map_err(|source| Error::io("write", &path, source))?;
+            }
             markers.write(Marker::Restored, "")?;
             client.install_chosen(log, me, copy)?;
             markers.remove(Marker::Diverged)?;
+            records::on_resync(&*env.disk, &options.paths);
             tracing::warn!(index = index.get(), "resynced the database from a peer");
             Ok(markers.kept_database(index))
         }

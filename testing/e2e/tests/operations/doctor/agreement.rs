@@ -2,7 +2,7 @@
 
 use e2e::clusters::{assert_no_mismatch, started, stopped, wait_for_leader};
 use e2e::{Member, runtime};
-use harness::{Cluster, poll};
+use harness::{Cluster, Folder, poll};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
@@ -93,8 +93,14 @@ fn member_restored_from_an_older_snapshot() {
     page_with(&endpoints[0], "/metrics", &["oxetcd_data_mismatch_peers 2", "diverged\"} 1"]);
     page_with(&endpoints[1], "/ui/", &["hold different data"]);
     let sides = ["m2, m3 (the majority): revision 3, key count 1", "m1: revision 2", "differs: k"];
+    for line in ["compaction 2", "member update m3 --peer-urls=http://127.0.0.1:1"] {
+        let refused = etcdctl_may_time_out(&endpoints[0], &format!("{line} --command-timeout=1s"));
+        assert_ne!(refused.code, 0, "{}", refused.out());
+    }
     follow(&mismatch(&endpoints[1], "", &sides));
     assert_all_serve(&cluster, "2");
+    page_with(&endpoints[0], "/metrics", &["oxetcd_repairs_total{cause=\"resync\"} 1"]);
+    assert!(cluster.member(0).log().iter().all(|line| !line.message.contains("is corrupt")));
 
     let files = std::fs::read_dir(cluster.member(0).options.data_dir.join("member")).unwrap();
     let mut files = files.map(|file| file.unwrap().path().display().to_string());
@@ -105,13 +111,34 @@ fn member_restored_from_an_older_snapshot() {
 
 #[test]
 fn minority_with_other_values_can_be_chosen() {
-    let mut cluster = stopped(vec![oxetcd(); 3], &[]);
+    let store = Folder::new("resync-backup").unwrap();
+    let url = format!("file://{}/backup", store.path().display());
+    let flags = [&format!("--backup-url={url}"), "--backup-log-interval=500ms"];
+    let mut cluster = stopped(vec![oxetcd(); 3], &flags);
+    let assert_backup_has = |value: &str| {
+        poll::until(&format!("the backup has {value}"), || {
+            let get = tool("etcdutl", &format!("get {url} k --print-value-only"));
+            (get.out().trim() == value).then_some(()).ok_or(get.out() + &get.err())
+        });
+    };
     let ([right], [wrong]) = (snapshots(&cluster, ["put k 1"]), snapshots(&cluster, ["put k 2"]));
     start_from(&mut cluster, [&right, &wrong, &wrong]);
     assert_never_serves(&cluster, 0, 0);
+    assert_backup_has("2");
+    page_with(&cluster.endpoints()[0], "/metrics", &["diverged\"} 1"]);
+    // kubeadm's setting must stop neither this restart nor the one within the resync.
+    cluster.member(1).options.arguments.push("--feature-gates=InitialCorruptCheck=true".into());
+    cluster.member(1).terminate().unwrap();
+    cluster.member(1).start().unwrap();
     let expected = ["the majority", "different values", "differs: k"];
-    follow(&mismatch(&cluster.endpoints()[1], "", &expected)["last_resort"]);
+    let mut remedy = mismatch(&cluster.endpoints()[1], "", &expected)["last_resort"].take();
+    // m2 goes first, while m3 still differs.
+    let mut lines = Vec::from_iter(remedy["command"].as_str().unwrap().lines());
+    lines.sort_unstable();
+    remedy["command"] = lines.join("\n").into();
+    follow(&remedy);
     assert_all_serve(&cluster, "1");
+    assert_backup_has("1");
 }
 
 #[test]
@@ -187,6 +214,32 @@ fn follower_restored_into_its_running_cluster() {
     poll::until("the others take writes", || etcdctl(&endpoint, "put k 4").code == 0);
     follow(&finding);
     assert_all_serve(&cluster, "4");
+}
+
+#[test]
+fn unconfirmed_leader_hands_over_to_a_member_that_serves() {
+    let mut cluster = stopped(vec![oxetcd(); 3], &[]);
+    let [old, new] = snapshots(&cluster, ["put k 1", "put k 2"]);
+    (0..3).for_each(|position| restore(&cluster, position, [&old, &new, &new][position]));
+    (1..3).for_each(|position| cluster.member(position).spawn().unwrap());
+    cluster.member(1).wait_ready().unwrap();
+    // Without m3, no majority can show that m1 is diverged.
+    cluster.member(2).terminate().unwrap();
+    let short_log = ["--snapshot-count=2", "--snapshot-catchup-entries=1"];
+    cluster.member(0).options.arguments.extend(short_log.map(str::to_owned));
+    cluster.member(0).spawn().unwrap();
+    assert_never_serves(&cluster, 0, 0);
+    poll::until("m1 gives up the leadership", || {
+        etcdctl_may_time_out(&cluster.endpoints()[1], "move-leader m1 --command-timeout=2s");
+        let log = cluster.members()[0].log();
+        log.iter().any(|line| line.message.contains("because this member's data differs"))
+    });
+    // As the leader, m1 would now have to send its database to m3.
+    for _ in 0..8 {
+        poll::until("m2 takes a write", || etcdctl(&cluster.endpoints()[1], "put j 1").code == 0);
+    }
+    cluster.member(2).start().unwrap();
+    assert_eq!(succeed(&cluster.endpoints()[2], "get k --consistency=s"), "k\n2\n");
 }
 
 #[test]

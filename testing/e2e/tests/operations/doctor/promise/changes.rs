@@ -144,6 +144,11 @@ pub const CHANGES: &[Change] = &[
     ("WAL is gone", &[START; 2], |it, at| {
         it.remove(at, &format!("data/member/wal/{0:016}-{0:016}.wal", 0))
     }),
+    ("WAL is replaced by a copy", &[START; 2], |it, at| {
+        let name = format!("data/member/wal/{0:016}-{0:016}.wal", 0);
+        it.remove(at, &name);
+        std::fs::copy(it.file(at, "removed"), it.file(at, &name)).unwrap();
+    }),
     ("log file is rotated", &[Green; 2], |it, at| it.remove(at, "logs/etcd.log")),
     ("stray file beside the data", &[Green; 2], |it, at| it.write(at, "data/notes", "text")),
     ("configuration has another log level", &[Green; 2], |it, at| it.edit(at, "log-level", "warn")),
