@@ -6,6 +6,7 @@ use simenv::Operation;
 use super::*;
 use crate::leaders::leader;
 use crate::load::LEASE_TTL;
+use crate::network::NetworkFaults;
 use crate::testing::{cluster, cluster_with};
 
 const SYNCS: [Duration; 2] = [SLOW_SYNC, Duration::from_secs(3)];
@@ -20,7 +21,7 @@ fn slow_syncs_on_all_members_fail_no_request() {
 
 #[test]
 fn leases_outlive_a_pause_of_all_members_and_still_expire() {
-    let hangs = [Worker::Apply, Worker::Log, Worker::Commit].map(SharedFault::Hang);
+    let hangs = [Worker::Apply, Worker::Log, Worker::Commit, Worker::Raft].map(SharedFault::Hang);
     for fault in [SharedFault::Freeze].into_iter().chain(hangs) {
         let sim = &mut cluster(3);
         assert_eq!(survives(sim, fault), Ok(Vec::new()), "{fault:?}");
@@ -28,6 +29,19 @@ fn leases_outlive_a_pause_of_all_members_and_still_expire() {
         sim.run_until(sim.kernel.now() + Duration::from_secs(LEASE_TTL as u64 + 1), |_| false);
         assert!(!nodes(sim).iter().any(has_lease), "{fault:?}");
     }
+}
+
+#[test]
+fn slow_peers_fail_no_read_and_no_renewal() {
+    let sim = &mut cluster(3);
+    let (node, load) = (nodes(sim).swap_remove(0), Load::default());
+    assert!(grant_lease(sim, &node));
+    for delay_max in [ELECTION * 4 / 10, ELECTION * 8 / 10] {
+        sim.net.set_faults(NetworkFaults { delay: 1_000_000, delay_max, ..NetworkFaults::NONE });
+        load.run(sim, 15 * ELECTION);
+    }
+    assert_eq!(load.outcomes().errors, [""; 0]);
+    assert!(has_lease(&node));
 }
 
 #[test]

@@ -1,31 +1,62 @@
-//! Stops the lease clock while this member cannot serve renewals: while its process is frozen, and
-//! while committed entries wait for its disk.
+//! Stops the lease clock while this member cannot serve renewals: while its process is frozen,
+//! while committed entries wait for its disk, and while no quorum confirms its leadership.
 //!
 //! If that happens to all members at once, no new leader extends the leases, and the stall would
 //! otherwise end every client's session.
 
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use go_format::GoDuration;
+use proto::error::Status;
+use telemetry::OnAbandon;
 
 use super::LeaseService;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A longer gap between two polls means that the process was frozen.
 const POLL_GAP_MAX: Duration = Duration::from_millis(750);
-/// After apply has hung for this long, leases expire again, since the followers may be serving.
-const APPLY_STALL_MAX: Duration = Duration::from_secs(30);
+/// After a stall of this length, leases expire again, since the followers may be serving.
+const STALL_MAX: Duration = Duration::from_secs(30);
+
+/// Counts the confirmations of the leadership that lease requests need.
+#[derive(Default)]
+pub(super) struct Confirmations {
+    pending: AtomicU64,
+    succeeded: AtomicU64,
+}
+
+impl Confirmations {
+    pub(super) async fn track(
+        &self,
+        confirming: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Status> {
+        self.pending.fetch_add(1, Relaxed);
+        let _finished = OnAbandon::new(|| _ = self.pending.fetch_sub(1, Relaxed));
+        confirming.await.inspect(|()| _ = self.succeeded.fetch_add(1, Relaxed))
+    }
+
+    /// The number of successes so far, if a confirmation is pending.
+    fn progress(&self) -> Option<u64> {
+        (self.pending.load(Relaxed) > 0).then(|| self.succeeded.load(Relaxed))
+    }
+}
 
 impl LeaseService {
-    /// Keeps the lease clock running for as long as this task runs and apply makes progress.
+    /// Keeps the lease clock running for as long as this task runs and the member makes progress.
     pub(crate) async fn drive_clock(self) {
         env::planted!("lease-clock-never-stops", { return });
-        let mut stopped = Duration::ZERO;
+        let (mut stopped, mut unconfirmed) = (Duration::ZERO, Duration::ZERO);
         loop {
             let (committed, applied) = (self.state.raft_status().committed, self.state.applied());
+            let progress = self.confirmations.progress();
             self.context.sleep(POLL_INTERVAL).await;
-            let is_stalled = applied < committed && self.state.applied() == applied;
-            let must_stop = is_stalled && stopped < APPLY_STALL_MAX;
+            let is_waiting = progress.is_some() && self.confirmations.progress() == progress;
+            unconfirmed = if is_waiting { unconfirmed + POLL_INTERVAL } else { Duration::ZERO };
+            let is_stalled = applied < committed && self.state.applied() == applied
+                || unconfirmed >= self.context.settings().election / 2;
+            let must_stop = is_stalled && stopped < STALL_MAX;
             let allowance = if must_stop { Duration::ZERO } else { POLL_GAP_MAX };
             stopped += self.deadlines.lock().run_for(self.context.now(), allowance);
             if is_stalled {

@@ -181,7 +181,11 @@ impl LeaseService {
                 // may outlast the confirmation, so later confirmations skip the wait.
                 confirmed = Some(match confirmed {
                     None => self.confirm_leading(self.raft.linearize()).await?,
-                    Some(_) => self.confirm_leading(self.raft.confirm_leader()).await?,
+                    Some(_) => {
+                        self.confirm_leading(self.raft.confirm_leader()).await?;
+                        // However long it took: with slow peers, a third would be no faster.
+                        self.context.now()
+                    }
                 });
                 continue;
             }
@@ -214,6 +218,7 @@ impl LeaseService {
         if !before.is_leader {
             return Err(LeaseError::NotPrimary);
         }
+        let confirming = self.confirmations.track(confirming);
         self.while_leading(confirming).await?.map_err(|_| LeaseError::NotPrimary)?;
         // The read may have been confirmed by another leader, with this member as a follower.
         let after = self.state.raft_status();

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
+use self::clock::Confirmations;
 use crate::pipeline::Owners;
 use crate::raft_client::RaftClient;
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
@@ -30,6 +31,7 @@ pub struct LeaseService {
     raft: Arc<RaftClient>,
     /// Limits the renewals being forwarded to the leader.
     renewals: Arc<Semaphore>,
+    confirmations: Arc<Confirmations>,
 }
 
 impl LeaseService {
@@ -41,6 +43,7 @@ impl LeaseService {
             peers: Arc::clone(&owners.peers),
             raft: Arc::clone(raft),
             renewals: Arc::new(Semaphore::new(RENEWALS_MAX)),
+            confirmations: Arc::default(),
         }
     }
 }
