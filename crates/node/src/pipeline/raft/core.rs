@@ -20,7 +20,7 @@ use types::{Index, MemberId, Term};
 use super::events::{RaftAction, RaftEvent};
 use super::forwarded::ForwardedProposals;
 use super::in_flight::InFlight;
-use super::leader_change::{Contacts, Failover, Handover, Orphans};
+use super::leader_change::{Contacts, Failover, Handover, Orphans, Thaw};
 use super::read_index::Reads;
 use crate::pipeline::wal::Append;
 use crate::state::{RaftStatus, RequestIds};
@@ -49,6 +49,7 @@ pub struct RaftCore<R> {
     failover: Option<Failover>,
     /// `None` if a slow leader stays.
     handover: Option<Handover>,
+    thaw: Option<Thaw>,
     /// The leader as of the last `Ready`.
     lead: MemberId,
     /// The leader has changed since the last read index request.
@@ -92,6 +93,7 @@ impl<R> RaftCore<R> {
             contacts: Contacts::default(),
             failover: None,
             handover: None,
+            thaw: None,
             lead: MemberId(0),
             leader_changed: false,
             may_campaign_alone: true,
@@ -123,6 +125,12 @@ impl<R> RaftCore<R> {
     #[must_use]
     pub fn replacing_leaders(self, failover: Option<Failover>, handover: Option<Handover>) -> Self {
         Self { failover, handover, ..self }
+    }
+
+    /// Sets the election timeout, by which the member judges whether it was frozen.
+    #[must_use]
+    pub fn noticing_freezes(self, election: Duration) -> Self {
+        Self { thaw: Some(Thaw::new(election)), ..self }
     }
 
     /// When a round is due, apart from ticks.
@@ -218,6 +226,10 @@ impl<R> RaftCore<R> {
             failover.campaign_if_due(now, &mut self.raw);
         }
         self.propose_waiting(now, &mut actions);
+        if self.thaw.as_mut().is_some_and(|thaw| thaw.update(now, &mut self.raw, &self.ids)) {
+            // Their callers submit them again.
+            actions.extend(self.batch.drain(..).map(|(id, _)| RaftAction::Dropped(id)));
+        }
         self.propose_batch(&mut actions);
         self.hand_over_if_slow(now, &mut actions);
         self.read(now, &mut actions);
@@ -450,10 +462,11 @@ impl<R> RaftCore<R> {
             actions.extend(change.map(RaftAction::Leader));
         }
         for state in ready.read_states {
-            let id = state.context[..].try_into().map(u64::from_be_bytes);
-            if let Some((index, reads)) =
-                id.ok().and_then(|id| self.reads.complete(id, state.index))
-            {
+            let Ok(id) = state.context[..].try_into().map(u64::from_be_bytes) else { continue };
+            if let Some(thaw) = &mut self.thaw {
+                thaw.on_read_index(id);
+            }
+            if let Some((index, reads)) = self.reads.complete(id, state.index) {
                 actions.push(RaftAction::Reads(index, reads));
             }
         }

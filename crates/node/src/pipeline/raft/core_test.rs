@@ -255,6 +255,28 @@ fn proposal_forwarded_during_a_transfer_is_appended_once() {
     }
 }
 
+#[test]
+fn thawed_leader_takes_proposals_only_after_a_new_confirmation() {
+    let mut member = leader().noticing_freezes(Duration::from_secs(1));
+    let (Term(term), Index(index)) = member.status().last;
+    let response = |message_type, context| {
+        let message = Message { message_type, context, term, index, ..Message::default() };
+        RaftEvent::Message(Box::new(Message { from: 2, to: 1, ..message }))
+    };
+    member.round(Monotonic(0), [response(MessageType::AppResp, Bytes::new())].into_iter());
+    let put = || RaftEvent::Propose { id: 7, data: Bytes::from_static(b"put") };
+    let now = Monotonic(0) + Duration::from_secs(5);
+    let queued = [response(MessageType::HeartbeatResp, Bytes::new()), put()];
+    let actions = member.round(now, queued.into_iter());
+    let [RaftAction::Dropped(7), RaftAction::Send(sent)] = &actions[..] else {
+        panic!("the put was not dropped");
+    };
+    let confirmation = response(MessageType::HeartbeatResp, sent.last().unwrap().context.clone());
+    member.round(now, [confirmation].into_iter());
+    member.round(now, [put()].into_iter());
+    assert_eq!(member.status().last.1, Index(index + 1));
+}
+
 /// A put forwarded by member 3.
 fn proposed(value: Vec<u8>) -> Message {
     let put = Some(PutRequest { value: value.into(), ..PutRequest::default() });

@@ -136,8 +136,11 @@ impl<'a> Setup<'a> {
             Incident::SlowDisk => self.strace = None,
             Incident::FullDisk => {
                 self.disks[TARGET].resize(LARGE_MB);
-                // Go etcd has exited, and so has oxetcd if a write met the last free block.
+                // Go etcd has exited, and so has oxetcd if its database needed a new block before
+                // the next measurement of the free space.
                 if std::net::TcpStream::connect(member.endpoint()).is_err() {
+                    let log = || member.server().unwrap().log().to_lowercase();
+                    poll::until("the exit is for ENOSPC", || log().contains("no space left"));
                     member.wait_exit(poll::DEADLINE).unwrap();
                 }
             }

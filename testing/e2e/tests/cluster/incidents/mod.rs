@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use harness::{Namespaces, poll};
 
-use self::Recovery::{Election, Immediate, WhenResolved};
+use self::Recovery::{Election, Immediate, Queued, WhenResolved};
 use self::clients::Kind::{self, Lease, Lock, PlainWatch, Watch};
 use self::clients::Stream;
 use self::inject::{Incident, Setup, TARGET};
@@ -34,6 +34,8 @@ enum Recovery {
     Election,
     /// The client keeps using the member, so puts fail until it is back.
     WhenResolved,
+    /// The same, but the puts that still wait at the member then succeed.
+    Queued,
 }
 
 /// For each incident: the recovery if it hits the leader, the recovery if it hits a follower, and the
@@ -43,7 +45,7 @@ const TABLE: [(Incident, Recovery, Recovery, &[Kind]); 9] = [
     (Incident::WipedVolume, Election, Immediate, &[]),
     (Incident::Repair, Election, Immediate, &[]),
     (Incident::Partition, WhenResolved, WhenResolved, &[Watch, PlainWatch]),
-    (Incident::Freeze, WhenResolved, WhenResolved, &[Watch, PlainWatch, Lock, Lease]),
+    (Incident::Freeze, Queued, Queued, &[Watch, PlainWatch, Lock, Lease]),
     (Incident::Kill, Election, Immediate, &[]),
     (Incident::Sigterm, Immediate, Immediate, &[]),
     (Incident::SlowDisk, Immediate, Immediate, &[]),
@@ -133,6 +135,8 @@ impl Case {
             Immediate => Duration::from_millis(500),
             Election => Duration::from_secs(2),
             WhenResolved => resolved,
+            // The member has two election timeouts for them, after it has taken its first write.
+            Queued => resolved + Duration::from_secs(2) - writer::TIMEOUT,
         };
         assert!(last <= recovered, "a put failed after Go's recovery; see {folder}");
         for Stream { kind, member, .. } in lost {

@@ -11,7 +11,7 @@ use super::clients::{KEY, PROXY};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The default of `etcdctl --command-timeout`.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub struct Put {

@@ -4,8 +4,10 @@ mod contact;
 mod failover;
 mod handover;
 mod orphans;
+mod thaw;
 
 pub(crate) use self::contact::Contacts;
 pub(crate) use self::failover::Failover;
 pub(crate) use self::handover::{Handover, SlowDisk};
 pub(crate) use self::orphans::Orphans;
+pub(crate) use self::thaw::Thaw;
