@@ -27,10 +27,12 @@ pub async fn campaign<S: Service + Clone>(
         let (entry, header) = enqueued.ok_or(EtcdError::ElectionNotLeader)?;
         Ok((DequeueGuard::new(&own_store, &entry), entry, header))
     });
-    let (guard, entry, header) = enqueued.await?;
-    let waited = entry.wait_for_predecessors(&store).await;
-    // As in Go, only a canceled call gives up its position.
-    guard.disarm();
+    let (guard, entry, header) = store.while_served(request.lease, enqueued).await?;
+    let waited = store.while_served(request.lease, entry.wait_for_predecessors(&store)).await;
+    // As in Go, only a canceled call gives up its position. A stopping member cancels its calls.
+    if waited != Err(Error::from(EtcdError::Stopped).into_unknown()) {
+        guard.disarm();
+    }
     waited?;
     let QueueEntry { name, key, revision, lease } = entry;
     let leader = LeaderKey { name, key, rev: revision, lease };

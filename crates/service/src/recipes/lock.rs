@@ -25,9 +25,10 @@ pub async fn lock<S: Service + Clone>(
         let guard = header.is_none().then(|| DequeueGuard::new(&own_store, &entry));
         Ok((entry, header, guard))
     });
-    let (entry, mut header, guard) = enqueued.await?;
+    let (entry, mut header, guard) = store.while_served(request.lease, enqueued).await?;
     if let Some(guard) = guard {
-        header = Some(lock::wait(&store, &entry).await?.ok_or(EtcdError::MutexSessionExpired)?);
+        let held = store.while_served(request.lease, lock::wait(&store, &entry)).await?;
+        header = Some(held.ok_or(EtcdError::MutexSessionExpired)?);
         guard.disarm();
     }
     Ok(LockResponse { header, key: entry.key })

@@ -1,5 +1,8 @@
 //! A service and a caller as a [`Store`].
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use concurrency::{QueueEntry, Store};
 use prost::Message;
 use proto::error::Error as EtcdError;
@@ -10,7 +13,7 @@ use proto::etcdserverpb::{
 };
 use proto::raw;
 
-use crate::{Caller, Error, Replies, Requests, Service};
+use crate::{Caller, Error, Outage, Replies, Requests, Service};
 
 /// The TTL, in seconds, of the lease granted to a session that has none (`defaultSessionTTL`).
 const SESSION_TTL: i64 = 60;
@@ -22,11 +25,36 @@ const RANGE_RETRIES: usize = 3;
 pub(super) struct CallerStore<S> {
     service: S,
     caller: Caller,
+    /// The client may repeat the call on another member, where it relies on the same key.
+    has_moved: Arc<AtomicBool>,
 }
 
 impl<S: Service + Clone> CallerStore<S> {
     pub(super) fn new(service: &S, caller: &Caller) -> Self {
-        Self { service: service.clone(), caller: caller.for_stream() }
+        Self { service: service.clone(), caller: caller.for_stream(), has_moved: Arc::default() }
+    }
+
+    /// Runs a step of a waiter until the member stops or goes out of service. In the second case a
+    /// waiter that named its `lease` keeps its position, and gets an error that clients repeat.
+    pub(super) async fn while_served<T>(
+        &self,
+        lease: i64,
+        step: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        // The step may own a guard, so it is dropped last.
+        let (mut step, anyone) = (Box::pin(step), Caller::default());
+        let result = tokio::select! {
+            biased;
+            result = &mut step => result,
+            error = self.service.stream_aborted(&anyone) => Err(error.into_unknown()),
+        };
+        result.map_err(|error| match Outage::from_text(&error.message) {
+            Some(outage) if lease != 0 => {
+                self.has_moved.store(true, Ordering::SeqCst);
+                outage.into()
+            }
+            _ => error,
+        })
     }
 
     /// Returns the session's lease: `lease`, or a new one if that is 0.
@@ -111,6 +139,9 @@ impl<S: Service + Clone> DequeueGuard<S> {
 impl<S: Service> Drop for DequeueGuard<S> {
     fn drop(&mut self) {
         let Some((store, entry)) = self.0.take() else { return };
+        if store.has_moved.load(Ordering::SeqCst) {
+            return;
+        }
         tokio::spawn(async move {
             // If this fails, the key is deleted when its lease expires.
             let _ = entry.remove(&store).await;

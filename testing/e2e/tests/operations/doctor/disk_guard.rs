@@ -2,7 +2,7 @@
 
 use e2e::SmallDisk;
 use e2e::clusters::stopped;
-use e2e::gateway_client::{Exchange, call, metric, wait_for_metric};
+use e2e::gateway_client::{Exchange, base64, call, metric, wait_for_metric};
 use harness::{Cluster, Folder, poll};
 
 use super::full_disk::{MB, confine, count, fill, has_alarm, lead_from_first, log};
@@ -129,6 +129,38 @@ fn full_member_is_out_of_service_only_while_the_others_serve() {
     disks[2].clear();
     wait_for_metric(full, OUT_OF_SERVICE, 0.0);
     assert_eq!(succeed(full, "get /a/000003 --consistency=s --keys-only").trim(), "/a/000003");
+}
+
+#[test]
+#[ignore = "full tier: needs root"]
+fn waiters_on_a_full_member_keep_their_positions_on_another() {
+    const UNAVAILABLE: u16 = 503;
+    let (cluster, disks, endpoints) = members(3, &[]);
+    let (other, full) = (&endpoints[0], &endpoints[2]);
+    lead_from_first(&cluster);
+    for lease in [1, 2] {
+        call(other, "/v3/lease/grant", &serde_json::json!({"ID": lease, "TTL": 600}));
+    }
+    let enter = |endpoint: &String, lease: u8| {
+        [("lock/lock", "q/lock"), ("election/campaign", "q/election")].map(|(path, name)| {
+            let body = serde_json::json!({"name": base64(name), "lease": lease}).to_string();
+            Exchange::send(endpoint, &format!("POST /v3/{path}"), &[], body.as_bytes())
+        })
+    };
+    let statuses = |calls: [Exchange; 2]| calls.map(|mut call| call.head().status);
+    assert_eq!(statuses(enter(other, 1)), [200; 2]);
+    let (waiters, queues) = (enter(full, 2), || json(other, "get q/ --prefix"));
+    poll::until("both wait", || queues()["count"] == 4);
+    let before = queues();
+    disks[2].leave(1);
+    assert_eq!(statuses(waiters), [UNAVAILABLE; 2]);
+
+    let waiters = enter(other, 2);
+    disks[2].clear();
+    wait_for_metric(full, OUT_OF_SERVICE, 0.0);
+    assert_eq!(queues()["kvs"], before["kvs"]);
+    succeed(other, "lease revoke 1");
+    assert_eq!(statuses(waiters), [200; 2]);
 }
 
 #[test]
