@@ -1,4 +1,4 @@
-//! The events of the backup and of `--join` that many seeds must all reach.
+//! The events of the backup, of the disk guard and of `--join` that many seeds must all reach.
 
 /// How often a run had each of [`EVENTS`].
 pub type EventCounts = [u64; EVENTS.len()];
@@ -9,6 +9,9 @@ pub(crate) const EVENTS: &[&str] = &[
     "backup: restored to a revision",
     "backup: restored to a time",
     "backup: the store fails",
+    "disk guard: a member leaves and returns",
+    "disk guard: shortage among other faults",
+    "disk guard: the alarm is raised and disarmed",
     "join: a restored cluster is complete",
     "join: add",
     "join: crash of the joiner in add",

@@ -56,6 +56,7 @@ mod run;
 mod scenario;
 mod servers;
 mod shared_faults;
+mod shortage;
 mod sim;
 mod summary;
 mod tasks;

@@ -22,6 +22,7 @@ use crate::majority;
 use crate::members::{self, Role};
 use crate::network::NetworkFaults;
 use crate::rollback;
+use crate::shortage;
 use crate::sim::{Exit, Sim};
 use crate::versions;
 
@@ -30,6 +31,8 @@ const RESTART_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One in this many faults comes with one of the backup's store.
 const STORE_FAULT_ODDS: u64 = 20;
+/// The same for a shortage of disk space, in the seeds whose disks fail.
+const SHORTAGE_ODDS: u64 = 30;
 
 const HOUR_NANOS: u64 = 3_600_000_000_000;
 
@@ -59,6 +62,9 @@ fn run_event(sim: &mut Sim, faults: Faults, event: FaultEvent) {
     }
     if rng.below(STORE_FAULT_ODDS) == 0 {
         backups::inject_fault(sim, &mut rng);
+    }
+    if faults.error > 0 && rng.below(SHORTAGE_ODDS) == 0 {
+        shortage::inject(sim, &mut rng);
     }
 }
 

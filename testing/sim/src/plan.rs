@@ -241,8 +241,7 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
         lease_checkpoints: flags.lease_checkpoints,
         persist_checkpoints: flags.lease_checkpoints,
         checks: flags.checks,
-        // A simulated disk fills in order to fail a write.
-        limits: Limits { disk_reserve_bytes: 0, ..flags.limits },
+        limits: flags.limits,
         scrub_interval: Duration::from_secs(10),
         settings: Settings {
             request_timeout: Duration::from_secs(5) + 2 * ELECTION,

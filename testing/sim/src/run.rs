@@ -34,6 +34,7 @@ use crate::oracle::Compared;
 use crate::plan::{ELECTION, Plan};
 use crate::record::Record;
 use crate::shared_faults;
+use crate::shortage;
 use crate::sim::{ExitCounts, Sim};
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
@@ -229,6 +230,7 @@ fn run_phases(
     divergence::run(sim, plan)?;
     shared_faults::run(sim, plan, &mut rng)?;
     failover::run(sim, plan, &mut rng)?;
+    shortage::run(sim, plan, &mut rng)?;
     forced_cluster::run(sim, plan, &mut rng)?;
     disaster::run(sim, plan, &mut rng)?;
     Some((history, restored))

@@ -35,6 +35,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
         spawn(owners, maintenance().respond_to_full_disk());
         spawn(owners, maintenance().leave_service_while_full());
         spawn(owners, maintenance().disarm_when_room_returns());
+        spawn(owners, maintenance().disarm_abandoned_alarms());
     }
     if owners.index_saver.is_enabled() {
         spawn(owners, maintenance().save_index(Arc::clone(&owners.index_saver)));

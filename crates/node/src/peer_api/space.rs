@@ -9,11 +9,13 @@ pub(crate) struct SpaceReport {
     pub(crate) entry_bytes: u64,
     /// False while the member is out of service. Earlier releases omit it.
     pub(crate) is_serving: bool,
+    /// Whether it has raised NOSPACE for lack of disk space. Earlier releases omit it.
+    pub(crate) claims_alarm: bool,
 }
 
 impl SpaceReport {
     pub(super) fn encode(self) -> String {
-        format!("{} {} {}", self.has_room, self.entry_bytes, self.is_serving)
+        format!("{} {} {} {}", self.has_room, self.entry_bytes, self.is_serving, self.claims_alarm)
     }
 
     pub(super) fn decode(body: &[u8]) -> Option<Self> {
@@ -22,6 +24,7 @@ impl SpaceReport {
             has_room: words.next()?.parse().ok()?,
             entry_bytes: words.next()?.parse().ok()?,
             is_serving: words.next() != Some("false"),
+            claims_alarm: words.next() == Some("true"),
         })
     }
 }

@@ -74,6 +74,8 @@ pub(crate) struct DiskSpace {
     snapshot_bytes: AtomicU64,
     /// The index of the last applied entry that raised or disarmed this member's NOSPACE alarm.
     alarm_changed_at: AtomicU64,
+    /// The index of the last applied entry that raised any member's NOSPACE alarm.
+    alarm_raised_at: AtomicU64,
     /// The value of `appended` at which the next measurement is due.
     measure_at: AtomicU64,
     /// The number of members, all of which admit requests against the same free space.
@@ -120,6 +122,7 @@ impl Default for DiskSpace {
             spare: unlimited(),
             snapshot_bytes: AtomicU64::new(0),
             alarm_changed_at: AtomicU64::new(0),
+            alarm_raised_at: AtomicU64::new(0),
             measure_at: unlimited(),
             members: AtomicU64::new(1),
             ledger: Mutex::default(),
@@ -181,6 +184,14 @@ impl DiskSpace {
 
     pub(crate) fn on_alarm_change(&self, index: Index) {
         self.alarm_changed_at.store(index.get(), Relaxed);
+    }
+
+    pub(crate) fn alarm_raised_at(&self) -> Index {
+        Index(self.alarm_raised_at.load(Relaxed))
+    }
+
+    pub(crate) fn on_alarm_raised(&self, index: Index) {
+        self.alarm_raised_at.store(index.get(), Relaxed);
     }
 
     /// Reserves space for a client's request, if it fits.

@@ -3,7 +3,7 @@
 //!
 //! Assumes that an alarm is active only when that is certain. One log entry disarms it, and that
 //! entry may apply at any time after the request, or never. So a member under the alarm certainly
-//! stays under it only until a disarm request is sent.
+//! stays under it only until a disarm request is sent, or the disk guard disarms it.
 
 use checker::{Call, Header, Reply};
 use proto::error::{Error as EtcdError, Status};
@@ -24,9 +24,9 @@ pub struct DisarmRequests {
     done_at: Index,
 }
 
-/// Evidence that a member was under the alarm, with the disarm requests at that time.
+/// Evidence that a member was under the alarm, with the disarm requests and its applied index then.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Alarmed(DisarmRequests);
+pub(super) struct Alarmed(DisarmRequests, Index);
 
 impl DisarmRequests {
     pub(super) const fn begin(&mut self) {
@@ -44,14 +44,17 @@ impl DisarmRequests {
     pub(super) fn alarmed(self, handle: &ServerHandle) -> Option<Alarmed> {
         let view = handle.node.view();
         let is_alarmed = self.open == 0 && view.index >= self.done_at;
-        (is_alarmed && view.alarms.is_active(AlarmType::Nospace)).then_some(Alarmed(self))
+        (is_alarmed && view.alarms.is_active(AlarmType::Nospace))
+            .then_some(Alarmed(self, view.index))
     }
 }
 
 impl Alarmed {
-    /// Whether no disarm request has been sent since.
-    pub(super) fn is_still(self, now: DisarmRequests) -> bool {
+    /// Whether no disarm request has been sent since, and the alarm has lasted.
+    pub(super) fn is_still(self, now: DisarmRequests, handle: &ServerHandle) -> bool {
         self.0.sent == now.sent
+            && handle.node.view().alarms.is_active(AlarmType::Nospace)
+            && handle.node.maintenance().alarm_raised_at() <= self.1
     }
 }
 

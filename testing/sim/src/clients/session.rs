@@ -110,8 +110,8 @@ impl Session {
         if let Some(Ok((_, Reply::TimeToLive(reply)))) = &sent {
             self.check_listed_keys(&handle, &reply.keys, access);
         }
-        let is_alarmed =
-            alarmed.is_some_and(|alarmed| alarmed.is_still(*self.record.disarm_requests()));
+        let is_alarmed = alarmed
+            .is_some_and(|alarmed| alarmed.is_still(*self.record.disarm_requests(), &handle));
         self.check_alarm(&handle, &call, sent.as_ref(), is_alarmed);
         if let Some(Ok((header, reply))) = &sent {
             self.acknowledge(&call, header.revision, reply);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use tokio::sync::{Mutex, Notify};
-use types::{Index, locked};
+use types::{Index, MemberId, locked};
 
 use crate::maintenance::MaintenanceService;
 use crate::number_file;
@@ -19,7 +19,7 @@ use crate::state::Standing;
 
 /// The free space that storing the alarm needs.
 const ALARM_BYTES: u64 = 256 << 10;
-const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// The rounds in a row that must find room. A member that has just started overestimates it.
 const ROUNDS_MIN: u32 = 2;
 
@@ -37,9 +37,21 @@ pub(super) struct Claim {
     made: Notify,
 }
 
+pub(super) fn alarm_request(member: MemberId, action: AlarmAction) -> InternalRaftRequest {
+    let (member_id, alarm) = (member.get(), AlarmType::Nospace.into());
+    let alarm = Some(AlarmRequest { action: action.into(), member_id, alarm });
+    InternalRaftRequest { alarm, ..InternalRaftRequest::default() }
+}
+
 impl MaintenanceService {
     pub(super) fn is_alarm_active(&self) -> bool {
         self.state.view().alarms.is_active(AlarmType::Nospace)
+    }
+
+    /// The last entry that raised any member's NOSPACE alarm, of those applied since the start.
+    #[must_use]
+    pub fn alarm_raised_at(&self) -> Index {
+        self.space().alarm_raised_at()
     }
 
     /// Raises the NOSPACE alarm for this member's quota, and waits until it is applied or has failed.
@@ -92,10 +104,16 @@ impl MaintenanceService {
             } else if rounds >= ROUNDS_MIN && rounds.is_power_of_two() {
                 // This member cannot see the result, so it repeats the request ever more rarely.
                 tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");
-                self.raft.propose_and_forget(self.alarm_request(AlarmAction::Deactivate));
+                let request = alarm_request(self.context.member_id(), AlarmAction::Deactivate);
+                self.raft.propose_and_forget(request);
             }
             self.store_claim(stored).await;
         }
+    }
+
+    pub(super) fn has_claim(&self) -> bool {
+        let index = self.disk.claim.index.load(Relaxed);
+        index != NO_CLAIM && self.space().alarm_changed_at().get() <= index
     }
 
     /// Drops a claim that has become void. Returns whether one is left.
@@ -125,16 +143,11 @@ impl MaintenanceService {
         self.disk.claim.index.store(NO_CLAIM, Relaxed);
     }
 
-    fn alarm_request(&self, action: AlarmAction) -> InternalRaftRequest {
-        let (member_id, alarm) = (self.context.member_id().get(), AlarmType::Nospace.into());
-        let alarm = Some(AlarmRequest { action: action.into(), member_id, alarm });
-        InternalRaftRequest { alarm, ..InternalRaftRequest::default() }
-    }
-
     /// Returns the entry's index once it is applied.
     async fn propose_alarm(&self, action: AlarmAction) -> Option<Index> {
         let verb = if action == AlarmAction::Activate { "raise" } else { "disarm" };
-        let applied = self.raft.propose_as_root(self.alarm_request(action)).await;
+        let applied =
+            self.raft.propose_as_root(alarm_request(self.context.member_id(), action)).await;
         let applied = applied
             .inspect_err(|error| tracing::warn!(%error, "failed to {verb} the NOSPACE alarm"));
         Some(applied.ok()?.index)

@@ -3,12 +3,13 @@
 //! This module measures the free space and sets the limits of [`DiskSpace`]. As space runs out,
 //! puts wait (`admit`), the WAL is trimmed (`trim`), and then the member either raises NOSPACE or
 //! leaves the writes to the members that have room (`verdict`), and at last its clients (`outage`).
-//! `alarm` disarms NOSPACE when room returns. `volume` has the thresholds, and `peers` the other
-//! members' free space.
+//! `alarm` and `abandoned_alarm` disarm NOSPACE when room returns. `volume` has the thresholds, and
+//! `peers` the other members' free space.
 //!
 //! Invariant: the alarm is raised only if so many voters report a nearly full disk that the others
 //! are no quorum. A member whose free space is unknown counts as having room.
 
+mod abandoned_alarm;
 mod admit;
 mod alarm;
 mod backup_hold;

@@ -42,13 +42,19 @@ impl MaintenanceService {
     pub(crate) fn space_report(&self) -> SpaceReport {
         let entry_bytes = super::allowance_of(locked(&self.disk.volumes).iter().copied()).peers;
         let is_serving = self.context.outages().current().is_none();
-        SpaceReport { has_room: self.space().standing() == Standing::Room, entry_bytes, is_serving }
+        let has_room = self.space().standing() == Standing::Room;
+        SpaceReport { has_room, entry_bytes, is_serving, claims_alarm: self.has_claim() }
     }
 
     /// Whether the other voters that respond, serve and report no lack of room are a quorum.
     pub(super) async fn do_others_serve(&self) -> bool {
+        self.does_quorum_serve(false).await
+    }
+
+    /// The same, together with this member if it `counts_itself`.
+    pub(super) async fn does_quorum_serve(&self, counts_itself: bool) -> bool {
         let voters: Vec<Member> = self.state.view().cluster.voters().cloned().collect();
-        let (mut pending, mut serving) = (self.reports(&voters), 0);
+        let (mut pending, mut serving) = (self.reports(&voters), usize::from(counts_itself));
         while serving <= voters.len() / 2 {
             serving += match pending.next().await {
                 None => return false,
@@ -95,7 +101,7 @@ impl MaintenanceService {
         pending
     }
 
-    async fn report_of(&self, member: &Member) -> Report {
+    pub(super) async fn report_of(&self, member: &Member) -> Report {
         let timeout = self.context.settings().scaled(REPORT_TIMEOUT);
         if self.peers.transport().active_since(member.id).is_some() {
             for url in &member.peer_urls {
