@@ -1,18 +1,11 @@
-//! Declares a flag together with its field of [`Config`](crate::Config). The parser, the variable,
+//! Declares a flag together with the typed field for its value. The parser, the variable,
 //! the key of the configuration file, `--help` and `docs/flags.md` follow from that declaration.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
-use membership::Url;
-
-use crate::flag::Kind;
-use crate::settings::Settings;
-
-/// Defines the struct, its `from_settings`, and `FIELD_FLAGS`, which is part of the flag table.
+/// Defines the struct, `Flags`, and a `Flag` for each field of `Flags`.
 ///
-/// An entry of `flags` is a flag and its field, whose type implements [`FlagType`]. An entry of
-/// `derived` is a field and an expression over the parameters of `from_settings`.
+/// An entry of `flags` is a field of both structs, and one of `inputs` only of `Flags`. Their types
+/// implement [`FlagType`](crate::flag::FlagType). An entry of `derived` is a field of the struct,
+/// and an expression over the parameters of its `from_flags`.
 macro_rules! declare_config {
     (
         $(#[$doc:meta])*
@@ -20,11 +13,12 @@ macro_rules! declare_config {
 
         flags {$(
             $(#[$field_doc:meta])*
-            $field:ident: $type:ty =
-                flag($group:ident, $name:literal, $default:literal, $help:literal),
+            $field:ident: $type:ty $(as $syntax:ty)? = flag $row:tt,
         )*}
 
-        derived($settings:ident $(, $parameter:ident: $parameter_type:ty)*) {$(
+        inputs { $($inputs:tt)* }
+
+        derived($flags:ident $(, $parameter:ident: $parameter_type:ty)*) {$(
             $(#[$derived_doc:meta])*
             $derived:ident: $derived_type:ty = $value:expr,
         )*}
@@ -38,104 +32,50 @@ macro_rules! declare_config {
 
         impl $config {
             /// Builds the configuration from flags that [`crate::validate`] has accepted.
-            pub(crate) fn from_settings(
-                $settings: $crate::settings::Settings<'_>,
+            pub(crate) fn from_flags(
+                $flags: &Flags,
                 $($parameter: $parameter_type,)*
             ) -> Self {
                 Self {
-                    $($field: $crate::declare::FlagType::read($settings, $name),)*
+                    $($field: $flags.$field.clone(),)*
                     $($derived: $value,)*
                 }
             }
         }
 
-        /// The flags that are declared with a field.
-        pub(crate) const FIELD_FLAGS: &[($crate::table::Group, $crate::table::Flag)] = &[$((
-            $crate::table::Group::$group,
-            $crate::table::Flag {
+        declare_config! { $($field: $type $(as $syntax)? = flag $row,)* $($inputs)* }
+    };
+    ($(
+        $field:ident: $type:ty $(as $syntax:ty)? =
+            flag($group:ident, $name:literal, $default:literal, $help:literal),
+    )*) => {
+        /// The values of all flags. [`Flags::new`] applies their defaults.
+        #[derive(Default, PartialEq)]
+        pub struct Flags {
+            $(pub $field: $type,)*
+            /// The names of the flags that were set.
+            pub given: std::collections::BTreeSet<&'static str>,
+            /// The feature gates that deprecated flags have set, by the flag's name.
+            pub legacy_gates: std::collections::BTreeMap<&'static str, ($crate::Gate, bool)>,
+        }
+
+        #[expect(non_upper_case_globals, reason = "each has the name of its field")]
+        impl Flag {$(
+            pub const $field: Self = Self {
+                group: $crate::flag::Group::$group,
                 name: $name,
-                kind: <$type as $crate::declare::FlagType>::KIND,
+                kind: <$type as FlagType<$($syntax)?>>::KIND,
                 default: $default,
-                status: $crate::table::Status::Supported,
+                status: $crate::flag::Status::Supported,
                 help: $help,
-            },
-        ),)*];
+                store: |flags, text| {
+                    <$type as FlagType<$($syntax)?>>::parse(text).map(|value| flags.$field = value)
+                },
+            };
+        )*}
+
+        pub const FIELD_FLAGS: &[Flag] = &[$(Flag::$field,)*];
     };
 }
 
 pub(crate) use declare_config;
-
-/// The type of a field that holds one flag.
-pub(crate) trait FlagType {
-    /// The syntax that the flag accepts.
-    const KIND: Kind;
-
-    /// Converts the parsed value of the flag `name`.
-    fn read(settings: Settings<'_>, name: &str) -> Self;
-}
-
-impl FlagType for bool {
-    const KIND: Kind = Kind::Bool;
-
-    fn read(settings: Settings<'_>, name: &str) -> Self {
-        settings.bool(name)
-    }
-}
-
-impl FlagType for u32 {
-    const KIND: Kind = Kind::Uint32;
-
-    fn read(settings: Settings<'_>, name: &str) -> Self {
-        settings.uint32(name)
-    }
-}
-
-impl FlagType for u64 {
-    const KIND: Kind = Kind::Uint;
-
-    fn read(settings: Settings<'_>, name: &str) -> Self {
-        settings.uint(name)
-    }
-}
-
-/// A negative duration becomes zero.
-impl FlagType for Duration {
-    const KIND: Kind = Kind::Duration;
-
-    fn read(settings: Settings<'_>, name: &str) -> Self {
-        settings.duration_or_zero(name)
-    }
-}
-
-impl FlagType for String {
-    const KIND: Kind = Kind::Text;
-
-    fn read(settings: Settings<'_>, name: &str) -> Self {
-        settings.text(name)
-    }
-}
-
-impl FlagType for PathBuf {
-    const KIND: Kind = Kind::Text;
-
-    fn read(settings: Settings<'_>, name: &str) -> Self {
-        settings.text(name).into()
-    }
-}
-
-/// `None` for an empty flag.
-impl FlagType for Option<PathBuf> {
-    const KIND: Kind = Kind::Text;
-
-    fn read(settings: Settings<'_>, name: &str) -> Self {
-        settings.path(name)
-    }
-}
-
-impl FlagType for Vec<Url> {
-    const KIND: Kind = Kind::Urls;
-
-    fn read(settings: Settings<'_>, name: &str) -> Self {
-        settings.urls(name)
-    }
-}

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::Error;
+use crate::config::Flags;
 use crate::notice::Notice;
-use crate::settings::Settings;
 
 /// Logged in place of a password.
 const REDACTED: &str = "[redacted]";
@@ -31,6 +31,16 @@ pub enum Discovery {
     /// A token in another etcd's v3 store.
     V3(Box<V3Discovery>),
 }
+
+/// What a member does if the cluster of `--discovery` is full.
+#[derive(Default, PartialEq)]
+pub enum Fallback {
+    Exit,
+    #[default]
+    Proxy,
+}
+
+crate::flag::choices!(Fallback: "exit" => Exit, "proxy" => Proxy);
 
 /// The settings of the v3 discovery service.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,42 +76,41 @@ impl std::fmt::Debug for Password {
 }
 
 impl Discovery {
-    pub(crate) fn from_settings(settings: Settings<'_>) -> Option<Self> {
-        let (url, domain) = (settings.text("discovery"), settings.text("discovery-srv"));
+    pub(crate) fn from_flags(flags: &Flags) -> Option<Self> {
+        let (url, domain) = (flags.discovery.clone(), flags.discovery_srv.clone());
         if !url.is_empty() {
-            let falls_back_to_proxy = falls_back_to_proxy(settings);
-            Some(Self::V2 { url, proxy: settings.text("discovery-proxy"), falls_back_to_proxy })
+            let falls_back_to_proxy = falls_back_to_proxy(flags);
+            Some(Self::V2 { url, proxy: flags.discovery_proxy.clone(), falls_back_to_proxy })
         } else if !domain.is_empty() {
-            Some(Self::Srv { domain, service_name: settings.text("discovery-srv-name") })
-        } else if endpoints(settings).is_empty() {
+            Some(Self::Srv { domain, service_name: flags.discovery_srv_name.clone() })
+        } else if endpoints(flags).is_empty() {
             None
         } else {
-            Some(Self::V3(Box::new(V3Discovery::from_settings(settings))))
+            Some(Self::V3(Box::new(V3Discovery::from_flags(flags))))
         }
     }
 }
 
 impl V3Discovery {
-    fn from_settings(settings: Settings<'_>) -> Self {
+    fn from_flags(flags: &Flags) -> Self {
         // As in Go, zero disables a timeout or the pings.
         const NEVER: Duration = Duration::from_hours(24 * 365);
         let options = tls::Options {
-            cert_file: settings.path("discovery-cert"),
-            key_file: settings.path("discovery-key"),
-            trusted_ca_file: settings.path("discovery-cacert"),
-            insecure_skip_verify: settings.bool("discovery-insecure-skip-tls-verify"),
+            cert_file: flags.discovery_cert.clone(),
+            key_file: flags.discovery_key.clone(),
+            trusted_ca_file: flags.discovery_cacert.clone(),
+            insecure_skip_verify: flags.discovery_insecure_skip_tls_verify,
             ..tls::Options::default()
         };
-        let has_tls =
-            options != tls::Options::default() || !settings.bool("discovery-insecure-transport");
-        let (user, password) = credentials(settings);
+        let has_tls = options != tls::Options::default() || !flags.discovery_insecure_transport;
+        let (user, password) = credentials(flags);
         Self {
-            token: settings.text("discovery-token"),
-            endpoints: endpoints(settings),
-            dial_timeout: settings.duration_or("discovery-dial-timeout", NEVER),
-            request_timeout: settings.duration_or("discovery-request-timeout", NEVER),
-            keepalive_time: settings.duration_or("discovery-keepalive-time", NEVER),
-            keepalive_timeout: settings.duration_or("discovery-keepalive-timeout", NEVER),
+            token: flags.discovery_token.clone(),
+            endpoints: endpoints(flags),
+            dial_timeout: flags.discovery_dial_timeout.unwrap_or(NEVER),
+            request_timeout: flags.discovery_request_timeout.unwrap_or(NEVER),
+            keepalive_time: flags.discovery_keepalive_time.unwrap_or(NEVER),
+            keepalive_timeout: flags.discovery_keepalive_timeout.unwrap_or(NEVER),
             tls: has_tls.then_some(options),
             user,
             password: Password(password),
@@ -109,59 +118,59 @@ impl V3Discovery {
     }
 }
 
-fn endpoints(settings: Settings<'_>) -> Vec<String> {
-    let given = Some(settings.texts("discovery-endpoints")).filter(|items| items != &[""]);
+fn endpoints(flags: &Flags) -> Vec<String> {
+    let given = Some(flags.discovery_endpoints.clone()).filter(|items| items != &[""]);
     given.iter().flatten().map(|endpoint| endpoint.trim().to_owned()).collect()
 }
 
-fn credentials(settings: Settings<'_>) -> (String, String) {
-    let (user, password) = (settings.text("discovery-user"), settings.text("discovery-password"));
+fn credentials(flags: &Flags) -> (String, String) {
+    let (user, password) = (flags.discovery_user.clone(), flags.discovery_password.clone());
     match user.split_once(':') {
         Some((name, own)) if password.is_empty() => (name.to_owned(), own.to_owned()),
         _ => (user, password),
     }
 }
 
-pub(crate) fn falls_back_to_proxy(settings: Settings<'_>) -> bool {
-    !settings.text("discovery").is_empty() && settings.text("discovery-fallback") == "proxy"
+pub(crate) fn falls_back_to_proxy(flags: &Flags) -> bool {
+    !flags.discovery.is_empty() && flags.discovery_fallback == Fallback::Proxy
 }
 
 /// `--initial-cluster`. With a discovery flag it has no default, so that a member cannot start a
 /// cluster of its own by mistake.
-pub(crate) fn initial_cluster(settings: Settings<'_>) -> String {
-    let text = settings.text("initial-cluster");
-    let discovers = Discovery::from_settings(settings).is_some()
-        || !settings.text("discovery-srv-name").is_empty();
+pub(crate) fn initial_cluster(flags: &Flags) -> String {
+    let text = flags.initial_cluster.clone();
+    let discovers = Discovery::from_flags(flags).is_some() || !flags.discovery_srv_name.is_empty();
     if discovers && text == crate::parse::DEFAULT_INITIAL_CLUSTER { String::new() } else { text }
 }
 
 /// Checks that the flags name one source of the initial cluster, and name it completely.
-pub(crate) fn check(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), Error> {
+pub(crate) fn check(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
     let invalid = |text: &str| Err(Error::Invalid(text.to_owned()));
-    let has = |name| !settings.text(name).is_empty();
-    let endpoints = endpoints(settings);
-    let is_static = !initial_cluster(settings).is_empty();
-    let sources = [is_static, has("discovery"), has("discovery-srv"), !endpoints.is_empty()];
+    let has = |text: &str| !text.is_empty();
+    let endpoints = endpoints(flags);
+    let is_static = !initial_cluster(flags).is_empty();
+    let sources =
+        [is_static, has(&flags.discovery), has(&flags.discovery_srv), !endpoints.is_empty()];
     if sources.into_iter().filter(|is_given| *is_given).count() > 1 {
         return invalid(
             "multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", \
              \"discovery\", \"discovery-endpoints\" or \"discovery-srv\"",
         );
     }
-    if has("discovery-proxy") && !endpoints.is_empty() {
+    if has(&flags.discovery_proxy) && !endpoints.is_empty() {
         return invalid(
             "both v2 discovery settings (discovery, discovery-proxy) and v3 discovery settings \
              (discovery-token, discovery-endpoints, discovery-cert, discovery-key, \
              discovery-cacert, discovery-user, discovery-password) are set",
         );
     }
-    if has("discovery-token") == endpoints.is_empty() {
+    if has(&flags.discovery_token) == endpoints.is_empty() {
         return invalid("both --discovery-token and --discovery-endpoints must be set");
     }
     if endpoints.iter().any(String::is_empty) {
         return invalid("--discovery-endpoints must not contain empty endpoints");
     }
-    let (user, password) = credentials(settings);
+    let (user, password) = credentials(flags);
     if user.is_empty() != password.is_empty() {
         let text = "v3 discovery authenticates only with both --discovery-user and a password";
         notices.push(Notice::Warning(text.to_owned()));

@@ -1,7 +1,7 @@
 //! `ETCD_*` variables: each sets the flag of the same name, unless an argument sets it.
 
 use crate::Error;
-use crate::flag::FlagSet;
+use crate::config::Flags;
 use crate::notice::Notice;
 use crate::refusal::explain;
 use go_format::quote;
@@ -19,15 +19,14 @@ const SECRET_WORDS: [&str; 7] = ["PAS", "PWD", "SECRET", "TOKEN", "KEY", "CRED",
 /// If a value is invalid for its flag (the last such error is returned), or an argument already
 /// sets a variable's flag.
 pub fn apply(
-    flags: &mut FlagSet,
+    flags: &mut Flags,
     variables: &[(String, String)],
 ) -> Result<Vec<Notice>, (Vec<Notice>, Error)> {
     let mut notices = Vec::new();
     let given: BTreeSet<String> = flags.set_flags().map(|flag| flag.variable()).collect();
     let mut used = BTreeSet::new();
     let mut fault = None;
-    let all: Vec<_> = flags.flags().collect();
-    for flag in all {
+    for flag in crate::flag::all() {
         let name = flag.variable();
         if given.contains(&name) {
             continue;
@@ -40,7 +39,7 @@ pub fn apply(
             used.insert(name);
             continue;
         }
-        match flags.set(flag.name, value) {
+        match flags.set(flag, value) {
             Ok(()) => {
                 let value = crate::discovery::redact_value(flag.name, value);
                 notices.push(Notice::VariableUsed { name: name.clone(), value });

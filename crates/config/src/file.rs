@@ -7,10 +7,10 @@
 use serde_saphyr::Spanned;
 
 use crate::Error;
-use crate::flag::{FlagSet, Kind};
+use crate::config::Flags;
+use crate::flag::{self, Flag, Kind, Status};
 use crate::notice::Notice;
 use crate::refusal::explain;
-use crate::table::{Flag, Status};
 use crate::yaml::{self, Node, Value};
 use go_format::quote;
 
@@ -95,7 +95,7 @@ struct Setting {
 /// # Errors
 /// The first error in the file.
 pub fn apply(
-    flags: &mut FlagSet,
+    flags: &mut Flags,
     content: &[u8],
     notices: &mut Vec<Notice>,
 ) -> Result<(), FileError> {
@@ -110,7 +110,7 @@ pub fn apply(
         let warning = "ignored the configuration file's YAML documents after the first";
         notices.push(Notice::Warning(warning.to_owned()));
     }
-    let mut reader = Reader { flags, source, notices, settings: Vec::new() };
+    let mut reader = Reader { source, notices, settings: Vec::new() };
     match first {
         Value::Null => {}
         Value::Map(entries) => reader.section("", &entries)?,
@@ -127,7 +127,7 @@ pub fn apply(
         set(flags, &setting)?;
     }
     // With a file, the default advertised URLs stay valid whatever the client listeners are.
-    flags.mark("advertise-client-urls");
+    flags.given.insert(Flag::advertise_client_urls.name);
     Ok(())
 }
 
@@ -139,7 +139,6 @@ fn invalid(text: String) -> FileError {
 
 /// Collects the settings of a document.
 struct Reader<'a> {
-    flags: &'a FlagSet,
     source: &'a str,
     notices: &'a mut Vec<Notice>,
     settings: Vec<Setting>,
@@ -170,14 +169,14 @@ impl Reader<'_> {
                     Value::Null => {}
                     _ => return Err(wrong_shape(&format!("indented {MAP_FORM}"))),
                 }
-            } else if let Some(flag) = find(self.flags, &path) {
+            } else if let Some(flag) = find(&path) {
                 if !matches!(node.value, Value::Null) {
                     let text = self.text(flag, node);
                     let text = text.ok_or_else(|| wrong_shape(&flag.kind.expected()))?;
                     self.settings.push(Setting { flag, path, line, text });
                 }
             } else {
-                let hint = hint(self.flags, &path);
+                let hint = hint(&path);
                 self.notices.push(Notice::UnknownKey {
                     key: format!("{prefix}{}", key.value),
                     line,
@@ -192,8 +191,10 @@ impl Reader<'_> {
     fn text(&self, flag: &Flag, node: &Node) -> Option<String> {
         match (&node.value, flag.kind) {
             (Value::Bool(value), Kind::Bool) => Some(value.to_string()),
-            (Value::Number(Some(number)), Kind::Duration) => Some(format!("{number}ns")),
-            (Value::Number(Some(number)), Kind::Int | Kind::Uint | Kind::Uint32) => {
+            (Value::Number(Some(number)), Kind::Duration | Kind::Period) => {
+                Some(format!("{number}ns"))
+            }
+            (Value::Number(Some(number)), Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Size) => {
                 Some(number.to_string())
             }
             (Value::List(items), kind) if kind.is_list() || TEXT_LISTS.contains(&flag.name) => {
@@ -222,20 +223,20 @@ impl Reader<'_> {
 }
 
 /// Suggests a correction for an unknown key.
-fn hint(flags: &FlagSet, path: &str) -> Option<String> {
+fn hint(path: &str) -> Option<String> {
     let path = path.replace('_', "-");
     let name = path.rsplit('.').next().unwrap_or_default().trim_start_matches('-');
     let name = name.strip_prefix("etcd-").unwrap_or(name);
     let is_peer = path.starts_with("peer-transport-security.");
     let as_peer_flag = format!("peer-{name}");
-    let flag = flags.flag(&as_peer_flag).filter(|_| is_peer).or_else(|| flags.flag(name));
+    let flag = flag::named(&as_peer_flag).filter(|_| is_peer).or_else(|| flag::named(name));
     if let Some(flag) = flag.filter(|flag| flag.status != Status::Ignored) {
         return Some(match key_of(flag) {
             Some(key) => format!("did you mean {key}?"),
             None => format!("--{} has no key and cannot be set in a configuration file", flag.name),
         });
     }
-    let keys = flags.flags().filter(|flag| flag.status != Status::Ignored).filter_map(key_of);
+    let keys = flag::all().filter(|flag| flag.status != Status::Ignored).filter_map(key_of);
     let sections = KEY_PATHS.iter().filter_map(|(key_path, _)| Some(key_path.rsplit_once('.')?.0));
     let distances = keys.chain(sections).map(|key| (strsim::damerau_levenshtein(&path, key), key));
     let (distance, key) = distances.min()?;
@@ -250,22 +251,22 @@ fn key_of(flag: &Flag) -> Option<&'static str> {
 }
 
 /// The flag that a key path sets.
-fn find(flags: &FlagSet, path: &str) -> Option<&'static Flag> {
+fn find(path: &str) -> Option<&'static Flag> {
     let elsewhere = |name| NO_KEYS.contains(&name) || KEY_PATHS.iter().any(|row| row.1 == name);
     match KEY_PATHS.iter().find(|row| row.0 == path) {
-        Some((_, name)) => flags.flag(name),
+        Some((_, name)) => flag::named(name),
         None => {
-            flags.flag(path).filter(|flag| flag.status != Status::Ignored && !elsewhere(flag.name))
+            flag::named(path).filter(|flag| flag.status != Status::Ignored && !elsewhere(flag.name))
         }
     }
 }
 
-fn set(flags: &mut FlagSet, setting: &Setting) -> Result<(), FileError> {
+fn set(flags: &mut Flags, setting: &Setting) -> Result<(), FileError> {
     let (name, text) = (setting.flag.name, setting.text.as_str());
     match setting.flag.kind {
         // The v2 store's stage is fixed. Marking the flag only triggers the deprecation warning.
         Kind::Choices(_) => {
-            flags.mark(name);
+            flags.given.insert(name);
             return Ok(());
         }
         // For these kinds an empty value leaves the default. An empty name stays empty.
@@ -276,7 +277,7 @@ fn set(flags: &mut FlagSet, setting: &Setting) -> Result<(), FileError> {
         }
         _ => {}
     }
-    flags.set(name, text).map_err(|error| {
+    flags.set(setting.flag, text).map_err(|error| {
         let Setting { flag, path, line, .. } = setting;
         let expected = flag.kind.expected();
         let located = |message| explain(message, text, &format!("{expected} on line {line}"));

@@ -246,3 +246,16 @@ fn invalid_url_in_a_file_exits_immediately() {
                     comma-separated URLs, such as http://127.0.0.1:2379 on line 1\n";
     assert_eq!((stdout.as_str(), stderr.as_str()), ("", expected));
 }
+
+#[test]
+fn own_flags_take_sizes_and_days() {
+    for (size, period) in [("512MiB", "2d"), ("0.5 Gi", "2 days"), ("536870912", "172800000000000")]
+    {
+        let (config, _) = started(&format!("max-memory-bytes: {size}\nbackup-retention: {period}"));
+        assert_eq!(config.max_memory_bytes, 512 << 20);
+        assert_eq!(config.backup_retention, Duration::from_hours(48));
+    }
+    assert!(refused("max-memory-bytes: 1,5GB").contains(r#"got "1,5GB", expected a size"#));
+    assert!(refused("backup-retention: -1h").starts_with("--backup-retention is negative"));
+    assert!(format!("{:?}", started("backup-retention: 7").1).contains("is only 7ns"));
+}

@@ -1,8 +1,7 @@
 //! `--version`, `--help`, and the usage line after a bad flag.
 
-use crate::flag::Kind;
+use crate::flag::{self, Flag, Kind, Status};
 use crate::gates::{FeatureGates, Gate};
-use crate::table::{self, Flag, Status};
 use std::fmt::Write as _;
 
 /// The etcd version that oxetcd implements.
@@ -63,7 +62,7 @@ const NO_EFFECT: &str = " Has no effect in oxetcd.";
 /// All flags, for `--help`.
 pub fn help_text() -> String {
     let mut out = String::new();
-    for (title, flags) in table::groups() {
+    for (title, flags) in flag::groups() {
         write!(out, "\n{title}:\n").expect("writing to a string cannot fail");
         for flag in flags {
             write_flag(&mut out, flag);
@@ -82,10 +81,6 @@ pub fn help_text() -> String {
     out
 }
 
-fn is_go_only(name: &str) -> bool {
-    table::all().any(|flag| flag.name == name && flag.status == Status::GoOnly)
-}
-
 fn write_flag(out: &mut String, flag: &Flag) {
     let default = match (flag.kind, flag.name) {
         (Kind::Ignored, _) => String::new(),
@@ -100,12 +95,12 @@ fn write_flag(out: &mut String, flag: &Flag) {
 pub fn describe(flag: &Flag) -> String {
     let remark = match flag.status {
         Status::Supported | Status::Ignored => String::new(),
-        Status::Alias(of) if is_go_only(of) => NO_EFFECT.to_owned(),
-        Status::Gate(gate) if Gate::named(gate).is_some_and(Gate::is_go_only) => {
+        Status::Alias(of) if flag::named(of).is_some_and(|of| of.status == Status::GoOnly) => {
             NO_EFFECT.to_owned()
         }
+        Status::Gate(gate) if gate.is_go_only() => NO_EFFECT.to_owned(),
         Status::Alias(of) => format!(" Use --{of}."),
-        Status::Gate(gate) => format!(" Use --feature-gates={gate}=true."),
+        Status::Gate(gate) => format!(" Use --feature-gates={}=true.", gate.name()),
         Status::GoOnly => NO_EFFECT.to_owned(),
     };
     format!("{}.{remark}", flag.help)

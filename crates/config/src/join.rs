@@ -4,14 +4,10 @@ use std::path::PathBuf;
 
 use membership::{InitialCluster, Url};
 
-use crate::Error;
+use crate::config::Flags;
 use crate::discovery::Discovery;
 use crate::parse::DEFAULT_INITIAL_CLUSTER;
-use crate::settings::Settings;
-
-/// The flags that mean nothing without `--join`.
-const DEPENDENT: [&str; 5] =
-    ["join-cacert", "join-cert", "join-key", "join-user", "join-password-file"];
+use crate::{ClusterState, Error, ProxyMode, RestoreFromBackup};
 
 /// The settings of `--join`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -30,79 +26,82 @@ pub struct Join {
 }
 
 impl Join {
-    pub(crate) fn from_settings(settings: Settings<'_>) -> Option<Self> {
-        let urls = settings.urls("join");
+    pub(crate) fn from_flags(flags: &Flags) -> Option<Self> {
+        let urls = flags.join.clone();
         (!urls.is_empty()).then(|| Self {
             urls,
-            as_learner: settings.bool("join-as-learner"),
+            as_learner: flags.join_as_learner,
             tls: tls::Options {
-                cert_file: settings.path("join-cert"),
-                key_file: settings.path("join-key"),
-                trusted_ca_file: settings.path("join-cacert"),
+                cert_file: flags.join_cert.clone(),
+                key_file: flags.join_key.clone(),
+                trusted_ca_file: flags.join_cacert.clone(),
                 ..tls::Options::default()
             },
-            user: settings.path("join-password-file").map(|it| (settings.text("join-user"), it)),
-            initial_cluster: initial_cluster(settings).ok().flatten(),
+            user: flags.join_password_file.clone().map(|it| (flags.join_user.clone(), it)),
+            initial_cluster: initial_cluster(flags).ok().flatten(),
         })
     }
 }
 
 /// `--initial-cluster`, if it is given for a new cluster and lists this member.
-fn initial_cluster(settings: Settings<'_>) -> Result<Option<InitialCluster>, Error> {
-    let text = settings.text("initial-cluster");
-    if text == DEFAULT_INITIAL_CLUSTER || settings.text("initial-cluster-state") == "existing" {
+fn initial_cluster(flags: &Flags) -> Result<Option<InitialCluster>, Error> {
+    let text = &flags.initial_cluster;
+    if text == DEFAULT_INITIAL_CLUSTER || flags.cluster_state == ClusterState::Existing {
         return Ok(None);
     }
     let invalid = |error| Error::Invalid(format!("error setting up initial cluster: {error}"));
     let cluster: InitialCluster = text.parse().map_err(invalid)?;
-    Ok(cluster.urls.contains_key(settings.text("name").trim()).then_some(cluster))
+    Ok(cluster.urls.contains_key(flags.name.trim()).then_some(cluster))
 }
 
 /// Checks that the flags are complete, and that nothing else decides how the member starts.
-pub(crate) fn check(settings: Settings<'_>) -> Result<(), Error> {
-    let has = |name| !settings.text(name).is_empty();
-    let fault = if settings.urls("join").is_empty() {
-        let is_needed = settings.bool("join-as-learner") || DEPENDENT.into_iter().any(has);
+pub(crate) fn check(flags: &Flags) -> Result<(), Error> {
+    let fault = if flags.join.is_empty() {
+        let files =
+            [&flags.join_cacert, &flags.join_cert, &flags.join_key, &flags.join_password_file];
+        let is_needed = flags.join_as_learner
+            || !flags.join_user.is_empty()
+            || files.into_iter().any(Option::is_some);
         is_needed.then_some("the --join-* flags need --join")
-    } else if Discovery::from_settings(settings).is_some() || settings.text("proxy") != "off" {
+    } else if Discovery::from_flags(flags).is_some() || flags.proxy != ProxyMode::Off {
         Some("--join cannot be combined with discovery or --proxy")
-    } else if settings.bool("socket-reuse-port") {
+    } else if flags.socket_reuse_port {
         Some(
             "--join cannot be combined with --socket-reuse-port: a running member could have the \
              same peer port, and would be replaced",
         )
-    } else if has("join-user") != has("join-password-file") {
+    } else if flags.join_user.is_empty() != flags.join_password_file.is_none() {
         Some("both --join-user and --join-password-file must be set")
-    } else if has("join-cert") != has("join-key") {
+    } else if flags.join_cert.is_some() != flags.join_key.is_some() {
         Some("both --join-cert and --join-key must be set")
     } else {
-        match initial_cluster(settings)? {
+        match initial_cluster(flags)? {
             Some(cluster) if cluster.urls.len() == 1 => Some(
                 "--join cannot be combined with an --initial-cluster of only this member, since no \
                  peer could confirm that the cluster is new: drop --initial-cluster to join, or \
                  --join to bootstrap",
             ),
-            Some(_) if settings.bool("join-as-learner") => {
+            Some(_) if flags.join_as_learner => {
                 Some("a member of --initial-cluster is a voter, and cannot --join-as-learner")
             }
             _ => None,
         }
     };
-    let fault = fault.or_else(|| restore_fault(settings));
+    let fault = fault.or_else(|| restore_fault(flags));
     fault.map_or(Ok(()), |fault| Err(Error::Invalid(fault.to_owned())))
 }
 
 /// Why `--restore-from-backup` could not do what it says.
-fn restore_fault(settings: Settings<'_>) -> Option<&'static str> {
-    if !["auto", "wait"].contains(&&*settings.text("restore-from-backup")) {
+fn restore_fault(flags: &Flags) -> Option<&'static str> {
+    if !matches!(flags.restore_from_backup, RestoreFromBackup::Auto | RestoreFromBackup::Wait) {
         return None;
     }
-    if settings.text("backup-url").is_empty() {
+    if flags.backup_url.is_empty() {
         return Some("--restore-from-backup needs --backup-url");
     }
-    let has_peers = Discovery::from_settings(settings).is_some()
-        || initial_cluster(settings).ok().flatten().is_some_and(|it| it.urls.len() > 1);
-    (has_peers && settings.urls("join").is_empty()).then_some(
+    let has_peers = Discovery::from_flags(flags).is_some()
+        || initial_cluster(flags).ok().flatten().is_some_and(|it| it.urls.len() > 1);
+    (has_peers && flags.join.is_empty()).then_some(
         "with several initial members, --restore-from-backup needs --join: one of them restores the \
          backup, and the others join it",
     )

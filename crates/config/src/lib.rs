@@ -2,8 +2,7 @@
 //! and their validation.
 //!
 //! [`parse`] turns arguments and environment into a [`Config`], or into the output and exit code of
-//! the program. One table (module `table`) lists all flags with etcd's defaults. A flag that is one
-//! field of [`Config`] is declared with that field.
+//! the program. Each flag is declared once, as a typed field in `config.rs`.
 //!
 //! Does not know: the disk (the caller passes a file reader), the network (the caller passes the
 //! machine's default host), the process (nothing here exits or reads variables).
@@ -29,8 +28,6 @@ mod parse;
 mod proxy;
 mod refusal;
 mod security;
-mod settings;
-mod table;
 mod validate;
 mod yaml;
 

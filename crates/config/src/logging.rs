@@ -3,8 +3,8 @@
 mod rotation;
 
 use crate::Error;
+use crate::config::Flags;
 use crate::refusal::refuse;
-use crate::settings::Settings;
 use telemetry::{Diagnostics, Format, Level, Rotation, Tracing};
 
 /// The log level, format and outputs.
@@ -51,8 +51,8 @@ impl Logging {
     ///
     /// # Errors
     /// The same as etcd's `server/embed/config_logging.go`.
-    pub(crate) fn from_settings(settings: Settings<'_>) -> Result<Self, Error> {
-        match settings.text("logger").as_str() {
+    pub(crate) fn from_flags(flags: &Flags) -> Result<Self, Error> {
+        match flags.logger.as_str() {
             "zap" => {}
             "capnslog" => return refuse("--logger=capnslog is removed in v3.5", "capnslog", "zap"),
             other => {
@@ -63,11 +63,11 @@ impl Logging {
                 );
             }
         }
-        let name = settings.text("log-level");
+        let name = &flags.log_level;
         let levels = "one of debug, info, warn, error, panic, fatal";
-        let level = name.parse::<Level>().or_else(|error| refuse(error, &name, levels))?;
-        let level = if settings.bool("debug") { Level::Debug } else { level };
-        let format = match settings.text("log-format").as_str() {
+        let level = name.parse::<Level>().or_else(|error| refuse(error, name, levels))?;
+        let level = if flags.debug { Level::Debug } else { level };
+        let format = match flags.log_format.as_str() {
             "json" | "" => Format::Json,
             "console" => Format::Console,
             other => {
@@ -79,9 +79,9 @@ impl Logging {
                 );
             }
         };
-        let names = settings.texts("log-outputs");
+        let names = &flags.log_outputs;
         let files = names.iter().filter(|name| !OTHER_OUTPUTS.contains(&name.as_str())).count();
-        let rotates = settings.bool("enable-log-rotation");
+        let rotates = flags.enable_log_rotation;
         if rotates && files != 1 {
             return refuse(
                 "--log-outputs requires a single file path when --log-rotate-config-json is defined",
@@ -89,21 +89,21 @@ impl Logging {
                 "exactly one file",
             );
         }
-        let rotation = rotates.then(|| rotation::parse(&settings.text("log-rotation-config-json")));
-        Ok(Self { level, format, outputs: outputs(&names, rotation.transpose()?)? })
+        let rotation = rotates.then(|| rotation::parse(&flags.log_rotation_config_json));
+        Ok(Self { level, format, outputs: outputs(names, rotation.transpose()?)? })
     }
 }
 
 /// Reads the profiling and tracing flags, which [`crate::validate`] has accepted.
-pub fn diagnostics(settings: Settings<'_>) -> Diagnostics {
-    let rate = settings.int("distributed-tracing-sampling-rate");
-    let tracing = settings.bool("enable-distributed-tracing").then(|| Tracing {
-        address: settings.text("distributed-tracing-address"),
-        service_name: settings.text("distributed-tracing-service-name"),
-        instance_id: settings.text("distributed-tracing-instance-id"),
+pub fn diagnostics(flags: &Flags) -> Diagnostics {
+    let rate = flags.distributed_tracing_sampling_rate;
+    let tracing = flags.enable_distributed_tracing.then(|| Tracing {
+        address: flags.distributed_tracing_address.clone(),
+        service_name: flags.distributed_tracing_service_name.clone(),
+        instance_id: flags.distributed_tracing_instance_id.clone(),
         samples_per_million: rate.try_into().unwrap_or(0),
     });
-    Diagnostics { pprof: settings.bool("enable-pprof"), tracing }
+    Diagnostics { pprof: flags.enable_pprof, tracing }
 }
 
 fn outputs(names: &[String], rotation: Option<Rotation>) -> Result<Vec<LogOutput>, Error> {

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::limit_or;
-use crate::settings::Settings;
+use crate::config::{Flags, limit_or};
 
 /// The batch sizes and intervals of database commits and compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,14 +18,12 @@ pub struct Batching {
 }
 
 impl Batching {
-    pub(crate) fn from_settings(settings: Settings<'_>) -> Self {
+    pub(crate) fn from_flags(flags: &Flags) -> Self {
         Self {
-            commit_interval: settings
-                .duration_or("backend-batch-interval", Duration::from_millis(100)),
-            commit_limit: limit_or(settings.int("backend-batch-limit"), 10_000),
-            compaction_limit: limit_or(settings.int("compaction-batch-limit"), 1000),
-            compaction_sleep: settings
-                .duration_or("compaction-sleep-interval", Duration::from_millis(10)),
+            commit_interval: flags.backend_batch_interval.unwrap_or(Duration::from_millis(100)),
+            commit_limit: limit_or(flags.backend_batch_limit, 10_000),
+            compaction_limit: limit_or(flags.compaction_batch_limit, 1000),
+            compaction_sleep: flags.compaction_sleep_interval.unwrap_or(Duration::from_millis(10)),
         }
     }
 }
@@ -43,11 +40,11 @@ pub struct CheckIntervals {
 }
 
 impl CheckIntervals {
-    pub(crate) fn from_settings(settings: Settings<'_>) -> Self {
+    pub(crate) fn from_flags(flags: &Flags) -> Self {
         Self {
-            corruption: settings.period("corrupt-check-time"),
-            compact_hash: settings.duration_or("compact-hash-check-time", Duration::from_mins(1)),
-            downgrade: settings.period("downgrade-check-time"),
+            corruption: flags.corrupt_check_time,
+            compact_hash: flags.compact_hash_check_time.or_zero(),
+            downgrade: flags.downgrade_check_time,
         }
     }
 }

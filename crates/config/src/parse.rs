@@ -1,21 +1,19 @@
 //! Parses arguments and variables into a configuration, or into a reason to exit.
 
-use crate::config::{Config, DEFAULT_NAME};
+use crate::config::{Config, DEFAULT_NAME, Flags};
 use crate::environment;
 use crate::file;
-use crate::flag::{FlagError, FlagSet, Value};
-use crate::gates::{FeatureGates, Gate};
+use crate::flag::{ENABLE_V2V3, Flag, FlagError, Status};
+use crate::gates::FeatureGates;
 use crate::help::{USAGE, help_text, version_text};
 use crate::logging::Logging;
 use crate::notice::Notice;
 use crate::refusal::refuse;
-use crate::settings::Settings;
-use crate::table::Status;
 use crate::{Error, validate};
 use go_format::quote;
 use membership::Url;
 
-pub(crate) const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
+pub(crate) const DEFAULT_INITIAL_CLUSTER: &str = Flag::initial_cluster.default;
 
 /// The inputs of [`parse`] other than the arguments.
 pub struct ParseContext<'a> {
@@ -61,7 +59,7 @@ pub enum Outcome {
 /// Parses the arguments, of which the first is the program's name.
 #[must_use]
 pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
-    let mut flags = FlagSet::new();
+    let mut flags = Flags::new();
     let rest = match flags.parse(arguments.get(1..).unwrap_or_default()) {
         Ok(rest) => rest,
         Err(FlagError::Help) => {
@@ -72,8 +70,7 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
             return Outcome::Exit { code: 2, stdout: String::new(), stderr };
         }
     };
-    let settings = Settings(&flags);
-    if rest.is_empty() && settings.bool("version") {
+    if rest.is_empty() && flags.version {
         return Outcome::Exit { code: 0, stdout: version_text(), stderr: String::new() };
     }
     let mut notices = Vec::new();
@@ -82,16 +79,16 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
             let message = format!("{} is not a valid flag", quote(extra));
             refuse(message, extra, "--name=value; a boolean flag takes its value only after `=`")
         }
-        None => match file_name(settings, context) {
+        None => match file_name(&flags, context) {
             Some(path) => {
-                flags = FlagSet::new();
+                flags = Flags::new();
                 match configure_from_file(&path, &mut flags, context, &mut notices) {
                     Err(file::FileError::Abrupt(stderr)) => {
                         return Outcome::Exit { code: 1, stdout: String::new(), stderr };
                     }
                     Err(file::FileError::Refused(reason)) => {
                         // The logging settings of a rejected file do not apply.
-                        flags = FlagSet::new();
+                        flags = Flags::new();
                         Err(reason)
                     }
                     Ok(config) => Ok(config),
@@ -104,7 +101,7 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
     match outcome {
         Ok(config) => Outcome::Start { config: Box::new(config), notices },
         Err(reason) => {
-            let logging = Logging::from_settings(Settings(&flags)).unwrap_or_default();
+            let logging = Logging::from_flags(&flags).unwrap_or_default();
             Outcome::Refused { logging, notices, reason }
         }
     }
@@ -151,8 +148,8 @@ impl Error {
 }
 
 /// The configuration file's path, from the flag or else from its variable.
-fn file_name(settings: Settings<'_>, context: &ParseContext<'_>) -> Option<String> {
-    let given = settings.text("config-file");
+fn file_name(flags: &Flags, context: &ParseContext<'_>) -> Option<String> {
+    let given = flags.config_file.clone();
     if !given.is_empty() {
         return Some(given);
     }
@@ -163,7 +160,7 @@ fn file_name(settings: Settings<'_>, context: &ParseContext<'_>) -> Option<Strin
 /// Builds the configuration from a file alone; `flags` must have their defaults.
 fn configure_from_file(
     path: &str,
-    flags: &mut FlagSet,
+    flags: &mut Flags,
     context: &ParseContext<'_>,
     notices: &mut Vec<Notice>,
 ) -> Result<Config, file::FileError> {
@@ -177,7 +174,7 @@ fn configure_from_file(
 }
 
 fn configure_from_flags(
-    flags: &mut FlagSet,
+    flags: &mut Flags,
     context: &ParseContext<'_>,
     notices: &mut Vec<Notice>,
 ) -> Result<Config, Error> {
@@ -192,20 +189,19 @@ fn configure_from_flags(
 }
 
 fn configure(
-    flags: &mut FlagSet,
+    flags: &Flags,
     context: &ParseContext<'_>,
     notices: &mut Vec<Notice>,
 ) -> Result<Config, Error> {
-    resolve_aliases(flags, notices)?;
+    check_aliases(flags, notices)?;
     let gates = feature_gates(flags, notices)?;
-    if flags.is_set("experimental-enable-v2v3") {
+    if flags.is_set(&ENABLE_V2V3) {
         notices.push(Notice::Warning("--experimental-enable-v2v3 has no effect".to_owned()));
     }
-    let settings = Settings(flags);
-    let logging = validate::check(settings, &gates, notices)?;
-    let auto_compaction = validate::auto_compaction(settings)?;
-    let mut config = Config::from_settings(settings, logging, gates, auto_compaction);
-    warn_of_deprecated_flags(settings, notices);
+    let logging = validate::check(flags, &gates, notices)?;
+    let auto_compaction = validate::auto_compaction(flags)?;
+    let mut config = Config::from_flags(flags, logging, gates, auto_compaction);
+    warn_of_deprecated_flags(flags, notices);
     if config.name == DEFAULT_NAME {
         notices.push(Notice::DefaultName { name: config.name.clone() });
     }
@@ -213,40 +209,29 @@ fn configure(
     Ok(config)
 }
 
-/// Copies the values of deprecated aliases to their flags.
-fn resolve_aliases(flags: &mut FlagSet, notices: &mut Vec<Notice>) -> Result<(), Error> {
-    let set: Vec<_> = flags.set_flags().collect();
-    for flag in set {
+/// Warns of deprecated aliases, and refuses one that is set together with its flag.
+fn check_aliases(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
+    for flag in flags.set_flags() {
         let Status::Alias(of) = flag.status else {
             continue;
         };
         let old = flag.name;
-        if flags.is_set(of) {
+        if flags.given.contains(of) {
             return Err(Error::Invalid(format!(
                 "cannot set --{old} and --{of} at the same time, please use --{of} only"
             )));
         }
-        flags.copy(old, of);
         notices.push(Notice::Warning(format!("--{old} is an old name, please use --{of} instead")));
     }
     Ok(())
 }
 
-fn feature_gates(flags: &FlagSet, notices: &mut Vec<Notice>) -> Result<FeatureGates, Error> {
-    let Value::Gates(pairs) = flags.value("feature-gates") else {
-        panic!("--feature-gates holds gates");
-    };
+fn feature_gates(flags: &Flags, notices: &mut Vec<Notice>) -> Result<FeatureGates, Error> {
+    let pairs = &flags.feature_gates;
     let mut gates = FeatureGates::default();
     gates.apply(pairs);
-    for flag in flags.set_flags() {
-        let Some(gate) = (match flag.status {
-            Status::Gate(name) => Gate::named(name),
-            _ => None,
-        }) else {
-            continue;
-        };
-        let (old, name) = (flag.name, gate.name());
-        let value = Settings(flags).bool(old);
+    for (old, &(gate, value)) in &flags.legacy_gates {
+        let name = gate.name();
         if pairs.iter().any(|(other, _)| other == name) {
             let gate_form = format!("feature-gates={name}={}", gates.is_on(gate));
             return Err(Error::Invalid(format!(
@@ -262,19 +247,19 @@ fn feature_gates(flags: &FlagSet, notices: &mut Vec<Notice>) -> Result<FeatureGa
     Ok(gates)
 }
 
-fn warn_of_deprecated_flags(settings: Settings<'_>, notices: &mut Vec<Notice>) {
+fn warn_of_deprecated_flags(flags: &Flags, notices: &mut Vec<Notice>) {
     let texts = [
         (
-            "max-snapshots",
+            Flag::max_snapshots,
             "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
         ),
         (
-            "v2-deprecation",
+            Flag::v2_deprecation,
             "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value \
              is enforced, ignoring user input.",
         ),
     ];
-    for (_, text) in texts.iter().filter(|(name, _)| settings.is_set(name)) {
+    for (_, text) in texts.iter().filter(|(flag, _)| flags.is_set(flag)) {
         notices.push(Notice::Warning((*text).to_owned()));
     }
 }

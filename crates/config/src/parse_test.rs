@@ -1,7 +1,7 @@
 //! Tests of command line and environment parsing.
 
 use super::*;
-use crate::{AutoCompaction, ClusterState, LogOutput, MaxClusterVersion, Pings, Quota};
+use crate::{AutoCompaction, ClusterState, Gate, LogOutput, MaxClusterVersion, Pings, Quota};
 use std::path::Path;
 use std::time::Duration;
 
@@ -512,13 +512,15 @@ fn default_host_replaces_localhost_in_advertised_urls() {
 }
 
 /// A valid value for the flag that differs from its default.
-fn sample(flag: &crate::table::Flag) -> &'static str {
+fn sample(flag: &Flag) -> &'static str {
     use crate::flag::Kind;
     match flag.kind {
         Kind::Bool if flag.default == "true" => "false",
         Kind::Bool => "true",
         Kind::Int | Kind::Uint | Kind::Uint32 => "7",
         Kind::Duration => "7s",
+        Kind::Size => "7 MiB",
+        Kind::Period => "3d",
         Kind::Text | Kind::List | Kind::Set | Kind::Ignored => "some,text",
         Kind::Urls | Kind::Origins => "http://127.0.0.1:7",
         Kind::Choice(choices) | Kind::Choices(choices) => {
@@ -530,30 +532,38 @@ fn sample(flag: &crate::table::Flag) -> &'static str {
 
 #[test]
 fn every_flag_is_set_by_both_forms_and_by_its_variable() {
-    let flags: Vec<_> = crate::table::all().collect();
-    for flag in flags {
+    for flag in crate::flag::all() {
         let value = sample(flag);
-        let expected = flag.kind.parse(value, &flag.kind.default_value(flag.default)).unwrap();
+        let mut expected = Flags::new();
+        expected.set(flag, value).unwrap();
+        let unchanged = Flags { given: [flag.name].into(), ..Flags::new() };
+        let owner = match flag.status {
+            Status::Alias(of) => crate::flag::named(of).unwrap(),
+            _ => flag,
+        };
+        let is_dropped = matches!(owner.status, Status::GoOnly | Status::Ignored)
+            || flag.name == "v2-deprecation";
+        assert_eq!(expected == unchanged, is_dropped, "{}", flag.name);
         let joined = [format!("--{}={value}", flag.name)];
         let apart = [format!("-{}", flag.name), value.to_owned()];
         let is_switch = flag.kind.is_switch();
         for arguments in [&joined[..], &apart[..if is_switch { 0 } else { 2 }]] {
-            let mut set = FlagSet::new();
+            let mut set = Flags::new();
             set.parse(arguments).unwrap();
-            assert!(arguments.is_empty() || *set.value(flag.name) == expected, "{arguments:?}");
+            assert!(arguments.is_empty() || set == expected, "{arguments:?}");
         }
         // As in etcd, `ETCD_VERSION` is ignored, because it would print the version and exit.
         if flag.name != "version" {
-            let mut set = FlagSet::new();
+            let mut set = Flags::new();
             environment::apply(&mut set, &[(flag.variable(), value.to_owned())]).unwrap();
-            assert_eq!(*set.value(flag.name), expected, "{}", flag.variable());
+            assert!(set == expected, "{}", flag.variable());
         }
     }
 }
 
 #[test]
 fn only_flags_with_an_effect_can_prevent_a_start() {
-    for flag in crate::table::all() {
+    for flag in crate::flag::all() {
         let argument = format!("--{}={}", flag.name, sample(flag));
         match run(&[&argument], &[]) {
             Outcome::Start { .. } => {}

@@ -2,18 +2,21 @@
 
 use std::time::Duration;
 
-use crate::settings::Settings;
+use crate::config::Flags;
 
 /// The value of `--proxy`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ProxyMode {
     /// Runs a proxy only in a proxy's data directory, or as the fallback of v2 discovery.
+    #[default]
     Off,
     /// Forwards only `GET` requests.
     Readonly,
     /// Forwards all requests.
     On,
 }
+
+crate::flag::choices!(ProxyMode: "off" => Off, "readonly" => Readonly, "on" => On);
 
 /// `--proxy` and `--proxy-*`. A timeout of zero is disabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,18 +36,14 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    pub(crate) fn from_settings(settings: Settings<'_>) -> Self {
+    pub(crate) fn from_flags(flags: &Flags) -> Self {
         Self {
-            mode: match settings.text("proxy").as_str() {
-                "on" => ProxyMode::On,
-                "readonly" => ProxyMode::Readonly,
-                _ => ProxyMode::Off,
-            },
-            failure_wait: settings.millis("proxy-failure-wait"),
-            refresh_interval: settings.millis("proxy-refresh-interval"),
-            dial_timeout: settings.millis("proxy-dial-timeout"),
-            read_timeout: settings.millis("proxy-read-timeout"),
-            write_timeout: settings.millis("proxy-write-timeout"),
+            mode: flags.proxy,
+            failure_wait: flags.proxy_failure_wait,
+            refresh_interval: flags.proxy_refresh_interval,
+            dial_timeout: flags.proxy_dial_timeout,
+            read_timeout: flags.proxy_read_timeout,
+            write_timeout: flags.proxy_write_timeout,
         }
     }
 }

@@ -3,8 +3,8 @@
 use tls::{Options, Version};
 
 use crate::Error;
+use crate::config::Flags;
 use crate::refusal::refuse;
-use crate::settings::Settings;
 use go_format::quote;
 
 /// The TLS settings for clients or for peers.
@@ -17,45 +17,52 @@ pub struct Tls {
 }
 
 impl Tls {
-    pub(crate) fn for_clients(settings: Settings<'_>) -> Self {
-        let mut tls = Self::with_prefix(settings, "");
-        tls.options.crl_file = settings.path("client-crl-file");
-        tls.options.allowed_hostnames = list(settings, "client-cert-allowed-hostname");
-        tls
-    }
-
-    pub(crate) fn for_peers(settings: Settings<'_>) -> Self {
-        let mut tls = Self::with_prefix(settings, "peer-");
-        tls.options.crl_file = settings.path("peer-crl-file");
-        tls.options.allowed_hostnames = list(settings, "peer-cert-allowed-hostname");
-        tls.options.allowed_common_names = list(settings, "peer-cert-allowed-cn");
-        tls.options.skip_client_san_verification =
-            settings.bool("peer-skip-client-san-verification");
-        tls
-    }
-
-    /// Reads the flags that both sides have.
-    fn with_prefix(settings: Settings<'_>, prefix: &str) -> Self {
-        let file = |name| settings.path(&format!("{prefix}{name}"));
+    pub(crate) fn for_clients(flags: &Flags) -> Self {
         let options = Options {
-            cert_file: file("cert-file"),
-            key_file: file("key-file"),
-            client_cert_file: file("client-cert-file"),
-            client_key_file: file("client-key-file"),
-            trusted_ca_file: file("trusted-ca-file"),
-            client_cert_auth: settings.bool(&format!("{prefix}client-cert-auth")),
-            cipher_suites: list(settings, "cipher-suites"),
-            min_version: version(&settings.text("tls-min-version")),
-            max_version: version(&settings.text("tls-max-version")),
-            ..Options::default()
+            cert_file: flags.cert_file.clone(),
+            key_file: flags.key_file.clone(),
+            client_cert_file: flags.client_cert_file.clone(),
+            client_key_file: flags.client_key_file.clone(),
+            trusted_ca_file: flags.trusted_ca_file.clone(),
+            client_cert_auth: flags.client_cert_auth,
+            crl_file: flags.client_crl_file.clone(),
+            allowed_hostnames: list(&flags.client_cert_allowed_hostname),
+            ..protocol(flags)
         };
-        Self { options, auto: settings.bool(&format!("{prefix}auto-tls")) }
+        Self { options, auto: flags.auto_tls }
+    }
+
+    pub(crate) fn for_peers(flags: &Flags) -> Self {
+        let options = Options {
+            cert_file: flags.peer_cert_file.clone(),
+            key_file: flags.peer_key_file.clone(),
+            client_cert_file: flags.peer_client_cert_file.clone(),
+            client_key_file: flags.peer_client_key_file.clone(),
+            trusted_ca_file: flags.peer_trusted_ca_file.clone(),
+            client_cert_auth: flags.peer_client_cert_auth,
+            crl_file: flags.peer_crl_file.clone(),
+            allowed_hostnames: list(&flags.peer_cert_allowed_hostname),
+            allowed_common_names: list(&flags.peer_cert_allowed_cn),
+            skip_client_san_verification: flags.peer_skip_client_san_verification,
+            ..protocol(flags)
+        };
+        Self { options, auto: flags.peer_auto_tls }
+    }
+}
+
+/// The options that both sides share.
+fn protocol(flags: &Flags) -> Options {
+    Options {
+        cipher_suites: list(&flags.cipher_suites),
+        min_version: version(&flags.tls_min_version),
+        max_version: version(&flags.tls_max_version),
+        ..Options::default()
     }
 }
 
 /// An empty flag, or an empty list in a configuration file, sets no restriction.
-fn list(settings: Settings<'_>, name: &str) -> Vec<String> {
-    Some(settings.texts(name)).filter(|items| items != &[""]).unwrap_or_default()
+fn list(items: &[String]) -> Vec<String> {
+    if items == [""] { Vec::new() } else { items.to_vec() }
 }
 
 fn version(name: &str) -> Option<Version> {
@@ -70,9 +77,9 @@ fn version(name: &str) -> Option<Version> {
 ///
 /// # Errors
 /// The first rule that is broken.
-pub fn check(settings: Settings<'_>) -> Result<(), Error> {
-    let (min, max) = (settings.text("tls-min-version"), settings.text("tls-max-version"));
-    for name in [&min, &max] {
+pub fn check(flags: &Flags) -> Result<(), Error> {
+    let (min, max) = (&flags.tls_min_version, &flags.tls_max_version);
+    for name in [min, max] {
         if !name.is_empty() && version(name).is_none() {
             let known = "must be one of: TLS1.2, TLS1.3";
             return refuse(
@@ -82,17 +89,17 @@ pub fn check(settings: Settings<'_>) -> Result<(), Error> {
             );
         }
     }
-    if !max.is_empty() && version(&min) > version(&max) {
+    if !max.is_empty() && version(min) > version(max) {
         return refuse(
             format!("min version ({min}) is greater than max version ({max})"),
-            &max,
+            max,
             &format!("at least {min}"),
         );
     }
-    if min == "TLS1.3" && !list(settings, "cipher-suites").is_empty() {
+    if min == "TLS1.3" && !list(&flags.cipher_suites).is_empty() {
         return refuse(
             "cipher suites cannot be configured when only TLS1.3 is enabled",
-            &list(settings, "cipher-suites").join(","),
+            &flags.cipher_suites.join(","),
             "no --cipher-suites",
         );
     }

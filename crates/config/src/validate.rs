@@ -1,14 +1,14 @@
 //! Validation across flags, in etcd's order and with its texts (`server/embed/config.go`,
 //! `Validate`).
 
-use crate::Error;
-use crate::config::{AutoCompaction, bcrypt_cost};
+use crate::config::{AutoCompaction, Flags, bcrypt_cost};
 use crate::discovery;
+use crate::flag::Flag;
 use crate::gates::{FeatureGates, Gate};
 use crate::logging::Logging;
 use crate::notice::Notice;
 use crate::refusal::refuse;
-use crate::settings::Settings;
+use crate::{Error, ProxyMode};
 use go_format::parse_duration;
 use go_format::quote;
 use membership::Url;
@@ -31,43 +31,43 @@ const SAMPLES_MAX: i64 = 1_000_000;
 /// # Errors
 /// The first rule that is broken.
 pub fn check(
-    settings: Settings<'_>,
+    flags: &Flags,
     gates: &FeatureGates,
     notices: &mut Vec<Notice>,
 ) -> Result<Logging, Error> {
-    let logging = Logging::from_settings(settings)?;
-    check_urls(settings, notices)?;
-    discovery::check(settings, notices)?;
-    crate::join::check(settings)?;
-    check_times(settings)?;
+    let logging = Logging::from_flags(flags)?;
+    check_urls(flags, notices)?;
+    discovery::check(flags, notices)?;
+    crate::join::check(flags)?;
+    check_times(flags)?;
     // The default advertised URLs do not apply once the client listeners are set. A proxy
     // advertises nothing.
-    let listens = settings.is_set("listen-client-urls");
-    let may_be_proxy = settings.text("proxy") != "off" || discovery::falls_back_to_proxy(settings);
-    if listens && !settings.is_set("advertise-client-urls") && !may_be_proxy {
+    let listens = flags.is_set(&Flag::listen_client_urls);
+    let may_be_proxy = flags.proxy != ProxyMode::Off || discovery::falls_back_to_proxy(flags);
+    if listens && !flags.is_set(&Flag::advertise_client_urls) && !may_be_proxy {
         return Err(Error::AdvertiseClientUrlsMissing);
     }
-    match settings.text("auto-compaction-mode").as_str() {
+    match flags.auto_compaction_mode.as_str() {
         "periodic" | "revision" => {}
         "" => return refuse("undefined auto-compaction-mode", "", MODES),
         other => {
             return refuse(format!("unknown auto-compaction-mode {}", quote(other)), other, MODES);
         }
     }
-    check_tracing(settings)?;
+    check_tracing(flags)?;
     check_leases(gates, notices)?;
-    if settings.go_duration("compact-hash-check-time").0 <= 0 {
-        let time = settings.go_duration("compact-hash-check-time");
+    if flags.compact_hash_check_time.0 <= 0 {
+        let time = flags.compact_hash_check_time;
         return refuse(
             format!("--compact-hash-check-time must be >0 (set to {time})"),
             &time.to_string(),
             "a positive duration",
         );
     }
-    check_backup(settings, notices)?;
-    crate::security::check(settings)?;
-    check_auth(settings, notices)?;
-    let learners = settings.int("max-learners");
+    check_backup(flags, notices)?;
+    crate::security::check(flags)?;
+    check_auth(flags, notices)?;
+    let learners = flags.max_learners;
     if learners < 0 {
         let message = "membership: too many learner members in cluster";
         return refuse(message, &learners.to_string(), "--max-learners to be 0 or more");
@@ -75,58 +75,66 @@ pub fn check(
     Ok(logging)
 }
 
-fn check_backup(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), Error> {
-    for name in
-        ["backup-full-interval", "backup-log-interval", "backup-retention", "backup-recipient"]
+fn check_backup(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
+    let intervals = [
+        (Flag::backup_full_interval, flags.backup_full_interval),
+        (Flag::backup_log_interval, flags.backup_log_interval),
+    ];
+    for flag in [&intervals[0].0, &intervals[1].0, &Flag::backup_retention, &Flag::backup_recipient]
     {
-        if settings.is_set(name) && settings.text("backup-url").is_empty() {
+        if flags.is_set(flag) && flags.backup_url.is_empty() {
+            let name = flag.name;
             let text =
                 format!("--{name} has no effect without --backup-url; this member makes no backup");
             notices.push(Notice::Warning(text));
         }
     }
-    for name in ["backup-full-interval", "backup-log-interval"] {
-        let read = settings.go_duration(name);
-        if read.0 != 0 && settings.duration_or_zero(name) < BACKUP_INTERVAL_MIN {
+    for (Flag { name, .. }, read) in intervals {
+        if read.0 != 0 && read.or_zero() < BACKUP_INTERVAL_MIN {
             let expected = "0 or at least 10ms";
             return refuse(format!("--{name} is too short"), &read.to_string(), expected);
         }
     }
-    let retention = settings.go_duration("backup-retention");
+    let retention = flags.backup_retention;
     if retention.0 < 0 {
         return refuse("--backup-retention is negative", &retention.to_string(), "0 or more");
+    }
+    if retention.0 != 0 && retention.or_zero() < BACKUP_INTERVAL_MIN {
+        notices.push(Notice::Warning(format!(
+            "--backup-retention is only {retention}; in a configuration file, a number without a \
+             unit counts nanoseconds"
+        )));
     }
     Ok(())
 }
 
-fn check_urls(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), Error> {
-    check_listeners(&settings.urls("listen-peer-urls"))?;
-    check_listeners(&settings.urls("listen-client-urls"))?;
-    check_listeners(&settings.urls("listen-client-http-urls"))?;
-    if settings.urls("listen-client-http-urls").is_empty() {
+fn check_urls(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
+    check_listeners(&flags.listen_peer_urls)?;
+    check_listeners(&flags.listen_client_urls)?;
+    check_listeners(&flags.listen_client_http_urls)?;
+    if flags.listen_client_http_urls.is_empty() {
         let text = "Running http and grpc server on single port. This is not recommended for \
                     production.";
         notices.push(Notice::Warning(text.to_owned()));
     }
-    check_listeners(&settings.urls("listen-metrics-urls"))?;
-    let peers = settings.urls("initial-advertise-peer-urls");
-    check_advertised(&peers).map_err(|fault| {
+    check_listeners(&flags.listen_metrics_urls)?;
+    let peers = &flags.advertise_peer_urls;
+    check_advertised(peers).map_err(|fault| {
         let form = "must be \"host:port\"";
-        let urls = quote(join(&peers));
+        let urls = quote(join(peers));
         Error::Invalid(format!("--initial-advertise-peer-urls {urls} {form} ({fault})"))
     })?;
-    let clients = settings.urls("advertise-client-urls");
-    check_advertised(&clients).map_err(|fault| {
+    let clients = &flags.advertise_client_urls;
+    check_advertised(clients).map_err(|fault| {
         let form = "must be in the format \"host:port\", \"unix:/path/to/socket\" or \
                     \"unixs:/path/to/socket\"";
-        let urls = quote(join(&clients));
+        let urls = quote(join(clients));
         Error::Invalid(format!("--advertise-client-urls {urls} {form} ({fault})"))
     })?;
-    check_split(settings)?;
-    let mut metrics = settings.urls("listen-metrics-urls").into_iter();
-    let has_certificate = settings.bool("auto-tls")
-        || ["cert-file", "key-file"].iter().any(|name| !settings.text(name).is_empty());
-    if let Some(url) = metrics.find(Url::is_tls).filter(|_| !has_certificate) {
+    check_split(flags)?;
+    let mut metrics = flags.listen_metrics_urls.iter();
+    let has_certificate = flags.auto_tls || flags.cert_file.is_some() || flags.key_file.is_some();
+    if let Some(url) = metrics.find(|url| url.is_tls()).filter(|_| !has_certificate) {
         let message =
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url";
         return refuse(message, &url.to_string(), "a plain-text URL, or a certificate");
@@ -135,9 +143,9 @@ fn check_urls(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), E
 }
 
 /// gRPC and plain HTTP must either have separate listeners or share all of them.
-fn check_split(settings: Settings<'_>) -> Result<(), Error> {
-    let clients = settings.urls("listen-client-urls");
-    let http = settings.urls("listen-client-http-urls");
+fn check_split(flags: &Flags) -> Result<(), Error> {
+    let clients = &flags.listen_client_urls;
+    let http = &flags.listen_client_http_urls;
     let address = |url: &Url| (url.host().to_owned(), url.socket_path());
     match http.iter().find(|url| clients.iter().any(|client| address(client) == address(url))) {
         Some(url) => {
@@ -176,10 +184,10 @@ fn join(urls: &[Url]) -> String {
     urls.iter().map(Url::to_string).collect::<Vec<_>>().join(",")
 }
 
-fn check_times(settings: Settings<'_>) -> Result<(), Error> {
+fn check_times(flags: &Flags) -> Result<(), Error> {
     const POSITIVE: &str = "a positive number of milliseconds";
-    let heartbeat = settings.uint("heartbeat-interval");
-    let election = settings.uint("election-timeout");
+    let heartbeat = flags.heartbeat.as_millis() as u64;
+    let election = flags.election.as_millis() as u64;
     if heartbeat == 0 {
         return refuse(
             format!("--heartbeat-interval must be >0 (set to {heartbeat}ms)"),
@@ -212,10 +220,10 @@ fn check_times(settings: Settings<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn check_tracing(settings: Settings<'_>) -> Result<(), Error> {
-    let rate = settings.int("distributed-tracing-sampling-rate");
+fn check_tracing(flags: &Flags) -> Result<(), Error> {
+    let rate = flags.distributed_tracing_sampling_rate;
     let fault = match rate {
-        _ if !settings.bool("enable-distributed-tracing") => return Ok(()),
+        _ if !flags.enable_distributed_tracing => return Ok(()),
         ..0 => "positive",
         0..=SAMPLES_MAX => return Ok(()),
         _ => "less than 1000000",
@@ -245,9 +253,9 @@ fn check_leases(gates: &FeatureGates, notices: &mut Vec<Notice>) -> Result<(), E
     }
 }
 
-fn check_auth(settings: Settings<'_>, notices: &mut Vec<Notice>) -> Result<(), Error> {
-    check_token(&settings.text("auth-token"))?;
-    let given = settings.uint("bcrypt-cost");
+fn check_auth(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
+    check_token(&flags.auth_token)?;
+    let given = flags.bcrypt_cost;
     if bcrypt_cost(given).is_none() {
         notices.push(Notice::BcryptCost { used: 10, given });
     }
@@ -278,22 +286,20 @@ fn check_token(text: &str) -> Result<(), Error> {
 ///
 /// # Errors
 /// If the value is neither a number nor a duration.
-pub fn auto_compaction(settings: Settings<'_>) -> Result<Option<AutoCompaction>, Error> {
-    let retention = match settings.text("auto-compaction-retention") {
-        text if text.is_empty() => "0".to_owned(),
-        text => text,
-    };
-    let revisions = settings.text("auto-compaction-mode") == "revision";
+pub fn auto_compaction(flags: &Flags) -> Result<Option<AutoCompaction>, Error> {
+    let retention = &flags.auto_compaction_retention;
+    let retention = if retention.is_empty() { "0" } else { retention };
+    let revisions = flags.auto_compaction_mode == "revision";
     let count = retention.parse::<i64>().ok().filter(|count| *count >= 0);
     let amount = match count {
         Some(count) if revisions => count,
         Some(hours) => hours.saturating_mul(3_600_000_000_000),
-        None => match parse_duration(&retention) {
+        None => match parse_duration(retention) {
             Ok(duration) => duration.0,
             Err(error) => {
                 return refuse(
                     format!("error parsing CompactionRetention: {error}"),
-                    &retention,
+                    retention,
                     RETENTION,
                 );
             }
@@ -307,8 +313,8 @@ pub fn auto_compaction(settings: Settings<'_>) -> Result<Option<AutoCompaction>,
     }
     let Ok(nanos) = u64::try_from(amount) else {
         let message =
-            format!("error parsing CompactionRetention: {} is negative", quote(&retention));
-        return refuse(message, &retention, RETENTION);
+            format!("error parsing CompactionRetention: {} is negative", quote(retention));
+        return refuse(message, retention, RETENTION);
     };
     Ok(Some(AutoCompaction::Periodic(Duration::from_nanos(nanos))))
 }

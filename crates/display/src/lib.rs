@@ -7,10 +7,12 @@
 
 mod diff;
 mod json;
+mod parse;
 mod quantity;
 mod text;
 
 pub use diff::{Change, Diff, DiffLine, diff};
 pub use json::indented_json;
+pub use parse::{parse_duration, parse_size};
 pub use quantity::{count, duration, human_size, size};
 pub use text::{Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, name};

@@ -1,19 +1,9 @@
 //! Parses arguments like Go's `flag.FlagSet` with `ContinueOnError`.
 
-use super::value::Value;
+use super::{Flag, FlagType, Kind, Status};
+use crate::config::{FIELD_FLAGS, Flags};
 use crate::refusal::explain;
-use crate::table::{self, Flag};
 use go_format::quote;
-use std::collections::{BTreeMap, BTreeSet};
-
-/// The values of all flags, and which were set.
-///
-/// Invariant: every flag of the table has a value of its kind.
-#[derive(Clone, Debug)]
-pub struct FlagSet {
-    values: BTreeMap<&'static str, (&'static Flag, Value)>,
-    set: BTreeSet<&'static str>,
-}
 
 /// Why a command line cannot be parsed.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -24,13 +14,14 @@ pub enum FlagError {
     Usage(String),
 }
 
-impl FlagSet {
+impl Flags {
     /// All flags at their defaults.
     pub fn new() -> Self {
-        let entry =
-            |flag: &'static Flag| (flag.name, (flag, flag.kind.default_value(flag.default)));
-        let values = table::all().map(entry).collect();
-        Self { values, set: BTreeSet::new() }
+        let mut flags = Self::default();
+        for flag in FIELD_FLAGS.iter().filter(|flag| !flag.default.is_empty()) {
+            (flag.store)(&mut flags, flag.default).expect("a declared default is valid");
+        }
+        flags
     }
 
     /// Parses arguments up to the first that is not a flag, and returns the rest.
@@ -70,7 +61,7 @@ impl FlagSet {
             Some((name, value)) => (name, Some(value)),
             None => (name, None),
         };
-        let Some((flag, _)) = self.values.get(name) else {
+        let Some(flag) = super::named(name) else {
             let help = matches!(name, "help" | "h");
             let fault = format!("flag provided but not defined: -{name}");
             let fault = FlagError::Usage(explain(fault, name, "a flag that `etcd --help` lists"));
@@ -88,66 +79,34 @@ impl FlagSet {
             }
         };
         let between = if kind.is_switch() { "for" } else { "for flag" };
-        self.set(name, text).map_err(|error| {
+        self.set(flag, text).map_err(|error| {
             let message = format!("invalid {label} {} {between} -{name}: {error}", quote(text));
             FlagError::Usage(explain(message, text, &kind.expected()))
         })?;
         Ok(rest)
     }
 
-    /// Sets a flag of the table.
+    /// Sets a flag.
     ///
     /// # Errors
     /// If the value is invalid. The text does not include the flag's name.
-    ///
-    /// # Panics
-    /// If there is no such flag.
-    pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
-        let (flag, value) = self.values.get_mut(name).expect("the flag is in the table");
-        *value = flag.kind.parse(text, value)?;
-        self.set.insert(flag.name);
+    pub fn set(&mut self, flag: &Flag, text: &str) -> Result<(), String> {
+        if let Status::Gate(gate) = flag.status {
+            self.legacy_gates.insert(flag.name, (gate, bool::parse(text)?));
+        } else if flag.kind != Kind::Urls || !text.is_empty() {
+            (flag.store)(self, text)?;
+        }
+        self.given.insert(flag.name);
         Ok(())
     }
 
-    /// Marks a flag as set without changing its value.
-    pub fn mark(&mut self, name: &str) {
-        let (flag, _) = self.values.get(name).expect("the flag is in the table");
-        self.set.insert(flag.name);
-    }
-
-    /// The flag with this name.
-    pub fn flag(&self, name: &str) -> Option<&'static Flag> {
-        self.values.get(name).map(|(flag, _)| *flag)
-    }
-
-    /// Copies the value of the deprecated alias `from` to the flag `to`.
-    pub fn copy(&mut self, from: &str, to: &str) {
-        let value = self.value(from).clone();
-        let (flag, place) = self.values.get_mut(to).expect("the flag is in the table");
-        *place = value;
-        self.set.insert(flag.name);
-    }
-
-    /// Whether an argument or a variable set the flag.
-    pub fn is_set(&self, name: &str) -> bool {
-        self.set.contains(name)
+    /// Whether an argument, a variable or a key set the flag under this name.
+    pub fn is_set(&self, flag: &Flag) -> bool {
+        self.given.contains(flag.name)
     }
 
     /// The flags that were set, sorted by name.
     pub fn set_flags(&self) -> impl Iterator<Item = &'static Flag> {
-        self.set.iter().map(|name| self.values[name].0)
-    }
-
-    /// All flags, sorted by name.
-    pub fn flags(&self) -> impl Iterator<Item = &'static Flag> {
-        self.values.values().map(|(flag, _)| *flag)
-    }
-
-    /// The value of a flag of the table.
-    ///
-    /// # Panics
-    /// If there is no such flag.
-    pub fn value(&self, name: &str) -> &Value {
-        &self.values.get(name).expect("the flag is in the table").1
+        self.given.iter().filter_map(|name| super::named(name))
     }
 }

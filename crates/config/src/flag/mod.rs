@@ -1,7 +1,97 @@
-//! Parses command lines like Go's `flag` package.
+//! What the parser, the variables, the configuration file and the help know about each flag.
 
 mod arguments;
+mod legacy;
 mod value;
 
-pub use arguments::{FlagError, FlagSet};
-pub use value::{Kind, Value};
+pub use arguments::FlagError;
+pub use legacy::ENABLE_V2V3;
+pub(crate) use value::choices;
+pub use value::{FlagType, Kind, Millis, Origins, Period, Set, Size, V2Stages};
+
+use crate::config::{FIELD_FLAGS, Flags};
+use crate::gates::Gate;
+
+/// The description of a flag. `Flag::data_dir` describes the field `data_dir` of [`Flags`].
+pub struct Flag {
+    pub group: Group,
+    /// The name, without leading dashes.
+    pub name: &'static str,
+    /// The type of its value.
+    pub kind: Kind,
+    /// The default, as it would be written on the command line.
+    pub default: &'static str,
+    /// Whether oxetcd supports the flag.
+    pub status: Status,
+    /// The help text: one sentence without a full stop.
+    pub help: &'static str,
+    /// Parses a value into the flag's field.
+    pub store: fn(&mut Flags, &str) -> Result<(), String>,
+}
+
+/// Whether oxetcd supports a flag.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Status {
+    /// Behaves as in etcd.
+    Supported,
+    /// A deprecated alias of the named flag.
+    Alias(&'static str),
+    /// A deprecated form of a feature gate.
+    Gate(Gate),
+    /// Has no meaning in oxetcd, for the reason in its help text; accepted silently.
+    GoOnly,
+    /// A no-op in etcd too.
+    Ignored,
+}
+
+/// A heading of the help text.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Group {
+    Member,
+    Clustering,
+    Backup,
+    Security,
+    Observing,
+    Tuning,
+    Legacy,
+}
+
+/// Each group with its title, in the order of the help text.
+const GROUPS: [(Group, &str); 7] = [
+    (Group::Member, "Member"),
+    (Group::Clustering, "Clustering"),
+    (Group::Backup, "Continuous backup (oxetcd only)"),
+    (Group::Security, "Security and auth"),
+    (Group::Observing, "Logging, profiling and monitoring"),
+    (Group::Tuning, "Checks, limits and unsafe flags"),
+    (Group::Legacy, "Deprecated aliases and flags of earlier versions"),
+];
+
+/// The title of each group, and its flags sorted by name.
+pub fn groups() -> impl Iterator<Item = (&'static str, Vec<&'static Flag>)> {
+    let flags_of = |group| all().filter(|flag| flag.group == group).collect();
+    GROUPS.into_iter().map(move |(group, title)| (title, flags_of(group)))
+}
+
+/// All flags, sorted by name.
+pub fn all() -> impl Iterator<Item = &'static Flag> {
+    let mut flags: Vec<_> = FIELD_FLAGS.iter().chain(legacy::FLAGS).collect();
+    flags.sort_by_key(|flag| flag.name);
+    flags.into_iter()
+}
+
+pub fn named(name: &str) -> Option<&'static Flag> {
+    FIELD_FLAGS.iter().chain(legacy::FLAGS).find(|flag| flag.name == name)
+}
+
+impl Flag {
+    /// The name of the environment variable that sets the flag.
+    pub fn variable(&self) -> String {
+        format!("ETCD_{}", self.name.to_ascii_uppercase().replace('-', "_"))
+    }
+}
+
+#[cfg(test)]
+mod reference_test;
+#[cfg(test)]
+mod surface_test;

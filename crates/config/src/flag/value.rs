@@ -6,8 +6,10 @@ use go_format::parse_duration;
 use go_format::quote;
 use go_format::strconv::{self, NumberError};
 use membership::Url;
+use std::path::PathBuf;
+use std::time::Duration;
 
-/// The type of a flag.
+/// The form of a flag's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// True or false; a value only after `=`.
@@ -20,6 +22,10 @@ pub enum Kind {
     Uint32,
     /// A Go duration.
     Duration,
+    /// A number of bytes, with or without a unit.
+    Size,
+    /// A duration that may also have days and weeks.
+    Period,
     /// Any text.
     Text,
     /// Comma-separated URLs; an empty text leaves the default.
@@ -38,29 +44,6 @@ pub enum Kind {
     Gates,
     /// Accepts any value or none, and has no effect.
     Ignored,
-}
-
-/// The value of a flag.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Value {
-    /// The value of a [`Kind::Bool`].
-    Bool(bool),
-    /// The value of a [`Kind::Int`].
-    Int(i64),
-    /// The value of a [`Kind::Uint`] or [`Kind::Uint32`].
-    Uint(u64),
-    /// The value of a [`Kind::Duration`].
-    Duration(GoDuration),
-    /// The value of a [`Kind::Text`] or [`Kind::Choice`].
-    Text(String),
-    /// The value of a [`Kind::Urls`].
-    Urls(Vec<Url>),
-    /// The value of any kind that is a list of strings.
-    Texts(Vec<String>),
-    /// The value of a [`Kind::Gates`], in the order given.
-    Gates(Vec<(String, bool)>),
-    /// The value of a [`Kind::Ignored`].
-    Nothing,
 }
 
 impl Kind {
@@ -85,6 +68,8 @@ impl Kind {
             Self::Uint => "a non-negative 64-bit integer without a unit",
             Self::Uint32 => "an integer from 0 to 4294967295",
             Self::Duration => "a duration with a unit, such as 500ms, 10s or 1h30m",
+            Self::Size => "a size, such as 536870912, 512MiB or 2GB",
+            Self::Period => "a duration with a unit, such as 500ms, 10s, 1h30m or 7d",
             Self::Text => "a single value",
             Self::Urls => "comma-separated URLs, such as http://127.0.0.1:2379",
             Self::Origins => "* or comma-separated URLs, such as https://example.com:443",
@@ -100,44 +85,87 @@ impl Kind {
         };
         form.to_owned()
     }
-
-    /// Parses a value; `before` is the flag's current value.
-    ///
-    /// # Errors
-    /// Go's text for an invalid value.
-    pub fn parse(self, text: &str, before: &Value) -> Result<Value, String> {
-        match self {
-            Self::Bool => strconv::parse_bool(text).map(Value::Bool).map_err(|_| parse_error()),
-            Self::Int => strconv::signed(text, 0).map(Value::Int).map_err(number_error),
-            Self::Uint => strconv::unsigned(text, 0).map(Value::Uint).map_err(number_error),
-            Self::Uint32 => parse_uint32(text),
-            Self::Duration => parse_duration(text).map(Value::Duration).map_err(|_| parse_error()),
-            Self::Text => Ok(Value::Text(text.to_owned())),
-            Self::Urls if text.is_empty() => Ok(before.clone()),
-            Self::Urls => parse_urls(text).map(unique_urls),
-            Self::Origins => parse_origins(text),
-            Self::List => Ok(Value::Texts(items(text).map(str::to_owned).collect())),
-            Self::Set => Ok(Value::Texts(sorted(text))),
-            Self::Choice(choices) => parse_choice(text, choices),
-            Self::Choices(choices) => parse_choices(text, choices, before),
-            Self::Gates => gates::parse_pairs(text).map(Value::Gates),
-            Self::Ignored => Ok(Value::Nothing),
-        }
-    }
-
-    /// The value of a flag whose default is this text.
-    ///
-    /// # Panics
-    /// If the table's default is not of the flag's type.
-    pub fn default_value(self, text: &str) -> Value {
-        match (self, text) {
-            (Self::Urls, "") => Value::Urls(Vec::new()),
-            (Self::List | Self::Set | Self::Choices(_), "") => Value::Texts(Vec::new()),
-            (Self::Choice(_), "") => Value::Text(String::new()),
-            _ => self.parse(text, &Value::Nothing).expect("a default in the table is valid"),
-        }
-    }
 }
+
+/// The type of a flag's field. A declaration selects another `Syntax` with `as`.
+pub trait FlagType<Syntax = ()>: Sized {
+    const KIND: Kind;
+
+    /// An error has Go's text, without the flag's name.
+    fn parse(text: &str) -> Result<Self, String>;
+}
+
+pub enum Millis {}
+pub enum Origins {}
+pub enum Period {}
+pub enum Set {}
+pub enum Size {}
+pub enum V2Stages {}
+
+/// The v2 store stages that 3.7 accepts. The value is ignored.
+const V2_STAGES: &[&str] = &["gone", "write-only", "write-only-drop-data", "write-only-skip-check"];
+
+macro_rules! flag_types {
+    (|$text:ident| $($type:ty $(as $syntax:ty)?: $kind:expr => $parse:expr,)*) => {$(
+        impl FlagType<$($syntax)?> for $type {
+            const KIND: Kind = $kind;
+
+            fn parse($text: &str) -> Result<Self, String> {
+                $parse
+            }
+        }
+    )*};
+}
+
+// An `Option` is `None` for zero or an empty text.
+flag_types! { |text|
+    bool: Kind::Bool => strconv::parse_bool(text).map_err(|_| parse_error()),
+    i64: Kind::Int => strconv::signed(text, 0).map_err(number_error),
+    u32: Kind::Uint32 => uint32(text),
+    u64: Kind::Uint => uint(text),
+    u64 as Size: Kind::Size => uint(text).or_else(|error| display::parse_size(text).ok_or(error)),
+    Option<u64>: Kind::Uint => uint(text).map(|count| (count != 0).then_some(count)),
+    GoDuration: Kind::Duration => duration(text),
+    GoDuration as Period: Kind::Period => period(text),
+    Duration: Kind::Duration => duration(text).map(GoDuration::or_zero),
+    Duration as Period: Kind::Period => period(text).map(GoDuration::or_zero),
+    Duration as Millis: Kind::Uint => uint(text).map(Duration::from_millis),
+    // Go's timers fire immediately for a negative duration, so that becomes 1 ns.
+    Option<Duration>: Kind::Duration =>
+        duration(text).map(|time| (time.0 != 0).then(|| time.max(GoDuration(1)).or_zero())),
+    String: Kind::Text => Ok(text.into()),
+    PathBuf: Kind::Text => Ok(text.into()),
+    Option<PathBuf>: Kind::Text => Ok((!text.is_empty()).then(|| text.into())),
+    Vec<Url>: Kind::Urls => urls(text).map(unique),
+    Vec<String>: Kind::List => Ok(items(text).map(str::to_owned).collect()),
+    Vec<String> as Set: Kind::Set => Ok(unique(sorted(text))),
+    Vec<String> as Origins: Kind::Origins => match text {
+        "*" => Ok(vec![text.into()]),
+        _ => Ok(urls(text)?.iter().map(Url::to_string).collect()),
+    },
+    Vec<(String, bool)>: Kind::Gates => gates::parse_pairs(text),
+    () as V2Stages: Kind::Choices(V2_STAGES) => items(text)
+        .find(|stage| !V2_STAGES.contains(stage))
+        .map_or(Ok(()), |stage| Err(format!("invalid value {}", quote(stage)))),
+}
+
+/// Implements [`FlagType`] for an enum, from the spellings of its variants.
+macro_rules! choices {
+    ($type:ty: $($text:literal => $variant:ident),*) => {
+        impl $crate::flag::FlagType for $type {
+            const KIND: $crate::flag::Kind = $crate::flag::Kind::Choice(&[$($text),*]);
+
+            fn parse(text: &str) -> Result<Self, String> {
+                match text {
+                    $($text => Ok(Self::$variant),)*
+                    _ => Err("invalid value".to_owned()),
+                }
+            }
+        }
+    };
+}
+
+pub(crate) use choices;
 
 fn parse_error() -> String {
     "parse error".to_owned()
@@ -150,27 +178,31 @@ fn number_error(fault: NumberError) -> String {
     }
 }
 
-fn parse_uint32(text: &str) -> Result<Value, String> {
-    let value = strconv::unsigned(text, 0)
-        .and_then(|value| u32::try_from(value).map(u64::from).map_err(|_| NumberError::Range));
-    value.map(Value::Uint).map_err(|fault| fault.message("ParseUint", text))
+fn uint(text: &str) -> Result<u64, String> {
+    strconv::unsigned(text, 0).map_err(number_error)
 }
 
-fn parse_urls(text: &str) -> Result<Vec<Url>, String> {
+fn uint32(text: &str) -> Result<u32, String> {
+    let value = strconv::unsigned(text, 0)
+        .and_then(|value| u32::try_from(value).map_err(|_| NumberError::Range));
+    value.map_err(|fault| fault.message("ParseUint", text))
+}
+
+fn duration(text: &str) -> Result<GoDuration, String> {
+    parse_duration(text).map_err(|_| parse_error())
+}
+
+fn period(text: &str) -> Result<GoDuration, String> {
+    display::parse_duration(text).ok_or_else(parse_error)
+}
+
+fn urls(text: &str) -> Result<Vec<Url>, String> {
     Url::parse_list(text).map_err(|error| error.to_string())
 }
 
-fn unique_urls(mut urls: Vec<Url>) -> Value {
-    urls.dedup();
-    Value::Urls(urls)
-}
-
-fn parse_origins(text: &str) -> Result<Value, String> {
-    if text == "*" {
-        return Ok(Value::Texts(vec!["*".to_owned()]));
-    }
-    let urls = parse_urls(text)?;
-    Ok(Value::Texts(urls.iter().map(Url::to_string).collect()))
+fn unique<T: PartialEq>(mut sorted: Vec<T>) -> Vec<T> {
+    sorted.dedup();
+    sorted
 }
 
 /// The items of a comma-separated list, without surrounding spaces. A blank item stays as it is,
@@ -182,28 +214,5 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 fn sorted(text: &str) -> Vec<String> {
     let mut texts: Vec<String> = items(text).map(str::to_owned).collect();
     texts.sort();
-    texts.dedup();
     texts
-}
-
-fn parse_choice(text: &str, choices: &[&str]) -> Result<Value, String> {
-    if choices.contains(&text) {
-        return Ok(Value::Text(text.to_owned()));
-    }
-    Err("invalid value".to_owned())
-}
-
-fn parse_choices(text: &str, choices: &[&str], before: &Value) -> Result<Value, String> {
-    let mut chosen = match before {
-        Value::Texts(texts) => texts.clone(),
-        _ => Vec::new(),
-    };
-    for choice in items(text) {
-        if !choices.contains(&choice) {
-            return Err(format!("invalid value {}", quote(choice)));
-        }
-        chosen.push(choice.to_owned());
-    }
-    chosen.sort();
-    Ok(Value::Texts(chosen))
 }

@@ -5,8 +5,8 @@ use backup::{Catalog, Target};
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag};
+use display::parse_duration;
 use env::{Clock as _, RealClock};
-use go_format::parse_duration;
 use offline::continuous::source::Source;
 use offline::error::{IoContext as _, Result};
 use std::time::Duration;
@@ -44,7 +44,7 @@ pub fn target(arguments: &Arguments) -> Result<Target> {
 /// Parses `--to-time`. `now` counts from 1970.
 fn time_ms(text: &str, now: Duration) -> Result<u64, String> {
     let duration = text.strip_suffix(" ago").unwrap_or(text);
-    if let Some(ago) = parse_duration(duration).ok().filter(|_| !text.starts_with('-')) {
+    if let Some(ago) = parse_duration(duration).filter(|_| !text.starts_with('-')) {
         return Ok(now.saturating_sub(ago.or_zero()).as_millis() as u64);
     }
     parse_time(text).ok_or_else(|| match parse_time(&format!("{text}Z")) {
@@ -85,6 +85,8 @@ mod tests {
             ("15m", 2_700_000),
             ("59m30s ago", 30_000),
             ("2h", 0),
+            ("5 minutes ago", 3_300_000),
+            ("2d", 0),
         ];
         for (text, expected) in cases {
             assert_eq!(time_ms(text, NOW), Ok(expected), "{text}");

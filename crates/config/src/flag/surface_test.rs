@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Flag, GROUPS, Kind, Status, all};
-use crate::flag::FlagSet;
+use super::{Flag, Kind, Status, all};
+use crate::config::Flags;
 use crate::gates::FeatureGates;
 use crate::help::help_text;
 
@@ -34,6 +34,8 @@ fn every_etcd_flag_is_listed_with_its_type_and_variable() {
             Kind::Uint => &["uint", "uint64"],
             Kind::Uint32 => &["uint32"],
             Kind::Duration => &["duration"],
+            // Go's flags take only what Go takes, so that a member can go back to Go etcd.
+            Kind::Size | Kind::Period => &[],
             Kind::Text => &["string"],
             Kind::Urls | Kind::Origins => &["url-list"],
             Kind::List | Kind::Set => &["string-list"],
@@ -83,11 +85,11 @@ fn every_configuration_key_sets_its_flag() {
         };
         let nest = |inner, key| format!("{{{key}: {inner}}}");
         let document = row[1].rsplit('.').fold(format!("'{value}'"), nest);
-        let (mut set, mut notices) = (FlagSet::new(), Vec::new());
+        let (mut set, mut notices) = (Flags::new(), Vec::new());
         crate::file::apply(&mut set, document.as_bytes(), &mut notices).unwrap();
         // An alias may share the key of its flag.
         let is_set =
-            set.is_set(flag.name) || matches!(flag.status, Status::Alias(of) if set.is_set(of));
+            set.is_set(flag) || matches!(flag.status, Status::Alias(of) if set.given.contains(of));
         assert!(notices.is_empty() && is_set, "{document}: {notices:?}");
     }
 }
@@ -113,16 +115,13 @@ fn the_help_and_the_manual_name_what_has_no_meaning_outside_go() {
 fn names_are_unique_and_aliases_resolve() {
     let flags = flags();
     assert_eq!(flags.len(), all().count());
-    for (_, title, rows) in GROUPS {
-        assert!(rows.is_sorted_by_key(|flag| flag.name), "{title}");
-    }
     for flag in flags.values() {
         match flag.status {
             Status::Alias(of) => {
                 assert_eq!(flags[of].kind, flag.kind, "{}", flag.name);
                 assert!(!matches!(flags[of].status, Status::Alias(_)));
             }
-            Status::Gate(gate) => assert!(crate::gates::Gate::named(gate).is_some(), "{gate}"),
+            Status::Gate(gate) => assert!(flag.help.ends_with(gate.name()), "{}", flag.name),
             _ => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Generates `docs/flags.md` from the flag table, and checks that the page is current.
+//! Generates `docs/flags.md` from the declarations, and checks that the page is current.
 
 use super::{Flag, Kind, Status, groups};
 use crate::help::describe;
@@ -11,6 +11,10 @@ The flags of `etcd`. A variable can replace a flag: `ETCD_SNAPSHOT_COUNT` for `-
 A boolean takes its value only after `=`, a duration needs a unit (`500ms`, `1h30m`), and lists are
 comma-separated. See also the [configuration file](operations.md#configuration) and the
 [feature gates](operations.md#feature-gates).
+
+Only oxetcd's own flags have the next two types. A *size* is a number of bytes, or has a unit: `k`, `M`,
+`G` and `T` are powers of 1,000, and `Ki`, `Mi`, `Gi` and `Ti` of 1,024, with or without `B` (`512MiB`,
+`100Mi`, `1.5 GB`). A *period* is a duration that may also have days and weeks (`7d`, `1d12h`, `2 weeks`).
 ";
 
 fn page() -> String {
@@ -24,7 +28,9 @@ fn page() -> String {
             match flag.status {
                 Status::Supported | Status::GoOnly => page += &row(flag),
                 Status::Alias(of) => aliases += &format!("| {name} | `--{of}` |\n"),
-                Status::Gate(gate) => aliases += &format!("| {name} | feature gate `{gate}` |\n"),
+                Status::Gate(gate) => {
+                    aliases += &format!("| {name} | feature gate `{}` |\n", gate.name())
+                }
                 Status::Ignored => ignored.push(name),
             }
         }
@@ -47,6 +53,8 @@ fn type_name(kind: Kind) -> String {
         Kind::Bool | Kind::Ignored => "boolean",
         Kind::Int | Kind::Uint | Kind::Uint32 => "integer",
         Kind::Duration => "duration",
+        Kind::Size => "size",
+        Kind::Period => "period",
         Kind::Text => "string",
         Kind::Urls | Kind::Origins => "URL list",
         Kind::List | Kind::Set | Kind::Gates => "list",
