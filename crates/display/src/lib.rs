@@ -1,9 +1,12 @@
-//! Formats data for people, for `etcdctl` and the console: untrusted bytes, quantities and diffs.
+//! Formats data for people, for `etcdctl` and the console: untrusted bytes, quantities, diffs and
+//! Kubernetes objects. It also reads the quantities that people type.
 //!
 //! Invariants: no result has a control, bidirectional or invisible character, except the line
 //! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`].
-//! [`indented_json`] only prepares the input of the others. Results are plain text, so HTML
-//! still needs its own escaping.
+//! [`indented_json`] and [`kubernetes`] only prepare the input of the others. Results are plain
+//! text, so HTML still needs its own escaping.
+
+pub mod kubernetes;
 
 mod diff;
 mod json;

@@ -4,15 +4,13 @@
 //! again, and that any voter can lead.
 //!
 //! [`collect`] gathers the facts. A member that it could not query is known through its peers'
-//! reports. Of a Go member, only the status and the metrics are known. The two programs also share
-//! [`kubernetes`], which explains stored objects.
+//! reports. Of a Go member, only the status and the metrics are known.
 //!
 //! Invariants: there is no I/O and no clock; a missing fact never causes a finding, and is listed
 //! as [`Unchecked`]; all text in a report is printable, and quoted in commands; the names
 //! of findings are stable.
 
 pub mod collect;
-pub mod kubernetes;
 pub mod migration;
 
 mod facts;

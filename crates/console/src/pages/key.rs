@@ -1,7 +1,7 @@
 //! One key: a revision's value, its change from the revision before, and the key's history.
 
 use bytes::Bytes;
-use doctor::kubernetes::Secrets;
+use display::kubernetes::Secrets;
 use http::StatusCode;
 use maud::{Markup, html};
 use service::{Caller, KeyHistory, KeyRevision};

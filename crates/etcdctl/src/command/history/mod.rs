@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
 use client::{Client, EtcdError, StreamExt, WatchStream};
-use doctor::kubernetes::Secrets;
+use display::kubernetes::Secrets;
 use kv_cli::range::PREFIX;
 use proto::etcdserverpb::WatchResponse;
 use proto::mvccpb::Event;

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::write_out;
+use display::kubernetes::{self, Secrets};
 use display::{Change, Excerpt, count, size};
-use doctor::kubernetes::{self, Secrets};
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use std::time::{Duration, Instant};
