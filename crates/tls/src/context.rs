@@ -11,7 +11,7 @@ use crate::auto::Renewal;
 use crate::reload::{Content, Reloading};
 use crate::suites::Protocols;
 use crate::x509::{Certificate, RevocationList, format_serial};
-use crate::{Error, Options, expiry, pem_file, system_roots};
+use crate::{Error, Options, expiry, pem_file};
 
 /// Certificates, keys, trusted roots and the revocation list, kept current with their files.
 pub struct Context {
@@ -139,9 +139,7 @@ impl Context {
     pub(crate) fn trusted_roots(&self) -> Arc<Vec<Certificate>> {
         match &self.roots {
             Some(roots) => roots.reload(&*self.disk).0,
-            None => {
-                self.system_roots.get_or_init(|| system_roots::load(&*self.disk).into()).clone()
-            }
+            None => self.system_roots.get_or_init(|| pem_file::system_roots().into()).clone(),
         }
     }
 

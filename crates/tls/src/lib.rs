@@ -25,7 +25,6 @@ mod pem_file;
 mod pending;
 mod reload;
 mod suites;
-mod system_roots;
 mod verifier;
 mod web;
 mod x509;

@@ -2,12 +2,15 @@
 //!
 //! Errors are fixed texts: they never quote a file, which may hold a private key.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use base64::Engine;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::SigningKey;
+use rustls_native_certs::load_certs_from_paths;
 
 use crate::x509::{Certificate, RevocationList};
 
@@ -43,6 +46,21 @@ pub fn blocks(file: &[u8]) -> Result<Vec<Block<'_>>, String> {
         Some(_) => Err("tls: PEM data ends in the middle of a block".to_owned()),
         None => Ok(blocks),
     }
+}
+
+/// The system's usable roots. As in Go, `SSL_CERT_FILE` replaces only the bundle and `SSL_CERT_DIR`
+/// only the directories. With `load_native_certs`, either would replace both.
+pub fn system_roots() -> Vec<Certificate> {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let usual = openssl_probe::probe();
+    let bundle = variable("SSL_CERT_FILE").map(PathBuf::from).or(usual.cert_file);
+    let listed = variable("SSL_CERT_DIR").map(|list| std::env::split_paths(&list).collect());
+    let mut roots = load_certs_from_paths(bundle.filter(|it| !it.is_dir()).as_deref(), None).certs;
+    for directory in listed.unwrap_or(usual.cert_dir) {
+        roots.extend(load_certs_from_paths(None, Some(&directory)).certs);
+    }
+    let unique: BTreeSet<&[u8]> = roots.iter().map(AsRef::as_ref).collect();
+    unique.into_iter().filter_map(|der| Certificate::parse(der).ok()).collect()
 }
 
 /// The leaf of a certificate file, and the whole chain as it is sent.

@@ -3,15 +3,15 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use env::{Clock, Disk};
+use env::Clock;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
+use crate::pem_file;
 use crate::x509::{Certificate, PublicKey, Purpose, verify_chain};
-use crate::{pem_file, system_roots};
 
 /// Which servers an HTTPS client trusts.
 pub struct WebTrust {
@@ -23,14 +23,13 @@ pub struct WebTrust {
     /// Loaded at first use.
     system: OnceLock<Vec<Certificate>>,
     provider: Arc<CryptoProvider>,
-    disk: Arc<dyn Disk>,
     clock: Arc<dyn Clock>,
 }
 
 impl WebTrust {
     /// Trusts the system's roots.
     #[must_use]
-    pub fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
         let (added, system) = Default::default();
         let provider = Arc::new(aws_lc_rs::default_provider());
         Self {
@@ -39,7 +38,6 @@ impl WebTrust {
             added,
             system,
             provider,
-            disk,
             clock,
         }
     }
@@ -99,7 +97,7 @@ impl ServerCertVerifier for WebTrust {
                 |roots: &[Certificate]| verify_chain(&leaf, &others, roots, Purpose::Server, now);
             let mut verified = verify(&self.added);
             if verified.is_err() && self.uses_system_roots {
-                let by_system = verify(self.system.get_or_init(|| system_roots::load(&*self.disk)));
+                let by_system = verify(self.system.get_or_init(pem_file::system_roots));
                 verified = if self.added.is_empty() { by_system } else { by_system.or(verified) };
             }
             verified.map_err(refuse)?;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use env::{RealClock, RealDisk};
+use env::RealClock;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue};
 use md5::{Digest as _, Md5};
@@ -115,7 +115,7 @@ struct Transport {
 impl Transport {
     fn new(settings: &AmazonS3Builder) -> std::result::Result<Self, String> {
         let value = |key| settings.get_config_value(&Key::Client(key));
-        let mut trust = WebTrust::new(Arc::new(RealDisk), Arc::new(RealClock::new()));
+        let mut trust = WebTrust::new(Arc::new(RealClock::new()));
         trust.uses_system_roots = !is_true(value(ClientKey::NoSystemCertificates));
         trust.insecure_skip_verify = is_true(value(ClientKey::AllowInvalidCertificates));
         if let Some(path) = std::env::var_os("AWS_CA_BUNDLE").filter(|it| !it.is_empty()) {
