@@ -12,6 +12,7 @@ const LAYERS: [&[&str]; 10] = [
         "v2store",
         "bolt",
         "tls",
+        "http1",
         "http2",
         "concurrency",
         "cli",

@@ -6,11 +6,11 @@ use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use http1::Io;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use liveness::{Member, Monitored};
 use proto::grpc::health::v1::HealthCheckRequest;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::watch;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -54,7 +54,7 @@ impl Tuning {
     pub(crate) const DEFAULT: Self =
         Self { window_bytes: CONNECTION_WINDOW_BYTES, pings_while_idle: false, member: None };
 
-    fn monitor(&self, socket: Box<dyn Socket>) -> Box<dyn Socket> {
+    fn monitor(&self, socket: Box<dyn Io>) -> Box<dyn Io> {
         match &self.member {
             Some(member) => Box::new(Monitored::new(socket, Arc::clone(member))),
             None => socket,
@@ -208,7 +208,7 @@ async fn dial_plain(
     let connector = tower::service_fn(move |_: Uri| {
         let (target, tcp, tuning) = (target.clone(), tcp.clone(), tuning.clone());
         async move {
-            let socket: Box<dyn Socket> = match target {
+            let socket: Box<dyn Io> = match target {
                 Target::Tcp(uri) => Box::new(tcp.oneshot(uri).await?.into_inner()),
                 Target::Unix(path) => Box::new(UnixStream::connect(path).await?),
             };
@@ -261,12 +261,7 @@ async fn prompt(channel: tonic::transport::Channel) -> std::convert::Infallible 
     std::future::pending().await
 }
 
-/// A TCP or Unix socket.
-pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
-
-pub(crate) async fn open(target: &Target, default_port: u16) -> io::Result<Box<dyn Socket>> {
+pub(crate) async fn open(target: &Target, default_port: u16) -> io::Result<Box<dyn Io>> {
     match target {
         Target::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
         Target::Tcp(uri) => {

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use proto::oxetcd::v1::Certificate;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::connect::open;
 use crate::secure::Tls;
@@ -30,14 +29,13 @@ pub async fn attempt(endpoint: &str, tls: Option<&Tls>, timeout: Duration) -> Co
     let mut contact = Contact::default();
     let Ok(target) = Target::parse(endpoint) else { return contact };
     let dial = open(&target, if tls.is_some() { 443 } else { 80 });
-    let Ok(Ok(mut socket)) = tokio::time::timeout(timeout, dial).await else { return contact };
+    let Ok(Ok(socket)) = tokio::time::timeout(timeout, dial).await else { return contact };
     let exchange = async {
         let Some(tls) = tls else {
-            let request = format!("GET /version HTTP/1.1\r\nHost: {}\r\n\r\n", target.authority());
+            let Ok(request) = crate::metrics::get(&target, "/version") else { return };
+            let Ok(mut connection) = http1::Connection::new(socket).await else { return };
             // An error is a reaction too.
-            let _ = socket.write_all(request.as_bytes()).await;
-            let _ = socket.read(&mut [0; 1024]).await;
-            return;
+            return drop(connection.send(request).await);
         };
         let connector = tls.connector(tls::Protocol::Http1);
         let (presented, is_untrusted) = connector.presented(target.host(), socket).await;

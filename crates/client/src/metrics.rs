@@ -3,17 +3,16 @@
 
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::rt::TokioIo;
+use http1::{Connection, RequestBody};
 
-use crate::connect::{Socket, open};
+use crate::connect::open;
 use crate::secure::Tls;
 use crate::target::Target;
 
 /// The largest response that is read. A member's metrics take about 200 KiB.
 const BODY_BYTES_MAX: usize = 32 << 20;
 
-pub(crate) type FetchError = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type FetchError = http1::Error;
 
 /// The metrics of the member at `endpoint` as Prometheus text, fetched over TLS if `tls` is given.
 /// The caller must set a timeout.
@@ -35,16 +34,16 @@ pub async fn fetch_path(
     let mut socket = open(&target, if tls.is_some() { 443 } else { 80 }).await?;
     if let Some(tls) = tls {
         let secured = tls.connector(tls::Protocol::Http1).connect(target.host(), socket).await?;
-        socket = Box::new(secured) as Box<dyn Socket>;
+        socket = Box::new(secured);
     }
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(socket)).await?;
-    // The task finishes when `sender` is dropped, and its errors reach the response.
-    tokio::spawn(connection);
-    let request = Request::get(path).header(header::HOST, target.authority());
-    let response = sender.send_request(request.body(Empty::<Bytes>::new())?).await?;
+    let mut connection = Connection::new(socket).await?;
+    let response = connection.send(get(&target, path)?).await?;
     if response.status() != StatusCode::OK {
         return Err(format!("status {}", response.status()).into());
     }
-    Ok(Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await?.to_bytes())
+    http1::read_body(response.into_body(), BODY_BYTES_MAX).await
+}
+
+pub(crate) fn get(target: &Target, path: &str) -> http::Result<Request<RequestBody>> {
+    Request::get(path).header(header::HOST, target.authority()).body(http1::full_body(Bytes::new()))
 }

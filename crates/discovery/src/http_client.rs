@@ -10,22 +10,14 @@ use env::{RealClock, RealDisk};
 use go_format::quote;
 use http::header::{CONTENT_TYPE, HOST, LOCATION, PROXY_AUTHORIZATION};
 use http::{HeaderMap, Method, Request, StatusCode, Uri, request};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
+use http1::{Connection, Error, Io, full_body};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 /// The most redirects that one request follows, as in Go.
 const REDIRECTS_MAX: usize = 10;
 /// The largest response that is read. A registration takes about 150 bytes.
 const BODY_BYTES_MAX: usize = 16 << 20;
-
-type Cause = Box<dyn std::error::Error + Send + Sync>;
-
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// A complete response.
 pub struct Response {
@@ -73,7 +65,7 @@ impl HttpClient {
         Err("client: too many redirects".to_owned())
     }
 
-    async fn send_once(&self, method: &Method, uri: &Uri, form: &str) -> Result<Response, Cause> {
+    async fn send_once(&self, method: &Method, uri: &Uri, form: &str) -> Result<Response, Error> {
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let mut request = Request::builder().method(method).uri(path).header(HOST, host_port(uri));
         if !form.is_empty() {
@@ -87,8 +79,10 @@ impl HttpClient {
                 connect(proxy).await?
             }
         };
-        let (head, body) = exchange(stream, request, form).await?.into_parts();
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await?.to_bytes();
+        let request = request.body(full_body(form.to_owned().into()))?;
+        let mut connection = Connection::new(stream).await?;
+        let (head, body) = connection.send(request).await?.into_parts();
+        let body = http1::read_body(body, BODY_BYTES_MAX).await?;
         Ok(Response { status: head.status, headers: head.headers, body })
     }
 }
@@ -123,14 +117,14 @@ fn address(uri: &Uri) -> String {
     format!("{}:{port}", uri.host().unwrap_or_default())
 }
 
-async fn connect(uri: &Uri) -> Result<Box<dyn Stream>, Cause> {
+async fn connect(uri: &Uri) -> Result<Box<dyn Io>, Error> {
     let address = address(uri);
     let stream = TcpStream::connect(&address).await;
     let stream = Box::new(stream.map_err(|error| format!("dial tcp {address}: {error}"))?);
     if is_https(uri) { secure(uri, stream).await } else { Ok(stream) }
 }
 
-async fn secure(uri: &Uri, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, Cause> {
+async fn secure(uri: &Uri, stream: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
     let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
     let context = tls::Context::load(tls::Options::default(), disk, clock)?;
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
@@ -138,9 +132,11 @@ async fn secure(uri: &Uri, stream: Box<dyn Stream>) -> Result<Box<dyn Stream>, C
 }
 
 /// Opens a connection to `uri` with the proxy's CONNECT method.
-async fn tunnel(proxy: &Uri, uri: &Uri) -> Result<Box<dyn Stream>, Cause> {
+async fn tunnel(proxy: &Uri, uri: &Uri) -> Result<Box<dyn Io>, Error> {
     let request = Request::connect(address(uri)).header(HOST, address(uri));
-    let response = exchange(connect(proxy).await?, authorize(request, proxy), "").await?;
+    let mut connection = Connection::new(connect(proxy).await?).await?;
+    let response =
+        connection.send(authorize(request, proxy).body(full_body(Bytes::new()))?).await?;
     if !response.status().is_success() {
         return Err(format!("the proxy responded with {}", response.status()).into());
     }
@@ -154,19 +150,6 @@ fn authorize(request: request::Builder, proxy: &Uri) -> request::Builder {
     let mut credentials: Vec<u8> = percent_encoding::percent_decode_str(user).collect();
     credentials.extend((!user.contains(':')).then_some(b':'));
     request.header(PROXY_AUTHORIZATION, format!("Basic {}", STANDARD.encode(credentials)))
-}
-
-async fn exchange(
-    stream: Box<dyn Stream>,
-    request: request::Builder,
-    body: &str,
-) -> Result<http::Response<Incoming>, Cause> {
-    let request = request.body(Full::new(Bytes::from(body.to_owned())))?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // The task finishes when the response is dropped, and its errors reach the response.
-    tokio::spawn(connection.with_upgrades());
-    Ok(sender.send_request(request).await?)
 }
 
 #[cfg(test)]

@@ -10,13 +10,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::HOST;
 use http::{HeaderMap, Method, StatusCode};
-use http_body_util::{BodyExt, Limited};
+use http1::{Connection, RequestBody, full_body};
 
 use crate::address::PeerUrl;
 use crate::client_pool::Pool;
 pub use crate::connect::Error;
-use crate::connect::{Connection, Connector, Plain, RequestBody};
-use crate::http_pool::full_body;
+use crate::connect::{self, Connector, Plain};
 
 /// A request to a peer.
 #[derive(Clone, Debug)]
@@ -84,8 +83,7 @@ impl Client {
         {
             return self.finish(request, connection, response).await;
         }
-        let mut connection =
-            Connection::open(&*self.connector, request.url, request.timeout).await?;
+        let mut connection = connect::http(&*self.connector, request.url, request.timeout).await?;
         let response = connection.send(build(request)?).await?;
         self.finish(request, connection, response).await
     }
@@ -98,8 +96,8 @@ impl Client {
         response: http::Response<hyper::body::Incoming>,
     ) -> Result<Response, Error> {
         let (parts, body) = response.into_parts();
-        let body = Limited::new(body, request.response_bytes_max).collect().await;
-        let body = body.map_err(Error::Body)?.to_bytes();
+        let body = http1::read_body(body, request.response_bytes_max).await;
+        let body = body.map_err(Error::Body)?;
         self.pool.put(request.url, connection);
         Ok(Response { status: parts.status, headers: parts.headers, body })
     }

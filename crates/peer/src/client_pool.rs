@@ -4,8 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use http1::Connection;
+
 use crate::address::PeerUrl;
-use crate::connect::Connection;
 
 /// Idle connections to all peers together: enough for the lease renewals that one client stream
 /// forwards at once.

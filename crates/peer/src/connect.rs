@@ -7,16 +7,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Request, Response};
-use http_body_util::combinators::UnsyncBoxBody;
-use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use http1::{Connection, Io};
 use rustix::net::sockopt;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream, UnixStream};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::JoinSet;
 
 use crate::address::{Address, PeerUrl};
 use crate::lookup::LOOKUPS;
@@ -27,11 +21,6 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a dial may be pending before the next address is dialed in parallel.
 const DIAL_STAGGER: Duration = Duration::from_millis(250);
-
-/// The byte stream of a connection.
-pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// A connection that is being opened.
 pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Io>>> + Send + 'a>>;
@@ -204,50 +193,16 @@ fn cause_of(error: &hyper::Error) -> String {
     }
 }
 
-/// The body type of requests.
-pub(crate) type RequestBody = UnsyncBoxBody<Bytes, io::Error>;
-
-/// An HTTP/1.1 connection. Dropping it closes it, even in the middle of a response.
-pub(crate) struct Connection {
-    sender: http1::SendRequest<RequestBody>,
-    driver: AbortHandle,
-}
-
-impl Connection {
-    /// Opens a connection within `timeout`.
-    pub(crate) async fn open(
-        connector: &dyn Connector,
-        url: &PeerUrl,
-        timeout: Duration,
-    ) -> Result<Self, Error> {
-        let connected = tokio::time::timeout(timeout, connector.connect(url)).await;
-        let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        let io = connected.map_err(|source| Error::Connect { url: url.to_string(), source })?;
-        let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
-        // A connection error is reported through the request in flight.
-        let driver = tokio::spawn(async move { drop(connection.await) }).abort_handle();
-        Ok(Self { sender, driver })
-    }
-
-    /// Whether another request can be sent.
-    pub(crate) fn is_usable(&self) -> bool {
-        !self.sender.is_closed()
-    }
-
-    /// Sends a request. The response body is readable only while this connection is alive.
-    pub(crate) async fn send(
-        &mut self,
-        request: Request<RequestBody>,
-    ) -> Result<Response<Incoming>, hyper::Error> {
-        self.sender.ready().await?;
-        self.sender.send_request(request).await
-    }
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.driver.abort();
-    }
+/// Opens a connection within `timeout`.
+pub(crate) async fn http(
+    connector: &dyn Connector,
+    url: &PeerUrl,
+    timeout: Duration,
+) -> Result<Connection, Error> {
+    let connected = tokio::time::timeout(timeout, connector.connect(url)).await;
+    let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let io = connected.map_err(|source| Error::Connect { url: url.to_string(), source })?;
+    Ok(Connection::new(io).await?)
 }
 
 #[cfg(test)]

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
+use http1::{Connection, RequestBody};
 use hyper::body::Incoming;
 
 use crate::address::PeerUrl;
-use crate::connect::{Connection, Error, RequestBody};
+use crate::connect::{self, Error};
 use crate::headers::Incompatible;
 use crate::limits::RESPONSE_BYTES_MAX;
 use crate::shared::Shared;
@@ -49,7 +49,7 @@ impl CachedConnection {
                 }
             }
             let mut connection =
-                Connection::open(&*shared.connector, url, shared.dial_timeout).await?;
+                connect::http(&*shared.connector, url, shared.dial_timeout).await?;
             let response = connection.send(make()?).await?;
             self.finish(url, connection, response).await
         };
@@ -64,16 +64,11 @@ impl CachedConnection {
         response: hyper::Response<Incoming>,
     ) -> Result<BufferedResponse, Error> {
         let status = response.status();
-        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-        let body = body.map_err(Error::Body)?.to_bytes();
+        let body = http1::read_body(response.into_body(), RESPONSE_BYTES_MAX).await;
+        let body = body.map_err(Error::Body)?;
         self.idle = Some((url.clone(), connection));
         Ok(BufferedResponse { status, body })
     }
-}
-
-/// A request body that is already in memory.
-pub(crate) fn full_body(bytes: Bytes) -> RequestBody {
-    Full::new(bytes).map_err(|error| match error {}).boxed_unsync()
 }
 
 /// Why a posted message did not reach the peer's raft.

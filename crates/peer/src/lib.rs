@@ -47,8 +47,9 @@ mod transport;
 
 pub use address::{Address, PeerUrl};
 pub use chunks::Chunks;
-pub use connect::{Connector, Io, Plain, Secure, resolve};
+pub use connect::{Connector, Plain, Secure, resolve};
 pub use frame::Error as StreamError;
+pub use http1::Io;
 pub use inbound::{Event, Inbound, SnapshotOutcome};
 pub use membership::UrlError;
 pub use options::Options;

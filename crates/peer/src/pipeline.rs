@@ -9,7 +9,7 @@ use proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 
 use crate::headers::Incompatible;
-use crate::http_pool::{CachedConnection, PostError, check_post, full_body};
+use crate::http_pool::{CachedConnection, PostError, check_post};
 use crate::inbound::SnapshotOutcome;
 use crate::limits::{PIPELINE_CONNECTIONS, PIPELINE_MESSAGES_MAX, POST_TIMEOUT};
 use crate::peer_status::{Failure, PeerStatus};
@@ -98,7 +98,7 @@ async fn post(
     let url = peer_status.pick().ok_or(PostError::NoUrl)?;
     let make = || {
         let head = shared.request(Method::POST, &url, PATH);
-        head.header(CONTENT_TYPE, "application/protobuf").body(full_body(bytes.clone()))
+        head.header(CONTENT_TYPE, "application/protobuf").body(http1::full_body(bytes.clone()))
     };
     let response = cached.exchange(shared, &url, shared.scaled(POST_TIMEOUT), make).await;
     let outcome = match response {

@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::MissedTickBehavior;
 
-use crate::http_pool::{CachedConnection, full_body};
+use crate::http_pool::CachedConnection;
 use crate::limits::PROBE_INTERVAL;
 use crate::peer_status::PeerStatus;
 
@@ -87,7 +87,7 @@ async fn probe(
     let shared = &peer_status.shared;
     let urls = peer_status.all_urls();
     let Some(url) = urls.get(*picked % urls.len().max(1)) else { return };
-    let make = || shared.request(Method::GET, url, PATH).body(full_body(Bytes::new()));
+    let make = || shared.request(Method::GET, url, PATH).body(http1::full_body(Bytes::new()));
     let before = shared.now();
     let outcome = cached.exchange(shared, url, shared.scaled(PROBE_INTERVAL), make).await;
     let round_trip = shared.now().since(before);

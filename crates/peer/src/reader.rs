@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
+use http1::{Connection, full_body};
 use hyper::body::Incoming;
 use proto::raftpb::Message;
 use proto::version::Version;
@@ -16,10 +17,9 @@ use types::MemberId;
 
 use crate::address::PeerUrl;
 use crate::append_stream;
-use crate::connect::{self, Connection};
+use crate::connect;
 use crate::frame;
 use crate::headers::{self, Incompatible};
-use crate::http_pool::full_body;
 use crate::inbound::Refused;
 use crate::limits::{
     EXIT_REPORT_PERIOD, FIRST_REDIAL_INTERVAL, REDIAL_INTERVAL, RESPONSE_BYTES_MAX,
@@ -161,7 +161,7 @@ async fn dial_url(
     url: &PeerUrl,
 ) -> Result<Stream, DialError> {
     let shared = &peer_status.shared;
-    let mut connection = Connection::open(&*shared.connector, url, shared.dial_timeout).await?;
+    let mut connection = connect::http(&*shared.connector, url, shared.dial_timeout).await?;
     let path = format!("/raft/stream/{}/{}", kind.segment(), shared.local);
     let request = shared
         .request(Method::GET, url, &path)
@@ -187,10 +187,10 @@ async fn dial_url(
             Err(DialError::Unknown { peer, local })
         }
         StatusCode::PRECONDITION_FAILED => {
-            let text = Limited::new(body, RESPONSE_BYTES_MAX).collect();
+            let text = http1::read_body(body, RESPONSE_BYTES_MAX);
             let text = tokio::time::timeout(shared.read_timeout, text).await;
             let text = text.map_err(|_| connect::Error::Timeout { action: "read a response" })?;
-            let text = text.map_err(connect::Error::Body)?.to_bytes();
+            let text = text.map_err(connect::Error::Body)?;
             Err(refused(peer_status, &text, headers::text(&head.headers, headers::CLUSTER_ID)))
         }
         status => Err(DialError::Status(status.as_u16())),

@@ -15,13 +15,13 @@ use bytes::Bytes;
 use http::Method;
 use http::header::CONTENT_TYPE;
 use http_body::{Body, Frame};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::BodyExt;
 use proto::raftpb::Message;
 use tokio::sync::mpsc;
 
 use crate::address::PeerUrl;
 use crate::chunks::Chunks;
-use crate::connect::{self, Connection};
+use crate::connect;
 use crate::http_pool::{BufferedResponse, PostError, check_post};
 use crate::inbound::SnapshotOutcome;
 use crate::limits::{RESPONSE_BYTES_MAX, SNAPSHOT_RESPONSE_TIMEOUT, SNAPSHOT_STALL_TIMEOUT};
@@ -146,7 +146,7 @@ async fn post_to(
     outgoing: Outgoing,
 ) -> Result<(), SendError> {
     let shared = &peer_status.shared;
-    let opening = Connection::open(&*shared.connector, url, shared.dial_timeout).await;
+    let opening = connect::http(&*shared.connector, url, shared.dial_timeout).await;
     let mut connection = opening.map_err(PostError::from)?;
     let progress = Arc::new(Progress::default());
     let body = SnapshotBody::start(peer_status, outgoing, Arc::clone(&progress));
@@ -156,10 +156,10 @@ async fn post_to(
     let exchange = async {
         let response = connection.send(request).await.map_err(connect::Error::from)?;
         let status = response.status();
-        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
+        let body = http1::read_body(response.into_body(), RESPONSE_BYTES_MAX);
         let body = tokio::time::timeout(shared.read_timeout, body).await;
         let body = body.map_err(|_| connect::Error::Timeout { action: "read a response" })?;
-        Ok(BufferedResponse { status, body: body.map_err(connect::Error::Body)?.to_bytes() })
+        Ok(BufferedResponse { status, body: body.map_err(connect::Error::Body)? })
     };
     let response = tokio::select! {
         result = exchange => result.map_err(|error: connect::Error| match progress.is_broken() {

@@ -1,0 +1,68 @@
+//! The client side of HTTP/1.1, on a stream that the caller has dialed. The caller sets timeouts.
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::AbortHandle;
+
+/// Why a request has no complete response.
+pub type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// The byte stream of a connection.
+pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+/// The body type of requests.
+pub type RequestBody = UnsyncBoxBody<Bytes, std::io::Error>;
+
+/// An HTTP/1.1 connection. Dropping it closes it, even in the middle of a response.
+pub struct Connection {
+    sender: http1::SendRequest<RequestBody>,
+    driver: AbortHandle,
+}
+
+impl Connection {
+    /// Starts the task that drives `io`.
+    pub async fn new(io: Box<dyn Io>) -> hyper::Result<Self> {
+        let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
+        // A connection error is reported through the request in flight.
+        let driver = tokio::spawn(connection.with_upgrades()).abort_handle();
+        Ok(Self { sender, driver })
+    }
+
+    /// Whether another request can be sent.
+    pub fn is_usable(&self) -> bool {
+        !self.sender.is_closed()
+    }
+
+    /// Sends a request. The response body is readable only while this connection is alive.
+    pub async fn send(
+        &mut self,
+        request: Request<RequestBody>,
+    ) -> hyper::Result<Response<Incoming>> {
+        self.sender.ready().await?;
+        self.sender.send_request(request).await
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.driver.abort();
+    }
+}
+
+/// A request body that is already in memory.
+pub fn full_body(bytes: Bytes) -> RequestBody {
+    Full::new(bytes).map_err(|error| match error {}).boxed_unsync()
+}
+
+/// Reads a whole response body. Fails if it is truncated or longer than `bytes_max`.
+pub async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, Error> {
+    Ok(Limited::new(body, bytes_max).collect().await?.to_bytes())
+}
