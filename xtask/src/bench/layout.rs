@@ -99,6 +99,25 @@ const MILLION: [Entry; 10] = [
     ("one-key.relative", "CPU per put, one key relative to new keys", Some(AtMost(TOLERANCE))),
 ];
 
+const ORDINARY: [Entry; 8] = [
+    ("updates-20.writes", "20 updates a second: write requests", Some(FractionOfReference(0.4))),
+    ("updates-20.kb", "20 updates a second: kB written", Some(FractionOfReference(0.4))),
+    ("updates-20.flushes", "20 updates a second: flushes", Some(FractionOfReference(0.6))),
+    ("updates-20.cpu", "20 updates a second: CPU ms", Some(FractionOfReference(0.4))),
+    ("updates-200.writes", "200 updates a second: write requests", Some(FractionOfReference(0.8))),
+    ("updates-200.kb", "200 updates a second: kB written", Some(FractionOfReference(0.75))),
+    ("updates-200.flushes", "200 updates a second: flushes", None),
+    ("updates-200.cpu", "200 updates a second: CPU ms", Some(FractionOfReference(0.6))),
+];
+
+const DISTANCE: [Entry; 5] = [
+    ("leader-get-1.p50", "get at the leader, 1 client", None),
+    ("leader-get-32.p50", "get at the leader, 32 clients", Some(FractionOfReference(0.6))),
+    ("follower-get-1.p50", "get at a follower, 1 client", Some(FractionOfReference(0.6))),
+    ("follower-get-32.p50", "get at a follower, 32 clients", Some(FractionOfReference(0.35))),
+    ("far-leader.p50", "put, 15 s after a far member was elected", Some(FractionOfReference(0.15))),
+];
+
 const INCIDENT_TIMES: [Entry; 9] = [
     (
         "leader-killed-retry.gap",
@@ -176,6 +195,8 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("memory", "Resident memory in MiB", true, listed(&MEMORY)),
         ("large-reads", "Large reads", false, listed(&LARGE_READS)),
         ("million", "A store of 1,000,000 keys", false, listed(&MILLION)),
+        ("ordinary", "Cost per member and second", false, listed(&ORDINARY)),
+        ("distance", "Median latency in ms with distant members", false, listed(&DISTANCE)),
         (INCIDENTS, "What the small client sees, in ms", false, listed(&INCIDENT_TIMES)),
         (
             "failures",

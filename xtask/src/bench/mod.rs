@@ -5,12 +5,14 @@
 //! in alternating order. CPU time and memory are those of the server processes. On a busy machine
 //! throughput and latency are unreliable, so most floors use CPU seconds and ratios.
 
+mod distance;
 mod incidents;
 mod kubernetes;
 mod layout;
 mod loads;
 mod memory;
 mod million;
+mod ordinary;
 mod page;
 mod plan;
 mod plot;
@@ -78,6 +80,9 @@ fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Vec<&'sta
             Task::RangeStream => memory::range_stream(run),
             Task::Million => million::measure(run),
             Task::OneKey => million::one_key(run, *round),
+            Task::Ordinary(rows) => ordinary::measure(run, rows),
+            Task::DistantReads(rows) => distance::reads(run, rows),
+            Task::FarLeader => distance::far_leader(run),
             Task::Incident(incident, rows) => incidents::measure(run, *incident, rows),
         };
         if let Err(error) = result {

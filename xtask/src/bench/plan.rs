@@ -6,24 +6,30 @@ use super::incidents::{self, Incident};
 use super::loads::{LOADS, Setup, Workload};
 use super::results::Side;
 use super::subject::{Scale, order};
+use super::{distance, ordinary};
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
 const ROUNDS: usize = 5;
-/// The most rounds of a short measurement of memory or of large reads.
+/// The most rounds of the rows that mostly wait.
 const SHORT_ROUNDS_MAX: usize = 3;
 
 /// The part that has the rows of [`incidents`].
 const INCIDENTS: &str = "incidents";
 
 /// The tasks other than the request workloads and the incidents, each with its part.
-const OTHER_TASKS: [(&str, Task); 6] = [
-    ("memory", Task::IdleMember),
-    ("memory", Task::IdleStreams),
-    ("memory", Task::LargeLists),
-    ("memory", Task::RangeStream),
-    ("million", Task::Million),
-    ("one-key", Task::OneKey),
-];
+fn other_tasks() -> [(&'static str, Task); 9] {
+    [
+        ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
+        ("distance", Task::DistantReads(distance::READS.map(|(row, ..)| row).into())),
+        ("distance", Task::FarLeader),
+        ("memory", Task::IdleMember),
+        ("memory", Task::IdleStreams),
+        ("memory", Task::LargeLists),
+        ("memory", Task::RangeStream),
+        ("million", Task::Million),
+        ("one-key", Task::OneKey),
+    ]
+}
 
 /// What is measured on one fresh server or cluster.
 #[derive(Clone, Debug)]
@@ -35,6 +41,9 @@ pub enum Task {
     RangeStream,
     Million,
     OneKey,
+    Ordinary(Vec<&'static str>),
+    DistantReads(Vec<&'static str>),
+    FarLeader,
     Incident(Incident, Vec<&'static str>),
 }
 
@@ -43,7 +52,10 @@ impl Task {
     pub fn rows(&self) -> Vec<&'static str> {
         vec![match self {
             Self::Loads(_, loads) => return loads.iter().map(|load| load.row).collect(),
-            Self::Incident(_, rows) => return rows.clone(),
+            Self::Incident(_, rows) | Self::Ordinary(rows) | Self::DistantReads(rows) => {
+                return rows.clone();
+            }
+            Self::FarLeader => distance::FAR_LEADER,
             Self::IdleMember => "idle-member",
             Self::IdleStreams => "idle-streams",
             Self::LargeLists => "large-lists",
@@ -57,7 +69,9 @@ impl Task {
     fn rounds(&self, side: Side, rounds: usize) -> usize {
         match (self, side) {
             (Self::Loads(..) | Self::Incident(..), _) | (Self::OneKey, Side::Oxetcd) => rounds,
-            (Self::IdleMember, _) => rounds.min(SHORT_ROUNDS_MAX),
+            (Self::IdleMember | Self::Ordinary(_) | Self::DistantReads(_) | Self::FarLeader, _) => {
+                rounds.min(SHORT_ROUNDS_MAX)
+            }
             // The reference has no RangeStream.
             (Self::RangeStream, Side::Reference) => 0,
             _ => 1,
@@ -84,7 +98,9 @@ pub struct Plan {
 
 /// Every row, with its part.
 fn rows() -> Vec<(&'static str, &'static str)> {
-    let others = OTHER_TASKS.into_iter().map(|(part, task)| (part, task.rows()[0]));
+    let others = other_tasks().into_iter();
+    let others =
+        others.flat_map(|(part, task)| task.rows().into_iter().map(move |row| (part, row)));
     let incidents = incidents::ROWS.map(|(row, _)| (INCIDENTS, row));
     LOADS.iter().map(|load| (load.part, load.row)).chain(others).chain(incidents).collect()
 }
@@ -157,8 +173,12 @@ impl Plan {
     pub fn steps(&self) -> Vec<Step> {
         let loads: Vec<_> = LOADS.iter().filter(|load| self.selects(load.part, load.row)).collect();
         let groups = loads.chunk_by(|a, b| a.setup == b.setup && a.setup != Setup::Empty);
-        let others = OTHER_TASKS.into_iter();
-        let others = others.filter(|(part, task)| self.selects(part, task.rows()[0]));
+        let others = other_tasks().into_iter().filter_map(|(part, mut task)| {
+            if let Task::Ordinary(rows) | Task::DistantReads(rows) = &mut task {
+                rows.retain(|row| self.selects(part, row));
+            }
+            self.selects(part, task.rows().first()?).then_some(task)
+        });
         let tasks = groups.map(|group| Task::Loads(group[0].setup, group.to_vec()));
         let mut incidents = incidents::ROWS.to_vec();
         incidents.retain(|(row, _)| self.selects(INCIDENTS, row));
@@ -166,7 +186,7 @@ impl Plan {
             .chunk_by(|a, b| a.1 == b.1)
             .map(|group| Task::Incident(group[0].1, group.iter().map(|(row, _)| *row).collect()));
         let mut steps = Vec::new();
-        for task in tasks.chain(others.map(|(_, task)| task)).chain(incidents) {
+        for task in tasks.chain(others).chain(incidents) {
             for round in 0..self.scale.rounds {
                 for side in order(round) {
                     let is_skipped = self.skips_reference && side == Side::Reference;
@@ -214,6 +234,7 @@ mod tests {
             ]
         );
         assert_eq!(steps(&["--rounds", "1", "--only", "watches"]).len(), 4);
+        assert_eq!(steps(&["--skip-go", "--only", "updates-200"]), ["oxetcd updates-200"; 3]);
     }
 
     #[test]

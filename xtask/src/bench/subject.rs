@@ -1,6 +1,6 @@
 //! The two servers under comparison, and the load generator.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use harness::pki::{Ca, Profile};
 use harness::{Cluster, ClusterOptions, Network, Port};
 use serde_json::Value;
@@ -124,19 +124,36 @@ impl Subjects {
 
     /// The position of the member that leads `subject`.
     pub fn leader(&self, subject: &Subject) -> Result<usize> {
-        let endpoints = subject.cluster.endpoints();
-        let output = Command::new(&self.etcdctl)
-            .args(["endpoint", "status", "--write-out=json", "--endpoints", &endpoints.join(",")])
-            .stderr(Stdio::inherit())
-            .output()
-            .context("run etcdctl")?;
-        let members: Vec<Value> =
-            serde_json::from_slice(&output.stdout).context("parse the members' status")?;
-        let leads =
-            |member: &&Value| member["Status"]["leader"] == member["Status"]["header"]["member_id"];
-        let leader = members.iter().find(leads).context("no member is the leader")?;
-        let position = endpoints.iter().position(|endpoint| leader["Endpoint"] == **endpoint);
-        position.context("the leader has an unknown endpoint")
+        for position in 0..subject.cluster.members().len() {
+            let status = self.status(subject, position)?;
+            if status["leader"] == status["header"]["member_id"] {
+                return Ok(position);
+            }
+        }
+        bail!("no member is the leader")
+    }
+
+    /// Makes the member at `position` the leader.
+    pub fn move_leader(&self, subject: &Subject, position: usize) -> Result<()> {
+        let id = self.status(subject, position)?["header"]["member_id"].as_u64();
+        let id = format!("{:x}", id.context("the status has no member ID")?);
+        self.control(subject, self.leader(subject)?, &["move-leader", &id]).map(drop)
+    }
+
+    fn status(&self, subject: &Subject, position: usize) -> Result<Value> {
+        let output =
+            self.control(subject, position, &["endpoint", "status", "--write-out=json"])?;
+        let members: Value = serde_json::from_slice(&output).context("parse a member's status")?;
+        Ok(members[0]["Status"].clone())
+    }
+
+    /// The output of `etcdctl` for the member at `position`.
+    fn control(&self, subject: &Subject, position: usize, arguments: &[&str]) -> Result<Vec<u8>> {
+        let mut command = Command::new(&self.etcdctl);
+        command.args(["--endpoints", &subject.cluster.endpoints()[position]]).args(arguments);
+        let output = command.stderr(Stdio::inherit()).output().context("run etcdctl")?;
+        ensure!(output.status.success(), "etcdctl {} failed", arguments.join(" "));
+        Ok(output.stdout)
     }
 
     /// The server of `side`.
@@ -149,18 +166,25 @@ impl Subjects {
 
     /// Starts a cluster of any server `program`, with the additional `flags`.
     pub fn start_program(&self, program: &Path, members: usize, flags: &[&str]) -> Result<Subject> {
-        self.cluster_of(program, members, flags)?.started()
+        self.cluster_of(program, members, flags, Network::Loopback)?.started()
     }
 
     fn stopped(&self, side: Side, members: usize) -> Result<Subject> {
-        self.cluster_of(self.program(side), members, &[])
+        self.cluster_of(self.program(side), members, &[], Network::Loopback)
     }
 
-    fn cluster_of(&self, program: &Path, members: usize, flags: &[&str]) -> Result<Subject> {
+    /// A cluster that is not started yet.
+    pub fn cluster_of(
+        &self,
+        program: &Path,
+        members: usize,
+        flags: &[&str],
+        network: Network,
+    ) -> Result<Subject> {
         let cluster = Cluster::new(&ClusterOptions {
             programs: vec![program.to_owned(); members],
             arguments: flags.iter().map(ToString::to_string).collect(),
-            network: Network::Loopback,
+            network,
         })?;
         let benchmark = self.benchmark.clone();
         Ok(Subject { benchmark, cluster, client_flags: Vec::new(), ports: Vec::new() })
