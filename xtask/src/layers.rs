@@ -5,7 +5,7 @@ use crate::workspace::{DependencyKind, Package};
 /// The crates, layer by layer. A crate may depend only on lower layers, except that every crate may
 /// use layer 0. A new crate must be added here.
 const LAYERS: [&[&str]; 10] = [
-    &["types", "proto", "go-format", "display", "env", "telemetry"],
+    &["types", "proto", "go-format", "display", "env", "telemetry", "activity"],
     &[
         "raft",
         "wal",
@@ -19,7 +19,7 @@ const LAYERS: [&[&str]; 10] = [
         "dns-srv",
         "liveness",
         "doctor",
-        "activity",
+        "flow",
     ],
     &["backend", "snap", "service", "kv-cli"],
     &["mvcc", "lease", "auth", "membership"],
@@ -81,7 +81,7 @@ const BANNED_EXTERNAL: [(&[&str], &str, &[&str]); 2] = [
         &["tokio", "tonic", "hyper", "axum", "rand"],
     ),
     (
-        &["service", "api"],
+        &["flow", "service", "api"],
         "must not depend on a transport",
         &["tonic", "hyper", "http", "axum", "h2"],
     ),

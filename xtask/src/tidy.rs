@@ -22,7 +22,7 @@ const BANNED: [(usize, &[&str], &str); 3] = [
 ];
 
 /// The packages whose tasks the simulator runs.
-const SIMULATED: [&str; 5] = ["node", "api", "service", "join", "sim"];
+const SIMULATED: [&str; 6] = ["node", "api", "flow", "service", "join", "sim"];
 
 /// Checks the workspace and prints the violations.
 pub fn run() -> Result<()> {

@@ -117,6 +117,12 @@ impl Committed {
         self.view.size_in_use()
     }
 
+    /// The memory that the file's page cache takes now.
+    #[must_use]
+    pub fn cached_bytes(&self) -> usize {
+        self.view.cached_bytes()
+    }
+
     /// The part of [`size_in_use`](Self::size_in_use) that only older states reference.
     pub(crate) fn size_held(&self) -> u64 {
         self.view.size_held()

@@ -74,9 +74,11 @@ impl Cache {
         self.shard(id).remove(id);
     }
 
-    #[cfg(test)]
-    fn bytes(&self) -> usize {
-        self.shards.iter().map(|shard| shard.lock().unwrap().bytes).sum()
+    pub(crate) fn bytes(&self) -> usize {
+        self.shards
+            .iter()
+            .map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner).bytes)
+            .sum()
     }
 }
 

@@ -108,6 +108,12 @@ impl View {
         self.state.meta.txid
     }
 
+    /// The memory that the file's page cache takes now.
+    #[must_use]
+    pub fn cached_bytes(&self) -> usize {
+        self.state.file.cache().bytes()
+    }
+
     /// The page size in bytes.
     #[must_use]
     pub fn page_size(&self) -> usize {

@@ -31,6 +31,7 @@ fn grpc_proxy(arguments: Vec<OsString>) -> ExitCode {
         install_logger: |level| drop(logs::install(&Logging { level, ..Logging::default() })),
         register_metrics: server::register_process_metrics,
         on_ready: notify::ready,
+        memory_bytes: server::detect_memory(),
     };
     grpc_proxy::main(arguments, host)
 }

@@ -42,7 +42,7 @@ impl Backlog {
         self.chunks.push_back(data);
     }
 
-    /// Removes between 1 and `count` bytes from the front. The queue must not be empty.
+    /// Removes at most `count` bytes from the front. The queue must not be empty.
     pub(crate) fn pop(&mut self, count: usize) -> Bytes {
         if self.chunks.is_empty() {
             self.seal_tail();

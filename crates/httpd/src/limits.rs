@@ -23,8 +23,10 @@ pub const WIDENING: u32 = 16;
 pub const CONNECTION_WINDOW_STREAMS: u32 = 512;
 /// HTTP/2 flow control: a connection's largest window, in bytes. grpc-go does not limit this at all.
 pub const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
-/// What one stream may buffer for a slow reader, in bytes.
-pub const SEND_BUFFER_BYTES_MAX: usize = 256 << 10;
+/// What one stream may buffer for a slow reader, in stream windows, which follow the memory.
+pub const SEND_BUFFER_WINDOWS: u32 = 4;
+/// The most that one stream may buffer, in bytes.
+pub const SEND_BUFFER_BYTES_MAX: u32 = 256 << 10;
 /// The finished responses that a connection may have unsent, in bytes. Above it, new requests wait.
 pub const UNSENT_BYTES_MAX: usize = 128 << 20;
 /// What the kernel may queue for an HTTP/2 connection besides the data in flight, in bytes.

@@ -92,7 +92,8 @@ impl Limits {
             connection_window: times(limits::CONNECTION_WINDOW_STREAMS)
                 .min(limits::CONNECTION_WINDOW_BYTES),
             header_bytes_max: limits::HEADER_BYTES_MAX,
-            send_buffer_bytes: limits::SEND_BUFFER_BYTES_MAX,
+            send_buffer_bytes: times(limits::SEND_BUFFER_WINDOWS).min(limits::SEND_BUFFER_BYTES_MAX)
+                as usize,
             ping_min_time: ping_policy.map(|policy| policy.min_time),
             keepalive: Some(Keepalive { interval: self.ping_interval, timeout: self.ping_timeout }),
         }

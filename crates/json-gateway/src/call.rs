@@ -15,7 +15,7 @@ use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
 use prost_reflect::MessageDescriptor;
 use proto::error::Code;
 use service::dispatch::{AnyRequest, Encode};
-use service::{Caller, Chunked, Error, Method, Replies, Reply, Service};
+use service::{Caller, Chunked, Error, Method, Replies, Reply, Service, Share};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -163,7 +163,8 @@ impl Call {
                 result.unwrap_or_else(|| Err(Error::new(Code::Internal, "lease renewal failed")))
             }
         });
-        Ok(self.stream(renewals.buffered(RENEWALS_MAX), std::future::pending()))
+        let responses = renewals.buffered(RENEWALS_MAX).map_ok(|it| (it, Share::default()));
+        Ok(self.stream(responses, std::future::pending()))
     }
 
     fn take_input(&mut self) -> Input {
@@ -174,7 +175,7 @@ impl Call {
     /// server aborts the stream.
     fn stream<M: Encode>(
         &self,
-        responses: impl Stream<Item = Result<M, Error>> + Send + 'static,
+        responses: impl Stream<Item = Result<(M, Share), Error>> + Send + 'static,
         failure: impl Future<Output = Error> + Send + 'static,
     ) -> Output {
         let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
@@ -190,10 +191,10 @@ impl Call {
         .boxed();
         let (message, metrics) = (self.response.clone(), Arc::clone(&self.metrics));
         let counter = Arc::clone(&metrics);
-        let encode_and_count = move |response: M| {
+        let encode_and_count = move |(response, share): (M, Share)| {
             let encoded = encode(&response);
             counter.sent(response.as_any(), encoded.len());
-            encoded
+            (encoded, share)
         };
         let mut responses = responses.map_ok(encode_and_count).boxed();
         let (mut aborted, mut is_finished) = (None, false);
@@ -212,7 +213,10 @@ impl Call {
                 Poll::Pending if aborted.is_some() => aborted.take().map(Err),
                 next => ready!(next),
             };
-            let line = next.map(|encoded| render(&message, &encoded?, "{\"result\":", "}\n"));
+            let line = next.map(|next| -> Result<Bytes, Error> {
+                let (encoded, share) = next?;
+                Ok(share.attach(render(&message, &encoded, "{\"result\":", "}\n")?))
+            });
             match &line {
                 Some(Ok(_)) => {}
                 Some(Err(error)) => metrics.finish(error.code),
@@ -231,8 +235,10 @@ fn encode(message: &dyn Encode) -> Vec<u8> {
     encoded
 }
 
-fn into_stream<M>(mut responses: Replies<M>) -> impl Stream<Item = Result<M, Error>> {
-    stream::poll_fn(move |context| responses.poll_next(context))
+fn into_stream<M>(mut responses: Replies<M>) -> impl Stream<Item = Result<(M, Share), Error>> {
+    stream::poll_fn(move |context| {
+        responses.poll_next(context).map_ok(|it| (it, responses.take_share().unwrap_or_default()))
+    })
 }
 
 async fn expired(deadline: Option<Instant>) -> Error {
@@ -264,8 +270,8 @@ fn render_chunks(
 ) -> BoxStream<'static, Result<Bytes, Error>> {
     let mut text = String::new();
     let mut transcoder = json::Transcoder::new(message, bytes, &mut text);
-    let render = move |chunk: Result<Bytes, Error>| {
-        let chunk = chunk?;
+    let render = move |chunk: Result<(Bytes, Share), Error>| {
+        let (chunk, _) = chunk?;
         text.reserve(chunk.len() / 2 * 3);
         transcoder.push(&chunk, &mut text).ok_or_else(malformed)?;
         Ok(share.attach(std::mem::take(&mut text).into()))

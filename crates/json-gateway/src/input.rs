@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use flow::{CALL_BYTES, Claim};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt};
 use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::TxnRequest;
-use service::admission::{CALL_BYTES, Claim};
 use service::dispatch::AnyRequest;
 use service::{Error, Method};
 

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use service::admission::{Claim, SMALL_REQUEST_BYTES};
+use flow::{Claim, SMALL_REQUEST_BYTES};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The header and the mask of a client's control frame.

@@ -69,22 +69,11 @@ pub(crate) async fn open(env: &Env, options: &Options) -> Result<(Backend, Commi
     }
 }
 
-/// The limit of the page cache. A database reaches more than 32 MiB of it only from 1 GiB on.
-fn cache_bytes(memory_bytes: u64) -> usize {
-    (memory_bytes / 16).clamp(8 << 20, 256 << 20) as usize
-}
-
-/// The most that a write buffer may hold. Each large read in progress can pin two.
-fn buffer_bytes_max(memory_bytes: u64) -> usize {
-    usize::try_from(memory_bytes / 128).unwrap_or(usize::MAX).max(4 << 20)
-}
-
 pub(crate) fn backend_options(options: &Options) -> backend::Options {
     let mut config = backend::Options::new(options.paths.database());
-    let memory_bytes = options.settings.memory_bytes;
-    config.cache_bytes = cache_bytes(memory_bytes);
+    config.cache_bytes = flow::Budget::PageCache.of(options.settings.memory_bytes);
     config.batch_operations = options.batch_limit;
-    config.buffer_bytes_max = options.limits.buffer_bytes.min(buffer_bytes_max(memory_bytes));
+    config.buffer_bytes_max = options.limits.buffer_bytes;
     config.checksums = Some(options.paths.checksums());
     if options.unsafe_no_fsync {
         config.sync = backend::Sync::Off;

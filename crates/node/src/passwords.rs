@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use activity::{Cause, Outcome};
+use flow::{Capacity, Pool};
 use proto::error::{Error as EtcdError, Status};
 use service::Caller;
-use service::admission::FairQueue;
 
 use crate::state::Context;
 
@@ -16,12 +16,12 @@ const QUEUED_MAX: usize = 1024;
 /// Shares the threads that hash and check passwords, for both APIs.
 pub struct PasswordService {
     context: Arc<Context>,
-    threads: Arc<FairQueue>,
+    threads: Arc<Pool>,
 }
 
 impl PasswordService {
     pub(crate) fn new(context: &Arc<Context>) -> Self {
-        let threads = FairQueue::new(context.limits().password_threads);
+        let threads = context.memory().pool(None, Capacity::of(context.limits().password_threads));
         Self { context: Arc::clone(context), threads }
     }
 

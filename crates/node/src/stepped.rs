@@ -152,6 +152,21 @@ impl SteppedNode {
         })
     }
 
+    /// Steps raft and then apply as a thread does that has input for them. Returns false, and does
+    /// nothing, unless raft has input and apply is idle.
+    pub fn step_inline(&mut self) -> bool {
+        let is_apply_idle = self.due(Worker::Apply).is_some_and(|due| due > self.context.now());
+        let Drivers { raft, apply, .. } = &mut self.drivers;
+        if !is_apply_idle || !raft.has_work() {
+            return false;
+        }
+        raft.step_inline(raft.idle());
+        if let Err(reason) = apply.step_inline() {
+            self.lifecycle.fail(reason);
+        }
+        true
+    }
+
     fn try_step(&mut self, worker: Worker) -> Result<Option<PendingIo>, String> {
         const AT_ONCE: Duration = Duration::ZERO;
         match worker {

@@ -115,6 +115,7 @@ pub fn start(
     match Service::start(source, location) {
         Ok(service) => {
             service.monitor().register(registry);
+            member.node().memory().meter(flow::Budget::Backup, backup::store::buffered_bytes);
             Ok((member, Some(service)))
         }
         Err(error) => {
@@ -130,6 +131,11 @@ mod tests {
 
     fn error(flag: &str) -> String {
         BackupFlags::parse(&config::from_flags([flag]).unwrap()).err().unwrap().to_string()
+    }
+
+    #[test]
+    fn memory_plan_covers_a_part_of_each_upload() {
+        assert!(2 * backup::store::PART_BYTES <= flow::Budget::Backup.of(0));
     }
 
     #[test]

@@ -51,5 +51,6 @@ pub use environment::Environment;
 pub use error::Error;
 pub use go_format::go_error_text;
 pub use handle::Handle;
+pub use memory::detect_memory;
 pub use metrics::register_process_metrics;
 pub use supervisor::Server;

@@ -43,6 +43,7 @@ pub async fn start(
     let mut options = options(config);
     options.repair_began = Arc::clone(repair_began);
     options.settings.memory_bytes = memory::resolve(config.max_memory_bytes);
+    options.limits = node::Limits::for_memory(options.settings.memory_bytes);
     options.limits.password_threads = password_threads(options.limits.password_threads);
     if config.discovery.is_some() {
         options.initial_cluster = discover(config, &**disk).await?.to_string();

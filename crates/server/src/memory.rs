@@ -10,9 +10,27 @@ type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
 /// Resolves `--max-memory-bytes`, and logs the result.
 pub fn resolve(flag: u64) -> u64 {
-    let (bytes, source) = limit(flag, &|path| std::fs::read_to_string(path).ok());
+    let (bytes, source) = limit(flag, &read_file);
     tracing::info!("max-memory-bytes" = bytes, source, "sized the memory budgets");
+    let planned = flow::MemoryPlan::new(bytes).total_bytes();
+    if planned > bytes {
+        tracing::warn!(
+            "max-memory-bytes" = bytes,
+            "planned-bytes" = planned,
+            "the smallest budgets add up to more than the memory, so an overload can exhaust it"
+        );
+    }
     bytes
+}
+
+/// The memory of this process in bytes: its cgroup's limit, or else the machine's memory.
+#[must_use]
+pub fn detect_memory() -> u64 {
+    limit(0, &read_file).0
+}
+
+fn read_file(path: &Path) -> Option<String> {
+    std::fs::read_to_string(path).ok()
 }
 
 /// The limit in bytes, and where it comes from.
@@ -46,9 +64,10 @@ fn cgroup_limit(read: ReadFile<'_>) -> Option<u64> {
 fn limit_in_mount(mount: &str, groups: &str, read: ReadFile<'_>) -> Option<u64> {
     let has = |list: &str, name: &str| list.split(',').any(|item| item == name);
     let (place, file_system) = mount.split_once(" - ")?;
-    let (controller, file) = match file_system.split(' ').collect::<Vec<_>>()[..] {
-        ["cgroup2", ..] => ("", "memory.max"),
-        ["cgroup", _, options] if has(options, "memory") => ("memory", "memory.limit_in_bytes"),
+    let (controller, files): (_, &[&str]) = match file_system.split(' ').collect::<Vec<_>>()[..] {
+        // Above `memory.high` the kernel throttles the process, which then misses its heartbeats.
+        ["cgroup2", ..] => ("", &["memory.max", "memory.high"]),
+        ["cgroup", _, options] if has(options, "memory") => ("memory", &["memory.limit_in_bytes"]),
         _ => return None,
     };
     let mut place = place.split(' ').skip(3);
@@ -59,8 +78,9 @@ fn limit_in_mount(mount: &str, groups: &str, read: ReadFile<'_>) -> Option<u64> 
     })?;
     // A container often has only its own cgroup mounted.
     let below_root = group.strip_prefix(root).unwrap_or(Path::new(""));
-    let limit_of = |group: &Path| read(&mount_point.join(group).join(file))?.trim().parse().ok();
-    below_root.ancestors().filter_map(limit_of).min()
+    let groups = below_root.ancestors().map(|group| mount_point.join(group));
+    let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
+    paths.filter_map(|path| read(&path)?.trim().parse().ok()).min()
 }
 
 #[cfg(test)]
@@ -83,8 +103,10 @@ mod tests {
             ("/cg/a/b/c/memory.max", "max\n"),
             ("/cg/a/b/memory.max", "7000\n"),
             ("/cg/a/memory.max", "5000\n"),
+            ("/cg/a/b/memory.high", "4000\n"),
         ];
-        assert_eq!(limit_with(0, &files), (5000, "cgroup"));
+        assert_eq!(limit_with(0, &files), (4000, "cgroup"));
+        assert_eq!(limit_with(0, &files[..6]), (5000, "cgroup"));
         assert_eq!(limit_with(0, &files[..4]), (1_024_000, "machine"));
         assert_eq!(limit_with(9_000_000, &files), (9_000_000, "flag"));
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use config::Config;
 use console::Console;
 use diagnostics::{PPROF_PATH, Profiles, Tracer};
+use flow::RequestBudget;
 use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
@@ -20,7 +21,6 @@ use json_gateway::Gateway;
 use node::Node;
 use rpc::{Grpc, GrpcExchange, Metadata, Session};
 use service::Remote;
-use service::admission::RequestBudget;
 use telemetry::Registry;
 use v2http::V2Api;
 
@@ -102,7 +102,7 @@ impl Routes {
     ) -> Self {
         let api = Arc::clone(api);
         let sleep = |duration| Box::pin(tokio::time::sleep(duration)) as BoxFuture<'static, ()>;
-        let budget = RequestBudget::new(node.memory_bytes(), api.counters(), sleep);
+        let budget = RequestBudget::new(node.memory(), api.counters(), sleep);
         let command_line = environment.command_line.clone();
         let variables = move || metrics::debug_variables(&command_line);
         let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);

@@ -1,25 +1,11 @@
 //! The caller of a request, as the transport identified it.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once, OnceLock};
 
 use activity::{Cause, Outcome};
+use flow::{Account, Claim, ConnectionId, RequestBudget};
 
 use crate::Method;
-use crate::admission::{Account, Claim, RequestBudget};
-
-/// Identifies a client connection. Its address does not: the clients of a unix socket share one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct ConnectionId(u64);
-
-impl ConnectionId {
-    /// An ID that this process has not used before.
-    #[must_use]
-    pub fn unique() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        Self(NEXT.fetch_add(1, Ordering::Relaxed))
-    }
-}
 
 /// The remote end of a connection. A transport attaches it to each request.
 #[derive(Clone)]

@@ -3,11 +3,10 @@
 //! `rpc`, `json-gateway` and `httpd` serve a [`Service`]; `api` implements it for a member, and
 //! `grpc-proxy` for a proxy. This crate also has what implementations share: the [`check`]s of
 //! requests, and the Lock and Election services as [`recipes`]. Each RPC is declared once, in the
-//! [`table`]. [`admission`] shares a member between its connections.
+//! [`table`].
 //!
 //! Invariant: streams buffer at most [`stream::STREAM_MESSAGES_MAX`] messages.
 
-pub mod admission;
 mod caller;
 pub mod check;
 mod chunked;
@@ -21,8 +20,9 @@ pub mod stream;
 pub mod table;
 
 pub use crate::service::{Service, WatchStream};
-pub use caller::{Caller, ConnectionId, Remote, StreamLogin, is_proxy_header};
+pub use caller::{Caller, Remote, StreamLogin, is_proxy_header};
 pub use chunked::{Chunked, Reply, Share};
+pub use flow::ConnectionId;
 pub use health::{Health, Read, Versions};
 pub use method::{Kind, Method, Retry, Rule};
 pub use proto::error::Status as Error;

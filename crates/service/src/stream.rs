@@ -8,8 +8,8 @@ use std::task::{Context, Poll};
 
 use tokio::sync::mpsc;
 
-use crate::Error;
 pub use crate::service::Boxed;
+use crate::{Error, Share};
 
 /// The number of messages that a stream buffers before its sender waits. The producer of a message
 /// bounds its size.
@@ -38,6 +38,11 @@ impl<T: Send> RequestSink<T> for mpsc::Sender<T> {
 pub trait ReplySource<T>: Send + Sync {
     /// See [`Replies::poll_next`].
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<T, Error>>>;
+
+    /// See [`Replies::take_share`].
+    fn take_share(&mut self) -> Option<Share> {
+        None
+    }
 }
 
 impl<T: Send> ReplySource<T> for mpsc::Receiver<Result<T, Error>> {
@@ -95,6 +100,12 @@ impl<T> Replies<T> {
     /// Polls for the next response, like `Stream::poll_next`.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
         self.0.poll_next(context)
+    }
+
+    /// The share of a budget that covers the responses so far. A transport keeps it until it has sent
+    /// them. If it is not taken, the next poll returns it to the budget.
+    pub fn take_share(&mut self) -> Option<Share> {
+        self.0.take_share()
     }
 }
 

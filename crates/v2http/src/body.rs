@@ -5,13 +5,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use flow::Claim;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use serde_json::{Deserializer, Value};
-use service::admission::Claim;
 
 use crate::reply::Failure;
 

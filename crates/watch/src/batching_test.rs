@@ -241,3 +241,52 @@ fn catch_up_work_is_proportional_to_the_events_delivered() {
         assert!(work.events >= 10 * work.responses, "{context}");
     }
 }
+
+#[test]
+fn unread_streams_queue_a_bounded_total_and_miss_nothing_once_they_read() {
+    const STREAMS: u64 = 100;
+    const CONNECTIONS: u64 = 4;
+    const RESERVE: usize = 1000;
+    let limits = Limits { total_bytes_max: 50_000, stream_bytes_min: RESERVE, ..SERVER_LIMITS };
+    for (value_bytes, is_lagging) in [(400, true), (400, false), (9000, true), (9000, false)] {
+        let mut clients = Clients::with_limits(STREAMS + 1, limits);
+        let first = clients.list.revision + 1;
+        (0..20).for_each(|key| clients.list.commit(Kind::Put, [key], value_bytes));
+        let view = Event::View(clients.list.clone());
+        if is_lagging {
+            clients.event(view.clone());
+        }
+        for number in 0..=STREAMS {
+            // The last stream has a connection of its own.
+            clients.event(Event::Connection(StreamId(number), number * CONNECTIONS / STREAMS));
+            clients.event(Event::Create(StreamId(number), create(KeyRange::All, 0, first)));
+        }
+        clients.event(view);
+        let largest_response = 20 * (value_bytes + 100);
+        let bound = 2 * limits.total_bytes_max
+            + largest_response
+            + (STREAMS as usize + 1) * 2 * RESERVE
+            + (CONNECTIONS as usize + 1) * value_bytes;
+        for readers in [STREAMS..STREAMS + 1, 0..STREAMS] {
+            let mut received = BTreeMap::<u64, Vec<i64>>::new();
+            while clients.hub.needs_catch_up()
+                || readers.clone().any(|number| !clients.queues[&StreamId(number)].is_empty())
+            {
+                clients.catch_up_once();
+                let queued: usize = clients.queues.values().flatten().map(weight).sum();
+                assert!(queued <= bound && queued == clients.hub.queued_bytes(), "{queued}");
+                for stream in readers.clone().map(StreamId) {
+                    let taken = clients.queues.insert(stream, Vec::new()).expect("it is open");
+                    received.entry(stream.0).or_default().extend(taken.iter().flat_map(revisions));
+                    if !taken.is_empty() {
+                        clients.event(Event::Drained(stream, usize::MAX));
+                    }
+                }
+            }
+            for number in readers {
+                assert_eq!(received[&number], Vec::from_iter(first..first + 20), "{number}");
+            }
+        }
+        assert_eq!(clients.hub.queued_bytes(), 0);
+    }
+}

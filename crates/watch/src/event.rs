@@ -53,6 +53,8 @@ pub enum Event<H> {
     Replaced(H),
     /// A client opened a stream.
     Open(StreamId),
+    /// An open stream shares the connection with this number.
+    Connection(StreamId, u64),
     /// A stream was closed.
     Close(StreamId),
     /// A client requests a watch.

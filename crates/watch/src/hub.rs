@@ -1,9 +1,10 @@
 //! The hub's state machine: streams and their watchers.
 //!
-//! This file handles client requests and accounts for stream queues; [`delivery`] sends events.
+//! This file handles client requests; [`delivery`] sends events, and [`room`] bounds the queues.
 
 mod delivery;
 pub(crate) mod lag;
+mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,8 +35,8 @@ const NEGATIVE_START: &str = "etcdserver: mvcc: required revision has been compa
 pub struct Limits {
     /// Bytes that may be queued for a stream before its watchers have to wait.
     pub stream_bytes_max: usize,
-    /// Bytes that may be queued for all streams together. Each stream gets an equal share, but at
-    /// least `stream_bytes_min`.
+    /// Bytes that are divided equally among the streams. Streams keep what they queued while there
+    /// were fewer, so the total can be higher. At twice this, each gets only `stream_bytes_min`.
     pub total_bytes_max: usize,
     /// Bytes that each stream may have queued, regardless of the number of streams.
     pub stream_bytes_min: usize,
@@ -64,6 +65,10 @@ pub struct Hub<H> {
     /// Streams that have lagging watchers and enough room for a catch-up step.
     ready: BTreeSet<StreamId>,
     sweep: Sweep,
+    /// The bytes queued for all streams.
+    queued: usize,
+    /// By connection.
+    overdrafts: BTreeMap<u64, room::Overdraft>,
 }
 
 impl<H: History> Hub<H> {
@@ -80,6 +85,8 @@ impl<H: History> Hub<H> {
             index: Index::default(),
             ready: BTreeSet::new(),
             sweep: Sweep::default(),
+            queued: 0,
+            overdrafts: BTreeMap::new(),
         }
     }
 
@@ -109,6 +116,9 @@ impl<H: History> Hub<H> {
             Event::Open(stream) => {
                 self.streams.insert(stream, Stream::default());
             }
+            Event::Connection(stream, number) => {
+                self.streams.entry(stream).and_modify(|entry| entry.connection = Some(number));
+            }
             Event::Close(stream) => self.close(stream),
             Event::Create(stream, create) => self.create(stream, create, &mut actions),
             Event::Refuse(stream, reason) => {
@@ -133,24 +143,6 @@ impl<H: History> Hub<H> {
     #[must_use]
     pub fn needs_catch_up(&self) -> bool {
         !self.ready.is_empty()
-    }
-
-    /// Whether a response may be queued for a stream. Room is checked before the response is
-    /// counted, so a response of any size can be sent.
-    fn has_room(&self, stream: &Stream) -> bool {
-        self.room(stream) > 0
-    }
-
-    /// How many bytes may still be queued for a stream.
-    fn room(&self, stream: &Stream) -> usize {
-        self.capacity().saturating_sub(stream.queued)
-    }
-
-    /// How many bytes each stream may have queued.
-    fn capacity(&self) -> usize {
-        let Limits { stream_bytes_max, total_bytes_max, stream_bytes_min, .. } = self.limits;
-        let share = total_bytes_max / self.streams.len().max(1);
-        share.clamp(stream_bytes_min, stream_bytes_max)
     }
 
     fn create(&mut self, stream: StreamId, create: Create, actions: &mut Vec<Action>) {
@@ -224,18 +216,12 @@ impl<H: History> Hub<H> {
 
     fn close(&mut self, stream: StreamId) {
         env::planted!("closed-stream-watches-on", { return });
+        self.drained(stream, usize::MAX);
         let Some(closed) = self.streams.remove(&stream) else { return };
         self.ready.remove(&stream);
         for id in closed.watchers.into_values() {
             let watcher = self.watchers.remove(&id).expect("a stream's watchers exist");
             self.index.remove(&watcher.range, id);
-        }
-    }
-
-    fn drained(&mut self, stream: StreamId, bytes: usize) {
-        if let Some(entry) = self.streams.get_mut(&stream) {
-            entry.queued = entry.queued.saturating_sub(bytes);
-            self.update_ready(stream);
         }
     }
 
@@ -283,7 +269,7 @@ impl<H: History> Hub<H> {
         for (stream, watch_id) in due {
             // A client that is not reading has no use for notifications, and a growing backlog of
             // them would get its stream dropped.
-            if !self.has_room(&self.streams[&stream]) {
+            if self.room(&self.streams[&stream]) == 0 {
                 continue;
             }
             self.send(stream, response::progress(revision, watch_id), actions);
@@ -292,24 +278,11 @@ impl<H: History> Hub<H> {
 
     fn send(&mut self, stream: StreamId, response: WatchResponse, actions: &mut Vec<Action>) {
         if let Some(entry) = self.streams.get_mut(&stream) {
-            entry.queued += response::weight(&response);
+            let weight = response::weight(&response);
+            entry.queued += weight;
+            self.queued += weight;
             actions.push(Action::Send(stream, response));
             self.update_ready(stream);
-        }
-    }
-
-    /// Catch-up waits until a quarter of the queue is free. A step for every few bytes drained
-    /// would send each watcher one revision per response.
-    fn update_ready(&mut self, stream: StreamId) {
-        let room_min = (self.capacity() / 4).max(1);
-        let ready = self
-            .streams
-            .get(&stream)
-            .is_some_and(|entry| !entry.lagging.is_empty() && self.room(entry) >= room_min);
-        if ready {
-            self.ready.insert(stream);
-        } else {
-            self.ready.remove(&stream);
         }
     }
 }

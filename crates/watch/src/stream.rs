@@ -16,6 +16,8 @@ pub(crate) struct Stream {
     next_id: i64,
     /// Bytes queued and not drained yet.
     pub(crate) queued: usize,
+    /// `None` if it shares no connection with other streams.
+    pub(crate) connection: Option<u64>,
     /// Ids of watches cancelled by compaction. As in etcd, a cancel request for one still gets a
     /// response, once.
     compacted_ids: BTreeSet<i64>,

@@ -76,6 +76,8 @@ pub struct Flags {
     pub auth_token_ttl: Duration,
     /// `--quota-backend-bytes`.
     pub quota: u64,
+    /// `--max-memory-bytes`.
+    pub memory_bytes: u64,
     /// Internal limits that have no flag.
     pub limits: Limits,
 }
@@ -117,6 +119,10 @@ impl Plan {
         flags.limits = random_limits(rng);
         // In two of three runs, even a small store has an index file.
         flags.limits.index_file_bytes_min = if seed.is_multiple_of(3) { u64::MAX } else { 0 };
+        // In every other run, each budget is at its minimum and the third proposal in flight waits.
+        if seed % 2 == 1 {
+            (flags.memory_bytes, flags.limits.window_bytes) = (0, flow::ENTRY_BYTES / 2);
+        }
         clients.keys = if rng.below(4) == 0 { MANY_KEYS } else { KEYS };
         let small = SMALL_QUOTA + clients.keys * SMALL_QUOTA_OF_KEY;
         flags.quota = if rng.below(4) == 0 { small } else { QUOTA };
@@ -177,6 +183,7 @@ impl Flags {
             progress_interval: Duration::from_secs(one_of(&[1, 10, 600])),
             auth_token_ttl: Duration::from_secs(one_of(&[5, 300])),
             quota: QUOTA,
+            memory_bytes: Settings::default().memory_bytes,
             limits: Limits::default(),
         }
     }
@@ -213,6 +220,7 @@ fn random_limits(rng: &mut SeededRng) -> Limits {
         disk_reserve_bytes: all.disk_reserve_bytes,
         index_file_bytes_min: all.index_file_bytes_min,
         password_threads: all.password_threads,
+        window_bytes: all.window_bytes,
         watch,
     }
 }
@@ -249,6 +257,7 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
             election: ELECTION,
             quota: apply::Quota::Bytes(flags.quota),
             warning_apply: TICK,
+            memory_bytes: flags.memory_bytes,
             ..Settings::default()
         },
         ..Options::default()

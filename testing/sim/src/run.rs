@@ -220,6 +220,7 @@ fn run_phases(
     let (finals, converged_at) = (wait_for_convergence(sim)?, record.now());
     let settled = finals.iter().map(|found| found.revision).max().unwrap_or_default();
     wait_for_watches(sim, record, settled)?;
+    wait_for_empty_pools(sim)?;
     let restored = backups::restore::points(sim, plan, settled, &mut rng)?;
     compaction::interrupt(sim, &mut rng)?;
     if sim.oracles.has_violations() {
@@ -233,7 +234,15 @@ fn run_phases(
     shortage::run(sim, plan, &mut rng)?;
     forced_cluster::run(sim, plan, &mut rng)?;
     disaster::run(sim, plan, &mut rng)?;
+    wait_for_empty_pools(sim)?;
     Some((history, restored))
+}
+
+/// Checks that no member has leaked a permit, a waiter or queued bytes.
+fn wait_for_empty_pools(sim: &mut Sim) -> Option<()> {
+    within(sim, CONVERGE_TIMEOUT, "all pools are empty", |sim| {
+        members(sim).filter_map(Machine::running).all(|member| member.node().memory().is_idle())
+    })
 }
 
 /// Checks that a majority serves while the other members are still broken.

@@ -7,7 +7,7 @@ use service::Error;
 use service::stream::Boxed;
 
 use crate::server::authorize::Principal;
-use crate::server::read::{blocking, read_error};
+use crate::server::read::{read_error, run_holding};
 use crate::server::{Server, cluster, maintenance};
 
 /// The defaults and limits of `SpaceRequest`.
@@ -86,7 +86,7 @@ pub(crate) async fn self_check(
         deployment.check(&mut check);
         check
     };
-    blocking(&server.node, &server.self_checks, work).await
+    run_holding(&server.node, server.self_checks.acquire(None, 1).await, work).await
 }
 
 pub(crate) async fn resync(

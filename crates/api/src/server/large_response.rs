@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::server::Server;
-use crate::server::read::{Turn, read_error, run_holding};
+use crate::server::read::{read_error, run_holding};
 use crate::server::response_budget::{MEDIUM_BYTES_MAX, PLACE_BYTES};
 
 const CHUNK_BYTES: usize = PLACE_BYTES / 8;
@@ -183,7 +183,7 @@ impl Server {
         &self,
         caller: Option<&Caller>,
         mut follow: impl FnMut(&ReadView) -> bool,
-    ) -> Turn {
+    ) -> flow::Permit {
         let mut turn = pin!(self.turn(caller));
         loop {
             if let Ok(turn) = timeout(FOLLOW_INTERVAL, &mut turn).await {

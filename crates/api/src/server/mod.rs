@@ -8,7 +8,6 @@ mod authorize;
 mod availability;
 mod browse;
 mod cluster;
-mod connection_limit;
 mod downgrade;
 mod header;
 mod inspect;
@@ -31,12 +30,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::auth::password::Cost;
+use flow::{Capacity, MemoryPlan, Pool};
 use node::Node;
 use service::stream::Boxed;
 use service::table::types::*;
 use service::{Caller, Error, Health, Method, Read, Reply, Rule, Service, Versions, WatchStream};
 
-use crate::server::connection_limit::ConnectionLimit;
 use crate::server::response_budget::ResponseBudget;
 
 /// The flags that configure the API.
@@ -58,11 +57,9 @@ pub struct Server {
     node: Node,
     settings: Settings,
     /// Limits the reads that are too large for the network threads.
-    large_reads: Arc<tokio::sync::Semaphore>,
+    large_reads: Arc<Pool>,
     /// Limits the reads of a single key that wait for the disk.
-    key_reads: Arc<tokio::sync::Semaphore>,
-    /// Each connection's share of the large reads.
-    connection_reads: Arc<ConnectionLimit>,
+    key_reads: Arc<Pool>,
     /// The memory for responses that are not sent yet.
     responses: Arc<ResponseBudget>,
     /// Turns true when a graceful shutdown begins.
@@ -70,7 +67,7 @@ pub struct Server {
     /// Absent for a member without listeners.
     deployment: Option<Arc<dyn Deployment>>,
     /// One permit, so that a file system that hangs holds only one thread.
-    self_checks: Arc<tokio::sync::Semaphore>,
+    self_checks: Arc<Pool>,
 }
 
 impl Server {
@@ -89,26 +86,23 @@ impl Server {
     /// Creates the API of a member.
     #[must_use]
     pub fn new(node: Node, settings: Settings) -> Self {
-        let large_reads = read::large_reads_max(node.memory_bytes());
-        let responses = Arc::new(ResponseBudget::new(node.memory_bytes()));
-        let is_draining = tokio::sync::watch::Sender::new(false);
+        let plan = node.memory();
         Self {
-            node,
             settings,
-            large_reads: Arc::new(tokio::sync::Semaphore::new(large_reads)),
-            key_reads: Arc::new(tokio::sync::Semaphore::new(read::KEY_READS_MAX)),
-            connection_reads: Arc::new(ConnectionLimit::new(large_reads / 2)),
-            responses,
-            is_draining,
+            large_reads: read::large_reads(plan),
+            key_reads: plan.pool(None, Capacity::of(read::KEY_READS_MAX)),
+            responses: Arc::new(ResponseBudget::new(plan)),
+            is_draining: tokio::sync::watch::Sender::new(false),
             deployment: None,
-            self_checks: Arc::new(tokio::sync::Semaphore::new(1)),
+            self_checks: plan.pool(None, Capacity::of(1)),
+            node,
         }
     }
 
     /// Sizes the budget for responses by other memory than the member's. For tests.
     #[must_use]
     pub fn with_memory(self, bytes: u64) -> Self {
-        Self { responses: Arc::new(ResponseBudget::new(bytes)), ..self }
+        Self { responses: Arc::new(ResponseBudget::new(&MemoryPlan::new(bytes))), ..self }
     }
 
     /// The bytes that large responses keep in memory, of what they could read again.

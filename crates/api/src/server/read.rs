@@ -5,11 +5,12 @@
 //! only one with a large response waits for its connection's other large responses.
 //!
 //! Invariants: permissions are checked in the view that is read; a read that waits holds no view;
-//! at most [`large_reads_max`] large reads run at a time.
+//! only a [few](large_reads) large reads run at a time.
 
 use std::sync::Arc;
 
 use ::auth::Identity;
+use flow::{Budget, Capacity, MemoryPlan, Permit, Pool};
 use mvcc::{Applied, Counts, Draft, KEYS_INLINE_MAX, ReadView};
 use node::{Node, ReadKind};
 use prost::Message;
@@ -17,7 +18,6 @@ use proto::access::{Kind, Op, accesses};
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader, TxnRequest};
 use proto::raw;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::server::Server;
 use crate::server::authorize::Principal;
@@ -28,15 +28,15 @@ use service::{Caller, ConnectionId, Error};
 /// The most reads of a single key that wait for the disk concurrently.
 pub(crate) const KEY_READS_MAX: usize = 16;
 
-/// The most large reads that run concurrently. Each pins the write buffers of its view, which can
-/// hold up to 16 MiB. One connection gets half, so that its queue does not delay other connections.
-pub(crate) fn large_reads_max(memory_bytes: u64) -> usize {
-    (memory_bytes >> 27).clamp(4, 16) as usize
-}
+/// What a large read can pin: the two write buffers of its view.
+const PINNED_BYTES: usize = 16 << 20;
 
-/// The right to run one large read: a permit of the member, and one of the caller's connection.
-pub(crate) struct Turn {
-    _permits: [Option<OwnedSemaphorePermit>; 2],
+/// The pool of running large reads. One connection gets half, so that another need not wait for its
+/// reads to finish.
+pub(crate) fn large_reads(plan: &MemoryPlan) -> Arc<Pool> {
+    let shared = plan.bytes(Budget::PinnedBuffers);
+    let capacity = Capacity { per_connection: shared / 2, ..Capacity::of(shared) };
+    plan.pool(Some(Budget::PinnedBuffers), capacity)
 }
 
 /// A read-only request. Both ways to execute it also return the store's operation counts.
@@ -159,7 +159,8 @@ impl Server {
             // The range may gain keys before it is read.
             let limit = |view: &ReadView| view.with_read_limit(MEDIUM_BYTES_MAX);
             let read = move || server.read_whole((&identity, connection), &*request, limit);
-            if let Some(result) = blocking(&self.node, &self.key_reads, read).await? {
+            let permit = self.key_reads.acquire(connection, 1).await;
+            if let Some(result) = run_holding(&self.node, permit, read).await? {
                 return result;
             }
         }
@@ -248,13 +249,8 @@ impl Server {
     }
 
     /// Waits until a large read may run.
-    pub(crate) async fn turn(&self, caller: Option<&Caller>) -> Turn {
-        let of_connection = match caller {
-            Some(caller) => self.connection_reads.acquire(caller).await,
-            None => None,
-        };
-        let of_member = Arc::clone(&self.large_reads).acquire_owned().await.ok();
-        Turn { _permits: [of_member, of_connection] }
+    pub(crate) async fn turn(&self, caller: Option<&Caller>) -> Permit {
+        self.large_reads.acquire(caller.and_then(|caller| caller.connection), PINNED_BYTES).await
     }
 
     /// Fails if the auth revision changed during a read, because the caller may have lost
@@ -266,16 +262,6 @@ impl Server {
         }
         Ok(())
     }
-}
-
-/// Runs blocking work on its own thread, after acquiring a permit.
-pub(crate) async fn blocking<T: Send + 'static>(
-    node: &Node,
-    permits: &Arc<Semaphore>,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Error> {
-    let permit = Arc::clone(permits).acquire_owned().await;
-    run_holding(node, permit.map_err(|_| Error::from(EtcdError::Stopped))?, work).await
 }
 
 /// Runs blocking work on its own thread. `permit` is held until the work is done, even if the caller

@@ -21,7 +21,7 @@ use watch::{Create, Filter};
 
 use crate::server::Server;
 use service::stream::{Boxed, ReplySource, RequestSink};
-use service::{Caller, Error, Method, Replies, Requests};
+use service::{Caller, Error, Method, Replies, Requests, Share};
 
 /// The most create requests without a response. At this limit no more requests are read.
 const CREATES_MAX: usize = 1024;
@@ -34,7 +34,7 @@ pub(crate) fn open(
     let caller = caller.for_stream();
     server.log_stream_in(&caller);
     let (hub, responses) = server.node.open_watch();
-    responses.set_source(caller.source.clone());
+    responses.set_caller(&caller);
     let session = Arc::new(Session {
         server: server.clone(),
         creates: Semaphore::new(CREATES_MAX),
@@ -93,6 +93,10 @@ impl ReplySource<WatchResponse> for Responder {
         // Keep the hub's revision: the response for a compacted watch has none.
         response.header = server.header(response.header.map_or(0, |header| header.revision));
         Poll::Ready(Some(Ok(response)))
+    }
+
+    fn take_share(&mut self) -> Option<Share> {
+        self.responses.as_mut()?.take_share()
     }
 }
 

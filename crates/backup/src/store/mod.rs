@@ -9,7 +9,7 @@ mod retry;
 mod s3;
 
 pub use self::location::Location;
-pub use self::remote::{Guard, Remote};
+pub use self::remote::{Guard, PART_BYTES, Remote, buffered_bytes};
 
 use std::io::{self, Read, Write};
 

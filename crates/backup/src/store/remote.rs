@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::io::{self, Read, Write};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use super::s3::Bucket;
 use super::{Failure, Location, Store, Upload};
 
 /// An object up to this size is one request. S3's 10,000 parts then allow 80 GiB.
-const PART_BYTES: usize = 8 << 20;
+pub const PART_BYTES: usize = 8 << 20;
 /// The least that a read buffers, which is more than a head.
 const READ_BYTES: usize = 128 << 10;
 const DELETE_OBJECTS_MAX: usize = 1000;
@@ -201,6 +202,14 @@ impl Read for Reader<'_> {
     }
 }
 
+static BUFFERED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The bytes that the uploads of this process hold in memory.
+#[must_use]
+pub fn buffered_bytes() -> usize {
+    BUFFERED_BYTES.load(Ordering::Relaxed)
+}
+
 struct Writer<'a> {
     store: &'a Remote,
     parts: Box<dyn Parts + 'a>,
@@ -216,7 +225,9 @@ impl Writer<'_> {
         let limit = TIMEOUT + TIMEOUT_PER_MIB * (bytes.len() >> 20) as u32;
         let attempt =
             || if self.has_parts { parts.append(bytes.clone()) } else { parts.put(bytes.clone()) };
-        self.store.request(limit, &attempt)
+        let sent = self.store.request(limit, &attempt);
+        BUFFERED_BYTES.fetch_sub(bytes.len(), Ordering::Relaxed);
+        sent
     }
 }
 
@@ -229,6 +240,7 @@ impl Write for Writer<'_> {
         // Some services require parts of equal size.
         let len = bytes.len().min(PART_BYTES - self.buffer.len());
         self.buffer.extend_from_slice(&bytes[..len]);
+        BUFFERED_BYTES.fetch_add(len, Ordering::Relaxed);
         Ok(len)
     }
 
@@ -250,6 +262,7 @@ impl Upload for Writer<'_> {
 
 impl Drop for Writer<'_> {
     fn drop(&mut self) {
+        BUFFERED_BYTES.fetch_sub(self.buffer.len(), Ordering::Relaxed);
         if !self.is_stored {
             // The upload has failed already, and reports that cause.
             let _ = self.store.runtime().block_on(within(ABORT_TIMEOUT, self.parts.abort()));

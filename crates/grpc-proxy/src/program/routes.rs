@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use diagnostics::{PPROF_PATH, Profiles};
+use flow::RequestBudget;
 use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
@@ -39,6 +40,7 @@ pub enum Scope {
 pub struct Routes {
     proxy: Arc<Proxy>,
     grpc: Grpc,
+    budget: Arc<RequestBudget>,
     endpoints: Endpoints<Proxy>,
     profiles: Option<Profiles>,
 }
@@ -46,6 +48,7 @@ pub struct Routes {
 impl Routes {
     pub fn new(
         proxy: Proxy,
+        budget: Arc<RequestBudget>,
         registry: &Registry,
         send_bytes_max: usize,
         profiles: Option<Profiles>,
@@ -59,7 +62,7 @@ impl Routes {
         };
         let grpc = Grpc::new(Arc::clone(&proxy), settings, None, registry);
         let endpoints = Endpoints::new(Arc::clone(&proxy), registry.clone(), String::new);
-        Arc::new(Self { proxy, grpc, endpoints, profiles })
+        Arc::new(Self { proxy, grpc, budget, endpoints, profiles })
     }
 
     /// The handlers of one connection: its HTTP service, and the function that opens its gRPC calls.
@@ -69,7 +72,7 @@ impl Routes {
         scope: Scope,
         connection: &Connection,
     ) -> (Router, impl FnMut(Head<'_, Metadata>) -> Option<GrpcExchange> + use<>) {
-        let remote = Remote::new(&connection.remote_text());
+        let remote = Remote::new(&connection.remote_text()).with_budget(&self.budget);
         let mut session = (scope == Scope::Clients).then(|| self.grpc.session(remote));
         (Router { routes: Arc::clone(self), scope }, move |head: Head<'_, Metadata>| {
             session.as_mut()?.open(head)

@@ -3,9 +3,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use activity::Activity;
 use client::{Relay, RelayConfig};
 use diagnostics::Profiles;
 use dns_srv::{Dns, SystemDns};
+use flow::{MemoryPlan, RequestBudget};
 use go_format::{go_error_text, quote};
 use httpd::{Address, Listener, Security};
 use telemetry::{Level, Registry};
@@ -25,6 +27,8 @@ pub struct Host {
     pub register_metrics: fn(&Registry),
     /// Is called once the listeners are bound.
     pub on_ready: fn(),
+    /// The memory that the request budget is sized by.
+    pub memory_bytes: u64,
 }
 
 /// Serves until the process exits. Returns only the reason for a failed start.
@@ -46,13 +50,18 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
     (host.register_metrics)(&registry);
     let proxy = Proxy::start(relay, options.proxy, &registry);
     let profiles = options.enable_pprof.then(|| Profiles::new(command_line));
-    let routes = Routes::new(proxy, &registry, send_bytes_max, profiles);
+    let memory = MemoryPlan::new(host.memory_bytes);
+    let activity = Arc::new(Activity::new(Arc::new(env::RealClock::new())));
+    flow::register_metrics(&registry, &memory, &activity);
+    let budget = RequestBudget::new(&memory, activity, |time| Box::pin(tokio::time::sleep(time)));
+    let limits = httpd::Limits { stream_window: budget.stream_window(), ..options.limits };
+    let routes = Routes::new(proxy, budget, &registry, send_bytes_max, profiles);
 
     let (_stop, stopped) = tokio::sync::watch::channel(false);
     let serve = |listener, security, scope| {
         let routes = Arc::clone(&routes);
         let handlers = move |connection| routes.handlers(scope, &connection);
-        let (limits, stopped) = (options.limits.clone(), stopped.clone());
+        let (limits, stopped) = (limits.clone(), stopped.clone());
         httpd::serve_with_exchanges(listener, security, handlers, limits, stopped)
     };
     if let Some((listener, security)) = metrics_listener {

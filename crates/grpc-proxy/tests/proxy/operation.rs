@@ -16,6 +16,7 @@ use crate::watches::{RawStream, key};
 scenarios!(
     proxy_without_members_returns_errors_and_recovers,
     failed_start_names_its_cause,
+    large_requests_wait_for_the_memory_budget,
     tls_protects_both_sides,
     http_endpoints_are_served_on_both_listeners,
     proxies_register_and_follow_the_member_list,
@@ -53,6 +54,24 @@ async fn proxy_without_members_returns_errors_and_recovers(program: &Path) {
         events(&mut client.watch("k").start_revision(2).await.unwrap(), 2).await,
         "+k=1 +k=2"
     );
+}
+
+async fn large_requests_wait_for_the_memory_budget(program: &Path) {
+    let (mut cluster, _) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    write(&proxy.client().await, "k=1").await;
+    let (kv, mut puts) = (KvClient::new(proxy.channel().await), tokio::task::JoinSet::new());
+    cluster.member(0).pause().unwrap();
+    // More than one connection may reserve, whatever the machine's memory.
+    let put = PutRequest { key: "k".into(), value: vec![0; 1 << 20].into(), ..Default::default() };
+    for (mut kv, put) in vec![(kv, put); 36] {
+        puts.spawn(async move { drop(kv.put(put).await.unwrap()) });
+    }
+    let has = |sample: &str| proxy.get("/proxy/metrics").body.contains(sample);
+    until_async("a put waits", async || has("client_held_back_total{cause=\"memory\"")).await;
+    cluster.member(0).resume().unwrap();
+    puts.join_all().await;
+    until_async("the memory is free", async || has("used_bytes{share=\"requests\"} 0\n")).await;
 }
 
 async fn failed_start_names_its_cause(_: &Path) {

@@ -63,10 +63,10 @@ impl<M: Meaning> Connection<M> {
         }
     }
 
-    /// As [`send_data`](Self::send_data), but only small data is copied. Otherwise `data` is
-    /// dropped when it has been written, or its stream is reset.
+    /// As [`send_data`](Self::send_data), but `data` is dropped only when it has been written, or its
+    /// stream is reset. Small data is copied once it is first in the stream's queue.
     pub fn send_shared(&mut self, stream: Stream, data: Bytes) {
-        if data.len() < SHARED_BYTES_MIN {
+        if data.len() < SHARED_BYTES_MIN && self.queued(stream) == 0 {
             self.send_data(stream, &data);
         } else if self.is_open(stream) {
             self.enqueue(stream, |backlog| backlog.push_shared(data));

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use flow::SMALL_REQUEST_BYTES;
 use http::header::{CONTENT_LENGTH, DATE, HOST};
 use http::uri::{Authority, PathAndQuery};
 use http::{
@@ -15,7 +16,6 @@ use http_body::Body;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use http2::{Connection, ErrorCode, Exchange, Head, Meaning, Stream, block};
-use service::admission::SMALL_REQUEST_BYTES;
 
 use super::body::{BodySender, RequestBody};
 use crate::reply;

@@ -178,10 +178,10 @@ impl Node {
         self.0.context.blocking(work).await
     }
 
-    /// `--max-memory-bytes`, or the detected limit.
+    /// The budgets that `--max-memory-bytes` sizes, and their use.
     #[must_use]
-    pub fn memory_bytes(&self) -> u64 {
-        self.0.context.settings().memory_bytes
+    pub fn memory(&self) -> &flow::MemoryPlan {
+        self.0.context.memory()
     }
 
     /// The latest applied state.

@@ -1,9 +1,14 @@
 //! Bounds on memory, message sizes and batch sizes that no flag sets.
 //!
-//! Every server uses the [defaults](Limits::default), except for the password threads. Tests lower
-//! them to reach a bound sooner.
+//! A server takes them [from the memory plan](Limits::for_memory), except for the password threads.
+//! Tests lower them to reach a bound sooner.
 
 use std::time::Duration;
+
+use flow::Budget;
+
+/// The watch streams whose reserves the memory plan covers.
+const PLANNED_STREAMS: usize = 4096;
 
 /// Internal bounds of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +41,8 @@ pub struct Limits {
     pub index_file_bytes_min: u64,
     /// Password hashes that run at a time. Each occupies a core.
     pub password_threads: usize,
+    /// The smallest window of proposals in flight.
+    pub window_bytes: usize,
     /// Bounds for watches.
     pub watch: WatchLimits,
 }
@@ -45,7 +52,7 @@ pub struct Limits {
 pub struct WatchLimits {
     /// Bytes that may be queued for a stream before its watchers are paused.
     pub stream_bytes: usize,
-    /// Bytes that may be queued for all streams together. With many streams, each gets a share.
+    /// Bytes that are divided among the streams. See [`watch::Limits::total_bytes_max`].
     pub total_bytes: usize,
     /// Bytes that each stream may queue however many streams there are. At most `stream_bytes`.
     pub stream_bytes_min: usize,
@@ -64,37 +71,41 @@ pub struct WatchLimits {
 }
 
 impl Default for Limits {
+    fn default() -> Self {
+        Self::for_memory(u64::MAX)
+    }
+}
+
+impl Limits {
+    /// The limits for `--max-memory-bytes`.
+    ///
     /// Raft's message limits match Go etcd's (`docs/formats/peer.md`), which does not limit
     /// in-flight or unpersisted bytes. Rewriting `compacted_leaves` takes less than a millisecond.
-    fn default() -> Self {
+    #[must_use]
+    pub fn for_memory(bytes: u64) -> Self {
         Self {
-            raft_log_bytes: 16 << 20,
+            raft_log_bytes: Budget::RaftLog.of(bytes) as u64,
             append_bytes: 1 << 20,
             inflight_appends: 512,
-            inflight_bytes: 32 << 20,
-            unstored_bytes: 64 << 20,
-            buffer_bytes: backend::BUFFER_BYTES_MAX,
+            inflight_bytes: Budget::Inflight.of(bytes) as u64,
+            unstored_bytes: Budget::Unstored.of(bytes) as u64,
+            buffer_bytes: Budget::WriteBuffers.of(bytes) / 2,
             compacted_leaves: 32,
             lease_checkpoint_interval: lease::CHECKPOINT_INTERVAL,
             lease_revoke_batch: 500,
             disk_reserve_bytes: 64 << 20,
             index_file_bytes_min: 64 << 20,
             password_threads: 2,
-            watch: WatchLimits::default(),
-        }
-    }
-}
-
-impl Default for WatchLimits {
-    fn default() -> Self {
-        Self {
-            stream_bytes: 4 << 20,
-            total_bytes: 256 << 20,
-            stream_bytes_min: 64 << 10,
-            stream_responses: 64 << 10,
-            read_bytes: 1 << 20,
-            events: 64 << 10,
-            fragment_bytes: usize::MAX,
+            window_bytes: flow::WINDOW_BYTES,
+            watch: WatchLimits {
+                stream_bytes: 4 << 20,
+                total_bytes: Budget::WatchEvents.of(bytes) / 2,
+                stream_bytes_min: Budget::WatchReserves.of(bytes) / PLANNED_STREAMS,
+                stream_responses: 64 << 10,
+                read_bytes: 1 << 20,
+                events: 64 << 10,
+                fragment_bytes: usize::MAX,
+            },
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use flow::Budget;
+
 use super::lifecycle::Lifecycle;
 use super::pending::PendingRequests;
 use super::queues::Queues;
@@ -37,7 +39,10 @@ impl Owners {
         tokens: TokenTable,
         index_saver: IndexSaver,
     ) -> Self {
-        let (queues, pending) = (Arc::new(Queues::new()), Arc::default());
+        let queues = Arc::new(Queues::new(context.memory().bytes(Budget::PeerInbox)));
+        let (metered, pending) = (Arc::downgrade(&queues), Arc::default());
+        let queued = move || metered.upgrade().map_or(0, |queues| queues.raft().work_bytes());
+        context.memory().meter(Budget::PeerInbox, queued);
         let is_removed = state.view().cluster.is_removed(context.member_id());
         let lifecycle =
             Arc::new(Lifecycle::new(&queues, &pending, is_removed, index_saver.file().clone()));

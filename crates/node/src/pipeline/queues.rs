@@ -33,13 +33,13 @@ pub(crate) struct Queues {
 
 impl Queues {
     /// Only the raft queue takes client requests. The others take work that it has admitted.
-    pub(super) fn new() -> Self {
+    pub(super) fn new(peer_bytes_max: usize) -> Self {
         Self {
-            raft: Inbox::new(REQUESTS_MAX),
-            wal: Inbox::new(0),
-            apply: Inbox::new(0),
-            commit: Inbox::new(0),
-            watch: Inbox::new(0),
+            raft: Inbox::new(REQUESTS_MAX, peer_bytes_max),
+            wal: Inbox::new(0, 0),
+            apply: Inbox::new(0, 0),
+            commit: Inbox::new(0, 0),
+            watch: Inbox::new(0, 0),
             durable_index: DurableIndex::default(),
         }
     }

@@ -1,57 +1,26 @@
-//! Admits proposals to raft through a window of bytes, fairly between connections.
+//! Takes a proposal through the window of the [`flow::Controller`], and runs the timers for it.
 //!
-//! A proposal is in the window until it is applied, so every queue on its way stays short: raft's,
-//! the WAL's and apply's. The backlog waits here, where another connection can pass it.
-//!
-//! Invariants: a proposal with priority waits only for others with priority, and is never refused
-//! for load; while nothing is applied, a queued proposal fails when and as it would have in raft.
+//! Invariant: while nothing is applied, a queued proposal fails when and as it would have in raft.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use activity::{Cause, Outcome};
 use bytes::Bytes;
-use env::Monotonic;
+use flow::{Admission, Demand, Permit, Turn};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::InternalRaftRequest;
 use service::Caller;
-use service::admission::{FairQueue, Permit};
 use telemetry::OnAbandon;
-use types::locked;
 
 use super::RaftClient;
-use super::held_permits::HeldPermits;
-use super::window::{BURST_BYTES, ENTRY_BYTES, WINDOW_BYTES_MIN, Window};
 use crate::pipeline::ApplyResult;
 use crate::pipeline::raft::RaftEvent;
 
-/// Connections with a backlog are refused while apply lags by this many entries more than the
-/// window holds. Go etcd refuses all connections at this lag.
-const APPLY_GAP: u64 = 5000;
-/// At this lag all connections are refused, so that their clients try another member.
-const APPLY_GAP_MAX: u64 = 100_000;
 /// A proposal is refused after this many request timeouts in a queue that moves.
 const QUEUE_TIMEOUTS: u32 = 4;
-/// An abandoned proposal stays in the window if it is this large, or this many entries are not
-/// applied yet. Otherwise a client with a short deadline could queue without limit.
-const ABANDONED_BYTES_MIN: usize = 64 << 10;
-const ABANDONED_ENTRIES_MIN: u64 = 256;
 /// The time for an abandoned proposal to reach the raft log.
 const APPEND_DELAY: Duration = Duration::from_millis(10);
-/// The window of a quiet member: about three small proposals.
-const QUIET_BYTES_MAX: usize = 4 * ENTRY_BYTES;
-
-/// The windows of a member.
-pub(super) struct Admission {
-    ordinary: Arc<FairQueue>,
-    priority: Arc<FairQueue>,
-    /// Those of `ordinary`.
-    held: Arc<HeldPermits>,
-    /// Sizes `ordinary`.
-    window: Mutex<Window>,
-    /// When a proposal that had been queued was last applied.
-    progress: Mutex<Monotonic>,
-}
 
 /// An encoded request.
 pub(super) struct Proposal {
@@ -61,8 +30,8 @@ pub(super) struct Proposal {
 }
 
 impl Proposal {
-    const fn cost(&self) -> usize {
-        self.data.len() + ENTRY_BYTES
+    const fn demand(&self) -> Demand {
+        Demand { bytes: self.data.len(), has_priority: self.has_priority }
     }
 }
 
@@ -70,38 +39,6 @@ impl Proposal {
 /// checks list the alarms.
 pub(super) const fn has_priority(request: &InternalRaftRequest) -> bool {
     request.lease_revoke.is_some() || request.lease_checkpoint.is_some() || request.alarm.is_some()
-}
-
-impl Admission {
-    pub(super) fn new(memory_bytes: u64) -> Self {
-        let ordinary = FairQueue::with_burst(WINDOW_BYTES_MIN, BURST_BYTES);
-        Self {
-            held: HeldPermits::new(&ordinary),
-            ordinary,
-            priority: FairQueue::new(BURST_BYTES),
-            window: Mutex::new(Window::new(memory_bytes)),
-            progress: Mutex::default(),
-        }
-    }
-
-    /// Whether so few proposals are in flight that the next gains nothing from batching.
-    pub(super) fn is_quiet(&self) -> bool {
-        self.ordinary.used() <= QUIET_BYTES_MAX
-    }
-
-    const fn queue(&self, proposal: &Proposal) -> &Arc<FairQueue> {
-        if proposal.has_priority { &self.priority } else { &self.ordinary }
-    }
-
-    /// Changes the window's state, and applies its size.
-    fn update(&self, now: Monotonic, change: impl FnOnce(&mut Window)) {
-        let mut window = locked(&self.window);
-        change(&mut window);
-        let bytes = window.bytes(now);
-        if bytes != self.ordinary.limit() {
-            self.ordinary.set_limit(bytes);
-        }
-    }
 }
 
 impl RaftClient {
@@ -112,33 +49,15 @@ impl RaftClient {
         proposal: &Proposal,
     ) -> Result<ApplyResult, Status> {
         self.context.disk_space().check_not_paused()?;
-        let gap = if proposal.has_priority { 0 } else { self.apply_gap() };
-        if gap > APPLY_GAP_MAX {
-            return Err(refuse(caller));
-        }
-        if self.admission.ordinary.limit() > WINDOW_BYTES_MIN {
-            self.admission.update(self.context.now(), |_| ());
-        }
-        let (queue, connection) = (self.admission.queue(proposal), caller.connection);
-        let permit = queue.try_acquire(connection, proposal.cost());
-        if permit.is_none()
-            && gap > APPLY_GAP + (queue.limit() / ENTRY_BYTES) as u64
-            && queue.has_backlog(connection)
-        {
-            return Err(refuse(caller));
-        }
+        let (now, applied) = (self.context.now(), self.state.applied().get());
+        let gap = self.state.raft_status().committed.get().saturating_sub(applied);
         let _pending = self.context.metrics().requests.begin();
-        match permit {
-            Some(permit) => self.submit_admitted(proposal, permit).await,
+        match self.context.controller().admit(now, caller.connection, proposal.demand(), gap) {
+            Admission::Admitted(permit) => self.submit_admitted(proposal, permit).await,
             // Boxed, so that the futures of other proposals do not grow.
-            None => Box::pin(self.submit_queued(caller, proposal)).await,
+            Admission::Queued(turn) => Box::pin(self.submit_queued(caller, proposal, turn)).await,
+            Admission::Refused => Err(refuse(caller)),
         }
-    }
-
-    /// The committed entries that wait to be applied.
-    fn apply_gap(&self) -> u64 {
-        let applied = self.state.applied().get();
-        self.state.raft_status().committed.get().saturating_sub(applied)
     }
 
     async fn submit_admitted(
@@ -153,8 +72,13 @@ impl RaftClient {
         let event = |id| Ok(RaftEvent::Propose { id, data: proposal.data.clone() });
         let result = self.submit(proposal.id, event).await;
         abandoned.disarm();
-        if let Some(permit) = permit.filter(|_| !proposal.has_priority) {
-            self.admission.held.release(permit, &self.context);
+        let (now, controller) = (self.context.now(), self.context.controller());
+        if let Some(due) = permit.and_then(|it| controller.release(now, proposal.demand(), it)) {
+            let context = Arc::clone(&self.context);
+            self.context.tasks().spawn(Box::pin(async move {
+                context.sleep(due.since(now)).await;
+                context.controller().on_timer(due);
+            }));
         }
         result
     }
@@ -164,11 +88,12 @@ impl RaftClient {
         &self,
         caller: &Caller,
         proposal: &Proposal,
+        mut turn: Turn,
     ) -> Result<ApplyResult, Status> {
         let (start, had_leader) = (self.context.now(), self.state.has_leader());
         let timeout = self.context.settings().request_timeout;
         let time_left = || {
-            let deadline = start.max(*locked(&self.admission.progress)) + timeout;
+            let deadline = start.max(self.context.controller().progress()) + timeout;
             deadline.since(self.context.now())
         };
         let timed_out = || match had_leader || self.state.has_leader() {
@@ -177,7 +102,6 @@ impl RaftClient {
         };
         caller.hold_back(Cause::Proposals, Outcome::Delayed);
         let failed = OnAbandon::new(|| self.context.metrics().requests.gave_up());
-        let mut turn = self.admission.queue(proposal).enqueue(caller.connection, proposal.cost());
         let permit = loop {
             if let Ok(permit) = self.context.timeout(time_left(), &mut turn).await {
                 break permit;
@@ -197,11 +121,7 @@ impl RaftClient {
         let admitted = self.context.now();
         let submitted = self.context.timeout(time_left(), self.submit_admitted(proposal, permit));
         let result = submitted.await.map_err(|_| timed_out())??;
-        let now = self.context.now();
-        *locked(&self.admission.progress) = now;
-        if !proposal.has_priority {
-            self.admission.update(now, |window| window.record(admitted, now, proposal.cost()));
-        }
+        self.context.controller().on_applied(self.context.now(), proposal.demand(), admitted);
         Ok(result)
     }
 
@@ -209,8 +129,8 @@ impl RaftClient {
     #[cold]
     fn keep_until_applied(&self, permit: Permit, proposal: &Proposal) {
         let (_, last) = self.state.raft_status().last;
-        let is_busy = last.get() >= self.state.applied().get() + ABANDONED_ENTRIES_MIN;
-        if !is_busy && proposal.data.len() < ABANDONED_BYTES_MIN || self.lifecycle.is_stopping() {
+        let unapplied = last.get().saturating_sub(self.state.applied().get());
+        if !proposal.demand().outlasts_caller(unapplied) || self.lifecycle.is_stopping() {
             return;
         }
         let (context, state) = (Arc::clone(&self.context), Arc::clone(&self.state));

@@ -1,7 +1,5 @@
 //! Passes messages and events from the transport to the raft thread.
 
-use std::time::Duration;
-
 use proto::raftpb::{Message as RaftMessage, MessageType};
 use raft::SnapshotStatus;
 use types::MemberId;
@@ -10,9 +8,6 @@ use super::RaftClient;
 use crate::peer_api::Incoming;
 use crate::pipeline::raft::RaftEvent;
 use crate::sync::Urgency;
-
-/// How often the raft queue is polled for room for forwarded proposals.
-const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 impl RaftClient {
     /// Like [`receive`](Self::receive) for each, and then runs an idle raft on the calling thread.
@@ -65,9 +60,7 @@ impl RaftClient {
     /// Resolves when [`takes_proposals`](Self::takes_proposals) may be true.
     pub(crate) async fn proposals_wanted(&self) {
         self.state.wait_for_leader().await;
-        while !self.queues.raft().has_room() {
-            self.context.sleep(ROOM_PAUSE).await;
-        }
+        self.queues.raft().wait_for_room().await;
     }
 }
 

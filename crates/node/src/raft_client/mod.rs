@@ -5,11 +5,9 @@
 
 mod admission;
 mod control;
-mod held_permits;
 mod inbound;
 mod propose;
 mod read_index;
-mod window;
 
 pub(crate) use self::propose::MEMBER;
 pub(crate) use self::read_index::APPLY_TIMEOUT;
@@ -18,7 +16,6 @@ use std::sync::Arc;
 
 use proto::error::{Error as EtcdError, Status};
 
-use self::admission::Admission;
 use crate::pipeline::{Lifecycle, Owners, PendingRequests, Queues};
 use crate::state::{Context, PublishedState};
 
@@ -29,7 +26,6 @@ pub(crate) struct RaftClient {
     queues: Arc<Queues>,
     pending: Arc<PendingRequests>,
     lifecycle: Arc<Lifecycle>,
-    admission: Admission,
 }
 
 impl RaftClient {
@@ -40,7 +36,6 @@ impl RaftClient {
             queues: Arc::clone(&owners.queues),
             pending: Arc::clone(&owners.pending),
             lifecycle: Arc::clone(&owners.lifecycle),
-            admission: Admission::new(owners.context.settings().memory_bytes),
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use auth::Identity;
 use env::Monotonic;
@@ -23,9 +22,6 @@ use crate::sync::Waiter;
 
 /// The caller of the proposals that no client has sent.
 pub(crate) static MEMBER: LazyLock<Caller> = LazyLock::new(Caller::default);
-
-/// The delay before retrying a proposal that the leader dropped.
-const DROPPED_PAUSE: Duration = Duration::from_millis(10);
 
 impl RaftClient {
     /// Proposes a request on behalf of `identity` and waits until it is applied locally. It takes
@@ -126,7 +122,7 @@ impl RaftClient {
         let outcome = match outcome {
             Ok(outcome) if may_retry(outcome.as_ref()) => {
                 // Boxed, so that the futures of other proposals do not grow.
-                Box::pin(self.retry(id, &event, deadline)).await
+                Box::pin(self.retry(id, &event, start, deadline)).await
             }
             outcome => outcome,
         };
@@ -152,7 +148,7 @@ impl RaftClient {
     ) -> Result<Waiter<'_, ProposalOutcome>, Status> {
         let waiter = self.pending.proposals().register_until(id, deadline);
         let push = || self.queues.raft().try_push(event);
-        let pushed = match self.admission.is_quiet() {
+        let pushed = match self.context.controller().is_quiet() {
             true => self.queues.push_inline(&self.lifecycle, push),
             false => push(),
         };
@@ -168,14 +164,20 @@ impl RaftClient {
         &self,
         id: u64,
         event: &impl Fn(u64) -> Result<RaftEvent<ReadWaiter>, Status>,
+        start: Monotonic,
         deadline: Monotonic,
     ) -> Result<Option<ProposalOutcome>, Status> {
         let held = AtomicBool::new(false);
         let attempts = async {
+            let mut leadership = self.state.watch_leadership();
+            if leadership.borrow().since >= start {
+                leadership.mark_changed();
+            }
             loop {
-                // A leader also drops proposals, during a leadership transfer.
+                // A leader drops proposals during a transfer, which completes or is aborted at a tick.
                 if self.state.has_leader() {
-                    self.context.sleep(DROPPED_PAUSE).await;
+                    let tick = self.context.settings().tick;
+                    let _ = self.context.timeout(tick, leadership.changed()).await;
                 }
                 held.store(true, Ordering::Relaxed);
                 tokio::select! {

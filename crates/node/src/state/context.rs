@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use activity::Activity;
 use env::{Clock, Disk, Monotonic, Rng, Task, Tasks, Timeout};
+use flow::{Controller, MemoryPlan};
 use telemetry::Registry;
 use types::{ClusterId, MemberId};
 
 use super::disk_space::DiskSpace;
 use super::outages::Outages;
 use super::request_id::RequestIds;
-use super::watch_backlog::WatchBacklog;
 use crate::environment::Env;
 use crate::metrics::Metrics;
 use crate::options::{Limits, Options, Settings};
@@ -35,7 +35,8 @@ pub(crate) struct Context {
     metrics: Metrics,
     activity: Arc<Activity>,
     wal_write_start: Mutex<Option<Monotonic>>,
-    watch_backlog: WatchBacklog,
+    memory: Arc<MemoryPlan>,
+    controller: Controller,
 }
 
 impl Context {
@@ -46,6 +47,7 @@ impl Context {
         env: &Env,
         registry: &Registry,
     ) -> Self {
+        let memory = MemoryPlan::new(options.settings.memory_bytes);
         Self {
             cluster_id,
             member_id,
@@ -56,7 +58,8 @@ impl Context {
             outages: Outages::new(registry),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             wal_write_start: Mutex::default(),
-            watch_backlog: WatchBacklog::default(),
+            controller: Controller::new(&memory, options.limits.window_bytes),
+            memory,
             metrics: Metrics::new(registry, &options.settings),
             request_ids: RequestIds::new(member_id, env.clock.wall()),
         }
@@ -91,8 +94,12 @@ impl Context {
         &self.wal_write_start
     }
 
-    pub(crate) const fn watch_backlog(&self) -> &WatchBacklog {
-        &self.watch_backlog
+    pub(crate) const fn memory(&self) -> &Arc<MemoryPlan> {
+        &self.memory
+    }
+
+    pub(crate) const fn controller(&self) -> &Controller {
+        &self.controller
     }
 
     /// A request ID that is unique in the cluster.

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use flow::Budget;
 use proto::etcdserverpb::AlarmType;
 use proto::version;
 use telemetry::{Kind, Registry, Samples};
@@ -13,22 +14,12 @@ pub(crate) fn register_gauges(registry: &Registry, state: &Arc<PublishedState>) 
     numbers(registry, state);
     sizes(registry, state);
     labelled(registry, state);
-    held_back(registry, state);
-}
-
-fn held_back(registry: &Registry, state: &Arc<PublishedState>) {
+    let (memory, sizes) = (state.context().memory(), state.sizes().clone());
+    flow::register_metrics(registry, memory, state.context().activity());
+    memory.meter(Budget::WriteBuffers, move || sizes.buffered() as usize);
     let state = Arc::downgrade(state);
-    let help = "Requests that waited for their turn or were refused, of the clients with such a \
-                request in the last minute.";
-    registry.collect("etcd_server_client_held_back_total", help, Kind::Counter, move |samples| {
-        let Some(state) = Weak::upgrade(&state) else { return };
-        for row in state.context().activity().held_back() {
-            for (outcome, count) in [("delayed", row.delayed), ("refused", row.refused)] {
-                let labels =
-                    [("cause", row.cause.name()), ("client", &row.client), ("outcome", outcome)];
-                samples.add("", &labels, count as f64);
-            }
-        }
+    memory.meter(Budget::PageCache, move || {
+        state.upgrade().map_or(0, |state| state.view().read.committed().cached_bytes())
     });
 }
 

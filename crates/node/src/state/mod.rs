@@ -14,7 +14,6 @@ mod peers;
 mod published;
 mod request_id;
 mod token_table;
-mod watch_backlog;
 
 pub(crate) use self::context::Context;
 pub(crate) use self::deadlines::LeaseDeadlines;

@@ -13,10 +13,9 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::Monotonic;
+use tokio::sync::Notify;
 
-/// The limit on queued peer bytes, applied separately to work and to all other items, and the
-/// minimum that one item counts for.
-const PEER_BYTES_MAX: usize = 64 << 20;
+/// The least that one peer message counts for.
 const PEER_BYTES_MIN: usize = 256;
 
 /// This many deferrable items wake even a busy consumer.
@@ -28,6 +27,9 @@ pub struct Inbox<T, C = ()> {
     pub(super) arrived: Condvar,
     /// The limit on queued local requests.
     requests_max: usize,
+    /// The limit on queued peer bytes, applied separately to work and to all other items.
+    peer_bytes_max: usize,
+    room_made: Notify,
 }
 
 pub(super) struct State<T, C> {
@@ -125,7 +127,7 @@ pub enum PushError {
 impl<T, C> Inbox<T, C> {
     /// Creates an empty queue that holds at most `requests_max` local requests.
     #[must_use]
-    pub fn new(requests_max: usize) -> Self {
+    pub fn new(requests_max: usize, peer_bytes_max: usize) -> Self {
         let state = State {
             work: Vec::new(),
             items: Vec::new(),
@@ -140,7 +142,8 @@ impl<T, C> Inbox<T, C> {
             alarm: None,
             closed: false,
         };
-        Self { state: Mutex::new(state), arrived: Condvar::new(), requests_max }
+        let (arrived, room_made) = Default::default();
+        Self { state: Mutex::new(state), arrived, requests_max, peer_bytes_max, room_made }
     }
 
     /// Adds a local request that need not wake a busy consumer.
@@ -192,7 +195,7 @@ impl<T, C> Inbox<T, C> {
             Urgency::Work => (work, work_bytes),
             Urgency::Response | Urgency::Urgent => (items, peer_bytes),
         };
-        if *waiting > 0 && waiting.saturating_add(bytes) > PEER_BYTES_MAX {
+        if *waiting > 0 && waiting.saturating_add(bytes) > self.peer_bytes_max {
             return Err(PushError::Full);
         }
         *waiting += bytes.max(PEER_BYTES_MIN);
@@ -205,7 +208,20 @@ impl<T, C> Inbox<T, C> {
     /// Whether queued work from peers is below half of its limit.
     #[must_use]
     pub fn has_room(&self) -> bool {
-        self.lock().work_bytes < PEER_BYTES_MAX / 2
+        self.work_bytes() < self.peer_bytes_max / 2
+    }
+
+    /// The size of the queued work from peers.
+    pub fn work_bytes(&self) -> usize {
+        self.lock().work_bytes
+    }
+
+    /// Resolves once the queue [has room](Self::has_room), or has had it.
+    pub async fn wait_for_room(&self) {
+        let made = self.room_made.notified();
+        if !self.has_room() {
+            made.await;
+        }
     }
 
     /// Adds a completion, or any other item whose number the producer bounds. The item is dropped
@@ -268,7 +284,9 @@ impl<T, C> Inbox<T, C> {
         if wanted != WakeOn::NonWork || state.closed {
             into.append(&mut state.work);
             state.requests = 0;
-            state.work_bytes = 0;
+            if std::mem::take(&mut state.work_bytes) >= (self.peer_bytes_max / 2).max(1) {
+                self.room_made.notify_waiters();
+            }
         }
     }
 
@@ -329,11 +347,15 @@ impl<T, C> Inbox<T, C> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
+
+    const PEER_BYTES_MAX: usize = 64 << 20;
 
     #[test]
     fn busy_consumer_wakes_only_for_urgent_items_or_a_full_batch() {
-        let inbox: Inbox<_> = Inbox::new(BATCH_MAX);
+        let inbox: Inbox<_> = Inbox::new(BATCH_MAX, PEER_BYTES_MAX);
         inbox.try_push(1).unwrap();
         assert!(!inbox.lock().has(WakeOn::Urgent));
         assert!(inbox.lock().has(WakeOn::Anything));
@@ -361,7 +383,7 @@ mod tests {
 
     #[test]
     fn progress_report_waits_for_the_next_item_unless_it_is_wanted() {
-        let inbox: Inbox<_> = Inbox::new(1);
+        let inbox: Inbox<_> = Inbox::new(1, PEER_BYTES_MAX);
         inbox.push_report(1);
         assert!(!inbox.has(WakeOn::NonReports) && !inbox.has(WakeOn::Urgent));
         assert!(inbox.has(WakeOn::Anything) && inbox.has(WakeOn::NonWork));
@@ -375,7 +397,7 @@ mod tests {
 
     #[test]
     fn held_work_keeps_its_order_and_counts_toward_the_limits() {
-        let inbox: Inbox<_> = Inbox::new(2);
+        let inbox: Inbox<_> = Inbox::new(2, PEER_BYTES_MAX);
         inbox.try_push(1).unwrap();
         inbox.try_push_peer(2, PEER_BYTES_MAX, Urgency::Work).unwrap();
         assert!(!inbox.has(WakeOn::NonWork));
@@ -387,10 +409,12 @@ mod tests {
         assert_eq!(inbox.try_push(5), Err(PushError::Full));
         assert_eq!(inbox.try_push_peer(6, 1, Urgency::Work), Err(PushError::Full));
         assert!(!inbox.has_room());
+        let mut room = std::pin::pin!(inbox.wait_for_room());
+        assert!(room.as_mut().now_or_never().is_none());
         inbox.try_push_peer(7, 1, Urgency::Response).unwrap();
         inbox.drain(&mut items, None);
         assert_eq!(items, [7, 1, 2, 4]);
-        assert!(inbox.has_room());
+        assert!(inbox.has_room() && room.now_or_never().is_some());
         inbox.try_push(8).unwrap();
         inbox.close();
         inbox.drain_for(WakeOn::NonWork, &mut items, None);
@@ -399,7 +423,7 @@ mod tests {
 
     #[test]
     fn full_queue_rejects_requests_but_not_completions() {
-        let inbox: Inbox<_> = Inbox::new(2);
+        let inbox: Inbox<_> = Inbox::new(2, PEER_BYTES_MAX);
         assert_eq!(inbox.try_push(1), Ok(()));
         assert_eq!(inbox.try_push(2), Ok(()));
         assert_eq!(inbox.try_push(3), Err(PushError::Full));
@@ -412,7 +436,7 @@ mod tests {
 
     #[test]
     fn peer_messages_are_bounded_by_bytes() {
-        let inbox: Inbox<_> = Inbox::new(0);
+        let inbox: Inbox<_> = Inbox::new(0, PEER_BYTES_MAX);
         assert_eq!(inbox.try_push_peer(1, PEER_BYTES_MAX + 1, Urgency::Urgent), Ok(()));
         assert_eq!(inbox.try_push_peer(2, 0, Urgency::Urgent), Err(PushError::Full));
         inbox.push(3);
@@ -424,7 +448,7 @@ mod tests {
 
     #[test]
     fn a_waiting_consumer_is_woken() {
-        let inbox: Inbox<_> = Inbox::new(1);
+        let inbox: Inbox<_> = Inbox::new(1, PEER_BYTES_MAX);
         std::thread::scope(|scope| {
             let consumer = scope.spawn(|| {
                 let mut items = Vec::new();
@@ -438,7 +462,7 @@ mod tests {
 
     #[test]
     fn closed_queue_accepts_nothing() {
-        let inbox: Inbox<_> = Inbox::new(1);
+        let inbox: Inbox<_> = Inbox::new(1, PEER_BYTES_MAX);
         inbox.close();
         assert_eq!(inbox.try_push(1), Err(PushError::Closed));
         inbox.push(2);

@@ -71,7 +71,7 @@ mod tests {
 
     /// Parks a consumer for a day, and runs `borrower` with it. Returns it once its thread wakes.
     fn lend(wake_on: WakeOn, borrower: impl FnOnce(&Counted, Box<u32>, Idle)) -> u32 {
-        let (inbox, clock) = (Counted::new(1), RealClock::new());
+        let (inbox, clock) = (Counted::new(1, 0), RealClock::new());
         let due = clock.now() + Duration::from_secs(86_400);
         let idle = Idle { wake_on, held_until: None, due };
         scope(|scope| {

@@ -162,7 +162,7 @@ async fn flooding_the_hub_blocks_the_sender() {
 
 #[tokio::test]
 async fn a_stream_that_is_not_read_misses_none_of_many_small_events() {
-    let usual = WatchLimits::default();
+    let usual = Limits::default().watch;
     // A hundredth of the default limits.
     let (stream_bytes, stream_responses) = (usual.stream_bytes / 100, usual.stream_responses / 100);
     let watch = WatchLimits { stream_bytes, stream_bytes_min: 1, stream_responses, ..usual };

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http2::{Connection, Stream};
 use prost::{Message, Name};
 use proto::error::Status;
+use service::Share;
 use service::dispatch::Encode;
 
 use crate::metrics::traffic::Traffic;
@@ -102,6 +103,13 @@ impl<'a> Channel<'a> {
         self.sent.add(len);
         self.meter.sent(response.as_any(), len);
         Ok(())
+    }
+
+    /// Keeps `share` until the responses so far have left the stream's queue.
+    pub(super) fn keep_until_sent(&mut self, share: &Share) {
+        if self.connection.queued(self.stream) > 0 {
+            self.connection.send_shared(self.stream, share.attach(Bytes::new()));
+        }
     }
 
     /// Begins a response of `len` bytes, which follow through [`Self::send_piece`].

@@ -11,10 +11,10 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use flate2::bufread::GzDecoder;
+use flow::{CALL_BYTES, Claim, SMALL_REQUEST_BYTES};
 use http2::{Connection, Stream};
 use proto::error::{Code, Status};
 use service::Kind;
-use service::admission::{CALL_BYTES, Claim, SMALL_REQUEST_BYTES};
 
 use super::codec::PREFIX_BYTES;
 use super::metadata::Metadata;
@@ -240,7 +240,7 @@ mod tests {
     use std::sync::Arc;
     use std::task::Waker;
 
-    use service::admission::RequestBudget;
+    use flow::RequestBudget;
     use service::{Method, Remote};
 
     use super::*;
@@ -289,7 +289,9 @@ mod tests {
     #[test]
     fn large_request_gets_no_credit_and_is_not_decompressed_until_memory_is_reserved() {
         let activity = activity::Activity::new(Arc::new(env::RealClock::new()));
-        let budget = RequestBudget::new(0, activity.into(), |_| Box::pin(std::future::pending()));
+        let budget = RequestBudget::new(&flow::MemoryPlan::new(0), activity.into(), |_| {
+            Box::pin(std::future::pending())
+        });
         let remote = Remote::new("@").with_budget(&budget);
         let mut context = Context::from_waker(Waker::noop());
         let mut start = |body: &[u8]| {

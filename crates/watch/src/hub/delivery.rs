@@ -106,7 +106,6 @@ impl<H: History> Hub<H> {
         lagging.sort_unstable();
         for id in lagging {
             self.mark_lagging(id, from);
-            self.update_ready(self.watchers[&id].stream);
         }
     }
 
@@ -173,7 +172,7 @@ impl<H: History> Hub<H> {
             return true;
         }
         let stream = self.watchers[&id].stream;
-        if !self.has_room(&self.streams[&stream]) {
+        if !self.admit(stream, batch.events(id, through).flatten()) {
             return false;
         }
         let watcher = self.watchers.get_mut(&id).expect("a recipient exists");
@@ -202,6 +201,7 @@ impl<H: History> Hub<H> {
         self.index.remove(&watcher.range, id);
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         stream.lagging.insert(id);
+        self.update_ready(self.watchers[&id].stream);
     }
 
     /// Cancels the lagging watchers whose position is no longer in any view.

@@ -4,6 +4,7 @@
 //! `OXETCD_MEMORY_PERCENT=100` gives the full size: 100 MB of data and 1,000 gzip puts.
 
 use std::io::Write;
+use std::ops::RangeBounds;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,12 +16,15 @@ use h2::client::{ResponseFuture, SendRequest};
 use prost::Message;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{
+    PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
+};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Debug)]
 enum Load {
     Transactions,
     WritingTransactions,
@@ -29,9 +33,10 @@ enum Load {
     Sorted,
     Values,
     GzipPuts,
+    Watches,
 }
 
-const LOADS: [Load; 7] = [
+const LOADS: [Load; 8] = [
     Load::Transactions,
     Load::WritingTransactions,
     Load::Json,
@@ -39,10 +44,13 @@ const LOADS: [Load; 7] = [
     Load::Sorted,
     Load::Values,
     Load::GzipPuts,
+    Load::Watches,
 ];
 const LIMIT_BYTES: usize = 512 << 20;
 const KEY_BYTES: usize = 1000;
 const VALUE_BYTES: usize = 4000;
+const WATCHES: usize = 5000;
+const WATCH_CONNECTIONS: usize = 50;
 
 fn percent() -> usize {
     count("OXETCD_MEMORY_PERCENT", 10) as usize
@@ -61,7 +69,7 @@ fn txn(requests: impl IntoIterator<Item = Request>) -> TxnRequest {
     TxnRequest { success: success.collect(), ..TxnRequest::default() }
 }
 
-/// Writes 1 MB for each percent, and one large value.
+/// Writes 1 MB for each percent in large revisions, then small revisions, and one large value.
 async fn fill(mut api: Api) {
     for batch in 0..2 * percent() {
         let puts = (100 * batch..100 * (batch + 1)).map(|number| {
@@ -69,6 +77,9 @@ async fn fill(mut api: Api) {
             Request::RequestPut(put(key, format!("{:x>VALUE_BYTES$}", number * 7919 % 10_007)))
         });
         api.kv.txn(txn(puts)).await.unwrap();
+    }
+    for _ in 0..200 {
+        api.put(b"rewritten", &[1; VALUE_BYTES]).await.unwrap();
     }
     api.put(b"value", &vec![1; 1_000_000]).await.unwrap();
 }
@@ -135,6 +146,7 @@ async fn start(load: Load, endpoint: String) -> (Vec<h2::RecvStream>, Vec<Respon
             let (begun, _, waiting) = futures_util::future::select_all(waiting).await;
             return (vec![begun.unwrap().into_body()], waiting);
         }
+        Load::Watches => return (Vec::new(), unread_watches(&endpoint).await),
         Load::GzipPuts => {
             gzip_puts(&endpoint).await;
             return (Vec::new(), Vec::new());
@@ -152,6 +164,61 @@ async fn start(load: Load, endpoint: String) -> (Vec<h2::RecvStream>, Vec<Respon
         unread.push(response.into_body());
     }
     (unread, Vec::new())
+}
+
+fn watch_all(start_revision: i64) -> WatchRequest {
+    let (key, range_end) = ("\0".into(), "\0".into());
+    let create = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+    WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+}
+
+/// Opens watches from large and small old revisions, each on its own stream. Some are in JSON.
+async fn unread_watches(endpoint: &str) -> Vec<ResponseFuture> {
+    let mut responses = Vec::new();
+    for number in 0..WATCH_CONNECTIONS {
+        let connection = connect(endpoint).await;
+        for _ in 0..WATCHES / WATCH_CONNECTIONS {
+            let start = 2 + responses.len() % (4 * percent());
+            let (path, body) = if number % 5 == 4 {
+                let create = format!(r#""key":"AA==","range_end":"AA==","start_revision":{start}"#);
+                ("/v3/watch", format!(r#"{{"create_request":{{{create}}}}}"#).into())
+            } else {
+                let request = watch_all(start as i64).encode_to_vec();
+                ("/etcdserverpb.Watch/Watch", framed(false, &request))
+            };
+            responses.push(send(&connection, path, body).await);
+        }
+    }
+    responses
+}
+
+/// Watches the whole history up to the key `end`, and checks that no event is missing.
+async fn read_history(mut api: Api) {
+    let opened = api.watch.watch(tokio_stream::once(watch_all(2))).await;
+    let (mut responses, mut revision, mut listed) = (opened.unwrap().into_inner(), 1, 0);
+    loop {
+        let response = responses.message().await.unwrap().unwrap();
+        assert!(!response.canceled, "{response:?}");
+        for kv in response.events.into_iter().map(|event| event.kv.unwrap()) {
+            assert!((revision..=revision + 1).contains(&kv.mod_revision), "a gap after {revision}");
+            revision = kv.mod_revision;
+            listed += usize::from(kv.key.starts_with(b"k"));
+            if kv.key == "end" {
+                return assert_eq!(listed, 200 * percent());
+            }
+        }
+    }
+}
+
+/// Waits until a sample of the member's metrics is in a range.
+async fn wait_for_metric(member: &Member, name: &str, range: impl RangeBounds<usize>) {
+    harness::poll::until_async(name, async || {
+        let page = harness::http_get(member.client_port(), "/metrics").unwrap().body;
+        let value = page.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        let value = value.trim().parse::<f64>().unwrap() as usize;
+        if range.contains(&value) { Ok(()) } else { Err(value) }
+    })
+    .await;
 }
 
 /// Sends puts that each inflate to 1.4 MB, all at once. Some may be refused.
@@ -199,12 +266,27 @@ async fn run(member: &Member, loads: &[Load]) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
+    let mut readers = JoinSet::new();
+    if loads.contains(&Load::Watches) {
+        readers.spawn(read_history(member.api().await));
+    }
     let started: JoinSet<_> = loads.iter().map(|load| start(*load, member.endpoint())).collect();
     let mut started = started.join_all().await;
     for (unread, waiting) in &mut started {
         if let Some(response) = unread.pop().filter(|_| waiting.is_empty()) {
             finish(response).await;
         }
+    }
+    if loads.contains(&Load::Watches) {
+        const USED: &str = r#"oxetcd_memory_used_bytes{share="watches"}"#;
+        wait_for_metric(member, "etcd_debugging_mvcc_watcher_total", WATCHES + 1..).await;
+        wait_for_metric(member, USED, LIMIT_BYTES / 32..).await;
+        // This reader begins while the unread watches hold all that watches share.
+        readers.spawn(read_history(member.api().await));
+        member.api().await.put(b"end", b"").await.unwrap();
+        readers.join_all().await;
+        drop(started);
+        wait_for_metric(member, USED, ..=0).await;
     }
     let _ = stop.send(());
     small.await.unwrap();

@@ -9,7 +9,7 @@ use checker::{Call, Header, Member, Operation, Outcome, Refusal, Reply};
 use env::{Rng as _, SeededRng};
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
-use service::Caller;
+use service::{Caller, ConnectionId};
 use tokio::sync::oneshot;
 
 use crate::clients::access::Access;
@@ -47,7 +47,9 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) fn new(record: Arc<Record>, client: u32, rng: SeededRng) -> Self {
-        let (cursor, caller) = (client as usize, Caller::default());
+        // Two clients share a connection.
+        let connection = Some(ConnectionId(u64::from(client / 2)));
+        let (cursor, caller) = (client as usize, Caller { connection, ..Caller::default() });
         Self { record, client, rng, cursor, call_timeout: CALL_TIMEOUT, user: APP, caller }
     }
 
@@ -230,7 +232,7 @@ impl Session {
         self.record.seen().logins += 1;
         let (server, user) = (Arc::clone(&handle.server), self.user);
         let caller = self.serve(handle, async move { login::log_in(&server, user).await }).await;
-        self.caller = caller.unwrap_or_default();
+        self.caller.token = caller.unwrap_or_default().token;
     }
 
     /// Proposes a request as root on the current member. `None` unless it was applied, now or

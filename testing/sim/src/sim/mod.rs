@@ -344,7 +344,11 @@ impl Sim {
         let owner = machine.owner();
         let Stage::Up(stepped) = &mut machine.stage else { return };
         machine.disk.begin_at(now);
-        let pending_io = stepped.step(part);
+        let is_inline = part == Worker::Raft
+            && machine.free_at[Worker::Apply as usize] <= now
+            && self.kernel.below(2) == 0
+            && stepped.step_inline();
+        let pending_io = if is_inline { None } else { stepped.step(part) };
         machine.free_at[part as usize] = now + Machine::step_duration(&self.kernel);
         if let Some(pending_io) = pending_io {
             let done = machine.disk.time().max(machine.free_at[part as usize]);
@@ -354,13 +358,12 @@ impl Sim {
         let node = stepped.node();
         machine.is_past_bootstrap =
             machine.is_past_bootstrap || node.view().index > Index(bootstrap_entries);
-        if let (Some(bucket), Worker::Apply) = (&self.bucket, part) {
-            bucket.applied(node.view().read.revision());
+        if part == Worker::Raft {
+            self.oracles.raft(&self.kernel, number, &node);
         }
-        match part {
-            Worker::Raft => self.oracles.raft(&self.kernel, number, &node),
-            Worker::Apply => self.oracles.applied(&self.kernel, number, &node),
-            Worker::Log | Worker::Commit | Worker::Watch => {}
+        if part == Worker::Apply || is_inline {
+            self.bucket.iter().for_each(|bucket| bucket.applied(node.view().read.revision()));
+            self.oracles.applied(&self.kernel, number, &node);
         }
         self.check_failure(number);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use activity::{Role, Stage};
@@ -11,13 +12,12 @@ use proto::oxetcd::v1::event::Kind as EventKind;
 use proto::raftpb::{Entry, Message};
 use types::{Index, MemberId};
 
-use super::backpressure::ApplyBackpressure;
-use super::batching::ProposalBatching;
-use super::coalesce::{Acknowledged, coalesce};
+use super::acknowledged::Acknowledged;
 use super::core::RaftCore;
 use super::data_loss::DataLossGuard;
 use super::disk_gate::drop_unfit;
 use super::events::{RaftAction, RaftEvent};
+use super::hold::Hold;
 use super::leader_change::SlowDisk;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::wal::{Append, WalTask};
@@ -41,10 +41,9 @@ pub(crate) struct RaftDriver {
     last_vote: Option<(u64, u64)>,
     /// The last entry sent to the apply thread.
     applying: Index,
-    /// Holds back proposals while the previous append is being replicated.
-    batching: ProposalBatching,
-    /// Holds back new work while apply is lagging.
-    backpressure: ApplyBackpressure,
+    hold: Hold,
+    /// The size of the in-memory log at the last tick.
+    log_bytes: Arc<AtomicUsize>,
     /// The messages to send at the end of this step.
     messages: Vec<Message>,
     acknowledged: Acknowledged,
@@ -74,8 +73,8 @@ impl RaftDriver {
             appending: VecDeque::new(),
             last_vote: None,
             applying: Index(0),
-            batching: ProposalBatching::default(),
-            backpressure: ApplyBackpressure::new(intervals.tick),
+            hold: Hold::default(),
+            log_bytes: owners.context.memory().gauge(flow::Budget::RaftLog),
             messages: Vec::new(),
             acknowledged: Acknowledged::default(),
             data_loss,
@@ -90,52 +89,44 @@ impl RaftDriver {
 
     /// When the next step is due if no event arrives.
     pub(crate) fn due(&self) -> Monotonic {
-        self.held_until().map_or(self.timer(), |until| until.min(self.timer()))
+        let Idle { held_until, due, .. } = self.idle();
+        held_until.map_or(due, |until| until.min(due))
     }
 
-    /// When a step is due even with an empty queue.
-    fn timer(&self) -> Monotonic {
-        self.core.due().map_or(self.next_tick, |due| due.min(self.next_tick))
-    }
-
-    /// When queued events stop waiting for a commit or a sync.
-    fn held_until(&self) -> Option<Monotonic> {
+    /// What the next step waits for. While a WAL append is in flight, proposals do not wake raft, so
+    /// they batch into the next append (etcd also takes the next `Ready` only after persisting the
+    /// last).
+    pub(crate) fn idle(&self) -> Idle {
         let now = self.context.now();
-        let sync_wait = self.sync_wait_end().filter(|end| *end > now);
-        self.batching_until(now).into_iter().chain(sync_wait).min()
-    }
-
-    /// What the next step waits for. Call it once between two steps, and pass its `wake_on` to
-    /// [`step_for`](Self::step_for).
-    pub(crate) fn idle(&mut self) -> Idle {
-        // The deadline first: one that passes in between must not leave events held without it.
-        let held_until = self.held_until();
-        Idle { wake_on: self.wake_on(), held_until, due: self.timer() }
+        let sync_wait_end = self.appending.front().map(|sent| *sent + SYNC_WAIT_MAX);
+        let (wake_on, held_until) = match (self.hold.until(now), sync_wait_end) {
+            (Some(deadline), _) => (WakeOn::NonWork, Some(deadline)),
+            (None, Some(_)) if !self.leads_others() => (WakeOn::Urgent, None),
+            (None, Some(deadline)) if now < deadline => (WakeOn::Urgent, Some(deadline)),
+            (None, _) => (self.idle_wake_on(), None),
+        };
+        let due = self.core.due().map_or(self.next_tick, |due| due.min(self.next_tick));
+        Idle { wake_on, held_until, due }
     }
 
     /// Whether the queue has events that a step would take.
     pub(crate) fn has_work(&self) -> bool {
-        let is_held = self.is_work_held(self.context.now());
+        let is_held = self.hold.until(self.context.now()).is_some();
         self.queues.raft().has(if is_held { WakeOn::NonWork } else { self.idle_wake_on() })
     }
 
     /// Runs one step.
     pub(crate) fn step(&mut self) {
-        let wake_on = self.wake_on();
-        self.step_for(wake_on);
+        self.step_for(self.idle().wake_on);
     }
 
     /// Runs a step on a borrower's thread, if one is needed. Acknowledgements that would not wake
-    /// the raft thread are taken too, since holding them would cost that thread a timer. Under
-    /// backpressure they stay, because such a step would skip the work's turn.
+    /// the raft thread are taken too, since holding them would cost that thread a timer.
     pub(crate) fn step_inline(&mut self, idle: Idle) -> Idle {
         let queue = self.queues.raft();
         if queue.has(idle.wake_on) {
             self.step_for(idle.wake_on);
-        } else if idle.wake_on == WakeOn::Urgent
-            && queue.has(WakeOn::NonWork)
-            && !self.core.is_apply_lagging()
-        {
+        } else if idle.wake_on == WakeOn::Urgent && queue.has(WakeOn::NonWork) {
             self.step_for(WakeOn::NonWork);
         } else {
             return idle;
@@ -146,12 +137,15 @@ impl RaftDriver {
     /// Runs one step after a wait for `wake_on`.
     pub(crate) fn step_for(&mut self, wake_on: WakeOn) {
         self.run(wake_on);
-        // Proposals that waited for a commit leave in the same messages as its index.
-        if wake_on == WakeOn::NonWork && self.wake_on() == self.idle_wake_on() && self.has_work() {
+        // Proposals that waited for a commit leave together with its index.
+        if wake_on == WakeOn::NonWork
+            && self.idle().wake_on == self.idle_wake_on()
+            && self.has_work()
+        {
             self.run(WakeOn::Anything);
         }
         if !self.messages.is_empty() {
-            self.peers.transport().send(coalesce(std::mem::take(&mut self.messages)));
+            self.peers.transport().send(std::mem::take(&mut self.messages));
         }
     }
 
@@ -172,6 +166,7 @@ impl RaftDriver {
             }
             self.core.orphans.retain(|id| self.pending.proposals().is_registered(id));
             self.core.contacts.expire(now, self.context.settings().election);
+            self.log_bytes.store(self.core.raw.storage().size() as usize, Ordering::Relaxed);
             self.events.push(RaftEvent::Tick);
             self.next_tick = now + self.tick;
         }
@@ -198,6 +193,11 @@ impl RaftDriver {
             if self.events.is_empty() {
                 break;
             }
+        }
+        let is_lagging = self.core.is_apply_lagging();
+        self.hold.on_progress(self.core.status().committed, is_lagging);
+        if is_lagging && wake_on != WakeOn::NonWork {
+            self.hold.on_lag(now, self.core.applied(), self.tick);
         }
     }
 
@@ -272,30 +272,6 @@ impl RaftDriver {
         }
     }
 
-    /// Chooses which events wake the raft thread. While a WAL append is in flight, proposals do
-    /// not, so they batch into the next append. Followers could start on them slightly sooner, but
-    /// each append costs every member a round (etcd also takes the next `Ready` only after
-    /// persisting the last). On a leader they also wait briefly for its commit, and only briefly for
-    /// its sync.
-    fn wake_on(&mut self) -> WakeOn {
-        let now = self.context.now();
-        // Before the update, which may start the next wait: work is admitted between two waits.
-        let is_held = self.is_work_held(now);
-        self.backpressure.update(now, self.core.is_apply_lagging(), self.core.applied());
-        if is_held {
-            WakeOn::NonWork
-        } else if self.appending.is_empty() || self.sync_wait_end().is_some_and(|end| now >= end) {
-            self.idle_wake_on()
-        } else {
-            WakeOn::Urgent
-        }
-    }
-
-    /// When a leader of other voters stops waiting for the append in flight.
-    fn sync_wait_end(&self) -> Option<Monotonic> {
-        self.appending.front().filter(|_| self.leads_others()).map(|sent| *sent + SYNC_WAIT_MAX)
-    }
-
     fn leads_others(&self) -> bool {
         self.core.status().is_leader && self.core.local_read_index().is_none()
     }
@@ -306,17 +282,6 @@ impl RaftDriver {
         let status = self.core.status();
         let is_waiting = status.leader == MemberId(0) || self.applying < status.committed;
         if is_waiting { WakeOn::Anything } else { WakeOn::NonReports }
-    }
-
-    /// Whether new work stays queued, for backpressure or for batching.
-    fn is_work_held(&self, now: Monotonic) -> bool {
-        self.backpressure.is_active(now, self.core.is_apply_lagging())
-            || self.batching_until(now).is_some()
-    }
-
-    /// The time until which proposals stay queued, while other members replicate the last append.
-    fn batching_until(&self, now: Monotonic) -> Option<Monotonic> {
-        self.batching.held_until(now, self.leads_others(), self.core.status().committed)
     }
 
     /// Sends an append to the WAL thread. One that only advances the commit index completes
@@ -341,8 +306,8 @@ impl RaftDriver {
             self.events.push(RaftEvent::Appended(append));
         } else {
             let now = self.context.now();
-            if let Some(last) = append.entries.last() {
-                self.batching.on_append(now, Index(last.index), append.entries.len());
+            if let Some(last) = append.entries.last().filter(|_| self.leads_others()) {
+                self.hold.on_append(now, Index(last.index), append.entries.len());
             }
             self.appending.push_back(now);
             self.queues.wal().push(WalTask::Append(append));

@@ -1,14 +1,13 @@
 //! The raft thread: `core` is the state machine, and `driver` connects it to the member.
 
-mod backpressure;
-mod batching;
-mod coalesce;
+mod acknowledged;
 mod core;
 mod data_loss;
 mod disk_gate;
 mod driver;
 mod events;
 mod forwarded;
+mod hold;
 mod in_flight;
 mod leader_change;
 mod logger;

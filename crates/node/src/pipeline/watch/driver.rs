@@ -2,6 +2,7 @@
 //! streams.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use backend::Sizes;
@@ -47,6 +48,7 @@ pub(crate) struct WatchDriver {
     /// Until this time, new views and drained streams do not wake the thread. Client requests do.
     paused_until: Monotonic,
     sizes: Sizes,
+    queued_bytes: Arc<AtomicUsize>,
     context: Arc<Context>,
     queues: Arc<Queues>,
     streams: Arc<WatchStreams>,
@@ -73,6 +75,7 @@ impl WatchDriver {
             gauges_due: None,
             paused_until: Monotonic::default(),
             sizes: owners.state.sizes().clone(),
+            queued_bytes: owners.context.memory().gauge(flow::Budget::WatchEvents),
             context: Arc::clone(&owners.context),
             queues: Arc::clone(&owners.queues),
             streams: Arc::clone(&owners.streams),
@@ -99,7 +102,7 @@ impl WatchDriver {
             pause => (WakeOn::Urgent, Some(wait.map_or(pause, |wait| wait.min(pause)))),
         };
         self.queues.watch().drain_for(wake_on, &mut self.events, wait);
-        self.context.watch_backlog().begin(self.context.now());
+        self.context.controller().on_watches_busy(self.context.now());
         keep_needed_views(&mut self.events, &mut self.compacted);
         if (was_lagging || !self.events.is_empty()) && self.gauges_due.is_none() {
             self.gauges_due = Some(self.context.now() + GAUGES_INTERVAL);
@@ -124,8 +127,9 @@ impl WatchDriver {
             self.hub.drop_earlier_views();
         }
         if !self.hub.owes_recent_events(RECENT_REVISIONS) {
-            self.context.watch_backlog().end();
+            self.context.controller().on_watches_caught_up();
         }
+        self.queued_bytes.store(self.hub.queued_bytes(), Ordering::Relaxed);
         self.update_gauges_if_due();
         self.streams.report_lag(&self.hub);
         Ok(())

@@ -8,6 +8,7 @@ use std::time::Duration;
 use activity::Source;
 use mvcc::ReadView;
 use proto::raw::WatchResponse;
+use service::{Caller, Share};
 use tokio::sync::Semaphore;
 use types::locked;
 use watch::{Action, Create, Event, Hub, StreamId};
@@ -93,6 +94,7 @@ impl WatchStreams {
             waited: Duration::ZERO,
             taken_bytes: 0,
             taken_events: 0,
+            unsent: None,
         };
         (requests, stream)
     }
@@ -169,6 +171,17 @@ pub struct WatchStream {
     taken_bytes: usize,
     /// The events received but not yet counted in the metrics.
     taken_events: usize,
+    /// Covers the responses up to the last one received.
+    unsent: Option<Unsent>,
+}
+
+/// The weight of responses that count against their stream's room until this is dropped.
+struct Unsent(Arc<Queues>, StreamId, usize);
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        self.0.watch().push_report(Event::Drained(self.1, self.2));
+    }
 }
 
 /// The sending side of a watch stream, usable concurrently with the receiving side. Sending waits
@@ -211,20 +224,31 @@ impl WatchRequests {
 }
 
 impl WatchStream {
-    /// Names the stream's client in reports of lagging watchers.
-    pub fn set_source(&self, source: Option<Arc<Source>>) {
+    /// Names the stream's client, for its connection's limit and for reports of lagging watchers.
+    pub fn set_caller(&self, caller: &Caller) {
         if let Some(open) = locked(&self.streams.table).open.get_mut(&self.id) {
-            open.source = source;
+            open.source.clone_from(&caller.source);
         }
+        if let Some(connection) = caller.connection {
+            self.streams.queues.watch().push_no_wake(Event::Connection(self.id, connection.0));
+        }
+    }
+
+    /// See [`service::Replies::take_share`].
+    pub fn take_share(&mut self) -> Option<Share> {
+        self.unsent.take().map(Share::new)
     }
 
     /// The next response, with only the revision set in its header; `None` once the member stops.
     pub async fn next(&mut self) -> Option<WatchResponse> {
-        std::future::poll_fn(|context| self.poll_next(context)).await
+        std::future::poll_fn(|context| self.poll_next(context))
+            .await
+            .inspect(|_| self.unsent = None)
     }
 
     /// Polls for the [next](Self::next) response.
     pub fn poll_next(&mut self, context: &task::Context<'_>) -> Poll<Option<WatchResponse>> {
+        self.unsent = None;
         if self.batch.is_empty()
             && let Some(batch) = ready!(self.outbox.poll_take(context))
         {
@@ -255,7 +279,7 @@ impl WatchStream {
         metrics.taken(std::mem::take(&mut self.taken_events));
         if self.taken_bytes >= report_bytes {
             let bytes = std::mem::take(&mut self.taken_bytes);
-            queues.watch().push_report(Event::Drained(self.id, bytes));
+            self.unsent = Some(Unsent(Arc::clone(queues), self.id, bytes));
         }
     }
 }

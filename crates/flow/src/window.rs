@@ -1,4 +1,4 @@
-//! Sizes the window of proposals in flight.
+//! The size of the proposal window that the disk and the peers call for.
 //!
 //! A proposal waits behind the whole window, so the window is small. That would limit the throughput
 //! where the time goes to a slow disk or to distant peers, which take no longer for a larger batch.
@@ -12,14 +12,9 @@ use std::time::Duration;
 use env::Monotonic;
 
 /// What a proposal costs besides its bytes, for the CPU time that it takes.
-pub(super) const ENTRY_BYTES: usize = 12 << 10;
+pub const ENTRY_BYTES: usize = 12 << 10;
 /// The window of a backlog: about 185 small proposals, which still makes large batches.
-pub(super) const WINDOW_BYTES_MIN: usize = 2304 << 10;
-/// No backlog begins below this: about 1,100 small proposals.
-pub(super) const BURST_BYTES: usize = 6 * WINDOW_BYTES_MIN;
-const WINDOW_BYTES_MAX: usize = 32 * WINDOW_BYTES_MIN;
-/// The member's memory divided by the largest window.
-const MEMORY_DIVISOR: u64 = 16;
+pub const WINDOW_BYTES: usize = 2304 << 10;
 /// With a lower base latency, the smallest window is no limit on the throughput.
 const SLOW: Duration = Duration::from_millis(15);
 /// A round has at least this many proposals, so that one pause does not decide it.
@@ -30,8 +25,9 @@ const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
 /// The size of the window, and the measurements of the current round.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(crate) struct Window {
     bytes: usize,
+    pub(crate) bytes_min: usize,
     bytes_max: usize,
     /// The lowest mean latency of a round since the window was last at its minimum.
     base: Duration,
@@ -50,11 +46,11 @@ struct Round {
 }
 
 impl Window {
-    pub(super) fn new(memory_bytes: u64) -> Self {
-        let bytes_max = usize::try_from(memory_bytes / MEMORY_DIVISOR).unwrap_or(usize::MAX);
+    pub(crate) fn new(bytes_min: usize, bytes_max: usize) -> Self {
         Self {
-            bytes: WINDOW_BYTES_MIN,
-            bytes_max: bytes_max.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX),
+            bytes: bytes_min,
+            bytes_min,
+            bytes_max,
             base: Duration::ZERO,
             probe_at: Monotonic::default(),
             round: Round::default(),
@@ -62,15 +58,15 @@ impl Window {
     }
 
     /// The size at `now`.
-    pub(super) fn bytes(&mut self, now: Monotonic) -> usize {
-        if self.bytes > WINDOW_BYTES_MIN && now >= self.probe_at {
-            self.resize(now, WINDOW_BYTES_MIN);
+    pub(crate) fn bytes(&mut self, now: Monotonic) -> usize {
+        if self.bytes > self.bytes_min && now >= self.probe_at {
+            self.resize(now, self.bytes_min);
         }
         self.bytes
     }
 
     /// Records a proposal that had to wait for the window, and has now been applied.
-    pub(super) fn record(&mut self, admitted: Monotonic, now: Monotonic, cost: usize) {
+    pub(crate) fn record(&mut self, admitted: Monotonic, now: Monotonic, cost: usize) {
         let round = &mut self.round;
         if admitted < round.start {
             return;
@@ -82,7 +78,7 @@ impl Window {
             return;
         }
         let mean = round.latency / round.proposals;
-        if self.bytes == WINDOW_BYTES_MIN {
+        if self.bytes == self.bytes_min {
             self.base = mean;
             self.probe_at = now + (mean * PROBE_LATENCIES).max(PROBE_INTERVAL_MIN);
         }
@@ -92,7 +88,7 @@ impl Window {
     }
 
     fn resize(&mut self, now: Monotonic, bytes: usize) {
-        self.bytes = bytes.clamp(WINDOW_BYTES_MIN, self.bytes_max);
+        self.bytes = bytes.clamp(self.bytes_min, self.bytes_max);
         self.round = Round { start: now, ..Round::default() };
     }
 }
@@ -104,12 +100,13 @@ mod tests {
     /// The window's size in multiples of the minimum, after each of `rounds` rounds. `latency_ms`
     /// maps such a size to the latency.
     fn sizes(memory_bytes: u64, rounds: usize, latency_ms: fn(u64) -> u64) -> Vec<usize> {
-        let (mut window, mut now) = (Window::new(memory_bytes), Monotonic::default());
+        let bytes_max = crate::Budget::Proposals.of(memory_bytes);
+        let (mut window, mut now) = (Window::new(WINDOW_BYTES, bytes_max), Monotonic::default());
         let round = |_| {
             let (admitted, bytes) = (now, window.bytes(now));
-            now = now + Duration::from_millis(latency_ms((bytes / WINDOW_BYTES_MIN) as u64));
+            now = now + Duration::from_millis(latency_ms((bytes / WINDOW_BYTES) as u64));
             (0..bytes / ENTRY_BYTES).for_each(|_| window.record(admitted, now, ENTRY_BYTES));
-            window.bytes(now) / WINDOW_BYTES_MIN
+            window.bytes(now) / WINDOW_BYTES
         };
         (0..rounds).map(round).collect()
     }

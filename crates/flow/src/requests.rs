@@ -16,35 +16,30 @@ use std::sync::atomic::{AtomicIsize, AtomicUsize};
 use std::time::Duration;
 
 use activity::{Activity, Cause, Outcome};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use env::Task;
 
-use super::{FairQueue, Permit};
-use crate::ConnectionId;
-use crate::stream::Boxed;
+use crate::{Budget, Capacity, ConnectionId, MemoryPlan, Permit, Pool, Turn};
 
 /// The largest request that needs no reservation.
 pub const SMALL_REQUEST_BYTES: usize = 16 << 10;
 
-/// The member's memory divided by each half.
-const HALF_DIVISOR: u64 = 16;
-const HALF_BYTES_MIN: usize = 16 << 20;
 /// The reservations of one connection take at most a quarter of their half, and at most this. It
 /// also bounds what a connection decompresses in one turn.
 const CONNECTION_RESERVED_BYTES_MAX: usize = 32 << 20;
 /// A connection may always hold this much.
-const CONNECTION_HELD_BYTES_MIN: usize = 64 << 10;
+pub(crate) const CONNECTION_HELD_BYTES_MIN: usize = 64 << 10;
 /// The granularity of the total of held bytes.
 const STEP_BYTES: usize = 16 << 10;
 /// This many large requests can wait for a reservation, each with a full stream window.
 const WAITING_REQUESTS: usize = 2048;
 const STREAM_WINDOW_BYTES_MAX: usize = 256 << 10;
 
-type Sleep = Box<dyn Fn(Duration) -> Boxed<'static, ()> + Send + Sync>;
+type Sleep = Box<dyn Fn(Duration) -> Task + Send + Sync>;
 
 /// Bounds the memory of the requests that a member receives or serves.
 pub struct RequestBudget {
     half_bytes: usize,
-    reservations: Arc<FairQueue>,
+    reservations: Arc<Pool>,
     /// The held bytes in steps. Signed, because two threads may update it out of order.
     steps: AtomicIsize,
     /// The counters that have at least one step.
@@ -54,40 +49,36 @@ pub struct RequestBudget {
 }
 
 /// One connection's use of the budget.
-pub(crate) struct Account {
+pub struct Account {
     budget: Arc<RequestBudget>,
     connection: ConnectionId,
     address: Arc<str>,
     /// Indexed by whether the calls have priority, so that other calls do not get those refused.
     held: [AtomicUsize; 2],
-    reservable: Arc<Semaphore>,
-}
-
-/// Memory that is set aside for one large request.
-pub(super) struct Reservation {
-    pub(super) bytes: usize,
-    of_budget: Permit,
-    of_connection: Option<OwnedSemaphorePermit>,
 }
 
 impl RequestBudget {
-    /// An eighth of `memory_bytes`. Clients that are held back are counted in `activity`.
+    /// Clients that are held back are counted in `activity`.
     #[must_use]
     pub fn new(
-        memory_bytes: u64,
+        plan: &MemoryPlan,
         activity: Arc<Activity>,
-        sleep: impl Fn(Duration) -> Boxed<'static, ()> + Send + Sync + 'static,
+        sleep: impl Fn(Duration) -> Task + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let half_bytes = usize::try_from(memory_bytes / HALF_DIVISOR).unwrap_or(usize::MAX / 2);
-        let half_bytes = half_bytes.max(HALF_BYTES_MIN);
-        Arc::new(Self {
-            half_bytes,
-            reservations: FairQueue::new(half_bytes),
+        let shared = plan.bytes(Budget::LargeRequests);
+        let per_connection = (shared / 4).min(CONNECTION_RESERVED_BYTES_MAX);
+        let capacity = Capacity { reserve: shared / 8, per_connection, ..Capacity::of(shared) };
+        let budget = Arc::new(Self {
+            half_bytes: plan.bytes(Budget::HeldRequests),
+            reservations: plan.pool(Some(Budget::LargeRequests), capacity),
             steps: AtomicIsize::new(0),
             holders: AtomicIsize::new(0),
             activity,
             sleep: Box::new(sleep),
-        })
+        });
+        let metered = Arc::clone(&budget);
+        plan.meter(Budget::HeldRequests, move || metered.held_bytes());
+        budget
     }
 
     /// How much of a request a client may send before it has a reservation.
@@ -100,26 +91,19 @@ impl RequestBudget {
     fn held_bytes(&self) -> usize {
         self.steps.load(Relaxed).max(0).cast_unsigned() * STEP_BYTES
     }
-
-    fn connection_reserved_bytes(&self) -> usize {
-        (self.half_bytes / 4).min(CONNECTION_RESERVED_BYTES_MAX)
-    }
 }
 
 impl Account {
-    pub(crate) fn new(
-        budget: &Arc<RequestBudget>,
-        connection: ConnectionId,
-        address: Arc<str>,
-    ) -> Self {
-        let reservable = Arc::new(Semaphore::new(budget.connection_reserved_bytes()));
+    /// The account of a new connection from this address.
+    #[must_use]
+    pub fn new(budget: &Arc<RequestBudget>, connection: ConnectionId, address: Arc<str>) -> Self {
         let (budget, held) = (Arc::clone(budget), Default::default());
-        Self { budget, connection, address, held, reservable }
+        Self { budget, connection, address, held }
     }
 
     /// Changes the held bytes of one request. Returns the connection's total.
     #[inline]
-    pub(super) fn change(&self, has_priority: bool, from: usize, to: usize) -> usize {
+    pub(crate) fn change(&self, has_priority: bool, from: usize, to: usize) -> usize {
         let change = to.wrapping_sub(from);
         let before = self.held[usize::from(has_priority)].fetch_add(change, Relaxed);
         let after = before.wrapping_add(change);
@@ -134,7 +118,7 @@ impl Account {
     /// Whether a connection that holds `bytes` has too much. A newcomer gets its share even if
     /// earlier connections hold the whole half, so the total can exceed it by 50%.
     #[inline]
-    pub(super) fn is_too_much(&self, bytes: usize) -> bool {
+    pub(crate) fn is_too_much(&self, bytes: usize) -> bool {
         if bytes <= CONNECTION_HELD_BYTES_MIN {
             return false;
         }
@@ -144,40 +128,24 @@ impl Account {
     }
 
     /// Whether stalled uploads must make room.
-    pub(super) fn is_nearly_full(&self) -> bool {
+    pub(crate) fn is_nearly_full(&self) -> bool {
         self.budget.held_bytes() > self.budget.half_bytes / 4 * 3
     }
 
-    /// Waits for the connection's earlier large requests, and then for its turn.
-    pub(super) async fn reserve(self: Arc<Self>, bytes: usize) -> Reservation {
-        let (queue, connection) = (&self.budget.reservations, Some(self.connection));
-        let permits = bytes.min(self.budget.connection_reserved_bytes()) as u32;
-        let acquire = Arc::clone(&self.reservable).acquire_many_owned(permits);
-        // tokio's budget would make a free permit look like a wait. The semaphore is never closed.
-        let of_connection = tokio::task::coop::unconstrained(acquire).await.ok();
-        let cost = bytes.min(queue.limit());
-        let of_budget = match queue.try_acquire(connection, cost) {
-            Some(permit) => permit,
-            None => queue.enqueue(connection, cost).await,
-        };
-        Reservation { bytes, of_budget, of_connection }
+    /// A reservation, or else a place in the queue for one.
+    pub(crate) fn reserve(&self, bytes: usize) -> Result<Permit, Turn> {
+        let (pool, connection) = (&self.budget.reservations, Some(self.connection));
+        pool.try_acquire(connection, bytes).ok_or_else(|| {
+            self.count(Outcome::Delayed);
+            pool.enqueue(connection, bytes)
+        })
     }
 
-    pub(super) fn sleep(&self, duration: Duration) -> Boxed<'static, ()> {
+    pub(crate) fn sleep(&self, duration: Duration) -> Task {
         (self.budget.sleep)(duration)
     }
 
-    pub(super) fn count(&self, outcome: Outcome) {
+    pub(crate) fn count(&self, outcome: Outcome) {
         self.budget.activity.hold_back(&self.address, Cause::Memory, outcome);
-    }
-}
-
-impl Reservation {
-    pub(super) fn shrink_to(&mut self, bytes: usize) {
-        self.bytes = self.bytes.min(bytes);
-        self.of_budget.shrink_to(bytes);
-        if let Some(permit) = &mut self.of_connection {
-            drop(permit.split(permit.num_permits().saturating_sub(bytes)));
-        }
     }
 }

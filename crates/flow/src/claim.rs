@@ -4,16 +4,16 @@
 //! reservation by stalling, because it lapses and the bytes then count as held; a request that waits
 //! for a reservation has none.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use activity::Outcome;
-use proto::error::Error as EtcdError;
+use env::Task;
+use proto::error::{Error as EtcdError, Status as Error};
 
-use super::budget::{Account, Reservation, SMALL_REQUEST_BYTES};
-use crate::Error;
-use crate::stream::Boxed;
+use crate::{Account, Permit, SMALL_REQUEST_BYTES, Turn};
 
 /// The memory of a call besides its request: its stream, its future and its waiters.
 pub const CALL_BYTES: usize = 2 << 10;
@@ -46,7 +46,7 @@ pub struct Claim {
 #[derive(Default)]
 struct Upload {
     grant: Grant,
-    timer: Option<Boxed<'static, ()>>,
+    timer: Option<Task>,
     /// The claim's bytes when the timer was set.
     checked_bytes: usize,
     stalled_intervals: u32,
@@ -56,14 +56,16 @@ struct Upload {
 enum Grant {
     #[default]
     None,
-    Waiting(Boxed<'static, Reservation>),
-    Reserved(Reservation),
+    Waiting(Turn),
+    Reserved(Permit),
     /// The upload stalled at this many bytes. It needs a new reservation when it continues.
     Lapsed(usize),
 }
 
 impl Claim {
-    pub(crate) fn new(account: Option<Arc<Account>>, has_priority: bool) -> Self {
+    /// An empty claim. Calls with priority are counted apart from a connection's others.
+    #[must_use]
+    pub fn new(account: Option<Arc<Account>>, has_priority: bool) -> Self {
         Self { account, has_priority, is_refused: false, bytes: 0, held: 0, upload: None }
     }
 
@@ -104,30 +106,17 @@ impl Claim {
     pub fn poll_reserve(&mut self, bytes: usize, context: &mut Context<'_>) -> Poll<()> {
         let Some(account) = &self.account else { return Poll::Ready(()) };
         let upload = self.upload.get_or_insert_default();
-        let (mut waiting, is_new): (Boxed<'static, Reservation>, _) =
-            match std::mem::take(&mut upload.grant) {
-                Grant::Waiting(waiting) => (waiting, false),
-                Grant::Lapsed(at) if at == self.bytes => {
-                    upload.grant = Grant::Lapsed(at);
-                    return Poll::Ready(());
-                }
-                Grant::None | Grant::Lapsed(_) => {
-                    (Box::pin(Arc::clone(account).reserve(bytes)), true)
-                }
-                reserved @ Grant::Reserved(_) => {
-                    upload.grant = reserved;
-                    return Poll::Ready(());
-                }
-            };
-        (upload.timer, upload.stalled_intervals) = (None, 0);
-        let Poll::Ready(reservation) = waiting.as_mut().poll(context) else {
-            if is_new {
-                account.count(Outcome::Delayed);
+        match upload.grant {
+            Grant::Lapsed(at) if at == self.bytes => {}
+            Grant::None | Grant::Lapsed(_) => {
+                (upload.timer, upload.stalled_intervals) = (None, 0);
+                upload.grant = account.reserve(bytes).map_or_else(Grant::Waiting, Grant::Reserved);
             }
-            upload.grant = Grant::Waiting(waiting);
-            return Poll::Pending;
-        };
-        upload.grant = Grant::Reserved(reservation);
+            Grant::Waiting(_) | Grant::Reserved(_) => {}
+        }
+        if let Grant::Waiting(turn) = &mut upload.grant {
+            upload.grant = Grant::Reserved(ready!(Pin::new(turn).poll(context)));
+        }
         self.update();
         Poll::Ready(())
     }
@@ -238,7 +227,7 @@ impl Claim {
     #[inline]
     fn update(&mut self) -> usize {
         let held = match self.upload.as_ref().map(|upload| &upload.grant) {
-            Some(Grant::Reserved(reservation)) => self.bytes.saturating_sub(reservation.bytes),
+            Some(Grant::Reserved(reservation)) => self.bytes.saturating_sub(reservation.cost()),
             _ => self.bytes,
         };
         let before = std::mem::replace(&mut self.held, held);

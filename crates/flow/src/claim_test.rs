@@ -7,10 +7,19 @@ use std::task::Waker;
 use activity::{Activity, Cause};
 
 use super::*;
-use crate::admission::RequestBudget;
-use crate::{Method, Remote};
+use crate::requests::CONNECTION_HELD_BYTES_MIN;
+use crate::{Budget, ConnectionId, MemoryPlan, RequestBudget};
 
 const MIB: usize = 1 << 20;
+const MEMORY_BYTES: u64 = 256 << 20;
+
+struct Remote(Arc<Account>);
+
+impl Remote {
+    fn claim(&self) -> Claim {
+        Claim::new(Some(Arc::clone(&self.0)), false)
+    }
+}
 
 struct Fixture {
     budget: Arc<RequestBudget>,
@@ -28,7 +37,8 @@ impl Fixture {
         let activity = Arc::new(Activity::new(Arc::new(env::RealClock::new())));
         let ticks = Arc::new(AtomicU32::new(0));
         let clock = Arc::clone(&ticks);
-        let budget = RequestBudget::new(256 << 20, Arc::clone(&activity), move |_| {
+        let plan = MemoryPlan::new(MEMORY_BYTES);
+        let budget = RequestBudget::new(&plan, Arc::clone(&activity), move |_| {
             let (clock, start) = (Arc::clone(&clock), clock.load(Ordering::Relaxed));
             Box::pin(poll_fn(move |_| match clock.load(Ordering::Relaxed) > start {
                 true => Poll::Ready(()),
@@ -39,7 +49,7 @@ impl Fixture {
     }
 
     fn connect(&self, address: &str) -> Remote {
-        Remote::new(address).with_budget(&self.budget)
+        Remote(Arc::new(Account::new(&self.budget, ConnectionId::unique(), address.into())))
     }
 
     fn tick(&self) {
@@ -49,7 +59,7 @@ impl Fixture {
     /// Uploads on four connections that have reserved everything, and have received `bytes` each.
     fn reserve_all(&self, bytes: usize) -> Vec<Claim> {
         let upload = |_| {
-            let mut claim = self.connect("uploader").claim(Method::Put);
+            let mut claim = self.connect("uploader").claim();
             assert!(claim.poll_reserve(4 * MIB, &mut context()).is_ready());
             claim.hold(bytes).unwrap();
             claim.watch_upload(&mut context()).unwrap();
@@ -59,10 +69,14 @@ impl Fixture {
     }
 }
 
+fn held(calls: &[Claim]) -> usize {
+    calls.iter().map(|claim| claim.held).sum()
+}
+
 /// Starts small calls until one is refused.
 fn flood(remote: &Remote) -> Vec<Claim> {
     let start = || {
-        let mut claim = remote.claim(Method::Put);
+        let mut claim = remote.claim();
         claim.hold(MIB / 64).is_ok().then_some(claim)
     };
     std::iter::from_fn(start).collect()
@@ -73,31 +87,37 @@ fn only_the_connection_that_fills_the_budget_is_refused() {
     let fixture = Fixture::new();
     let (heavy, light) = (fixture.connect("heavy"), fixture.connect("light"));
     let calls = flood(&heavy);
-    assert_eq!(calls.len(), 16 * 64);
-    light.claim(Method::Put).hold(MIB).unwrap();
-    heavy.claim(Method::LeaseRevoke).hold(CALL_BYTES).unwrap();
+    assert_eq!(held(&calls), Budget::HeldRequests.of(MEMORY_BYTES));
+    light.claim().hold(MIB).unwrap();
+    Claim::new(Some(Arc::clone(&heavy.0)), true).hold(CALL_BYTES).unwrap();
     let rows = fixture.activity.held_back();
     let rows: Vec<_> = rows.iter().map(|it| (&*it.client, it.cause, it.refused)).collect();
     assert_eq!(rows, [("heavy", Cause::Memory, 1)]);
     drop(calls);
-    assert_eq!(flood(&heavy).len(), 16 * 64);
+    assert_eq!(held(&flood(&heavy)), Budget::HeldRequests.of(MEMORY_BYTES));
 }
 
 #[test]
 fn many_connections_hold_a_bounded_total() {
     let fixture = Fixture::new();
-    let calls: Vec<_> = (0..20).flat_map(|_| flood(&fixture.connect("heavy"))).collect();
-    assert_eq!(calls.len(), 24 * 64 + 18 * 4);
+    let (limit, mut calls) = (Budget::HeldRequests.of(MEMORY_BYTES), Vec::new());
+    for connections in 1..=100 {
+        let added = flood(&fixture.connect("heavy"));
+        assert!(held(&added) >= CONNECTION_HELD_BYTES_MIN, "connection {connections} is starved");
+        calls.extend(added);
+        let bound = limit + limit / 2 + connections * CONNECTION_HELD_BYTES_MIN;
+        assert!((limit..=bound).contains(&held(&calls)), "{} of {bound}", held(&calls));
+    }
 }
 
 #[test]
 fn one_connection_reserves_only_a_quarter() {
     let fixture = Fixture::new();
     let heavy = fixture.connect("heavy");
-    let [mut first, mut second] = [(); 2].map(|()| heavy.claim(Method::Put));
+    let [mut first, mut second] = [(); 2].map(|()| heavy.claim());
     assert!(first.poll_reserve(4 * MIB, &mut context()).is_ready());
     assert!(second.poll_reserve(MIB, &mut context()).is_pending());
-    let mut other = fixture.connect("other").claim(Method::Put);
+    let mut other = fixture.connect("other").claim();
     assert!(other.poll_reserve(4 * MIB, &mut context()).is_ready());
     first.settle(3 * MIB).unwrap();
     assert!(second.poll_reserve(MIB, &mut context()).is_ready());
@@ -107,7 +127,7 @@ fn one_connection_reserves_only_a_quarter() {
 fn stalled_upload_loses_its_reservation_and_waits_when_it_continues() {
     let fixture = Fixture::new();
     let mut uploads = fixture.reserve_all(MIB);
-    let mut next = fixture.connect("next").claim(Method::Put);
+    let mut next = fixture.connect("next").claim();
     assert!(next.poll_reserve(4 * MIB, &mut context()).is_pending());
     uploads[1..].iter_mut().for_each(|claim| claim.hold(2 * MIB).unwrap());
     fixture.tick();
@@ -133,7 +153,7 @@ fn stalled_uploads_fail_only_while_memory_is_short() {
 #[test]
 fn call_that_is_served_for_long_loses_its_reservation() {
     let fixture = Fixture::new();
-    let mut claim = fixture.connect("locker").claim(Method::Lock);
+    let mut claim = fixture.connect("locker").claim();
     assert!(claim.poll_reserve(MIB, &mut context()).is_ready());
     claim.settle(MIB).unwrap();
     claim.watch_service(&mut context());

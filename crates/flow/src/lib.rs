@@ -1,0 +1,21 @@
+//! Flow control: shares a member between its client connections, without I/O or a clock.
+//!
+//! The [`MemoryPlan`] sizes every [`Budget`]. Whatever connections wait for is a [`Pool`], at which
+//! they take turns. The [`Controller`] sizes the pool of proposals. A [`RequestBudget`] bounds the
+//! memory of requests, each of which has a [`Claim`] on it.
+
+mod claim;
+mod controller;
+mod metrics;
+mod plan;
+mod pool;
+mod requests;
+mod window;
+
+pub use claim::{CALL_BYTES, Claim};
+pub use controller::{Admission, Controller, Demand};
+pub use metrics::register_metrics;
+pub use plan::{Budget, MemoryPlan};
+pub use pool::{Capacity, ConnectionId, Permit, Pool, Turn};
+pub use requests::{Account, RequestBudget, SMALL_REQUEST_BYTES};
+pub use window::{ENTRY_BYTES, WINDOW_BYTES};

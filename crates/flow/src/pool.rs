@@ -1,0 +1,429 @@
+//! A weighted semaphore whose waiters are served fairly between connections.
+//!
+//! The order is that of self-clocked fair queueing: a connection's first waiter is due at the
+//! virtual time plus its cost. So connections with a backlog get equal shares of the cost, a cheap
+//! request of another connection goes before them, and an expensive one is never starved.
+//!
+//! Invariants: a cost above a limit is admitted alone; a connection's waiters keep their order; a
+//! connection without permits or waiters takes no memory.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+
+use tokio::sync::oneshot;
+use types::locked;
+
+/// Identifies a client connection. Its address does not: the clients of a unix socket share one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ConnectionId(pub u64);
+
+impl ConnectionId {
+    /// An ID that this process has not used before.
+    #[must_use]
+    pub fn unique() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// Callers without a connection share one queue.
+type Sender = Option<ConnectionId>;
+/// A virtual time, and a waiter's number to break ties.
+type Due = (u64, u64);
+
+/// The limits of a pool, in the unit of its costs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Capacity {
+    /// What all connections share.
+    pub shared: usize,
+    /// Replaces a lower `shared` while no request waits for it.
+    pub burst: usize,
+    /// A further amount for connections that have no waiter, so that they pass a backlog at once.
+    pub reserve: usize,
+    /// The most that one connection takes of those.
+    pub per_connection: usize,
+    /// What each connection has besides, so that none depends on another's slow client.
+    pub own: usize,
+}
+
+impl Capacity {
+    /// Only a shared amount, all of which one connection may take.
+    #[must_use]
+    pub const fn of(shared: usize) -> Self {
+        Self { shared, burst: 0, reserve: 0, per_connection: usize::MAX, own: 0 }
+    }
+}
+
+/// Limits the total cost of the work in progress.
+pub struct Pool(Mutex<State>);
+
+/// The part of the [`Capacity`] that a permit is from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Shared,
+    Reserve,
+    Own,
+}
+
+/// The cost of permits, indexed by [`Part`].
+type Used = [usize; 3];
+
+#[derive(Default)]
+struct State {
+    capacity: Capacity,
+    used: Used,
+    users: BTreeMap<Sender, User>,
+    /// The connections whose first waiter lacks only shared room, in the order of service.
+    order: BTreeMap<Due, Sender>,
+    /// When the last waiter that was served was due.
+    virtual_time: u64,
+    next_number: u64,
+    waiters: usize,
+    /// Waiters that get their permits once the lock is released.
+    served: Vec<(Sender, Part, Waiter)>,
+}
+
+#[derive(Default)]
+struct User {
+    used: Used,
+    /// Its key in the order.
+    due: Option<Due>,
+    /// By number.
+    waiters: BTreeMap<u64, Waiter>,
+}
+
+struct Waiter {
+    cost: usize,
+    grant: oneshot::Sender<Permit>,
+}
+
+/// A part of a pool, which is returned when this is dropped.
+pub struct Permit {
+    pool: Arc<Pool>,
+    connection: Sender,
+    part: Part,
+    cost: usize,
+}
+
+/// A place in the queue, which resolves to a permit. Dropping it leaves the queue.
+pub struct Turn {
+    pool: Arc<Pool>,
+    connection: Sender,
+    number: u64,
+    granted: oneshot::Receiver<Permit>,
+}
+
+impl Pool {
+    pub(crate) fn new(capacity: Capacity) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(State { capacity, ..State::default() })))
+    }
+
+    pub(crate) fn used(&self) -> usize {
+        locked(&self.0).used.iter().sum()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        locked(&self.0).users.is_empty()
+    }
+
+    /// Changes what connections share. Existing permits stay valid.
+    pub(crate) fn resize(self: &Arc<Self>, capacity: Capacity) {
+        self.change(None, |state| state.capacity = capacity);
+    }
+
+    /// The waiters of all connections.
+    #[must_use]
+    pub fn waiters(&self) -> usize {
+        locked(&self.0).waiters
+    }
+
+    /// Whether a request of this connection waits.
+    #[must_use]
+    pub fn has_backlog(&self, connection: Sender) -> bool {
+        locked(&self.0).users.get(&connection).is_some_and(|user| !user.waiters.is_empty())
+    }
+
+    /// A permit, unless the request has to wait.
+    #[must_use]
+    pub fn try_acquire(self: &Arc<Self>, connection: Sender, cost: usize) -> Option<Permit> {
+        let mut state = locked(&self.0);
+        let part = state.free_part(connection, cost)?;
+        state.charge(connection, part, cost);
+        Some(Permit { pool: Arc::clone(self), connection, part, cost })
+    }
+
+    /// Joins the queue, after [`try_acquire`](Self::try_acquire) has failed.
+    #[must_use]
+    pub fn enqueue(self: &Arc<Self>, connection: Sender, cost: usize) -> Turn {
+        let ((grant, granted), mut number) = (oneshot::channel(), 0);
+        self.change(connection, |state| {
+            number = state.next_number;
+            state.next_number += 1;
+            state.waiters += 1;
+            let user = state.users.entry(connection).or_default();
+            user.waiters.insert(number, Waiter { cost, grant });
+        });
+        Turn { pool: Arc::clone(self), connection, number, granted }
+    }
+
+    /// Waits for a permit.
+    pub async fn acquire(self: &Arc<Self>, connection: Sender, cost: usize) -> Permit {
+        match self.try_acquire(connection, cost) {
+            Some(permit) => permit,
+            None => self.enqueue(connection, cost).await,
+        }
+    }
+
+    /// Changes a connection's state, and then serves the waiters for which there is room.
+    fn change(self: &Arc<Self>, connection: Sender, change: impl FnOnce(&mut State)) {
+        let mut state = locked(&self.0);
+        change(&mut state);
+        state.schedule(connection);
+        while let Some((&(time, number), &next)) = state.order.first_key_value()
+            && let cost = state.users[&next].waiters[&number].cost
+            && fits(state.used[Part::Shared as usize], cost, state.capacity.shared)
+        {
+            state.virtual_time = time;
+            state.serve(next, number, Part::Shared);
+            state.schedule(next);
+        }
+        let served = std::mem::take(&mut state.served);
+        // A permit whose waiter has just left is dropped here, which takes the lock.
+        drop(state);
+        for (connection, part, Waiter { cost, grant }) in served {
+            let _ = grant.send(Permit { pool: Arc::clone(self), connection, part, cost });
+        }
+    }
+}
+
+const fn fits(used: usize, cost: usize, limit: usize) -> bool {
+    limit > 0 && (used == 0 || used.saturating_add(cost) <= limit)
+}
+
+/// Whether a connection's permits leave it room: in its own part, or else in the common ones.
+const fn allowed(capacity: &Capacity, connection: Sender, used: Used, cost: usize) -> Option<Part> {
+    let [shared, reserve, own] = used;
+    if fits(own, cost, capacity.own) {
+        Some(Part::Own)
+    } else if connection.is_none() || fits(shared + reserve, cost, capacity.per_connection) {
+        Some(Part::Shared)
+    } else {
+        None
+    }
+}
+
+impl State {
+    /// The part that has room for a new request now.
+    fn free_part(&self, connection: Sender, cost: usize) -> Option<Part> {
+        let used = match self.users.get(&connection) {
+            Some(user) if !user.waiters.is_empty() => return None,
+            user => user.map_or([0; 3], |user| user.used),
+        };
+        let ([shared, reserve, _], capacity) = (self.used, &self.capacity);
+        let part = allowed(capacity, connection, used, cost)?;
+        let limit = capacity.shared.max(capacity.burst);
+        if part == Part::Own || self.order.is_empty() && fits(shared, cost, limit) {
+            return Some(part);
+        }
+        (reserve.saturating_add(cost) <= capacity.reserve).then_some(Part::Reserve)
+    }
+
+    fn charge(&mut self, connection: Sender, part: Part, cost: usize) {
+        self.used[part as usize] += cost;
+        self.users.entry(connection).or_default().used[part as usize] += cost;
+    }
+
+    /// Serves a connection's waiters from its own part, and puts the next in the order. Forgets an
+    /// idle connection.
+    fn schedule(&mut self, connection: Sender) {
+        while let Some(user) = self.users.get_mut(&connection) {
+            let Some((&number, first)) = user.waiters.first_key_value() else {
+                if user.used == [0; 3] {
+                    self.users.remove(&connection);
+                }
+                return;
+            };
+            match allowed(&self.capacity, connection, user.used, first.cost) {
+                Some(Part::Own) => self.serve(connection, number, Part::Own),
+                Some(_) if user.due.is_none() => {
+                    let due = (self.virtual_time.saturating_add(first.cost as u64), number);
+                    self.order.insert(*user.due.insert(due), connection);
+                    return;
+                }
+                _ => return,
+            }
+        }
+    }
+
+    fn serve(&mut self, connection: Sender, number: u64, part: Part) {
+        let waiter = self.remove(connection, number).expect("a served waiter is queued");
+        self.charge(connection, part, waiter.cost);
+        self.served.push((connection, part, waiter));
+    }
+
+    fn remove(&mut self, connection: Sender, number: u64) -> Option<Waiter> {
+        let user = self.users.get_mut(&connection)?;
+        if let Some(due) = user.due.take_if(|due| due.1 == number) {
+            self.order.remove(&due);
+        }
+        user.waiters.remove(&number).inspect(|_| self.waiters -= 1)
+    }
+}
+
+impl Permit {
+    pub(crate) const fn cost(&self) -> usize {
+        self.cost
+    }
+
+    pub(crate) fn is_from_reserve(&self) -> bool {
+        self.part == Part::Reserve
+    }
+
+    /// Returns all but `cost`.
+    pub(crate) fn shrink_to(&mut self, cost: usize) {
+        let (returned, part) = (self.cost.saturating_sub(cost), self.part as usize);
+        self.cost -= returned;
+        self.pool.change(self.connection, |state| {
+            state.used[part] -= returned;
+            state.users.entry(self.connection).or_default().used[part] -= returned;
+        });
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
+}
+
+impl Future for Turn {
+    type Output = Permit;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Permit> {
+        let granted = ready!(Pin::new(&mut self.granted).poll(context));
+        Poll::Ready(granted.expect("a waiter is removed only to be served, or by its turn"))
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        if !self.granted.is_terminated() {
+            self.pool
+                .change(self.connection, |state| drop(state.remove(self.connection, self.number)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    fn connections<const N: usize>() -> [Sender; N] {
+        [(); N].map(|()| Some(ConnectionId::unique()))
+    }
+
+    /// The names of the turns in the order of their permits, each of which is returned at once.
+    fn order_of_service(mut turns: Vec<(char, Turn)>) -> String {
+        let mut order = String::new();
+        while let Some(next) = turns.iter_mut().position(|(_, turn)| turn.now_or_never().is_some())
+        {
+            order.push(turns.remove(next).0);
+        }
+        order
+    }
+
+    #[test]
+    fn connections_get_equal_shares_of_the_cost() {
+        let (pool, [large, small, late]) = (Pool::new(Capacity::of(1)), connections());
+        let full = pool.try_acquire(None, 1);
+        let mut turns = Vec::new();
+        for (name, connection, cost, count) in
+            [('L', large, 30, 3), ('s', small, 10, 9), ('!', late, 1, 1)]
+        {
+            turns.extend((0..count).map(|_| (name, pool.enqueue(connection, cost))));
+        }
+        drop(full);
+        assert_eq!(order_of_service(turns), "!ssLsssLsssLs");
+        assert_eq!((pool.waiters(), pool.used(), pool.is_empty()), (0, 0, true));
+    }
+
+    #[test]
+    fn reserve_serves_only_connections_without_a_backlog() {
+        let (pool, [heavy, light]) =
+            (Pool::new(Capacity { reserve: 10, ..Capacity::of(80) }), connections());
+        let _full = pool.try_acquire(heavy, 80).unwrap();
+        let _waiting = pool.enqueue(heavy, 20);
+        assert!(pool.try_acquire(heavy, 1).is_none());
+        let reserve = pool.try_acquire(light, 10).unwrap();
+        assert!(pool.try_acquire(light, 1).is_none());
+        drop(reserve);
+        assert!(pool.try_acquire(light, 10).is_some());
+    }
+
+    #[test]
+    fn waiter_that_leaves_blocks_no_other() {
+        let (pool, [first, second]) = (Pool::new(Capacity::of(10)), connections());
+        let mut held = pool.try_acquire(first, 10).unwrap();
+        let (large, mut small) = (pool.enqueue(first, 8), pool.enqueue(first, 2));
+        held.shrink_to(8);
+        assert!((&mut small).now_or_never().is_none());
+        drop(large);
+        let mut next = pool.enqueue(second, 2);
+        assert!((&mut next).now_or_never().is_none());
+        // It has been served, and never takes its permit.
+        drop(small);
+        assert!(next.now_or_never().is_some());
+        assert!(!pool.has_backlog(first));
+    }
+
+    #[test]
+    fn backlog_is_served_at_the_limit_and_not_at_the_burst() {
+        let pool = Pool::new(Capacity { burst: 4, ..Capacity::of(2) });
+        let mut held: Vec<_> = std::iter::from_fn(|| pool.try_acquire(None, 1)).collect();
+        assert_eq!(held.len(), 4);
+        let mut turn = pool.enqueue(None, 1);
+        held.truncate(2);
+        assert!((&mut turn).now_or_never().is_none());
+        held.pop();
+        assert!(turn.now_or_never().is_some());
+    }
+
+    #[test]
+    fn connection_at_its_limit_blocks_no_other() {
+        let pool = Pool::new(Capacity { per_connection: 2, ..Capacity::of(4) });
+        let [heavy, light] = connections();
+        let (held, mut turn) = (pool.try_acquire(heavy, 2), pool.enqueue(heavy, 1));
+        assert!(pool.try_acquire(light, 2).is_some());
+        assert!((&mut turn).now_or_never().is_none());
+        drop(held);
+        assert!(turn.now_or_never().is_some());
+    }
+
+    #[test]
+    fn own_part_serves_a_connection_while_the_shared_part_is_held() {
+        let pool = Pool::new(Capacity { own: 2, ..Capacity::of(4) });
+        let [stalled, other] = connections();
+        let held = [2, 4].map(|cost| pool.try_acquire(stalled, cost).unwrap());
+        let (first, mut turn) = (pool.try_acquire(other, 1).unwrap(), pool.enqueue(other, 6));
+        assert!((&mut turn).now_or_never().is_none());
+        drop(first);
+        assert!(turn.now_or_never().is_some());
+        drop(held);
+        assert!(pool.is_empty());
+    }
+
+    #[test]
+    fn higher_limit_serves_waiters() {
+        let pool = Pool::new(Capacity::of(1));
+        let _held = pool.try_acquire(None, 5).unwrap();
+        let mut turn = pool.enqueue(None, 5);
+        assert!((&mut turn).now_or_never().is_none());
+        pool.resize(Capacity::of(10));
+        assert!(turn.now_or_never().is_some());
+    }
+}
