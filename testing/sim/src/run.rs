@@ -220,7 +220,6 @@ fn run_phases(
     let (finals, converged_at) = (wait_for_convergence(sim)?, record.now());
     let settled = finals.iter().map(|found| found.revision).max().unwrap_or_default();
     wait_for_watches(sim, record, settled)?;
-    wait_for_empty_pools(sim)?;
     let restored = backups::restore::points(sim, plan, settled, &mut rng)?;
     compaction::interrupt(sim, &mut rng)?;
     if sim.oracles.has_violations() {
@@ -294,7 +293,7 @@ fn wait_for_watches(sim: &mut Sim, record: &Arc<Record>, newest: i64) -> Option<
         let end = sim.kernel.now() + WATCHER_POLL_INTERVAL;
         sim.run_until(end, |_| false);
         if members(sim).all(|machine| machine.metric(WATCHES) == Some(0.0)) {
-            return Some(());
+            return wait_for_empty_pools(sim);
         }
     }
     let left: Vec<_> = members(sim).map(|machine| machine.metric(WATCHES)).collect();
