@@ -161,6 +161,13 @@ impl<S: Storage> RawNode<S> {
         self.raft.log_read_done(low);
     }
 
+    /// Lets a leader respond to another voter's read index request without a round of heartbeats,
+    /// if the two are a quorum. The requester's term check then confirms the leader
+    /// (`docs/formats/peer.md`). Off by default; members may differ in it.
+    pub fn set_requester_confirms_reads(&mut self, is_on: bool) {
+        self.raft.settings.requester_confirms_reads = is_on;
+    }
+
     /// Requests the index that a linearizable read must wait for. The index arrives in
     /// [`Ready::read_states`] with this context, or never if the request is lost or no leader is
     /// known.

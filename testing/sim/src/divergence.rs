@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use env::{Rng as _, SeededRng};
-use node::{Checks, Node};
+use node::Node;
 use proto::authpb::UserAddOptions;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use proto::outage::Outage;
@@ -15,9 +15,9 @@ use proto::oxetcd::v1::ResyncRequest;
 
 use crate::load::{Load, SERVE_TIMEOUT, nodes, wait_until_all_serve};
 use crate::oracle::agreement::MARK;
-use crate::plan::{ELECTION, Plan, QUOTA};
+use crate::plan::{ELECTION, Plan};
+use crate::side_cluster::{self, call, expect};
 use crate::sim::{Exit, Sim};
-use crate::trace::Lines;
 
 /// How long a member may serve with other keys, leases or users. A value may take a scrub longer.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,16 +38,13 @@ const PARTS: [Part; 4] = [Part::Key, Part::Value, Part::Lease, Part::User];
 /// Runs the phase for every other seed, and reports to `sim`.
 pub(crate) fn run(sim: &mut Sim, plan: &Plan) -> Option<()> {
     let Some(part) = PARTS.get(plan.seed as usize % (2 * PARTS.len())) else { return Some(()) };
-    let mut plan = Plan { members: plan.members.max(3), spares: 0, ..*plan };
-    (plan.flags.checks, plan.flags.quota) = (Checks::default(), QUOTA);
-    let own = &mut Sim::new(plan.seed, plan.options(), Lines::Last(0));
-    (0..plan.members).for_each(|number| own.start(number, 0, 0));
-    let result = diverges_and_resyncs(own, *part);
-    let Some(violation) = own.oracles.violations().first().cloned().or(result.err()) else {
-        return Some(());
-    };
-    sim.oracles.report(format!("with a planted {part:?}: {violation}"));
-    None
+    let name = format!("with a planted {part:?}");
+    side_cluster::run(
+        sim,
+        &Plan { members: plan.members.max(3), spares: 0, ..*plan },
+        &name,
+        |own| diverges_and_resyncs(own, *part),
+    )
 }
 
 fn diverges_and_resyncs(sim: &mut Sim, part: Part) -> Result<(), String> {
@@ -148,26 +145,6 @@ fn start(sim: &mut Sim, number: usize) -> Result<Node, String> {
     sim.start(number, 0, 0);
     sim.run_until(sim.kernel.now() + SERVE_TIMEOUT, |sim| sim.node(number).is_some());
     sim.node(number).ok_or("the member does not start".to_owned())
-}
-
-fn call(
-    sim: &mut Sim,
-    request: impl Future<Output = Result<(), proto::error::Status>> + Send + 'static,
-) -> Result<(), String> {
-    let load = Load::default();
-    load.send(sim, "request", request);
-    load.finish(sim);
-    load.outcomes().errors.pop().map_or(Ok(()), Err)
-}
-
-fn expect(
-    sim: &mut Sim,
-    time: Duration,
-    what: &str,
-    met: impl FnMut(&mut Sim) -> bool,
-) -> Result<(), String> {
-    let is_met = sim.run_until(sim.kernel.now() + time, met);
-    is_met.then_some(()).ok_or_else(|| format!("not within {time:?}: {what}"))
 }
 
 fn members_with(sim: &Sim, property: impl Fn(Node) -> bool) -> Vec<usize> {

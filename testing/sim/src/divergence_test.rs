@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::{cluster, cluster_with};
+use crate::trace::Lines;
 
 fn diverge(sim: &mut Sim, part: Part) -> usize {
     let victim = plant(sim, part).unwrap();

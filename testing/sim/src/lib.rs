@@ -47,6 +47,7 @@ mod page;
 mod persisted;
 mod plan;
 mod print;
+mod reads;
 mod record;
 #[cfg(test)]
 mod recovery_test;
@@ -57,6 +58,7 @@ mod scenario;
 mod servers;
 mod shared_faults;
 mod shortage;
+mod side_cluster;
 mod sim;
 mod summary;
 mod tasks;

@@ -136,7 +136,13 @@ fn updated_url(sim: &Sim, at: &str, rng: &mut SeededRng) -> String {
 }
 
 /// Adds a member. For a learner, may also request its promotion before it has any data.
-fn add(sim: &mut Sim, target: ServerHandle, spare: usize, is_learner: bool, promotes_early: bool) {
+pub(crate) fn add(
+    sim: &mut Sim,
+    target: ServerHandle,
+    spare: usize,
+    is_learner: bool,
+    promotes_early: bool,
+) {
     let at = url(spare);
     let urls: Vec<Url> = at.parse().into_iter().collect();
     let id = membership::ids::added_member_id(&urls, WallTime(sim.kernel.now().0));

@@ -103,6 +103,8 @@ struct GrowingDelay {
 struct State {
     network_faults: NetworkFaults,
     growing_delay: Option<GrowingDelay>,
+    /// By receiver, a fixed delay of raft messages.
+    distances: BTreeMap<usize, Duration>,
     /// The cut links, as (sender, receiver).
     cuts: BTreeSet<(usize, usize)>,
     /// When all connections were last reopened.
@@ -160,6 +162,11 @@ impl SimNetwork {
     pub(crate) fn add_growing_delay(&self, number: usize, growth: u32) {
         let since = self.kernel.now();
         self.state().growing_delay = Some(GrowingDelay { number, since, growth });
+    }
+
+    /// Delays all raft messages to a member.
+    pub(crate) fn set_distance(&self, number: usize, delay: Duration) {
+        self.state().distances.insert(number, delay);
     }
 
     /// Cuts the link from one member to another, in that direction only.
@@ -234,6 +241,7 @@ impl SimNetwork {
         let kernel = &self.kernel;
         let latency = self.latency();
         let mut state = self.state();
+        let latency = latency + state.distances.get(&to).copied().unwrap_or_default();
         let State { network_faults, growing_delay, last, traffic, .. } = &mut *state;
         traffic.sent += 1;
         if kernel.happens(network_faults.drop) {

@@ -32,6 +32,7 @@ use crate::nemesis;
 use crate::network::TrafficCounts;
 use crate::oracle::Compared;
 use crate::plan::{ELECTION, Plan};
+use crate::reads;
 use crate::record::Record;
 use crate::shared_faults;
 use crate::shortage;
@@ -228,6 +229,7 @@ fn run_phases(
     let mut history = history(sim, record, finals, settled);
     history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
     divergence::run(sim, plan)?;
+    reads::run(sim, plan)?;
     shared_faults::run(sim, plan, &mut rng)?;
     failover::run(sim, plan, &mut rng)?;
     shortage::run(sim, plan, &mut rng)?;

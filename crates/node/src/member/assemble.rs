@@ -187,6 +187,7 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     config.logger = Arc::new(RaftLogger);
     let wrong = |error: raft::Error| Error::Raft(error.to_string());
     let mut raw = RawNode::new(config, booted.storage.clone()).map_err(wrong)?;
+    raw.set_requester_confirms_reads(true);
     if !booted.initial_members.is_empty() {
         raw.bootstrap(&booted.initial_members).map_err(wrong)?;
     }

@@ -54,6 +54,7 @@ pub(crate) struct Settings {
     pub(crate) check_quorum: bool,
     pub(crate) pre_vote: bool,
     pub(crate) read_only: ReadOnlyOption,
+    pub(crate) requester_confirms_reads: bool,
     pub(crate) disable_proposal_forwarding: bool,
     pub(crate) disable_conf_change_validation: bool,
     pub(crate) step_down_on_removal: bool,

@@ -8,6 +8,7 @@ use super::send::message;
 use crate::NONE;
 use crate::config::ReadOnlyOption;
 use crate::logger::{error, warning};
+use crate::quorum::VoteResult;
 use crate::read_only::{READS_MAX, ReadState};
 use crate::storage::Storage;
 
@@ -37,7 +38,10 @@ impl<S: Storage> Raft<S> {
         let committed = self.log.committed;
         // The sole voter may be another member, if this leader was removed.
         let decides_alone = self.tracker.config().sole_voter() == Some(self.id);
-        if decides_alone || self.settings.read_only == ReadOnlyOption::LeaseBased {
+        if decides_alone
+            || self.settings.read_only == ReadOnlyOption::LeaseBased
+            || self.is_confirmed_by(MemberId(m.from))
+        {
             self.respond_to_read(m, committed);
             return;
         }
@@ -50,6 +54,25 @@ impl<S: Storage> Raft<S> {
         self.broadcast_heartbeat();
         // Both halves of a joint configuration may consist of this member alone.
         self.respond_to_confirmed_reads();
+    }
+
+    /// Whether this leader and `requester` are a quorum of a settled configuration. The requester
+    /// drops a response of a lower term than its own. So if it accepts this one, neither had left
+    /// the term when the read began, and no later leader had been elected.
+    fn is_confirmed_by(&self, requester: MemberId) -> bool {
+        let voters = &self.tracker.config().voters;
+        let is_settled =
+            !voters.is_joint() && self.pending_conf_index <= self.log.applying.applied();
+        let is_one_of_both = |id| Some(id == self.id || id == requester);
+        let is_quorum = voters.vote_result(is_one_of_both) == VoteResult::Won;
+        env::planted!(
+            "learner-confirms-read",
+            is_quorum = is_quorum || self.tracker.config().learners.contains(&requester)
+        );
+        self.settings.requester_confirms_reads
+            && is_settled
+            && voters.contains(self.id)
+            && is_quorum
     }
 
     pub(super) fn respond_to_confirmed_reads(&mut self) {
@@ -90,3 +113,7 @@ impl<S: Storage> Raft<S> {
         self.log.term_or_zero(self.log.committed) == self.term
     }
 }
+
+#[cfg(test)]
+#[path = "read_index_test.rs"]
+mod tests;

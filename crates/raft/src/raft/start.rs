@@ -27,6 +27,7 @@ impl Settings {
             check_quorum: config.check_quorum,
             pre_vote: config.pre_vote,
             read_only: config.read_only,
+            requester_confirms_reads: false,
             disable_proposal_forwarding: config.disable_proposal_forwarding,
             disable_conf_change_validation: config.disable_conf_change_validation,
             step_down_on_removal: config.step_down_on_removal,

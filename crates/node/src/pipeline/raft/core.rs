@@ -136,7 +136,7 @@ impl<R> RaftCore<R> {
     /// When a round is due, apart from ticks.
     #[must_use]
     pub fn due(&self) -> Option<Monotonic> {
-        self.failover.as_ref()?.due()
+        self.failover.as_ref().and_then(Failover::due).into_iter().chain(self.reads.due()).min()
     }
 
     /// A sole voter campaigns immediately at start-up, since it has no peer to wait for. It first
@@ -179,7 +179,7 @@ impl<R> RaftCore<R> {
         (leads_alone && self.is_of_this_term(committed)).then_some(committed)
     }
 
-    /// When the read index round in flight began.
+    /// When the oldest read index round in flight began.
     #[must_use]
     pub fn read_round_began(&self) -> Option<Monotonic> {
         self.reads.began()
@@ -434,7 +434,7 @@ impl<R> RaftCore<R> {
     /// Requests a read index for the waiting reads. A request to a former leader is retried
     /// immediately.
     fn read(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
-        let id = if self.reads.is_due() {
+        let id = if self.reads.due().is_some_and(|due| due <= now) {
             let id = self.ids.next();
             self.reads.begin(id, now);
             id
@@ -466,8 +466,8 @@ impl<R> RaftCore<R> {
             if let Some(thaw) = &mut self.thaw {
                 thaw.on_read_index(id);
             }
-            if let Some((index, reads)) = self.reads.complete(id, state.index) {
-                actions.push(RaftAction::Reads(index, reads));
+            if let Some(reads) = self.reads.complete(id, now) {
+                actions.push(RaftAction::Reads(state.index, reads));
             }
         }
         // A leader sends its messages before its own WAL is synced.

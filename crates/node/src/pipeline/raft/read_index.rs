@@ -1,39 +1,42 @@
 //! Linearizable reads: finds the index that each read must wait for.
 //!
-//! One `ReadIndex` round serves every read that is waiting when it begins. A round without a
-//! response is retried under a fresh ID, so that a response to an old attempt is never mistaken for
-//! one to a new attempt (etcd #20418). A late response still serves the reads that its attempt began
-//! with, or slow peers would complete no read at all. Reads are opaque tokens here.
+//! One `ReadIndex` round serves every read that arrived before it began, so also those of earlier
+//! rounds. Where a round is short, the next one waits for it. Otherwise rounds overlap, evenly
+//! spaced over the round trip. A retry is a further round with a fresh ID, so that an old response
+//! never serves a newer read (etcd #20418). Reads are opaque tokens here.
 //!
-//! Invariants: at most one round is in flight; a read gets its index only from an attempt that began
-//! after it arrived; abandoned reads are dropped at the next retry, however long there is no
-//! response.
+//! Invariants: at most [`ROUNDS_MAX`] rounds are in flight; a read gets its index only from a round
+//! that began after it arrived; abandoned reads are dropped at the next retry, however long there is
+//! no response.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use env::Monotonic;
-use types::Index;
 
 /// How long a round may take before it is retried, at the default election timeout (etcd's
 /// `readIndexRetryTime`).
 pub const READ_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The most attempts whose responses are awaited.
-const ATTEMPTS_MAX: usize = 16;
+const ROUNDS_MAX: usize = 16;
+/// The least time between overlapping rounds, which bounds their CPU cost.
+const SPACING_MIN: Duration = Duration::from_millis(2);
 
 /// Reads of type `T` that wait for a read index.
 #[derive(Debug)]
 pub struct Reads<T> {
     waiting: Vec<T>,
-    /// The round in flight, oldest attempt first. The first one has reads.
-    attempts: Vec<Attempt<T>>,
+    /// Oldest first.
+    rounds: VecDeque<Round<T>>,
+    /// How long the last completed round took.
+    round_trip: Duration,
+    last_retry: Monotonic,
     pub(crate) retry_interval: Duration,
     /// Whether a read's caller has left.
     is_abandoned: fn(&T) -> bool,
 }
 
 #[derive(Debug)]
-struct Attempt<T> {
-    /// The reads that no earlier attempt serves.
+struct Round<T> {
     reads: Vec<T>,
     id: u64,
     began: Monotonic,
@@ -45,7 +48,9 @@ impl<T> Reads<T> {
     pub const fn new(is_abandoned: fn(&T) -> bool) -> Self {
         Self {
             waiting: Vec::new(),
-            attempts: Vec::new(),
+            rounds: VecDeque::new(),
+            round_trip: Duration::ZERO,
+            last_retry: Monotonic(0),
             retry_interval: READ_RETRY_INTERVAL,
             is_abandoned,
         }
@@ -53,70 +58,77 @@ impl<T> Reads<T> {
 
     /// Adds a read for the next round.
     pub fn add(&mut self, read: T) {
+        env::planted!("read-joins-sent-round", {
+            if let Some(round) = self.rounds.back_mut() {
+                return round.reads.push(read);
+            }
+        });
         self.waiting.push(read);
     }
 
-    /// Whether a round should begin: reads are waiting and none is in flight.
+    /// When the next round should begin. `None` if no read waits, or a round must complete first.
     #[must_use]
-    pub fn is_due(&self) -> bool {
-        self.attempts.is_empty() && !self.waiting.is_empty()
+    pub fn due(&self) -> Option<Monotonic> {
+        self.waiting.first()?;
+        let Some(newest) = self.rounds.back() else { return Some(Monotonic(0)) };
+        let spacing = SPACING_MIN.max(self.round_trip / ROUNDS_MAX as u32);
+        let may_overlap = self.round_trip > spacing && self.rounds.len() < ROUNDS_MAX;
+        may_overlap.then(|| newest.began + spacing)
     }
 
     /// Begins a round for all waiting reads. `id` must never have been used before.
-    ///
-    /// # Panics
-    /// If a round is in flight.
     pub fn begin(&mut self, id: u64, now: Monotonic) {
-        assert!(self.attempts.is_empty(), "a round of reads is under way");
-        self.attempts.push(Attempt { reads: std::mem::take(&mut self.waiting), id, began: now });
+        if self.rounds.len() == ROUNDS_MAX
+            && let Some(oldest) = self.rounds.pop_front()
+        {
+            self.rounds[0].reads.splice(..0, oldest.reads);
+        }
+        self.rounds.push_back(Round { reads: std::mem::take(&mut self.waiting), id, began: now });
     }
 
     /// Whether a round is in flight.
     #[must_use]
-    pub const fn is_in_flight(&self) -> bool {
-        !self.attempts.is_empty()
+    pub fn is_in_flight(&self) -> bool {
+        !self.rounds.is_empty()
     }
 
-    /// When the latest attempt of the round in flight began.
+    /// When the oldest round in flight began, or was last retried.
     #[must_use]
     pub fn began(&self) -> Option<Monotonic> {
-        self.attempts.last().map(|attempt| attempt.began)
+        self.rounds.front().map(|round| round.began.max(self.last_retry))
     }
 
-    /// Whether the round in flight is due for a retry.
+    /// Whether the rounds in flight are due for a retry.
     #[must_use]
     pub fn is_late(&self, now: Monotonic) -> bool {
         self.began().is_some_and(|began| now.since(began) >= self.retry_interval)
     }
 
-    /// Retries the round under a fresh ID, adding the reads that arrived meanwhile. Returns
-    /// `false`, and drops the round, if all callers have left.
+    /// Begins a round that repeats those in flight. Returns `false`, and drops all rounds, if all
+    /// callers have left.
     pub fn retry(&mut self, id: u64, now: Monotonic) -> bool {
-        self.attempts.push(Attempt { reads: std::mem::take(&mut self.waiting), id, began: now });
-        if self.attempts.len() > ATTEMPTS_MAX {
-            let oldest = self.attempts.remove(0);
-            self.attempts[0].reads.extend(oldest.reads);
+        self.begin(id, now);
+        self.last_retry = now;
+        for round in &mut self.rounds {
+            round.reads.retain(|read| !(self.is_abandoned)(read));
         }
-        for attempt in &mut self.attempts {
-            attempt.reads.retain(|read| !(self.is_abandoned)(read));
-        }
-        self.drop_unneeded_attempts();
+        self.drop_unneeded();
         self.is_in_flight()
     }
 
-    /// Handles raft's response. Returns the reads that arrived before the attempt `id` began.
-    pub fn complete(&mut self, id: u64, index: Index) -> Option<(Index, Vec<T>)> {
-        env::planted!("read-index-of-old-round", id = self.attempts.last().map_or(id, |it| it.id));
-        let position = self.attempts.iter().position(|attempt| attempt.id == id)?;
-        let mut reads = std::mem::take(&mut self.attempts[0].reads);
-        reads.extend(self.attempts.drain(..=position).flat_map(|attempt| attempt.reads));
-        self.drop_unneeded_attempts();
-        Some((index, reads))
+    /// Handles raft's response to the round `id`. Returns the reads that it serves.
+    pub fn complete(&mut self, id: u64, now: Monotonic) -> Option<Vec<T>> {
+        env::planted!("read-index-of-old-round", id = self.rounds.back().map_or(id, |it| it.id));
+        let position = self.rounds.iter().position(|round| round.id == id)?;
+        self.round_trip = now.since(self.rounds[position].began);
+        let reads = self.rounds.drain(..=position).flat_map(|round| round.reads).collect();
+        self.drop_unneeded();
+        Some(reads)
     }
 
-    fn drop_unneeded_attempts(&mut self) {
-        let unneeded = self.attempts.iter().take_while(|attempt| attempt.reads.is_empty()).count();
-        self.attempts.drain(..unneeded);
+    /// Drops the rounds whose responses would serve no read.
+    fn drop_unneeded(&mut self) {
+        while self.rounds.pop_front_if(|round| round.reads.is_empty()).is_some() {}
     }
 }
 
@@ -124,57 +136,62 @@ impl<T> Reads<T> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn round_serves_only_reads_that_arrived_before_it() {
-        let mut reads = Reads::new(|_| false);
+    fn at(millis: u64) -> Monotonic {
+        Monotonic(0) + Duration::from_millis(millis)
+    }
+
+    /// After a round of `millis`, round 1 has begun for `a` at 100 ms, and `b` waits.
+    fn after_round_of(millis: u64) -> Reads<char> {
+        let mut reads = Reads::new(|read: &char| read.is_uppercase());
+        reads.begin(0, at(0));
+        reads.complete(0, at(millis));
         reads.add('a');
+        reads.begin(1, at(100));
         reads.add('b');
-        assert!(reads.is_due());
-        reads.begin(1, Monotonic(0));
-        reads.add('c');
-        assert!(!reads.is_due());
-        assert_eq!(reads.complete(1, Index(7)), Some((Index(7), vec!['a', 'b'])));
-        assert!(reads.is_due());
+        reads
     }
 
     #[test]
-    fn response_to_an_old_attempt_serves_no_later_read() {
-        let mut reads = Reads::new(|_| false);
-        reads.add('a');
-        reads.begin(1, Monotonic(0));
-        let late = Monotonic(0) + READ_RETRY_INTERVAL;
-        assert!(reads.is_late(late));
-        reads.add('b');
-        assert!(reads.retry(2, late));
-        assert!(!reads.is_late(late));
-        assert_eq!(reads.complete(1, Index(5)), Some((Index(5), vec!['a'])));
-        assert_eq!(reads.complete(1, Index(5)), None);
-        assert_eq!(reads.complete(2, Index(6)), Some((Index(6), vec!['b'])));
+    fn short_rounds_do_not_overlap() {
+        let mut reads = after_round_of(1);
+        assert_eq!(reads.due(), None);
+        assert_eq!(reads.complete(1, at(101)), Some(vec!['a']));
+        assert_eq!(reads.due(), Some(at(0)));
     }
 
     #[test]
-    fn reads_of_a_forgotten_attempt_wait_for_a_later_one() {
-        let mut reads = Reads::new(|_| false);
-        reads.add('a');
-        reads.begin(0, Monotonic(0));
-        assert!((1..=ATTEMPTS_MAX as u64).all(|id| reads.retry(id, Monotonic(0))));
-        assert_eq!(reads.complete(0, Index(5)), None);
-        assert_eq!(reads.complete(3, Index(6)), Some((Index(6), vec!['a'])));
-        assert!(!reads.is_in_flight());
+    fn long_rounds_overlap_up_to_the_bound() {
+        assert_eq!(after_round_of(80).due(), Some(at(105)));
+        let (mut reads, mut id) = (after_round_of(20), 1);
+        while let Some(due) = reads.due() {
+            assert_eq!(due, at(100 + 2 * id));
+            id += 1;
+            reads.begin(id, due);
+            reads.add('c');
+        }
+        assert_eq!(id, ROUNDS_MAX as u64);
+        assert!(reads.retry(99, at(600)) && reads.rounds.len() == ROUNDS_MAX);
+        assert_eq!(reads.complete(3, at(601)), Some(vec!['a', 'b', 'c']));
+        assert_eq!(reads.complete(2, at(602)), None);
+    }
+
+    #[test]
+    fn late_response_serves_only_the_reads_that_preceded_its_request() {
+        let mut reads = after_round_of(1);
+        assert!(reads.is_late(at(600)) && reads.retry(2, at(600)) && !reads.is_late(at(600)));
+        assert_eq!(reads.complete(1, at(700)), Some(vec!['a']));
+        assert_eq!(reads.complete(2, at(700)), Some(vec!['b']));
     }
 
     #[test]
     fn retry_drops_abandoned_reads() {
-        let mut reads = Reads::new(|read: &char| read.is_uppercase());
-        reads.add('A');
-        reads.add('b');
-        reads.begin(1, Monotonic(0));
+        let mut reads = after_round_of(1);
         reads.add('C');
-        assert!(reads.retry(2, Monotonic(0) + READ_RETRY_INTERVAL));
-        assert_eq!(reads.complete(2, Index(6)), Some((Index(6), vec!['b'])));
+        assert!(reads.retry(2, at(600)));
+        assert_eq!(reads.complete(2, at(601)), Some(vec!['a', 'b']));
         reads.add('D');
-        reads.begin(3, Monotonic(0));
-        assert!(!reads.retry(4, Monotonic(0) + READ_RETRY_INTERVAL));
+        reads.begin(3, at(700));
+        assert!(!reads.retry(4, at(1200)));
         assert!(!reads.is_in_flight());
     }
 }

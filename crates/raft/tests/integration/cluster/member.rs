@@ -88,7 +88,8 @@ impl Member {
         let mut config = self.options.config(self.id, SeededRng::new(self.rng.next_u64()));
         config.applied = Index(self.app.index);
         let log = TestStorage { log, newest: self.app.snapshot(), busy: Cell::new(false) };
-        self.raw = Some(RawNode::new(config, log).unwrap());
+        let raw = self.raw.insert(RawNode::new(config, log).unwrap());
+        raw.set_requester_confirms_reads(raw.status().id.get() % 2 == 1);
     }
 
     /// Crashes the member; returns whether a write was torn.
