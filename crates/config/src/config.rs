@@ -138,6 +138,9 @@ declare_config! {
         /// Defragments online whenever much of the database file is free.
         auto_defrag: bool = flag(Clustering, "auto-defrag", "false",
             "Defragment online whenever much of the database file is free; never compacts"),
+        /// A leader hands over to a healthy voter with a higher priority.
+        leader_priority: u32 = flag(Clustering, "leader-priority", "1",
+            "A leader hands over to a healthy voter with a higher priority; Go members have 1"),
         /// Whether a leader with a slow disk transfers its leadership.
         slow_leader_handover: bool = flag(Clustering, "slow-leader-handover", "true",
             "Transfer the leadership while this member's disk is much slower than its followers'"),

@@ -230,6 +230,7 @@ fn settings(config: &Config) -> Settings {
         strict_reconfig_check: config.strict_reconfig_check,
         learners_max: config.max_learners,
         enable_v2: config.enable_v2,
+        leader_priority: config.leader_priority,
         max_cluster_version: match config.max_cluster_version {
             MaxClusterVersion::Auto => node::MaxClusterVersion::Auto,
             MaxClusterVersion::V3_5 => node::MaxClusterVersion::At(version::V3_5),

@@ -47,6 +47,7 @@ mod page;
 mod persisted;
 mod plan;
 mod print;
+mod priorities;
 mod reads;
 mod record;
 #[cfg(test)]

@@ -69,6 +69,8 @@ pub struct Flags {
     pub compaction_batch: usize,
     pub compaction_sleep: Duration,
     pub pre_vote: bool,
+    /// Whether the members differ in `--leader-priority`.
+    pub has_priorities: bool,
     pub lease_checkpoints: bool,
     pub checks: Checks,
     pub retention: Retention,
@@ -123,6 +125,7 @@ impl Plan {
         if seed % 2 == 1 {
             (flags.memory_bytes, flags.limits.window_bytes) = (0, flow::ENTRY_BYTES / 2);
         }
+        flags.has_priorities = seed % 4 == 2;
         clients.keys = if rng.below(4) == 0 { MANY_KEYS } else { KEYS };
         let small = SMALL_QUOTA + clients.keys * SMALL_QUOTA_OF_KEY;
         flags.quota = if rng.below(4) == 0 { small } else { QUOTA };
@@ -170,6 +173,7 @@ impl Flags {
             compaction_batch: one_of(&[1, 10, 1000]) as usize,
             compaction_sleep: Duration::from_millis(one_of(&[0, 10])),
             pre_vote: one_of(&[0, 1, 1]) == 1,
+            has_priorities: false,
             lease_checkpoints: one_of(&[0, 1]) == 1,
             checks: Checks {
                 initial: one_of(&[0, 1]) == 1,
@@ -258,6 +262,7 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
             quota: apply::Quota::Bytes(flags.quota),
             warning_apply: TICK,
             memory_bytes: flags.memory_bytes,
+            leader_priority: if flags.has_priorities { number as u32 % 3 } else { 1 },
             ..Settings::default()
         },
         ..Options::default()

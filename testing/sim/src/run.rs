@@ -32,6 +32,7 @@ use crate::nemesis;
 use crate::network::TrafficCounts;
 use crate::oracle::Compared;
 use crate::plan::{ELECTION, Plan};
+use crate::priorities;
 use crate::reads;
 use crate::record::Record;
 use crate::shared_faults;
@@ -230,7 +231,9 @@ fn run_phases(
     history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
     divergence::run(sim, plan)?;
     reads::run(sim, plan)?;
+    priorities::settle(sim, plan)?;
     shared_faults::run(sim, plan, &mut rng)?;
+    priorities::settle(sim, plan)?;
     failover::run(sim, plan, &mut rng)?;
     shortage::run(sim, plan, &mut rng)?;
     forced_cluster::run(sim, plan, &mut rng)?;

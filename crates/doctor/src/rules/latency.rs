@@ -17,6 +17,10 @@ const FSYNC_P99_MAX: (u64, u64) = (500_000, 100);
 /// The limit of etcd's Prometheus alerts. A longer heartbeat interval raises it.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(150);
 
+/// A member is distant if each of its round trips takes this long, and this many times as long as
+/// those within a quorum of the others.
+const DISTANT: (Duration, u32) = (Duration::from_millis(20), 5);
+
 const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn micros(micros: u64) -> String {
@@ -128,6 +132,53 @@ pub fn slow_peer(facts: &Facts) -> Finding {
         advice: "Check the link for congestion and loss. If the distance explains the time, raise \
                  the timeouts on all members.",
         command: timeout_flags(slowest),
+        last_resort: None,
+    }
+}
+
+/// The shorter of the round trips that two members have measured between each other.
+fn round_trip(facts: &Facts, one: u64, other: u64) -> Option<Duration> {
+    let measured = |from, to| {
+        let (_, observation) = facts.observed().find(|(member, _)| member.info.id == from)?;
+        observation.peers.iter().find(|peer| peer.id == to)?.round_trip_us
+    };
+    Some(Duration::from_micros(measured(one, other)?.min(measured(other, one)?)))
+}
+
+/// The round trip from `leader` to its nearest voter, and the one in which the best-placed other
+/// voter reaches a quorum without it.
+fn distances(facts: &Facts, leader: u64) -> Option<(Duration, Duration)> {
+    let voters = facts.members.iter().filter(|it| !it.info.is_learner && it.info.id != leader);
+    let others: Vec<u64> = voters.map(|member| member.info.id).collect();
+    let nth_nearest = |from, position: usize| {
+        let mut times: Vec<_> =
+            others.iter().filter_map(|to| round_trip(facts, from, *to)).collect();
+        times.sort_unstable();
+        times.get(position).copied()
+    };
+    let to_quorum = others.iter().filter_map(|from| nth_nearest(*from, (others.len() - 1) / 2));
+    Some((nth_nearest(leader, 0)?, to_quorum.min()?))
+}
+
+pub fn distant_leader(facts: &Facts) -> Finding {
+    let (evidence, command) = facts.cases(|member, observation| {
+        let leads = observation.status.leader == member.info.id;
+        let distant = distances(facts, member.info.id)
+            .filter(|(far, near)| leads && *far >= DISTANT.0.max(*near * DISTANT.1));
+        Vec::from_iter(distant.map(|(far, near)| {
+            let (far, near) = (duration(far), duration(near));
+            let line = format!("leads from {far} away; the others reach a quorum in {near}");
+            (line, member.etcd("--leader-priority=0"))
+        }))
+    });
+    Finding {
+        name: "distant-leader",
+        severity: Severity::Warning,
+        summary: "The leader is far from the other voters, which delays every request.".to_owned(),
+        evidence,
+        advice: "Restart it with a lower priority than theirs, so that it leads only when it must. \
+                 Go etcd lacks the flag: use etcdctl move-leader there.",
+        command,
         last_resort: None,
     }
 }

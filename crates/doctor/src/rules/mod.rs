@@ -57,6 +57,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     restart::clock_skew,
     latency::slow_fsync,
     latency::slow_peer,
+    latency::distant_leader,
     latency::member_lagging,
     latency::frequent_elections,
     agreement::membership_mismatch,

@@ -65,6 +65,29 @@ fn after(change: impl FnOnce(&mut ReportResponse)) -> String {
 }
 
 #[test]
+fn only_a_leader_that_is_far_from_a_close_quorum_is_distant() {
+    // The round trips of m1, and the one between the others, in microseconds.
+    let command = |leader, far, near| {
+        let mut facts = facts_of(&healthy());
+        for member in &mut facts.members {
+            let (mut report, own) = (healthy(), member.info.id);
+            status(&mut report).leader = leader;
+            for (peer, id) in report.peers.iter_mut().zip((1..=3).filter(|id| *id != own)) {
+                (peer.id, peer.round_trip_us) =
+                    (id, Some(if id.min(own) == 1 { far } else { near }));
+            }
+            let observation = Observation::of_report(&report, Ok(SelfCheckResponse::default()));
+            member.state = State::Observed(Box::new(observation));
+        }
+        Some(examine(&facts).findings.into_iter().find(|it| it.name == "distant-leader")?.command)
+    };
+    assert_eq!(command(1, 60_000, 1000).unwrap(), "etcd --name=m1 --leader-priority=0 ...");
+    for (leader, far, near) in [(2, 60_000, 1000), (1, 60_000, 20_000), (1, 10_000, 100)] {
+        assert_eq!(command(leader, far, near), None);
+    }
+}
+
+#[test]
 fn one_healthy_report_has_no_finding_and_lists_its_gaps() {
     let report = examine(&facts_of(&healthy()));
     assert_eq!(report.worst(), None);

@@ -36,7 +36,6 @@ use crate::markers::{Marker, Markers};
 use crate::number_file;
 use crate::options::Options;
 use crate::pipeline::{Lifecycle, Owners, Queues};
-use crate::raft_client::RaftClient;
 use crate::state::{Context, KnownPeers, PublishedState};
 
 /// The term of the entries that a bootstrap or a restore writes. Every leader has a later one.
@@ -116,7 +115,6 @@ pub struct AgreementService {
     lifecycle: Arc<Lifecycle>,
     queues: Arc<Queues>,
     peers: Arc<KnownPeers>,
-    raft: Arc<RaftClient>,
     digests: DigestLog,
     findings: Arc<Mutex<Findings>>,
     paths: Arc<Paths>,
@@ -132,12 +130,7 @@ pub struct AgreementService {
 
 impl AgreementService {
     /// Creates the service, and sets the outages that the member starts with.
-    pub(crate) fn new(
-        owners: &Owners,
-        raft: &Arc<RaftClient>,
-        options: &Options,
-        provenance: Provenance,
-    ) -> Self {
+    pub(crate) fn new(owners: &Owners, options: &Options, provenance: Provenance) -> Self {
         let Provenance { digests, is_restored, is_diverged, is_new, resynced_at } = provenance;
         let agreed_at = owners.context.now();
         let findings = Findings { is_restored, is_diverged, agreed_at, ..Findings::default() };
@@ -147,7 +140,6 @@ impl AgreementService {
             lifecycle: Arc::clone(&owners.lifecycle),
             queues: Arc::clone(&owners.queues),
             peers: Arc::clone(&owners.peers),
-            raft: Arc::clone(raft),
             digests,
             findings: Arc::new(Mutex::new(findings)),
             paths: Arc::new(options.paths.clone()),

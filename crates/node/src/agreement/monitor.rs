@@ -134,15 +134,10 @@ impl AgreementService {
     /// no quorum confirms does so if that voter serves.
     fn hand_over(&self, round: &Round) {
         let is_diverged = self.has_outage(Outage::Diverged);
-        let is_unconfirmed = self.has_outage(Outage::Unconfirmed) && !round.is_confirmed(&[]);
-        let mut voters = round.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
-        if self.state.raft_status().is_leader
-            && let Some(peer) =
-                voters.find(|it| is_diverged || is_unconfirmed && !it.is_unconfirmed)
-        {
-            tracing::warn!("transferee-member-id" = %peer.id,
-                "transferring the leadership, because this member's data differs");
-            self.raft.start_transfer(peer.id);
+        if is_diverged || self.has_outage(Outage::Unconfirmed) && !round.is_confirmed(&[]) {
+            let voters = round.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
+            let voters = voters.filter(|peer| is_diverged || !peer.is_unconfirmed);
+            self.state.resign("this member's data differs", voters.map(|it| it.id).collect());
         }
     }
 }

@@ -36,7 +36,8 @@ impl AgreementService {
         let mut members = self.state.other_members();
         members.retain(|member| sources.iter().any(|source| source.id == member.id));
         let urls: Vec<String> = members.into_iter().flat_map(|member| member.peer_urls).collect();
-        let successor = sources.iter().find(|it| it.is_voter && !it.is_diverged).map(|it| it.id);
+        let successors = sources.iter().filter(|it| it.is_voter && !it.is_diverged);
+        let successors = successors.map(|it| it.id).collect();
         // A task of its own, so that a cancelled call cannot leave the marker for a later start.
         let ((sender, recorded), service) = (oneshot::channel(), self.clone());
         self.context.tasks().spawn(Box::pin(async move {
@@ -47,7 +48,7 @@ impl AgreementService {
             let written = written.await.map_err(|error| error.to_string());
             let _ = sender.send(written.clone());
             if written.is_ok() {
-                service.restart(successor).await;
+                service.restart(successors).await;
             }
         }));
         recorded.await.map_err(|_| refuse("the member is stopping"))?.map_err(|it| refuse(&it))?;
@@ -66,11 +67,9 @@ impl AgreementService {
         self.compare_now(timeout).await
     }
 
-    async fn restart(&self, successor: Option<MemberId>) {
+    async fn restart(&self, successors: Vec<MemberId>) {
         self.context.outages().set(Outage::Repairing, true);
-        if let Some(successor) = successor.filter(|_| self.state.raft_status().is_leader) {
-            self.raft.start_transfer(successor);
-        }
+        self.state.resign("this member is about to replace its data", successors);
         self.context.sleep(RESTART_DELAY).await;
         // The file that is kept must have everything that was applied.
         let (sender, committed) = oneshot::channel();

@@ -6,6 +6,7 @@ pub(crate) mod old_members;
 mod promote;
 mod publish;
 mod reconfigure;
+mod succession;
 mod transfer;
 mod version;
 

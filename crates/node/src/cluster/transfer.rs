@@ -1,6 +1,5 @@
 //! Leadership transfer.
 
-use std::cmp::Reverse;
 use std::time::Duration;
 
 use proto::error::{Error as EtcdError, Status};
@@ -8,6 +7,7 @@ use types::MemberId;
 
 use super::ClusterService;
 use crate::options::Settings;
+use crate::peer_api::Fitness;
 
 impl ClusterService {
     /// Transfers leadership to `to` and waits until it has taken over.
@@ -42,25 +42,22 @@ impl ClusterService {
         }
     }
 
-    /// Transfers leadership to the connected voter with the longest log, if this member leads.
+    /// Returns whether `to` has taken over.
+    pub(super) async fn try_transfer(&self, to: MemberId) -> bool {
+        // Raft aborts a transfer after one election timeout.
+        let moved = self.move_leader_within(to, 2 * self.context.settings().election).await;
+        moved.inspect_err(|error| tracing::warn!(%error, "failed to transfer leadership")).is_ok()
+    }
+
+    /// Transfers leadership to the best other voter, if this member leads.
     /// Called before shutdown, so that the cluster is not left without a leader.
     pub async fn transfer_leadership(&self) {
         let Settings { tick, election, .. } = *self.context.settings();
-        let Ok(Ok(Some(progress))) = self.context.timeout(election, self.raft.progress()).await
-        else {
+        let Some(to) = self.successor(&self.other_voters(), Fitness::OutOfService).await else {
             return;
         };
-        let (view, me) = (self.state.view(), self.context.member_id());
-        let peers = self.peers.transport();
-        let connected = progress.into_iter().filter(|(id, _)| !self.peers.is_diverged(*id));
-        let connected = connected.filter_map(|(id, matched)| {
-            view.cluster.member(id).filter(|member| id != me && !member.is_learner)?;
-            Some((Reverse(matched), peers.active_since(id)?, id))
-        });
-        let Some((_, _, to)) = connected.min() else { return };
-        // Raft aborts a transfer after one election timeout.
-        if let Err(error) = self.move_leader_within(to, 2 * election).await {
-            return tracing::warn!(%error, "failed to transfer leadership");
+        if !self.try_transfer(to).await {
+            return;
         }
         // Followers may have sent proposals here just before they learned of the transfer. This
         // member forwards them, and the read index request follows them on the same stream.

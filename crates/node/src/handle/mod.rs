@@ -76,7 +76,7 @@ impl Node {
             lifecycle: Arc::clone(&owners.lifecycle),
             streams: Arc::clone(&owners.streams),
             leases: LeaseService::new(owners, &raft),
-            agreement: AgreementService::new(owners, &raft, options, provenance),
+            agreement: AgreementService::new(owners, options, provenance),
             cluster: ClusterService::new(owners, &raft),
             inspection: InspectionService::new(owners, &raft, options),
             tokens: TokenService::new(owners, &raft),

@@ -17,7 +17,8 @@ use types::{ClusterId, Index, LeaseId, MemberId};
 use super::Node;
 use crate::leases::Requester;
 use crate::peer_api::{
-    CopyKind, DbCopy, DigestRequest, DigestResponse, Handler, LeaseError, RepairError, SpaceReport,
+    CopyKind, DbCopy, DigestRequest, DigestResponse, Handler, LeaseError, Rank, RepairError,
+    SpaceReport,
 };
 
 impl Node {
@@ -48,6 +49,10 @@ impl Handler for Node {
 
     fn disk_space(&self) -> SpaceReport {
         self.maintenance().space_report()
+    }
+
+    fn rank(&self) -> Rank {
+        self.cluster().rank()
     }
 
     async fn promote(&self, id: MemberId, token: Option<&str>) -> Result<Vec<Member>, Status> {

@@ -18,6 +18,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     spawn(owners, cluster().publish(options.name.clone(), options.client_urls.clone()));
     spawn(owners, cluster().exit_among_foreign_peers());
     spawn(owners, cluster().monitor_versions());
+    spawn(owners, cluster().hand_over_when_due());
     if let Some(interval) = options.downgrade_check {
         spawn(owners, cluster().monitor_downgrade(interval));
     }

@@ -174,6 +174,8 @@ pub struct Settings {
     pub learners_max: usize,
     /// `--max-cluster-version`.
     pub max_cluster_version: MaxClusterVersion,
+    /// `--leader-priority`.
+    pub leader_priority: u32,
     /// `--enable-v2`.
     pub enable_v2: bool,
     /// `--warning-apply-duration`.
@@ -194,6 +196,7 @@ impl Default for Settings {
             strict_reconfig_check: true,
             learners_max: 1,
             max_cluster_version: MaxClusterVersion::Auto,
+            leader_priority: crate::peer_api::Rank::DEFAULT.priority,
             enable_v2: false,
             warning_apply: Duration::from_millis(100),
             gates: Gates::default(),

@@ -1,6 +1,6 @@
 //! The client side of the peer endpoints (`docs/formats/peer.md`).
 //!
-//! Each function but [`member_versions`] sends one request to one URL through a [`Network`].
+//! Most functions send one request to one URL through a [`Network`].
 
 use std::time::Duration;
 
@@ -14,10 +14,11 @@ use proto::raftpb::Entry;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
 use super::digest::{DigestRequest, DigestResponse};
+use super::rank::Rank;
 use super::repair::{BUSY, CopyKind, DbCopy};
 use super::routes::{
     CHUNKS, COPIES, DIGEST, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL,
-    MEMBERS, PROMOTE, PROTOBUF, SPACE, TEXT, VERSION,
+    MEMBERS, PROMOTE, PROTOBUF, RANK, SPACE, TEXT, VERSION,
 };
 use super::space::SpaceReport;
 use super::transport::{Method, Network, PeerRequest, PeerResponse};
@@ -237,6 +238,19 @@ pub(crate) async fn space(
     let response = send(network, PeerRequest::get(url, SPACE, timeout)).await?;
     SpaceReport::decode(&response.body)
         .ok_or_else(|| malformed("parse the response", "other bytes"))
+}
+
+/// Fetches how well the peer is suited to lead, as far as its release reports that.
+pub(crate) async fn rank(network: &dyn Network, url: &str, timeout: Duration) -> Result<Rank> {
+    match send(network, PeerRequest::get(url, RANK, timeout)).await {
+        Err(error) if error.is_not_found() => match space(network, url, timeout).await {
+            Err(error) if error.is_not_found() => Ok(Rank::DEFAULT),
+            space => space.map(Rank::of_space),
+        },
+        response => {
+            Rank::decode(response?.body).map_err(|error| malformed("unmarshal rank", error))
+        }
+    }
 }
 
 /// Forwards a learner promotion to the leader.

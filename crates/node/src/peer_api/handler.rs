@@ -13,6 +13,7 @@ use proto::version::Version;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
 use super::digest::{DigestRequest, DigestResponse};
+use super::rank::Rank;
 use super::repair::{CopyKind, DbCopy};
 use super::space::SpaceReport;
 
@@ -30,6 +31,8 @@ pub(crate) trait Handler {
     async fn is_downgrade_enabled(&self) -> Result<bool, Status>;
 
     fn disk_space(&self) -> SpaceReport;
+
+    fn rank(&self) -> Rank;
 
     /// Promotes a learner as the leader, on behalf of the client that owns `token`.
     async fn promote(&self, id: MemberId, token: Option<&str>) -> Result<Vec<Member>, Status>;

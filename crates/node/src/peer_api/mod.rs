@@ -8,6 +8,7 @@
 pub(crate) mod client;
 mod digest;
 mod handler;
+mod rank;
 mod repair;
 mod routes;
 mod server;
@@ -17,6 +18,7 @@ mod transport;
 pub(crate) use self::client::{PeerError, PeerHash, PeerVersions};
 pub(crate) use self::digest::{DigestRequest, DigestResponse, Sample, ValueChunk};
 pub(crate) use self::handler::{Handler, LeaseError, RepairError};
+pub(crate) use self::rank::{Fitness, Rank};
 pub(crate) use self::repair::{CopyKind, DbCopy};
 pub(crate) use self::routes::MEMBERS;
 pub use self::routes::{

@@ -9,6 +9,7 @@ pub(crate) const CHUNKS: &str = "/members/copies/";
 pub(crate) const ENTRIES: &str = "/members/entries/";
 pub(crate) const HASH_KV: &str = "/members/hashkv";
 pub(crate) const SPACE: &str = "/members/space";
+pub(crate) const RANK: &str = "/members/rank";
 pub(crate) const VERSION: &str = "/version";
 pub(crate) const DOWNGRADE_ENABLED: &str = "/downgrade/enabled";
 pub(crate) const LEASES: &str = "/leases";
@@ -38,6 +39,7 @@ pub const ROUTES: &[&str] = &[
     ENTRIES,
     DIGEST,
     SPACE,
+    RANK,
 ];
 
 /// The entry of [`ROUTES`] that matches a path.

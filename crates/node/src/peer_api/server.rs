@@ -14,7 +14,7 @@ use super::handler::{Handler, LeaseError, RepairError};
 use super::repair::{BUSY, CopyKind};
 use super::routes::{
     CHUNKS, COPIES, DIGEST, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL,
-    MEMBERS, PROMOTE, PROTOBUF, SPACE, TEXT, VERSION, method, route,
+    MEMBERS, PROMOTE, PROTOBUF, RANK, SPACE, TEXT, VERSION, method, route,
 };
 use super::transport::{PeerRequest, PeerResponse};
 
@@ -31,6 +31,7 @@ pub(crate) async fn serve(handler: &impl Handler, request: PeerRequest) -> PeerR
         VERSION => serve_version(handler),
         DOWNGRADE_ENABLED => serve_downgrade(handler).await,
         SPACE => ok(Some(TEXT), handler.disk_space().encode()),
+        RANK => protobuf(&handler.rank()),
         PROMOTE => serve_promote(handler, argument, &request).await,
         HASH_KV => serve_hash_kv(handler, &request).await,
         LEASES => serve_renewal(handler, &request).await,

@@ -10,6 +10,7 @@ use flow::{Controller, MemoryPlan};
 use telemetry::Registry;
 use types::{ClusterId, MemberId};
 
+use super::candidacy::Candidacy;
 use super::disk_space::DiskSpace;
 use super::outages::Outages;
 use super::request_id::RequestIds;
@@ -32,6 +33,7 @@ pub(crate) struct Context {
     request_ids: RequestIds,
     disk_space: DiskSpace,
     outages: Outages,
+    candidacy: Candidacy,
     metrics: Metrics,
     activity: Arc<Activity>,
     wal_write_start: Mutex<Option<Monotonic>>,
@@ -56,6 +58,7 @@ impl Context {
             env: env.clone(),
             disk_space: DiskSpace::default(),
             outages: Outages::new(registry),
+            candidacy: Candidacy::default(),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             wal_write_start: Mutex::default(),
             controller: Controller::new(&memory, options.limits.window_bytes),
@@ -113,6 +116,10 @@ impl Context {
 
     pub(crate) const fn outages(&self) -> &Outages {
         &self.outages
+    }
+
+    pub(crate) const fn candidacy(&self) -> &Candidacy {
+        &self.candidacy
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {

@@ -3,6 +3,7 @@
 //! Each owner has one subject and private fields. A driver or service holds only the owners that it
 //! uses. Those that involve the queues between threads are in `pipeline`.
 
+mod candidacy;
 mod context;
 mod deadlines;
 mod disk_space;
@@ -15,6 +16,7 @@ mod published;
 mod request_id;
 mod token_table;
 
+pub(crate) use self::candidacy::Resignation;
 pub(crate) use self::context::Context;
 pub(crate) use self::deadlines::LeaseDeadlines;
 pub use self::disk_space::Reservation;

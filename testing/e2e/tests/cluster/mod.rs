@@ -8,6 +8,7 @@ mod downgrade;
 mod elections;
 mod faults;
 mod golden;
+mod handovers;
 mod harness;
 mod incidents;
 mod join;

@@ -7,7 +7,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use env::Monotonic;
 use futures_util::StreamExt;
 use membership::Member;
 use types::MemberId;
@@ -19,8 +18,6 @@ use crate::state::Standing;
 /// The time between two rounds of requests while entries arrive or puts wait, and otherwise.
 const BUSY_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The election timeouts between two attempts to transfer the leadership.
-const TRANSFER_PAUSE: u32 = 3;
 
 /// Whether the voters that remain without `nearly_full` ones are a quorum.
 const fn has_quorum(voters: usize, nearly_full: usize) -> bool {
@@ -30,7 +27,7 @@ const fn has_quorum(voters: usize, nearly_full: usize) -> bool {
 impl MaintenanceService {
     /// Acts on a nearly full disk for as long as there is one.
     pub(crate) async fn respond_to_full_disk(self) {
-        let (mut released_at, mut transferred) = (None, None);
+        let mut released_at = None;
         loop {
             self.space().wait_for(|standing| *standing != Standing::Room).await;
             let compacted = Some(*self.state.watch_compacted().borrow());
@@ -39,7 +36,7 @@ impl MaintenanceService {
             }
             let (start, appended) = (self.context.now(), self.space().appended());
             if !matches!(self.space().standing(), Standing::Room | Standing::Paused) {
-                self.decide(&mut transferred).await;
+                self.decide().await;
             }
             loop {
                 self.context.sleep(BUSY_INTERVAL).await;
@@ -60,8 +57,7 @@ impl MaintenanceService {
         self.reports_unless_full(&voters, false).await.is_none()
     }
 
-    /// `transferred` is the time of the last leadership transfer.
-    async fn decide(&self, transferred: &mut Option<Monotonic>) {
+    async fn decide(&self) {
         let has_demand = self.disk.has_demand.swap(false, Ordering::Relaxed);
         // Reports from before a disarm must not raise the alarm again.
         let was_active = self.is_alarm_active();
@@ -81,7 +77,7 @@ impl MaintenanceService {
         }
         self.space().measure_soon();
         match reports {
-            Some(reports) => self.hand_over(reports, transferred).await,
+            Some(reports) => self.hand_over(reports),
             // Without other members, nothing grows until a client tries to write.
             None if is_voter && !was_active && (has_demand || voters.len() > 1) => {
                 self.raise_alarm().await;
@@ -107,24 +103,13 @@ impl MaintenanceService {
     }
 
     /// A leader must store every entry, so it leaves that to a member that has room.
-    async fn hand_over(&self, reports: Vec<(MemberId, Report)>, last: &mut Option<Monotonic>) {
-        let (now, pause) = (self.context.now(), TRANSFER_PAUSE * self.context.settings().election);
-        if !self.state.raft_status().is_leader || last.is_some_and(|last| now.since(last) < pause) {
-            return;
-        }
-        let Ok(Some(progress)) = self.raft.progress().await else { return };
-        let matched = |id| progress.iter().find(|(other, _)| *other == id).map(|(_, index)| *index);
-        // A member that is known to have room is preferred, and then the most up-to-date one.
+    fn hand_over(&self, reports: Vec<(MemberId, Report)>) {
         let able = reports.into_iter().filter_map(|(id, report)| match report {
-            Report::Known(report) => report.has_room.then(|| (true, matched(id), id)),
-            Report::Unknown => Some((false, matched(id), id)),
+            Report::Known(report) => report.has_room.then_some(id),
+            Report::Unknown => Some(id),
             Report::Unreachable => None,
         });
-        let Some((_, _, to)) = able.max() else { return };
-        tracing::warn!("transferee-member-id" = %to,
-            "transferring the leadership, because this member's disk is nearly full");
-        self.raft.start_transfer(to);
-        *last = Some(now);
+        self.state.resign("this member's disk is nearly full", able.collect());
     }
 }
 

@@ -355,10 +355,7 @@ impl<R> RaftCore<R> {
 
     fn hand_over_if_slow(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
         let Some(handover) = &mut self.handover else { return };
-        if let Some(slow) = handover.update(now, self.me, &self.raw) {
-            self.raw.transfer_leader(slow.transferee);
-            actions.push(RaftAction::HandOver(slow));
-        }
+        actions.extend(handover.update(now, self.me, &self.raw).map(RaftAction::HandOver));
     }
 
     fn appended(&mut self, append: Append, actions: &mut Vec<RaftAction<R>>) {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use activity::{Role, Stage};
 use env::Monotonic;
 use go_format::GoDuration;
-use proto::oxetcd::v1::event::Kind as EventKind;
 use proto::raftpb::{Entry, Message};
 use types::{Index, MemberId};
 
@@ -18,7 +17,6 @@ use super::data_loss::DataLossGuard;
 use super::disk_gate::drop_unfit;
 use super::events::{RaftAction, RaftEvent};
 use super::hold::Hold;
-use super::leader_change::SlowDisk;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::wal::{Append, WalTask};
 use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queues, ReadWaiter};
@@ -252,7 +250,7 @@ impl RaftDriver {
                     self.pending.proposals().complete(id, ProposalOutcome::Orphaned);
                 }
             }
-            RaftAction::HandOver(slow) => self.report_handover(slow),
+            RaftAction::HandOver(slow) => slow.resign(&self.context, &self.state),
             RaftAction::Progress(id, progress) => self.pending.progress().complete(id, progress),
             RaftAction::Entry(id, entry) => self.pending.entries().complete(id, entry),
             RaftAction::StatusJson(id, state) => self.pending.status_json().complete(id, state),
@@ -312,19 +310,6 @@ impl RaftDriver {
             self.appending.push_back(now);
             self.queues.wal().push(WalTask::Append(append));
         }
-    }
-
-    fn report_handover(&self, SlowDisk { transferee, own, others }: SlowDisk) {
-        tracing::warn!("transferee-member-id" = %transferee, took = %GoDuration::from(own),
-            "followers-took" = %GoDuration::from(others),
-            "transferring leadership, since this member's disk is much slower than its followers'");
-        let text = format!(
-            "handed the leadership to member {transferee}: this member takes {} ms to store an \
-             entry, and its followers take {} ms",
-            own.as_millis(),
-            others.as_millis().max(1)
-        );
-        self.state.events().record(self.context.clock(), EventKind::Election, &text);
     }
 
     /// Reports a late heartbeat if this member leads other members. Called when a tick is more than

@@ -119,7 +119,7 @@ pub enum RaftAction<R> {
     Dropped(u64),
     /// These proposals went to an earlier leader, and are not in the new leader's log.
     Orphaned(Vec<u64>),
-    /// This leader has begun to transfer its leadership, because its disk is slow.
+    /// This leader should transfer its leadership, because its disk is slow.
     HandOver(SlowDisk),
     /// The response to [`RaftEvent::Progress`]; `None` if this member is not the leader.
     Progress(u64, Option<Vec<(MemberId, Index)>>),

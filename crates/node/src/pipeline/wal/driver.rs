@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::Monotonic;
 use types::{Index, locked};
 
 use super::scrub::WalScrub;
@@ -17,6 +18,8 @@ pub(crate) struct WalDriver {
     writer: WalWriter,
     catchup_entries: u64,
     tasks: Vec<WalTask>,
+    /// When the last batch began.
+    began: Monotonic,
     context: Arc<Context>,
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
@@ -29,6 +32,7 @@ impl WalDriver {
             writer,
             catchup_entries: intervals.catchup_entries,
             tasks: Vec::new(),
+            began: Monotonic::default(),
             context: Arc::clone(&owners.context),
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
@@ -49,7 +53,8 @@ impl WalDriver {
     /// Writes all queued tasks, blocking for at most `wait` if there are none.
     pub(crate) fn write(&mut self, wait: Option<Duration>) -> Result<WalRound, String> {
         self.queues.wal().drain(&mut self.tasks, wait);
-        *locked(self.context.wal_write_start()) = Some(self.context.now());
+        self.began = self.context.now();
+        *locked(self.context.wal_write_start()) = Some(self.began);
         let round = self.writer.run(&mut self.tasks);
         *locked(self.context.wal_write_start()) = None;
         round.map_err(|error| error.to_string())
@@ -60,6 +65,9 @@ impl WalDriver {
         let metrics = &self.context.metrics().storage;
         metrics.wal_written(&round.syncs, round.bytes, round.write);
         round.saved.iter().for_each(|saved| metrics.saved(saved));
+        if !round.syncs.is_empty() {
+            self.context.candidacy().on_sync(self.context.now().since(self.began));
+        }
         for done in round.done {
             self.deliver_one(done);
         }

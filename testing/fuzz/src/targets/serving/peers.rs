@@ -15,7 +15,7 @@ use crate::input::Input;
 use crate::targets::raft_message;
 
 const COPIES: &str = "/members/copies";
-const PATHS: [&str; 14] = [
+const PATHS: [&str; 15] = [
     "/members",
     "/members/promote/5",
     "/members/promote/",
@@ -30,6 +30,7 @@ const PATHS: [&str; 14] = [
     "/nothing",
     "/members/space",
     "/members/digest",
+    "/members/rank",
 ];
 
 /// Requests to the peer API: members, versions, leases, hashes and repair.

@@ -1,4 +1,4 @@
-//! Decides when a leader with a slow disk transfers its leadership (`--slow-leader-handover`).
+//! Detects that a leader should hand over for its slow disk (`--slow-leader-handover`).
 //!
 //! Followers commit without the leader's disk, but its own clients and all lease renewals wait for
 //! it. The leader therefore samples how long each voter takes to persist an entry. It hands over if
@@ -15,6 +15,8 @@ use env::Monotonic;
 use raft::{MemoryStorage, RawNode};
 use types::{Index, MemberId, Term};
 
+use crate::state::{Context, PublishedState};
+
 /// How many times faster the other voters must be. On equal disks, an append that waits for another
 /// sync and starts a WAL segment takes four times as long as one that does neither.
 const FASTER_FACTOR: u32 = 5;
@@ -25,14 +27,27 @@ const WINDOW_SAMPLES_MIN: u32 = 4;
 const COOLDOWN: u32 = 300;
 
 /// The reason for a handover, from the last sample.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlowDisk {
-    /// The fastest voter.
-    pub transferee: MemberId,
+    /// The voters that were much faster, the fastest first.
+    pub faster: Vec<MemberId>,
     /// How long this member took to persist the entry.
     pub own: Duration,
     /// How long a quorum of the other voters took, including the network.
     pub others: Duration,
+}
+
+impl SlowDisk {
+    /// Requests the handover, and keeps a priority from undoing it during the cooldown.
+    pub(crate) fn resign(self, context: &Context, state: &PublishedState) {
+        context.candidacy().set_slow_until(context.now() + context.settings().election * COOLDOWN);
+        let reason = format!(
+            "this member takes {} ms to store an entry, and its followers take {} ms",
+            self.own.as_millis(),
+            self.others.as_millis().max(1)
+        );
+        state.resign(&reason, self.faster);
+    }
 }
 
 /// Compares the leader's disk with the other voters'.
@@ -139,8 +154,9 @@ impl Sample {
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
         let (others, _) = *times.get(voters / 2)?;
-        let (_, transferee) = *times.first()?;
-        (others * FASTER_FACTOR <= own).then_some(SlowDisk { transferee, own, others })
+        let faster = times.iter().filter(|(took, _)| *took * FASTER_FACTOR <= own);
+        let faster = faster.map(|(_, id)| *id).collect();
+        (others * FASTER_FACTOR <= own).then_some(SlowDisk { faster, own, others })
     }
 }
 
@@ -150,13 +166,13 @@ mod tests {
 
     const MILLI: Duration = Duration::from_millis(1);
     const SLOW: SlowDisk =
-        SlowDisk { transferee: MemberId(2), own: Duration::from_millis(300), others: MILLI };
+        SlowDisk { faster: Vec::new(), own: Duration::from_millis(300), others: MILLI };
 
     /// The transferee, if the leader takes 300 ms and members 2 and up take these times.
     fn transferee(millis: &[Option<u32>]) -> Option<u64> {
         let others = (2..).zip(millis).map(|(id, took)| (MemberId(id), took.map(|it| MILLI * it)));
         let sample = Sample { index: Index(1), began: Monotonic(0), others: others.collect() };
-        sample.compare(SLOW.own).map(|slow| slow.transferee.get())
+        sample.compare(SLOW.own).map(|slow| slow.faster[0].get())
     }
 
     #[test]
