@@ -6,6 +6,9 @@
 //! The caller proposes the revokes and checkpoints that are due, but only as leader in the term of
 //! the promotion.
 //!
+//! After a planned hand-over, the next leader [inherits](Deadlines::inherit) the deadlines of the
+//! *idle* leases: those that were neither granted nor renewed in the outgoing leader's term.
+//!
 //! It does not depend on keys, raft or a clock: the time is an argument and must be monotonic.
 //!
 //! Invariants: without a promotion there are no deadlines; each lease is in `queue` exactly once,
@@ -77,12 +80,24 @@ pub struct Deadlines {
     queue: BTreeSet<(Monotonic, LeaseId)>,
     /// When each long lease is next checkpointed.
     checkpoints: BTreeSet<(Monotonic, LeaseId)>,
+    handover: Option<Handover>,
+}
+
+/// A transfer of the leadership that this member has begun.
+struct Handover {
+    term: Term,
+    /// The caller's time at which it is void.
+    until: Monotonic,
+    /// The idle leases' deadlines, from the step-down on.
+    idle: BTreeMap<LeaseId, Monotonic>,
 }
 
 struct Deadline {
     ttl: i64,
     remaining_ttl: i64,
     expiry: Monotonic,
+    /// The deadline, until the lease is granted or renewed in this term.
+    idle_expiry: Option<Monotonic>,
     /// The lease's key in `queue`: its expiry, or the time of the next revoke retry.
     due: Monotonic,
     /// The lease's key in `checkpoints`.
@@ -100,6 +115,7 @@ impl Deadlines {
             leases: BTreeMap::new(),
             queue: BTreeSet::new(),
             checkpoints: BTreeSet::new(),
+            handover: None,
         }
     }
 
@@ -134,22 +150,70 @@ impl Deadlines {
                     continue;
                 }
             });
-            self.insert(now, lease, now + extend + seconds(lease.seconds_at_promotion()));
+            let expiry = now + extend + seconds(lease.seconds_at_promotion());
+            self.insert(now, lease, expiry, Some(expiry));
         }
     }
 
-    /// Stops tracking deadlines and drops them.
+    /// Stops tracking deadlines and drops them, except for the idle ones during a hand-over. A
+    /// second call drops those too.
     pub fn demote(&mut self) {
-        self.term = None;
+        let term = self.term.take();
+        self.handover.take_if(|handover| Some(handover.term) != term);
+        if let Some(handover) = &mut self.handover {
+            let idle = self.leases.iter().filter_map(|(id, it)| Some((*id, it.idle_expiry?)));
+            handover.idle = idle.collect();
+        }
         env::planted!("lease-deadlines-kept", { return });
         self.leases.clear();
         self.queue.clear();
         self.checkpoints.clear();
     }
 
+    /// Records that this leader is handing over. Its successor may take the deadlines before `until`.
+    pub fn begin_handover(&mut self, until: Monotonic) {
+        if let Some(term) = self.term {
+            self.handover = Some(Handover { term, until, idle: BTreeMap::new() });
+        }
+    }
+
+    /// Whether [`hand_over`](Self::hand_over) may yet return a lease.
+    #[must_use]
+    pub fn is_handing_over(&self) -> bool {
+        self.handover
+            .as_ref()
+            .is_some_and(|handover| self.is_primary() || !handover.idle.is_empty())
+    }
+
+    /// Takes the idle leases and their remaining times for the leader of `term`. There are none
+    /// unless this member has handed over in the term before: a leader in between may have renewed
+    /// any. The caller must have applied all that the successor had at its promotion, since an ID
+    /// can be revoked and granted again.
+    pub fn hand_over(&mut self, now: Monotonic, term: Term) -> Vec<(LeaseId, Duration)> {
+        let is_valid = |it: &mut Handover| it.term.get() + 1 == term.get() && now < it.until;
+        let idle = self.handover.take_if(is_valid).into_iter().flat_map(|handover| handover.idle);
+        idle.map(|(id, expiry)| (id, expiry.since(self.clock.read(now)))).collect()
+    }
+
+    /// Shortens a lease to the time that it had `left` at the previous leader, unless it has been
+    /// granted or renewed in `term`.
+    pub fn inherit(&mut self, now: Monotonic, term: Term, id: LeaseId, left: Duration) {
+        let now = self.clock.read(now);
+        if self.term == Some(term)
+            && let Some(deadline) = self.leases.get_mut(&id)
+            && deadline.idle_expiry.is_some_and(|expiry| left < expiry.since(now))
+        {
+            self.queue.remove(&(deadline.due, id));
+            let expiry = now + left;
+            (deadline.expiry, deadline.due, deadline.idle_expiry) = (expiry, expiry, Some(expiry));
+            self.queue.insert((expiry, id));
+        }
+    }
+
     /// Lets leases age by at most `allowance` until the next call. Returns the time since the
     /// previous call during which they did not age.
     pub fn run_for(&mut self, now: Monotonic, allowance: Duration) -> Duration {
+        self.handover.take_if(|handover| now >= handover.until);
         self.clock.run_for(now, allowance)
     }
 
@@ -157,13 +221,16 @@ impl Deadlines {
     pub fn granted(&mut self, now: Monotonic, lease: Lease) {
         let now = self.clock.read(now);
         if self.is_primary() {
-            self.insert(now, lease, now + seconds(lease.ttl));
+            self.insert(now, lease, now + seconds(lease.ttl), None);
         }
     }
 
     /// Records an applied revoke. Pending renewals of the lease then fail with [`Error::NotFound`].
     /// Returns whether the lease had been reported as expired.
     pub fn revoked(&mut self, id: LeaseId) -> bool {
+        if let Some(handover) = &mut self.handover {
+            handover.idle.remove(&id);
+        }
         let Some(deadline) = self.leases.remove(&id) else { return false };
         self.queue.remove(&(deadline.due, id));
         if let Some(time) = deadline.checkpoint {
@@ -207,6 +274,9 @@ impl Deadlines {
         deadline.expiry = now + seconds(deadline.ttl);
         deadline.due = deadline.expiry;
         self.queue.insert((deadline.due, id));
+        let idle_expiry = None;
+        env::planted!("renewal-lost-in-handover", idle_expiry = deadline.idle_expiry);
+        deadline.idle_expiry = idle_expiry;
         if deadline.remaining_ttl > 0 {
             env::cover!("lease: a checkpoint is reset by a renewal");
             return Ok(Renewal::CheckpointFirst);
@@ -300,12 +370,19 @@ impl Deadlines {
         }
     }
 
-    fn insert(&mut self, now: Monotonic, lease: Lease, expiry: Monotonic) {
+    fn insert(
+        &mut self,
+        now: Monotonic,
+        lease: Lease,
+        expiry: Monotonic,
+        idle_expiry: Option<Monotonic>,
+    ) {
         self.revoked(lease.id);
         let deadline = Deadline {
             ttl: lease.ttl,
             remaining_ttl: lease.remaining_ttl,
             expiry,
+            idle_expiry,
             due: expiry,
             checkpoint: None,
         };
@@ -345,3 +422,7 @@ fn seconds_up(duration: Duration) -> i64 {
 #[cfg(test)]
 #[path = "deadlines_test.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "handover_test.rs"]
+mod handover_tests;

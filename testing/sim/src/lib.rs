@@ -53,6 +53,7 @@ mod record;
 #[cfg(test)]
 mod recovery_test;
 mod remark;
+mod restarts;
 mod rollback;
 mod run;
 mod scenario;

@@ -35,6 +35,7 @@ use crate::plan::{ELECTION, Plan};
 use crate::priorities;
 use crate::reads;
 use crate::record::Record;
+use crate::restarts;
 use crate::shared_faults;
 use crate::shortage;
 use crate::sim::{ExitCounts, Sim};
@@ -231,6 +232,7 @@ fn run_phases(
     history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
     divergence::run(sim, plan)?;
     reads::run(sim, plan)?;
+    restarts::run(sim, plan)?;
     priorities::settle(sim, plan)?;
     shared_faults::run(sim, plan, &mut rng)?;
     priorities::settle(sim, plan)?;

@@ -16,7 +16,7 @@ use proto::version::{V3_6, Version};
 
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::raft_client::RaftClient;
-use crate::state::{Context, KnownPeers, PublishedState};
+use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
 
 /// Changes the cluster's membership, leader and version.
 #[derive(Clone)]
@@ -26,6 +26,7 @@ pub struct ClusterService {
     lifecycle: Arc<Lifecycle>,
     peers: Arc<KnownPeers>,
     queues: Arc<Queues>,
+    deadlines: Arc<LeaseDeadlines>,
     raft: Arc<RaftClient>,
 }
 
@@ -37,6 +38,7 @@ impl ClusterService {
             lifecycle: Arc::clone(&owners.lifecycle),
             peers: Arc::clone(&owners.peers),
             queues: Arc::clone(&owners.queues),
+            deadlines: Arc::clone(&owners.deadlines),
             raft: Arc::clone(raft),
         }
     }

@@ -9,6 +9,12 @@ use super::ClusterService;
 use crate::options::Settings;
 use crate::peer_api::Fitness;
 
+/// The election timeouts from the start of a transfer within which the successor may take the lease
+/// deadlines. After a longer election, clients need more time to renew.
+const HANDOVER_ELECTIONS: u32 = 3;
+/// The heartbeat intervals for which a stopping member waits for that. A Go member never takes them.
+const HANDOVER_TICKS: u32 = 10;
+
 impl ClusterService {
     /// Transfers leadership to `to` and waits until it has taken over.
     ///
@@ -28,6 +34,8 @@ impl ClusterService {
         let from = self.context.member_id();
         tracing::info!("local-member-id" = %from, "transferee-member-id" = %to,
             "leadership transfer starting");
+        let until = self.context.now() + HANDOVER_ELECTIONS * self.context.settings().election;
+        self.deadlines.lock().begin_handover(until);
         self.raft.start_transfer(to);
         let mut leadership = self.state.watch_leadership();
         let moved = leadership.wait_for(|now| now.leader == to);
@@ -58,6 +66,12 @@ impl ClusterService {
         };
         if !self.try_transfer(to).await {
             return;
+        }
+        for _ in 0..HANDOVER_TICKS {
+            if !self.deadlines.lock().is_handing_over() {
+                break;
+            }
+            self.context.sleep(tick).await;
         }
         // Followers may have sent proposals here just before they learned of the transfer. This
         // member forwards them, and the read index request follows them on the same stream.

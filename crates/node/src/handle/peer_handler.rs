@@ -17,8 +17,8 @@ use types::{ClusterId, Index, LeaseId, MemberId};
 use super::Node;
 use crate::leases::Requester;
 use crate::peer_api::{
-    CopyKind, DbCopy, DigestRequest, DigestResponse, Handler, LeaseError, Rank, RepairError,
-    SpaceReport,
+    CopyKind, DbCopy, DeadlinesRequest, DeadlinesResponse, DigestRequest, DigestResponse, Handler,
+    LeaseError, Rank, RepairError, SpaceReport,
 };
 
 impl Node {
@@ -83,6 +83,10 @@ impl Handler for Node {
         let found =
             self.leases().time_to_live_as_leader(request, Requester::Member, &|_| Ok(())).await;
         found.map_err(|error| self.unless_diverged(error))
+    }
+
+    async fn deadlines(&self, request: DeadlinesRequest) -> DeadlinesResponse {
+        self.leases().hand_over_deadlines(request).await
     }
 
     async fn hash_kv(&self, revision: i64) -> Result<KvHash, Status> {

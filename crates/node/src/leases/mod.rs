@@ -4,6 +4,7 @@
 
 mod clock;
 mod expiry;
+mod handover;
 mod keepalive;
 
 pub use self::keepalive::Check;

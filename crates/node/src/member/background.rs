@@ -49,6 +49,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     }
     spawn(owners, node.leases().clone().revoke_expired_leases());
     spawn(owners, node.leases().clone().drive_clock());
+    spawn(owners, node.leases().clone().inherit_deadlines());
     spawn(owners, maintenance().auto_compact(options.retention));
     spawn(owners, maintenance().purge());
     spawn(owners, Scrubber::new(owners).run(options.scrub_interval));

@@ -13,12 +13,13 @@ use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::raftpb::Entry;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
+use super::deadlines::{DeadlinesRequest, DeadlinesResponse};
 use super::digest::{DigestRequest, DigestResponse};
 use super::rank::Rank;
 use super::repair::{BUSY, CopyKind, DbCopy};
 use super::routes::{
-    CHUNKS, COPIES, DIGEST, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL,
-    MEMBERS, PROMOTE, PROTOBUF, RANK, SPACE, TEXT, VERSION,
+    CHUNKS, COPIES, DEADLINES, DIGEST, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES,
+    LEASES_INTERNAL, MEMBERS, PROMOTE, PROTOBUF, RANK, SPACE, TEXT, VERSION,
 };
 use super::space::SpaceReport;
 use super::transport::{Method, Network, PeerRequest, PeerResponse};
@@ -283,6 +284,19 @@ pub(crate) async fn renew_lease(
         return Err(malformed("lease", "renew id mismatch"));
     }
     Ok(response.ttl)
+}
+
+/// Fetches the lease deadlines of the previous leader. Go etcd responds with 404.
+pub(crate) async fn deadlines(
+    network: &dyn Network,
+    url: &str,
+    (cluster, message): (ClusterId, DeadlinesRequest),
+    timeout: Duration,
+) -> Result<DeadlinesResponse> {
+    let (cluster, body) = (Some(cluster), Some((PROTOBUF, message.encode_to_vec().into())));
+    let request = PeerRequest { cluster, body, ..PeerRequest::post(url, DEADLINES, timeout) };
+    let response = DeadlinesResponse::decode(send(network, request).await?.body);
+    response.map_err(|error| malformed("unmarshal deadlines", error))
 }
 
 /// Forwards a time-to-live request to the leader.

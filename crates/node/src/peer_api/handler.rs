@@ -12,6 +12,7 @@ use proto::raftpb::Entry;
 use proto::version::Version;
 use types::{ClusterId, Index, LeaseId, MemberId};
 
+use super::deadlines::{DeadlinesRequest, DeadlinesResponse};
 use super::digest::{DigestRequest, DigestResponse};
 use super::rank::Rank;
 use super::repair::{CopyKind, DbCopy};
@@ -45,6 +46,9 @@ pub(crate) trait Handler {
         &self,
         request: &LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, LeaseError>;
+
+    /// The lease deadlines that this member has kept for its successor.
+    async fn deadlines(&self, request: DeadlinesRequest) -> DeadlinesResponse;
 
     /// The KV hash up to `revision`.
     async fn hash_kv(&self, revision: i64) -> Result<KvHash, Status>;

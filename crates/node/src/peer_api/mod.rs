@@ -6,6 +6,7 @@
 //! [`PeerResponse`]. Raft's own paths under `/raft` belong to the `peer` crate.
 
 pub(crate) mod client;
+mod deadlines;
 mod digest;
 mod handler;
 mod rank;
@@ -16,6 +17,7 @@ mod space;
 mod transport;
 
 pub(crate) use self::client::{PeerError, PeerHash, PeerVersions};
+pub(crate) use self::deadlines::{DeadlinesRequest, DeadlinesResponse, IdleLease};
 pub(crate) use self::digest::{DigestRequest, DigestResponse, Sample, ValueChunk};
 pub(crate) use self::handler::{Handler, LeaseError, RepairError};
 pub(crate) use self::rank::{Fitness, Rank};

@@ -10,6 +10,7 @@ pub(crate) const ENTRIES: &str = "/members/entries/";
 pub(crate) const HASH_KV: &str = "/members/hashkv";
 pub(crate) const SPACE: &str = "/members/space";
 pub(crate) const RANK: &str = "/members/rank";
+pub(crate) const DEADLINES: &str = "/members/deadlines";
 pub(crate) const VERSION: &str = "/version";
 pub(crate) const DOWNGRADE_ENABLED: &str = "/downgrade/enabled";
 pub(crate) const LEASES: &str = "/leases";
@@ -40,6 +41,7 @@ pub const ROUTES: &[&str] = &[
     DIGEST,
     SPACE,
     RANK,
+    DEADLINES,
 ];
 
 /// The entry of [`ROUTES`] that matches a path.
@@ -51,16 +53,16 @@ pub(super) fn route(path: &str) -> Option<&'static str> {
 #[must_use]
 pub fn method(path: &str) -> Option<Method> {
     route(path).map(|route| match route {
-        LEASES | LEASES_INTERNAL | COPIES | DIGEST | PROMOTE => Method::Post,
+        LEASES | LEASES_INTERNAL | COPIES | DIGEST | DEADLINES | PROMOTE => Method::Post,
         _ => Method::Get,
     })
 }
 
-/// Whether a path is one of the routes that oxetcd adds for repairs and comparisons. They serve
-/// stored data, so the transport must admit only other members.
+/// Whether a path is one of the routes that oxetcd adds for repairs, comparisons and hand-overs.
+/// They serve stored data, so the transport must admit only other members.
 #[must_use]
 pub fn is_repair_route(path: &str) -> bool {
-    matches!(route(path), Some(COPIES | CHUNKS | ENTRIES | DIGEST))
+    matches!(route(path), Some(COPIES | CHUNKS | ENTRIES | DIGEST | DEADLINES))
 }
 
 /// Whether a 405 response for this path has an `Allow` header. As in Go, the lease routes omit it.

@@ -9,12 +9,13 @@ use proto::etcdserverpb as pb;
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use types::{Index, LeaseId, MemberId};
 
+use super::deadlines::DeadlinesRequest;
 use super::digest::DigestRequest;
 use super::handler::{Handler, LeaseError, RepairError};
 use super::repair::{BUSY, CopyKind};
 use super::routes::{
-    CHUNKS, COPIES, DIGEST, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES, LEASES_INTERNAL,
-    MEMBERS, PROMOTE, PROTOBUF, RANK, SPACE, TEXT, VERSION, method, route,
+    CHUNKS, COPIES, DEADLINES, DIGEST, DOWNGRADE_ENABLED, ENTRIES, HASH_KV, JSON, LEASES,
+    LEASES_INTERNAL, MEMBERS, PROMOTE, PROTOBUF, RANK, SPACE, TEXT, VERSION, method, route,
 };
 use super::transport::{PeerRequest, PeerResponse};
 
@@ -37,6 +38,7 @@ pub(crate) async fn serve(handler: &impl Handler, request: PeerRequest) -> PeerR
         LEASES => serve_renewal(handler, &request).await,
         LEASES_INTERNAL => serve_time_to_live(handler, &request).await,
         DIGEST => serve_digest(handler, &request).await,
+        DEADLINES => serve_deadlines(handler, &request).await,
         COPIES => serve_copy(handler, &request).await,
         CHUNKS => serve_chunk(handler, argument).await,
         ENTRIES => serve_entry(handler, argument, &request).await,
@@ -130,6 +132,14 @@ async fn serve_digest(handler: &impl Handler, request: &PeerRequest) -> PeerResp
     }
     match DigestRequest::decode(body(request)) {
         Ok(request) => protobuf(&handler.digest(request).await),
+        Err(_) => text(400, "error unmarshalling request"),
+    }
+}
+
+async fn serve_deadlines(handler: &impl Handler, request: &PeerRequest) -> PeerResponse {
+    match DeadlinesRequest::decode(body(request)) {
+        _ if request.cluster != Some(handler.cluster_id()) => text(412, "cluster ID mismatch"),
+        Ok(request) => protobuf(&handler.deadlines(request).await),
         Err(_) => text(400, "error unmarshalling request"),
     }
 }

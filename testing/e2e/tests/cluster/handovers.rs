@@ -1,6 +1,6 @@
 //! Planned changes of the leader.
 
-use e2e::clusters::{Membership, stopped, wait_for_leader};
+use e2e::clusters::{Membership, started, stopped, wait_for_leader};
 use e2e::{gateway_client, require_oxetcd, runtime, server_under_test};
 use harness::{Cluster, poll, reference};
 use serde_json::json;
@@ -31,4 +31,20 @@ fn tie_breaker_serves_the_reads_of_a_go_member_and_hands_over_to_it() {
     gateway_client::wait_for_metric(&endpoints[1], "etcd_server_is_leader", 1.0);
     let server = cluster.members()[0].server().unwrap();
     poll::until("the reason is logged", || server.log().contains("a higher --leader-priority"));
+}
+
+#[test]
+fn idle_lease_keeps_its_deadline_when_the_leader_stops() {
+    require_oxetcd("Go etcd starts every lease afresh");
+    let mut cluster = started(vec![server_under_test(); 3], &[]);
+    let endpoint = cluster.endpoints().remove(0);
+    gateway_client::call(&endpoint, "/v3/lease/grant", &json!({"ID": 7, "TTL": 600}));
+    // On a busy machine, the stop may not wait long enough for the successor's request.
+    poll::until("a successor keeps the deadline", || {
+        let leader = runtime().block_on(wait_for_leader(&cluster));
+        cluster.member(leader).terminate().unwrap();
+        cluster.member(leader).start().unwrap();
+        let mut log = cluster.members().iter().flat_map(|it| harness::read_log(&it.options.log));
+        log.any(|line| line.message.starts_with("kept the deadlines") && line.fields["leases"] == 1)
+    });
 }

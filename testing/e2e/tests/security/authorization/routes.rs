@@ -51,6 +51,7 @@ const ROUTES: &[Row] = &[
     ("/members/copies", "POST /members/copies", PEER, Access::Members),
     ("/members/copies/", "GET /members/copies/1/0", PEER, Access::Members),
     ("/members/entries/", "GET /members/entries/2", PEER, Access::Members),
+    ("/members/deadlines", "POST /members/deadlines", PEER, Access::Members),
     ("/members/digest", "POST /members/digest", PEER, Access::Members),
 ];
 

@@ -15,7 +15,7 @@ use crate::input::Input;
 use crate::targets::raft_message;
 
 const COPIES: &str = "/members/copies";
-const PATHS: [&str; 15] = [
+const PATHS: [&str; 16] = [
     "/members",
     "/members/promote/5",
     "/members/promote/",
@@ -31,6 +31,7 @@ const PATHS: [&str; 15] = [
     "/members/space",
     "/members/digest",
     "/members/rank",
+    "/members/deadlines",
 ];
 
 /// Requests to the peer API: members, versions, leases, hashes and repair.
