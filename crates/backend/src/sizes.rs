@@ -33,6 +33,19 @@ impl Sizes {
         self.committed().max(self.referenced() + self.buffered())
     }
 
+    /// The size for the status and the metrics: [`size`](Self::size) in whole pages.
+    #[must_use]
+    pub fn reported(&self) -> u64 {
+        self.committed().max(self.reported_in_use())
+    }
+
+    /// The part of [`reported`](Self::reported) that is not free.
+    #[must_use]
+    pub fn reported_in_use(&self) -> u64 {
+        let page = bolt::PAGE_SIZE_DEFAULT as u64;
+        self.referenced() + self.buffered() / page * page
+    }
+
     /// The high-water mark in bytes as of the last commit, a multiple of the page size.
     #[must_use]
     pub fn committed(&self) -> u64 {

@@ -185,7 +185,7 @@ declare_config! {
 
     // Flags that are not fields of `Config`, because they are combined or checked first.
     inputs {
-        backend_batch_interval: Option<Duration> = flag(Member, "backend-batch-interval", "0s", "Maximum time before the backend commits (0 = 100ms)"),
+        backend_batch_interval: Option<Duration> = flag(Member, "backend-batch-interval", "0s", "Maximum time before the backend commits (0 = 5s for keys and leases, otherwise 100ms)"),
         backend_batch_limit: i64 = flag(Member, "backend-batch-limit", "0", "Maximum operations per backend commit (0 = 10000)"),
         grpc_keepalive_interval: Duration = flag(Member, "grpc-keepalive-interval", "2h0m0s", "Interval between keepalive pings to clients, at least 1s (0 = 2h)"),
         grpc_keepalive_min_time: Duration = flag(Member, "grpc-keepalive-min-time", "5s", "Minimum interval between a client's pings; a client that keeps breaking it is disconnected (0 = 5m)"),

@@ -37,6 +37,13 @@ fn go_message(refusal: &str) -> String {
 }
 
 #[test]
+fn writes_wait_for_their_age_only_by_default() {
+    let age = |flag| config(&[flag]).batching.commit_age.as_secs();
+    assert_eq!(age("--backend-batch-interval=0"), 5);
+    assert_eq!(["--backend-batch-interval=100ms", "--corrupt-check-time=1s"].map(age), [0, 0]);
+}
+
+#[test]
 fn a_refusal_quotes_what_was_read_and_names_what_was_expected() {
     let message = |outcome| match outcome {
         Outcome::Refused { reason, .. } => reason.to_string(),

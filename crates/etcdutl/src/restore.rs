@@ -42,6 +42,9 @@ const INITIAL_MEMORY_MAP_SIZE: Flag<u64> =
 
 const BUMP_ADVICE: &str = "Clients that have seen later revisions keep stale caches. For them, and \
     always for Kubernetes, restore with --bump-revision=1000000000 --mark-compacted.";
+const COPY_WARNING: &str = "this is a copy of a database without its WAL; unless the member had \
+    stopped cleanly, up to 5 s of writes are missing; to keep them, restore member/snap/db from \
+    within its data directory";
 /// A member's v2 data is not in its database.
 const V2_WARNING: &str =
     "this member has v2 data, which a restore leaves out; `etcdutl backup` keeps it";
@@ -134,8 +137,16 @@ impl Job<'_> {
         let mut summary = restore::copy_verified(&source, &staging.member, checks_digest)?;
         if let Some(member) = &member {
             restore::verify_pages(member, &staging.member)?;
-            let recovered = wal_tail::recover(member, &source, &staging.member, &self.cluster)?;
+            let recovered = wal_tail::recover(
+                member,
+                &source,
+                summary.revision,
+                &staging.member,
+                &self.cluster,
+            )?;
             summary = recovered.unwrap_or(summary);
+        } else if !digest::is_present(source.len) {
+            tracing::warn!("last-restored-revision" = summary.revision, "{COPY_WARNING}");
         }
         let staged = &staging.member.0;
         Origin::of_database(&source.state).store(&RealDisk, staged).context("write to", staged)?;

@@ -176,6 +176,7 @@ fn options(config: &Config) -> Options {
         catchup_entries: unless_zero(config.snapshot_catchup_entries, defaults.catchup_entries),
         keep: Keep { wals: files(config.max_wals), snapshots: files(config.max_snapshots) },
         batch_interval: config.batching.commit_interval,
+        batch_age: config.batching.commit_age,
         batch_limit: usize::try_from(config.batching.commit_limit).unwrap_or(usize::MAX),
         segment_bytes: node::SEGMENT_BYTES,
         limits: node::Limits::default(),

@@ -211,6 +211,7 @@ pub(crate) fn plan(workload: Workload, seed: u64) -> Plan {
         catchup_entries: 5,
         segment_bytes: 16 << 10,
         batch_interval: Duration::from_millis(20),
+        batch_age: Duration::ZERO,
         compaction_batch: 10,
         ..plan.flags
     };

@@ -16,6 +16,8 @@ mod backup_test;
 mod backups;
 mod blocking;
 mod clients;
+#[cfg(test)]
+mod commit_test;
 mod compaction;
 mod corruption;
 mod delivery;

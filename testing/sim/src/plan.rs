@@ -65,6 +65,7 @@ pub struct Flags {
     pub catchup_entries: u64,
     pub segment_bytes: u64,
     pub batch_interval: Duration,
+    pub batch_age: Duration,
     pub batch_limit: usize,
     pub compaction_batch: usize,
     pub compaction_sleep: Duration,
@@ -125,6 +126,9 @@ impl Plan {
         if seed % 2 == 1 {
             (flags.memory_bytes, flags.limits.window_bytes) = (0, flow::ENTRY_BYTES / 2);
         }
+        if flags.batch_interval == Options::default().batch_interval {
+            flags.batch_age = Options::default().batch_age;
+        }
         flags.has_priorities = seed % 4 == 2;
         clients.keys = if rng.below(4) == 0 { MANY_KEYS } else { KEYS };
         let small = SMALL_QUOTA + clients.keys * SMALL_QUOTA_OF_KEY;
@@ -169,6 +173,7 @@ impl Flags {
             catchup_entries: one_of(&[1, 5, 50, 5000]),
             segment_bytes: one_of(&[32 << 10, 128 << 10, 1 << 20, 64 << 20]),
             batch_interval: Duration::from_millis(one_of(&[10, 100, 100, 1000])),
+            batch_age: Duration::ZERO,
             batch_limit: one_of(&[1, 10, 10_000, 10_000]) as usize,
             compaction_batch: one_of(&[1, 10, 1000]) as usize,
             compaction_sleep: Duration::from_millis(one_of(&[0, 10])),
@@ -243,6 +248,7 @@ fn options(number: usize, initial: &str, flags: &Flags) -> Options {
         snapshot_count: flags.snapshot_count,
         catchup_entries: flags.catchup_entries,
         batch_interval: flags.batch_interval,
+        batch_age: flags.batch_age,
         batch_limit: flags.batch_limit,
         segment_bytes: flags.segment_bytes,
         retention: flags.retention,

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use checker::{Base, Counts as Checked, Final, History, Member, Time, Watch};
-use env::Monotonic;
 use env::marks::Reached;
+use env::{Monotonic, SeededRng};
 use node::Node;
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::Event;
@@ -230,18 +230,23 @@ fn run_phases(
     }
     let mut history = history(sim, record, finals, settled);
     history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
+    run_single_faults(sim, plan, &mut rng)?;
+    wait_for_empty_pools(sim)?;
+    Some((history, restored))
+}
+
+/// Runs the phases that each check one kind of trouble on a cluster that has converged.
+fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<()> {
     divergence::run(sim, plan)?;
     reads::run(sim, plan)?;
     restarts::run(sim, plan)?;
     priorities::settle(sim, plan)?;
-    shared_faults::run(sim, plan, &mut rng)?;
+    shared_faults::run(sim, plan, rng)?;
     priorities::settle(sim, plan)?;
-    failover::run(sim, plan, &mut rng)?;
-    shortage::run(sim, plan, &mut rng)?;
-    forced_cluster::run(sim, plan, &mut rng)?;
-    disaster::run(sim, plan, &mut rng)?;
-    wait_for_empty_pools(sim)?;
-    Some((history, restored))
+    failover::run(sim, plan, rng)?;
+    shortage::run(sim, plan, rng)?;
+    forced_cluster::run(sim, plan, rng)?;
+    disaster::run(sim, plan, rng)
 }
 
 /// Checks that no member has leaked a permit, a waiter or queued bytes.

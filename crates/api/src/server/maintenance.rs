@@ -47,7 +47,7 @@ pub(crate) async fn status(
     Ok(pb::StatusResponse {
         header: server.header(view.read.revision()),
         version: SERVER.to_string(),
-        db_size: sizes.committed() as i64,
+        db_size: sizes.reported() as i64,
         leader: raft.leader.get(),
         raft_index: raft.committed.get(),
         raft_term: raft.term.get(),
@@ -57,7 +57,7 @@ pub(crate) async fn status(
             .chain(problems.into_iter().map(str::to_owned))
             .chain(alarms.iter().map(alarm_text))
             .collect(),
-        db_size_in_use: sizes.referenced() as i64,
+        db_size_in_use: sizes.reported_in_use() as i64,
         is_learner: server.node.is_learner(),
         storage_version: schema_version(server).map_or_else(String::new, |v| v.to_string()),
         db_size_quota: quota_bytes(server),

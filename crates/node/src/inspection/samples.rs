@@ -96,8 +96,8 @@ impl InspectionService {
             self.context.sleep(INTERVAL).await;
             let sample = Sample {
                 time_unix_ms: self.context.clock().wall().unix_millis() as i64,
-                db_size: self.state.sizes().committed(),
-                db_size_in_use: self.state.sizes().referenced(),
+                db_size: self.state.sizes().reported(),
+                db_size_in_use: self.state.sizes().reported_in_use(),
                 ..Sample::default()
             };
             let reading = Reading::take(&self.context);

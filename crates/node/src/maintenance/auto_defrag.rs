@@ -52,8 +52,8 @@ impl MaintenanceService {
         let (mut free_before, mut needed_since) = (0, None);
         loop {
             self.context.sleep(CHECK_INTERVAL).await;
-            let (now, size) = (self.context.now(), self.sizes().size());
-            let in_use = self.sizes().referenced();
+            let (now, size) = (self.context.now(), self.sizes().reported());
+            let in_use = self.sizes().reported_in_use();
             let free = size.saturating_sub(in_use);
             // A running compaction frees more, and would make the copy stale.
             let is_compacting = free > std::mem::replace(&mut free_before, free);

@@ -42,7 +42,7 @@ impl MaintenanceService {
         let (sender, receiver) = oneshot::channel();
         let service = self.clone();
         self.context.tasks().spawn(Box::pin(async move {
-            let (start, size) = (service.context.now(), service.sizes().committed());
+            let (start, size) = (service.context.now(), service.sizes().reported());
             let in_flight = service.context.metrics().storage.defragmentation();
             service.reported_defrag.send_replace(is_reported);
             let done = service.rewrite().await;
@@ -84,6 +84,8 @@ impl MaintenanceService {
             self.state.events().record(self.context.clock(), EventKind::Defragmentation, text);
             return Ok(());
         }
+        // Buffered writes would leave free pages in the new file.
+        self.committed_snapshot().await?;
         let reserve = self.defrag_reserve();
         for _ in 0..ATTEMPTS {
             let finished = match self.copy(reserve).await? {

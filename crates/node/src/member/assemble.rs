@@ -116,6 +116,7 @@ async fn assemble_once(
     let wal = WalWriter::new(Arc::clone(disk), booted.wal, snapshots, options.keep);
     let apply = ApplyCore::new(applier, compaction, options.snapshot_count, booted.last_snapshot)
         .with_snapshot_due(booted.is_lowered)
+        .batching_for(options.batch_age, options.settings.quota)
         .slow_beyond(options.settings.warning_apply)
         .compacting_index_by(options.limits.compacted_leaves);
     let (intervals, now) = (Intervals::new(options), clock.now());

@@ -61,6 +61,8 @@ pub struct Options {
     pub keep: Keep,
     /// `--backend-batch-interval`.
     pub batch_interval: Duration,
+    /// The age below which a batch of only keys and leases is not committed after an interval.
+    pub batch_age: Duration,
     /// `--backend-batch-limit`.
     pub batch_limit: usize,
     /// The size of a WAL segment. Only tests deviate from etcd's.
@@ -127,6 +129,7 @@ impl Default for Options {
             catchup_entries: 5000,
             keep: Keep { wals: Some(5), snapshots: Some(5) },
             batch_interval: Duration::from_millis(100),
+            batch_age: Duration::from_secs(5),
             batch_limit: 10_000,
             segment_bytes: wal::SEGMENT_BYTES,
             unsafe_no_fsync: false,

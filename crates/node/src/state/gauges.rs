@@ -67,14 +67,14 @@ fn sizes(registry: &Registry, state: &Arc<PublishedState>) {
         state,
         "etcd_mvcc_db_total_size_in_bytes",
         "The size of the database file.",
-        |state| state.sizes().committed() as f64,
+        |state| state.sizes().reported() as f64,
     );
     number(
         registry,
         state,
         "etcd_mvcc_db_total_size_in_use_in_bytes",
         "Bytes of the database file that are in use.",
-        |state| state.sizes().referenced() as f64,
+        |state| state.sizes().reported_in_use() as f64,
     );
     number(
         registry,

@@ -17,16 +17,20 @@ use crate::progress::{Progress, check_interrupt};
 use crate::raft_log::{RaftLog, Subject};
 
 /// Applies the entries that `source` lacks to its copy, or logs why not. Returns the copy's new
-/// summary if it has changed.
+/// summary if it has changed. `revision` is that of the last record in `source`.
 pub fn recover(
     member: &MemberDir,
     source: &Database,
+    revision: i64,
     copy: &MemberDir,
     cluster: &NewCluster,
 ) -> Result<Option<Summary>> {
-    let entries = entries_after(member, source.state.position().index).unwrap_or_else(|problem| {
+    let index = source.state.position().index;
+    let entries = entries_after(member, index).unwrap_or_else(|problem| {
         tracing::warn!(
             error = problem.message(),
+            "first-missing-index" = index.next().get(),
+            "last-restored-revision" = revision,
             "restoring without the WAL; if the member crashed, its last writes are missing"
         );
         Vec::new()
@@ -37,6 +41,9 @@ pub fn recover(
     if cluster.members.len() > 1 {
         tracing::warn!(
             entries = entries.len(),
+            "first-missing-index" = index.next().get(),
+            "last-missing-index" = entries.last().map(|entry| entry.index),
+            "last-restored-revision" = revision,
             "leaving out writes that are only in the WAL; to keep them, restore a cluster of one \
              member first, and then each member from its member/snap/db"
         );

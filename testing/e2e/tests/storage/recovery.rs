@@ -20,7 +20,11 @@ const PUTS: usize = 50;
 
 /// A sole member that was killed right after its puts, before they reached the database.
 fn killed_after_puts() -> Member {
-    let member = Member::started("killed", server_under_test(), &["--backend-batch-interval=1h"]);
+    killed_with(&["--backend-batch-interval=1h"])
+}
+
+fn killed_with(flags: &[&str]) -> Member {
+    let member = Member::started("killed", server_under_test(), flags);
     runtime().block_on(async {
         let (api, mut member) = (member.api().await, member);
         for number in 0..PUTS {
@@ -45,6 +49,13 @@ fn assert_serves(member: &mut Member, flags: &[&str], keys: usize) {
 #[test]
 fn forced_cluster_keeps_the_last_acknowledged_put() {
     assert_serves(&mut killed_after_puts(), &[FORCE], PUTS);
+}
+
+#[test]
+fn go_opens_a_killed_members_directory_whole() {
+    let mut member = killed_with(&["--max-cluster-version=3.5"]);
+    member.options.program = reference().unwrap().program("etcd");
+    assert_serves(&mut member, &[], PUTS);
 }
 
 fn append(wal: &mut Wal, entry_type: EntryType, data: Vec<u8>) {
@@ -110,9 +121,9 @@ fn forced_cluster_does_not_adopt_a_snapshot_within_its_tail() {
 #[test]
 fn restore_from_a_crashed_members_database_includes_its_wal() {
     let mut member = killed_after_puts();
-    let restore = |dir: &str, others: &str| {
+    let restore = |file: &str, dir: &str, others: &str| {
         let output = Command::new(server_under_test().with_file_name("etcdutl"))
-            .args(["snapshot", "restore", "data/member/snap/db", "--skip-hash-check"])
+            .args(["snapshot", "restore", file, "--skip-hash-check"])
             .args(["--name=killed", "--data-dir", dir])
             .arg(format!("--initial-advertise-peer-urls={}", member.peer_url()))
             .arg(format!("--initial-cluster=killed={}{others}", member.peer_url()))
@@ -123,9 +134,14 @@ fn restore_from_a_crashed_members_database_includes_its_wal() {
         assert!(output.status.success(), "{log}");
         log
     };
-    restore("alone", "");
-    let log = restore("one-of-two", ",other=http://127.0.0.1:1");
+    let database = "data/member/snap/db";
+    std::fs::copy(member.folder().join(database), member.folder().join("copy")).unwrap();
+    let log = restore("copy", "copied", "");
+    assert!(log.contains("without its WAL") && log.contains("last-restored-revision"), "{log}");
+    restore(database, "alone", "");
+    let log = restore(database, "one-of-two", ",other=http://127.0.0.1:1");
     member.options.data_dir = member.folder().join("alone");
     assert_serves(&mut member, &[], PUTS);
     assert!(log.contains("leaving out writes that are only in the WAL"), "{log}");
+    assert!(log.contains("first-missing-index") && log.contains("last-missing-index"), "{log}");
 }

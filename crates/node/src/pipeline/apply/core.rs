@@ -22,6 +22,7 @@ use proto::redacted::Redacted;
 use proto::version::Version;
 use types::Index;
 
+use super::batch::{Batch, Due};
 use super::events::{ApplyAction, ApplyEvent, Cost, Delay, Origin};
 use crate::database::Loaded;
 use crate::options::Limits;
@@ -45,6 +46,7 @@ enum Purpose<T> {
 pub struct ApplyCore<T> {
     applier: Applier,
     waiting: VecDeque<Work>,
+    batch: Batch,
     /// A received database is being installed.
     installing: bool,
     installs: InstallCount,
@@ -102,6 +104,7 @@ impl<T> ApplyCore<T> {
         Self {
             applier,
             waiting: VecDeque::new(),
+            batch: Batch::new(Duration::ZERO, apply::Quota::Unlimited),
             installing: false,
             installs: InstallCount::default(),
             purposes: BTreeMap::new(),
@@ -117,6 +120,18 @@ impl<T> ApplyCore<T> {
             slow: Duration::MAX,
             storage_version: None,
         }
+    }
+
+    /// Lets keys and leases wait this long for a commit, unless the database is near its quota.
+    #[must_use]
+    pub const fn batching_for(mut self, age: Duration, quota: apply::Quota) -> Self {
+        self.batch = Batch::new(age, quota);
+        self
+    }
+
+    /// Ends a batch interval, and returns what is due.
+    pub(super) fn end_interval(&mut self, now: env::Monotonic) -> Due {
+        self.batch.end_interval(now, &self.applier.sizes())
     }
 
     /// Reports entries that take longer than `slow` to apply.
@@ -293,6 +308,7 @@ impl<T> ApplyCore<T> {
                 let now = clock.now();
                 let took = now.since(before);
                 before = now;
+                self.batch.add(now, &result);
                 let slow = (took > self.slow).then(|| request_text(&entry));
                 applied.push((result, Cost { took, slow }));
             }
@@ -309,6 +325,7 @@ impl<T> ApplyCore<T> {
             env::cover!("snapshot: installed during a compaction");
         }
         self.applier.install(applier);
+        self.batch.make_urgent();
         self.installing = false;
         self.installs = self.installs.next();
         self.compactions = compaction.into_iter().collect();
@@ -457,6 +474,7 @@ impl<T> ApplyCore<T> {
             && !steps.is_empty()
         {
             self.applier.backend().migrate(&steps);
+            self.batch.make_urgent();
             tracing::info!("new-storage-version" = %version, "updated storage version");
             if let Some(target) = self.applier.cluster().downgrade().target_version() {
                 tracing::info!("target-version" = %target, "server-version" = %proto::version::SERVER,
@@ -484,6 +502,7 @@ impl<T> ApplyCore<T> {
             let needs_data = |purpose: &Purpose<T>| !matches!(purpose, Purpose::Compaction(_));
             let is_wanted = self.purposes.values().any(needs_data);
             self.frozen_data = is_wanted.then(|| self.applier.snapshot_data());
+            self.batch.clear();
             actions.push(ApplyAction::Commit(job));
         }
     }

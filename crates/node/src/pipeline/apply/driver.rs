@@ -7,8 +7,10 @@ use apply::Waiter;
 use env::Monotonic;
 
 use super::ApplyContext;
+use super::batch::Due;
 use super::core::ApplyCore;
 use super::events::ApplyEvent;
+use crate::pipeline::wal::WalTask;
 use crate::pipeline::{Intervals, Lifecycle, Owners, PendingRequests, Queues, SnapshotWaiter};
 use crate::snapshot::Installer;
 use crate::state::Context;
@@ -91,8 +93,12 @@ impl ApplyDriver {
         }
         let now = self.context.now();
         let stopping = self.queues.raft().is_closed();
-        if now >= self.next_commit || stopping {
-            self.events.push(ApplyEvent::Tick);
+        if stopping || now >= self.next_commit {
+            match if stopping { Due::Commit } else { self.core.end_interval(now) } {
+                Due::Commit => self.events.push(ApplyEvent::Tick),
+                Due::CommitIndex => self.queues.wal().push(WalTask::Flush),
+                Due::Nothing => {}
+            }
             self.next_commit = now + self.batch_interval;
         }
         let waiter = |id| waiter(&self.pending, id);

@@ -35,7 +35,7 @@ pub enum ApplyEvent<T> {
         /// The outcome of the step.
         step: Box<Step>,
     },
-    /// The batch interval has elapsed.
+    /// Commit what is applied, unless a commit is running.
     Tick,
     /// A caller wants a committed snapshot that includes everything applied so far.
     CommittedSnapshot(T),

@@ -28,6 +28,8 @@ pub enum WalTask {
     Append(Append),
     /// Write this hard state's commit index along with the next sync. Nothing waits for it.
     Commit(HardState),
+    /// Write the last [`Commit`](Self::Commit) now, without a sync.
+    Flush,
     /// Make the entries and the commit index durable up to this index, for the commit thread.
     Sync(Index),
     /// Record a snapshot whose file is saved.
@@ -111,8 +113,8 @@ pub struct WalWriter {
 /// The results of one batch of tasks.
 #[derive(Default)]
 pub struct WalRound {
-    /// One result per task, except for `Commit`, `Prepared`, `Release`, and some `Corrupt` and
-    /// `Snapshot` tasks. Results of different kinds are in no particular order.
+    /// One result per task, except for `Commit`, `Flush`, `Prepared`, `Release`, and some `Corrupt`
+    /// and `Snapshot` tasks. Results of different kinds are in no particular order.
     pub done: Vec<WalDone>,
     /// How long each sync took.
     pub syncs: Vec<Duration>,
@@ -174,6 +176,7 @@ impl WalWriter {
                     pending.push(WalDone::Appended(append));
                 }
                 WalTask::Commit(hard_state) => self.wal.append(Some(hard_state), &[])?,
+                WalTask::Flush => round.add(self.wal.flush(Sync::Skippable)?),
                 WalTask::Sync(index) => {
                     let commit = self.wal.hard_state().commit;
                     assert!(commit >= index.0, "a commit at {index} before the log's {commit}");

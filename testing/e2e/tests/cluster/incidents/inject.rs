@@ -174,6 +174,9 @@ impl<'a> Setup<'a> {
         let (pid, data_dir) = (member.server().unwrap().pid(), member.options.data_dir.display());
         let path = format!("/proc/{pid}/root{data_dir}/member/snap/db");
         let file = std::fs::File::options().write(true).open(&path).unwrap();
+        poll::until("the filler is committed", || {
+            std::fs::read(&path).unwrap().chunks(4096).any(|block| block == [FILLER; 4096])
+        });
         for (number, block) in std::fs::read(&path).unwrap().chunks(4096).enumerate() {
             if block == [FILLER; 4096] {
                 file.write_all_at(b"!", number as u64 * 4096).unwrap();
