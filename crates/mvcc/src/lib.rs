@@ -39,7 +39,7 @@ pub use error::{Error, Result};
 pub use events::{Event, EventKind, Events};
 pub use hash::KvHash;
 pub use index::{IndexBatch, IndexBuilder};
-pub use inspect::UsageScan;
+pub use inspect::{Prefixes, Urgency, UsageCounter, UsageScan};
 pub use range::{Deferred, Draft, KEYS_INLINE_MAX, LargeResponse, RangeStream, ResponseMemory};
 pub use record::user_key;
 pub use restore::{Restored, Scanned};

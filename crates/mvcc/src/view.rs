@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use backend::View;
 use bytes::Bytes;
-use types::{RecordKey, Revision};
+use types::{KeyRange, RecordKey, Revision};
 
 use crate::compaction_hash::CompactionLogs;
 use crate::error::corrupted;
@@ -75,6 +75,18 @@ impl ReadView {
     #[must_use]
     pub fn live_keys(&self) -> i64 {
         self.index.live()
+    }
+
+    /// The number of live keys in a range, in O(log n).
+    #[must_use]
+    pub fn live_keys_in(&self, range: &KeyRange) -> i64 {
+        self.index.count(range, self.revision)
+    }
+
+    /// Whether a key is live. Reads only the index.
+    #[must_use]
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        self.index.get(key, self.revision).is_some()
     }
 
     /// An estimate of the total length of the live keys in bytes, from a sample of them.

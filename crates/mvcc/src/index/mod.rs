@@ -135,14 +135,16 @@ impl Index {
     }
 
     /// The first keys at or after `start` that have entries, deleted ones included. Returns no more
-    /// once they have `bytes_max` bytes together.
-    pub(crate) fn stored_keys(&self, start: &[u8], bytes_max: usize) -> Vec<Vec<u8>> {
+    /// once they have `bytes_max` bytes together, or after one without `prefix`.
+    pub(crate) fn stored_keys(&self, start: &[u8], prefix: &[u8], bytes_max: usize) -> Vec<Vec<u8>> {
         let (mut keys, mut bytes) = (Vec::new(), 0);
         let bounds = Bounds { start: Some(start), end: None };
         let _ = walk::visit_stored(&self.root, bounds, &mut |key| {
             bytes += key.len();
-            keys.push(key.to_vec());
-            if bytes < bytes_max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            let key = key.to_vec();
+            let has_more = bytes < bytes_max && key.starts_with(prefix);
+            keys.push(key);
+            if has_more { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         keys
     }

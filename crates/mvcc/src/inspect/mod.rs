@@ -4,9 +4,11 @@
 //! Invariant: the time and memory of one call are bounded, whatever the number of keys.
 
 mod children;
+mod counter;
 mod history;
 mod usage;
 
+pub use self::counter::{Prefixes, Urgency, UsageCounter};
 pub use self::usage::UsageScan;
 
 /// The byte that ends a prefix.

@@ -12,15 +12,19 @@ use proto::oxetcd::v1::PrefixUsage;
 use super::SEPARATOR;
 use crate::{ReadView, Result};
 
-/// The records, and their bytes, after which a step returns.
-const STEP_RECORDS: usize = 4096;
-const STEP_BYTES: u64 = 16 << 20;
+/// The [work](work_of) after which a step returns.
+const STEP_WORK: usize = 4096;
 /// The bytes of keys that a step copies from the index.
-const STEP_KEY_BYTES: usize = 64 << 10;
+pub(super) const STEP_KEY_BYTES: usize = 64 << 10;
 /// The longest part of a key, after the scanned prefix, that a listed prefix can have.
 const PREFIX_BYTES_MAX: usize = 1024;
 /// What a page holds for each record besides its value: the revision and a leaf element.
-const RECORD_OVERHEAD: u64 = 17 + 16;
+pub(super) const RECORD_OVERHEAD: u64 = 17 + 16;
+
+/// The work of reading a record: one unit for each page.
+pub(super) const fn work_of(record_bytes: usize) -> usize {
+    1 + record_bytes / 4096
+}
 
 /// A scan of all records below a prefix, in steps.
 pub struct UsageScan {
@@ -28,6 +32,8 @@ pub struct UsageScan {
     key: Vec<u8>,
     /// The newest revision of `key` that is not counted yet, if newer ones are.
     resume_at: Option<i64>,
+    /// Later revisions are left out.
+    at_most: i64,
     tally: Tally,
 }
 
@@ -38,7 +44,12 @@ impl UsageScan {
         let key = prefix.to_vec();
         let total = Open::new(prefix);
         let tally = Tally { depth, limit, total, open: Vec::new(), largest: Vec::new() };
-        Self { key, resume_at: None, tally }
+        Self { key, resume_at: None, at_most: i64::MAX, tally }
+    }
+
+    /// Starts a scan for only the total of a prefix, up to a revision.
+    pub(super) fn total(prefix: Bytes, at_most: i64) -> Self {
+        Self { at_most, ..Self::new(prefix, 0, 0) }
     }
 
     /// Counts the next records. Returns whether there may be more.
@@ -46,8 +57,13 @@ impl UsageScan {
     /// # Errors
     /// If the backend cannot be read.
     pub fn step(&mut self, view: &ReadView) -> Result<bool> {
-        let keys = view.index.stored_keys(&self.key, STEP_KEY_BYTES);
-        let (mut records, mut bytes) = (0, 0);
+        let mut work = STEP_WORK;
+        self.step_within(view, &mut work)
+    }
+
+    /// Like [`step`](Self::step), until `work` is used up.
+    pub(super) fn step_within(&mut self, view: &ReadView, work: &mut usize) -> Result<bool> {
+        let keys = view.index.stored_keys(&self.key, &self.tally.total.usage.prefix, STEP_KEY_BYTES);
         for key in &keys {
             if !key.starts_with(&self.tally.total.usage.prefix) {
                 return Ok(false);
@@ -56,8 +72,8 @@ impl UsageScan {
             let resume_at = self.resume_at.take().filter(|_| *key == self.key);
             let usage = self.tally.enter(key);
             let mut is_newest = resume_at.is_none();
-            for entry in view.entries(key, resume_at.unwrap_or(view.revision)) {
-                if records >= STEP_RECORDS || bytes >= STEP_BYTES {
+            for entry in view.entries(key, resume_at.unwrap_or(view.revision.min(self.at_most))) {
+                if *work == 0 {
                     self.key.clone_from(key);
                     self.resume_at = (!is_newest).then_some(entry.revision.main);
                     return Ok(true);
@@ -75,7 +91,7 @@ impl UsageScan {
                     usage.history_revisions += 1;
                     usage.history_bytes += size;
                 }
-                (records, bytes) = (records + 1, bytes + size);
+                *work = work.saturating_sub(work_of(length));
             }
         }
         let Some(last) = keys.last() else { return Ok(false) };

@@ -1,7 +1,8 @@
 //! Space by prefix, the tree of keys, and the revisions of a key.
 
 use bytes::Bytes;
-use mvcc::UsageScan;
+use env::{Rng, SeededRng};
+use mvcc::{Prefixes, Urgency, UsageCounter, UsageScan};
 use proto::etcdserverpb::PutRequest;
 use proto::inspection::Children;
 use proto::oxetcd::v1::PrefixUsage;
@@ -119,4 +120,68 @@ fn history_has_deletions_and_ends_at_the_compaction() {
     let _ = fixture.store.compact(&mut fixture.backend, 4).unwrap();
     assert_eq!(page(&fixture, 4, 9), (vec![(3, false, 2)], None));
     assert_eq!(page(&fixture, 2, 9), (vec![], None));
+}
+
+/// The prefixes of up to `length` bytes, which are urgent from 1,000 bytes.
+fn prefixes(length: usize) -> Prefixes {
+    Box::new(move |key, found| (1..=length.min(key.len())).for_each(|it| found(it, 1000)))
+}
+
+fn finish_counting(fixture: &Fixture, counter: &UsageCounter) {
+    while !counter.follow(&fixture.view(), 2).unwrap() || counter.urgency().is_some() {
+        counter.step(&|| fixture.view(), 3).unwrap();
+    }
+}
+
+#[test]
+fn counter_equals_a_scan_after_any_interleaving() {
+    const KEYS: [&str; 6] = ["aa1", "aa2", "ab1", "ba1", "ba2", "ca1"];
+    for seed in 0..20 {
+        let (mut fixture, mut rng, mut length) = (Fixture::new(), SeededRng::new(seed), 1);
+        let mut below = |end: usize| rng.next_u64() as usize % end;
+        let mut counter = UsageCounter::new(&fixture.view(), prefixes(length));
+        for _ in 0..500 {
+            match below(32) {
+                0..10 => put(&mut fixture, KEYS[below(6)], below(500)),
+                10..14 => delete(&mut fixture, KEYS[below(6)]),
+                14..17 => _ = fixture.compact(fixture.view().revision() - below(4) as i64),
+                17 => fixture.finish_compactions(),
+                18..23 => _ = counter.follow(&fixture.view(), 1 + below(5)).unwrap(),
+                23..28 => counter.step(&|| fixture.view(), 1 + below(4)).unwrap(),
+                28 => {
+                    length = 1 + below(2);
+                    counter.set_prefixes(prefixes(length));
+                }
+                29 if below(4) == 0 => counter = UsageCounter::new(&fixture.view(), prefixes(length)),
+                _ => {
+                    finish_counting(&fixture, &counter);
+                    for prefix in KEYS.iter().flat_map(|key| [&key[..1], &key[..length]]) {
+                        let mut scan = UsageScan::new(prefix.into(), 1, 1);
+                        while scan.step(&fixture.view()).unwrap() {}
+                        let (total, _) = scan.finish();
+                        let bytes = total.live_bytes + total.history_bytes;
+                        assert_eq!(counter.bytes(prefix.as_bytes()), bytes, "{seed} {prefix}");
+                    }
+                    assert!(counter.all().iter().all(|(_, bytes)| *bytes > 0), "{seed}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn compaction_makes_only_prefixes_with_history_stale() {
+    let mut fixture = Fixture::new();
+    let counter = UsageCounter::new(&fixture.view(), prefixes(1));
+    for key in ["a", "b", "b"] {
+        put(&mut fixture, key, 10);
+    }
+    finish_counting(&fixture, &counter);
+    fixture.compact(4).unwrap();
+    assert!(counter.follow(&fixture.view(), 1).unwrap());
+    assert_eq!([counter.is_stale(b"a"), counter.is_stale(b"b")], [false, true]);
+    assert_eq!(counter.urgency(), Some(Urgency::Low));
+    put(&mut fixture, "b", 1000);
+    assert!(counter.follow(&fixture.view(), 1).unwrap());
+    assert_eq!(counter.urgency(), Some(Urgency::High));
 }
