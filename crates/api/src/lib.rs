@@ -8,4 +8,4 @@
 
 mod server;
 
-pub use server::{Deployment, LeaseKeys, Server, Settings};
+pub use server::{Deployment, LeaseKeys, Quotas, Server, Settings};

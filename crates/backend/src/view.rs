@@ -40,8 +40,9 @@ impl View {
         Self { committed, frozen, active, is_blocking: true }
     }
 
-    /// Makes [`fetch`](Self::fetch) and [`reader`](Self::reader) fail if they would wait for the
-    /// device, with an error for which [`would_block`](crate::Error::would_block) holds.
+    /// Makes [`fetch`](Self::fetch), [`reader`](Self::reader) and [`records`](Self::records) fail if
+    /// they would wait for the device, with an error for which
+    /// [`would_block`](crate::Error::would_block) holds.
     #[must_use]
     pub const fn non_blocking(mut self) -> Self {
         self.is_blocking = false;
@@ -133,6 +134,11 @@ impl View {
         let covers = |buffer: &&Prefix| buffer.first().is_some_and(|key| key.revision <= revision);
         [&self.active, &self.frozen].into_iter().find(covers)
     }
+
+    fn cursor(&self) -> Result<bolt::Cursor> {
+        let cursor = self.committed.record_cursor()?;
+        Ok(if self.is_blocking { cursor } else { cursor.non_blocking() })
+    }
 }
 
 /// The position of an iteration.
@@ -164,7 +170,7 @@ impl Records<'_> {
             let found = match &mut self.stage {
                 Stage::Start if self.view.buffer_of(self.from).is_some() => None,
                 Stage::Start => {
-                    let mut cursor = self.view.committed.record_cursor()?;
+                    let mut cursor = self.view.cursor()?;
                     let row = cursor.seek(&RecordKey::revision_bytes(self.from));
                     let found = self.view.committed.read_record(row)?;
                     self.stage = Stage::File(cursor);
@@ -277,10 +283,7 @@ impl RecordReader<'_> {
         }
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
-            none => {
-                let cursor = self.view.committed.record_cursor()?;
-                none.insert(if self.view.is_blocking { cursor } else { cursor.non_blocking() })
-            }
+            none => none.insert(self.view.cursor()?),
         };
         let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { return Ok(None) };
         Ok((self.view.committed.record_key(row.key())? == key).then_some(Found::File(row)))

@@ -79,6 +79,9 @@ declare_config! {
         /// The limit on the database's size.
         quota: Quota = flag(Member, "quota-backend-bytes", "0",
             "Database size quota in bytes (0 = 2GiB, negative = off)"),
+        /// The file with the quotas of key prefixes.
+        quota_file: Option<PathBuf> = flag(Member, "quota-file", "",
+            "YAML list of quotas on the bytes, keys and write rate of key prefixes; reloaded when it changes"),
         /// The most operations in one list of a transaction.
         max_txn_ops: u64 = flag(Member, "max-txn-ops", "128",
             "Maximum operations in one list of a transaction"),

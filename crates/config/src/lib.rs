@@ -26,6 +26,7 @@ mod origin;
 mod pacing;
 mod parse;
 mod proxy;
+mod quota_file;
 mod refusal;
 mod security;
 mod validate;
@@ -45,6 +46,8 @@ pub use origin::ConfigFile;
 pub use pacing::{Batching, CheckIntervals};
 pub use parse::{Outcome, ParseContext, from_flags, parse};
 pub use proxy::{Proxy, ProxyMode};
+#[doc(hidden)]
+pub use quota_file::parse_quotas;
 pub use security::Tls;
 
 /// Why a command line is refused.

@@ -32,6 +32,12 @@ pub fn parse(source: &str) -> Result<Vec<Value>, serde_saphyr::Error> {
     serde_saphyr::from_str_multiple_with_options(source, options)
 }
 
+/// Like [`parse`], but a duplicate key is an error.
+pub fn parse_strictly(source: &str) -> Result<Vec<Node>, serde_saphyr::Error> {
+    let options = serde_saphyr::options! { with_snippet: false };
+    serde_saphyr::from_str_multiple_with_options(source, options)
+}
+
 /// A scalar as it was written, without quotes: `off` stays `off`, and `1.10` stays `1.10`.
 pub fn spelling(node: &Node, source: &str) -> Option<String> {
     match &node.value {

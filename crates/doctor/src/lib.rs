@@ -24,6 +24,7 @@ pub use facts::{Cause, Facts, Hash, Member, Presented, State, View, label};
 pub use metrics::{HeldBack, Metrics};
 pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shortage};
 pub use report::{Finding, Remedy, Report, Severity, Unchecked};
+pub use rules::{QUOTA_COLUMNS, quota_cells, quota_notes};
 pub use rules::{
     QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backup_state, backups_are_split,
     examine, lacks_quorum, percent,

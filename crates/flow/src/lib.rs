@@ -2,7 +2,10 @@
 //!
 //! The [`MemoryPlan`] sizes every [`Budget`]. Whatever connections wait for is a [`Pool`], at which
 //! they take turns. The [`Controller`] sizes the pool of proposals. A [`RequestBudget`] bounds the
-//! memory of requests, each of which has a [`Claim`] on it.
+//! memory of requests, each of which has a [`Claim`] on it. [`quota`] shares the store between key
+//! prefixes.
+
+pub mod quota;
 
 mod claim;
 mod controller;

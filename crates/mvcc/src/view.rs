@@ -89,6 +89,13 @@ impl ReadView {
         self.index.get(key, self.revision).is_some()
     }
 
+    /// The size of a live key's record; `None` also if reading it would wait for the device.
+    #[must_use]
+    pub fn cached_record_bytes(&self, key: &[u8]) -> Option<usize> {
+        let entry = self.index.get(key, self.revision)?;
+        self.records.clone().non_blocking().reader().get(entry.revision).ok()?.map(<[u8]>::len)
+    }
+
     /// An estimate of the total length of the live keys in bytes, from a sample of them.
     #[must_use]
     pub fn live_key_bytes(&self) -> u64 {

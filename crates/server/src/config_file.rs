@@ -5,7 +5,7 @@ use env::{Disk, OpenMode};
 use crate::go_error_text;
 
 /// The most bytes that are read from a configuration file.
-const CONFIG_FILE_BYTES_MAX: u64 = 1 << 20;
+pub const CONFIG_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads a configuration file.
 ///

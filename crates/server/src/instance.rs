@@ -16,6 +16,7 @@ use crate::continuous_backup::{self, BackupFlags};
 use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
 use crate::peers::{PeerConnections, StartingPeers};
+use crate::quota_file::QuotaFile;
 use crate::restored_alarms::disarm_when_ready;
 use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
@@ -79,6 +80,7 @@ impl Instance {
         // Validate.
         check_data_dir(config, &**disk)?;
         let backup = BackupFlags::parse(config)?;
+        let quotas = QuotaFile::load(config, &**disk)?;
         let security = TransportSecurity::load(config, disk)?;
         security.monitor(&registry);
         let tracer = start_tracer(config)?;
@@ -112,6 +114,7 @@ impl Instance {
             .with_trials(Trials::start(config, disk, &security, &node))
             .with_watches(PeerConnections::new(&node, &transport), unrestored.clone());
         let api = api::Server::new(node.clone(), member::api_settings(config));
+        let api = api.with_quotas(quotas.map(|file| file.start(disk, &node, &registry)));
         let ready = Arc::new(SetOnce::new());
         let api = Arc::new(api.with_deployment(deployment));
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);

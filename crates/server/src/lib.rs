@@ -34,6 +34,7 @@ mod memory;
 mod metrics;
 mod peers;
 mod proxy;
+mod quota_file;
 mod repairing;
 mod restored_alarms;
 mod router;

@@ -78,6 +78,9 @@ pub(crate) async fn self_check(
     let dials = async { Some(server.deployment.as_ref()?.dial_peers().await) };
     let (mut check, agreement, dials) = tokio::join!(check, agreement, dials);
     check.agreement = Some(agreement);
+    if let Some(quotas) = &server.quotas {
+        check.quotas = Some(quotas.report().await?);
+    }
     check.header = server.header_now();
     let Some(deployment) = server.deployment.clone() else { return Ok(check) };
     check.trial.get_or_insert_default().dials = dials.unwrap_or_default();

@@ -15,6 +15,7 @@ mod kv;
 mod large_response;
 mod lease;
 mod maintenance;
+mod prefix_quota;
 mod quota;
 mod read;
 mod recipes;
@@ -25,6 +26,7 @@ mod watch;
 
 pub use self::browse::LeaseKeys;
 pub use self::inspect::Deployment;
+pub use self::prefix_quota::Quotas;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,6 +70,8 @@ pub struct Server {
     deployment: Option<Arc<dyn Deployment>>,
     /// One permit, so that a file system that hangs holds only one thread.
     self_checks: Arc<Pool>,
+    /// Absent without `--quota-file`.
+    quotas: Option<Arc<Quotas>>,
 }
 
 impl Server {
@@ -94,6 +98,7 @@ impl Server {
             responses: Arc::new(ResponseBudget::new(plan)),
             is_draining: tokio::sync::watch::Sender::new(false),
             deployment: None,
+            quotas: None,
             self_checks: plan.pool(None, Capacity::of(1)),
             node,
         }
@@ -115,6 +120,12 @@ impl Server {
     #[must_use]
     pub fn with_deployment(self, deployment: impl Deployment) -> Self {
         Self { deployment: Some(Arc::new(deployment)), ..self }
+    }
+
+    /// Enforces quotas on key prefixes.
+    #[must_use]
+    pub fn with_quotas(self, quotas: Option<Arc<Quotas>>) -> Self {
+        Self { quotas, ..self }
     }
 
     /// Begins a graceful shutdown: aborts endless streams and lock waits. Other calls continue.

@@ -9,6 +9,7 @@ mod leases;
 mod login;
 mod members;
 mod overview;
+mod quotas;
 mod trends;
 mod users;
 

@@ -8,7 +8,7 @@ use proto::etcdserverpb::StatusResponse;
 use proto::oxetcd::v1::{Backup, ReportResponse};
 use service::{Caller, Sample};
 
-use super::{Frame, Problem, members, trends};
+use super::{Frame, Problem, members, quotas, trends};
 use crate::cluster::{Cluster, Survey};
 use crate::reply::Reply;
 use crate::widgets::percent;
@@ -36,6 +36,7 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
         @for each in &diagnosis.findings { (finding(each)) }
         (members::table(survey))
         div.split.level { (checks(survey, &diagnosis)) (space(report, &status, disk_free)) }
+        @if let Some(it) = &check.quotas { (quotas::table(it)) }
         @if let Some(card) = backup_card { (card) }
         (trends::charts(samples, report.now_unix_ms, &frame.refresh_switch()))
     }

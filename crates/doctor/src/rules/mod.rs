@@ -9,12 +9,14 @@ mod flags;
 mod host;
 mod latency;
 mod links;
+mod quotas;
 mod restart;
 mod security;
 mod space;
 mod tolerance;
 
 pub use backup::{backup_facts, backup_state, backups_are_split};
+pub use quotas::{QUOTA_COLUMNS, quota_cells, quota_notes};
 pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};
 
 use std::cmp::Reverse;
@@ -44,6 +46,11 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     space::alarm_nospace,
     space::quota_nearly_used,
     space::no_compaction,
+    quotas::quota_file_invalid,
+    quotas::quotas_differ,
+    quotas::quota_without_compaction,
+    quotas::quota_on_leases,
+    quotas::prefix_quota_nearly_used,
     availability::member_out_of_service,
     availability::no_failure_tolerated,
     availability::member_error,

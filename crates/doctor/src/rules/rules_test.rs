@@ -329,3 +329,25 @@ fn names_stay_one_word_in_commands() {
     let command = r"etcd --name='a'\''; $(b)\n' --initial-advertise-peer-urls='http://[::1]:2' ...";
     assert_eq!(examine(&facts_of(&report)).findings[0].command, command);
 }
+
+#[test]
+fn quotas_are_findings_only_if_nearly_used_uncompacted_or_different() {
+    let found = |bytes, auto_compaction_revisions, digests: [&str; 2]| {
+        let report = ReportResponse { auto_compaction_revisions, ..healthy() };
+        let mut facts = facts_of(&report);
+        for (member, digest) in facts.members.iter_mut().zip(digests) {
+            let mut check = SelfCheckResponse::default();
+            check.header = report.header;
+            let quotas = check.quotas.insert(Default::default());
+            (quotas.entries, quotas.limits_bytes, quotas.digest) = (1, true, digest.to_owned());
+            quotas.prefixes.push(Default::default());
+            (quotas.prefixes[0].bytes, quotas.prefixes[0].bytes_max) = (bytes, Some(100));
+            check.quotas.take_if(|_| digest.is_empty());
+            member.state = State::Observed(Box::new(Observation::of_report(&report, Ok(check))));
+        }
+        names(&facts)
+    };
+    assert_eq!([79, 80].map(|it| found(it, 1, ["a", "a"])), ["", "prefix-quota-nearly-used"]);
+    assert_eq!(found(0, 0, ["a", "a"]), "quota-without-compaction");
+    assert_eq!(["b", ""].map(|it| found(0, 1, ["a", it])), ["quotas-differ"; 2]);
+}

@@ -18,7 +18,7 @@ const OLD_REVISIONS_MANY: i64 = 10_000;
 const OLD_REVISIONS_FEW: i64 = 100;
 
 /// Periodic auto-compaction runs at least hourly, and Kubernetes compacts every five minutes.
-const COMPACTION_IDLE_MAX: Duration = Duration::from_secs(2 * 3600);
+pub const COMPACTION_IDLE_MAX: Duration = Duration::from_secs(2 * 3600);
 
 const RECLAIM: &str = "space reclaim";
 

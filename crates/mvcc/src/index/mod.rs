@@ -136,7 +136,12 @@ impl Index {
 
     /// The first keys at or after `start` that have entries, deleted ones included. Returns no more
     /// once they have `bytes_max` bytes together, or after one without `prefix`.
-    pub(crate) fn stored_keys(&self, start: &[u8], prefix: &[u8], bytes_max: usize) -> Vec<Vec<u8>> {
+    pub(crate) fn stored_keys(
+        &self,
+        start: &[u8],
+        prefix: &[u8],
+        bytes_max: usize,
+    ) -> Vec<Vec<u8>> {
         let (mut keys, mut bytes) = (Vec::new(), 0);
         let bounds = Bounds { start: Some(start), end: None };
         let _ = walk::visit_stored(&self.root, bounds, &mut |key| {

@@ -130,7 +130,7 @@ impl UsageCounter {
     /// Adds the view's new records, in whole revisions. Returns whether `work` was enough for all.
     ///
     /// # Errors
-    /// If the backend cannot be read.
+    /// If the backend cannot be read, or the view's read limit is exceeded. Nothing is added then.
     pub fn follow(&self, view: &ReadView, mut work: usize) -> Result<bool> {
         let from = locked(&self.state).revision;
         let (mut events, mut last, mut to) = (Vec::new(), from, view.revision);
@@ -141,6 +141,7 @@ impl UsageCounter {
                 break;
             }
             work = work.saturating_sub(work_of(event.kv.len()));
+            view.spend(event.kv.len() + size_of_val(&event))?;
             last = event.revision.main;
             events.push(event);
         }
@@ -153,8 +154,8 @@ impl UsageCounter {
         }
         state.revision = from.max(to);
         if from + 1 < view.compact_revision {
-state.gap_revision = state.gap_revision.max(view.compact_revision);
-}
+            state.gap_revision = state.gap_revision.max(view.compact_revision);
+        }
         if (state.compact_revision + 1..=state.revision).contains(&view.compact_revision) {
             state.compacted(view.compact_revision);
         }
@@ -227,14 +228,24 @@ impl State {
             let scan = count.scan.take().unwrap_or_else(|| {
                 count.has_history = false;
                 let usage = UsageScan::total(prefix.clone(), self.revision);
-                Box::new(Scan { usage, bytes: count.bytes, compact_revision: self.compact_revision })
+                Box::new(Scan {
+                    usage,
+                    bytes: count.bytes,
+                    compact_revision: self.compact_revision,
+                })
             });
             return Some((prefix, scan));
         }
     }
 
     /// `compact_revision` is that of the view that the scan has just read.
-    fn return_scan(&mut self, prefix: Bytes, scan: Box<Scan>, has_more: bool, compact_revision: i64) {
+    fn return_scan(
+        &mut self,
+        prefix: Bytes,
+        scan: Box<Scan>,
+        has_more: bool,
+        compact_revision: i64,
+    ) {
         let count = self.counts.get_mut(&prefix).expect("the prefixes do not change in a step");
         if has_more {
             count.scan = Some(scan);
@@ -242,7 +253,8 @@ impl State {
         }
         let (total, _) = scan.usage.finish();
         count.bytes = total.live_bytes + total.history_bytes + (count.bytes - scan.bytes);
-        count.has_history |= total.history_revisions > 0 || compact_revision > scan.compact_revision;
+        count.has_history |=
+            total.history_revisions > 0 || compact_revision > scan.compact_revision;
         count.stale = None;
         if count.bytes == 0 {
             self.counts.remove(&prefix);

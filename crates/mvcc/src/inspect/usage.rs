@@ -63,7 +63,8 @@ impl UsageScan {
 
     /// Like [`step`](Self::step), until `work` is used up.
     pub(super) fn step_within(&mut self, view: &ReadView, work: &mut usize) -> Result<bool> {
-        let keys = view.index.stored_keys(&self.key, &self.tally.total.usage.prefix, STEP_KEY_BYTES);
+        let keys =
+            view.index.stored_keys(&self.key, &self.tally.total.usage.prefix, STEP_KEY_BYTES);
         for key in &keys {
             if !key.starts_with(&self.tally.total.usage.prefix) {
                 return Ok(false);

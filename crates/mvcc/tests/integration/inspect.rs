@@ -152,7 +152,9 @@ fn counter_equals_a_scan_after_any_interleaving() {
                     length = 1 + below(2);
                     counter.set_prefixes(prefixes(length));
                 }
-                29 if below(4) == 0 => counter = UsageCounter::new(&fixture.view(), prefixes(length)),
+                29 if below(4) == 0 => {
+                    counter = UsageCounter::new(&fixture.view(), prefixes(length))
+                }
                 _ => {
                     finish_counting(&fixture, &counter);
                     for prefix in KEYS.iter().flat_map(|key| [&key[..1], &key[..length]]) {

@@ -59,6 +59,11 @@ impl Trials {
                 trial.pending_changes =
                     settings::changes((&self.config, &tokens), (&next, &next_tokens));
                 trial.start_errors.extend(start::log_errors(&next));
+                // The quotas' own report covers the file in use.
+                if next.quota_file != self.config.quota_file {
+                    let error = crate::quota_file::QuotaFile::load(&next, &*self.disk).err();
+                    trial.start_errors.extend(error.map(|error| error.to_string()));
+                }
             }
             Err(error) => trial.start_errors.push(error),
         }

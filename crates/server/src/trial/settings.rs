@@ -50,6 +50,7 @@ pub fn changes(now: (&Config, &str), next: (&Config, &str)) -> Vec<String> {
     let (now, next) = (now.0, next.0);
     let own = [
         ("data-dir", now.data_dir != next.data_dir),
+        ("quota-file", now.quota_file != next.quota_file),
         ("wal-dir", now.wal_dir != next.wal_dir),
         ("listen-peer-urls", now.listen_peer_urls != next.listen_peer_urls),
         ("listen-client-urls", now.listen_client_urls != next.listen_client_urls),

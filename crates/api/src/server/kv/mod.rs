@@ -13,7 +13,7 @@ use apply::{NestedCost, Response};
 use env::Monotonic;
 use node::{ApplyResult, ReadKind, Slow};
 use prost::Message;
-use proto::access::{is_read_only, is_serializable};
+use proto::access::{Op, is_read_only, is_serializable};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, AlarmType, InternalRaftRequest};
 use proto::raw;
@@ -110,6 +110,7 @@ pub(crate) async fn serve_put(
 ) -> Result<Outcome<raw::PutResponse>, Error> {
     let _space = server.reserve_space(apply::put_cost(&request)).await?;
     check::put(&request)?;
+    let _quotas = server.admit_to_quotas(principal, Op::Put(&request)).await?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
     let ApplyResult { response, index, .. } = server.propose(principal, request).await?;
     principal.note_applied(index);
@@ -150,6 +151,7 @@ pub(crate) async fn serve_txn(
         return read_txn(server, principal, request).await;
     }
     let refreshed = check_txn(server, principal, &request).await?;
+    let _quotas = server.admit_to_quotas(principal, Op::Txn(&request)).await?;
     let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
     let ApplyResult { response, index, .. } =
         server.propose(refreshed.as_ref().unwrap_or(principal), request).await?;

@@ -41,7 +41,7 @@ pub fn spec() -> Spec {
         summary: "Shows what fills the database, and reclaims space",
         details: "\
 Shows each member's database size against its quota, its free disk space, the bytes of live keys,
-history and free pages, and the largest prefixes.
+history and free pages, the largest prefixes, and the fullest quotas of --quota-file.
 
 One member reads its whole database for this, a follower if possible. If all members run Go etcd,
 the live keys are downloaded instead, and the history is not measured.
@@ -72,7 +72,12 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let is_json = context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let members = members::discover(context, &dialer).await?;
-    let usages = join_all(members.iter().map(|member| Usage::with_disk(context, member))).await;
+    let checks = join_all(members.iter().map(|member| Usage::with_check(context, member))).await;
+    let (usages, quotas): (Vec<_>, Vec<_>) = checks.into_iter().unzip();
+    let mut quotas = quotas.into_iter().flatten().min_by_key(|quotas| quotas.counting);
+    if let Some(quotas) = &mut quotas {
+        quotas.prefixes.truncate(limit as usize);
+    }
     if usages.iter().all(Result::is_err) {
         let reasons: Vec<String> = usages.into_iter().filter_map(Result::err).collect();
         let message = format!("no member responded: {}", reasons.join("; "));
@@ -81,8 +86,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let request = SpaceRequest { depth, limit, ..SpaceRequest::default() };
     let contents = contents(context, &dialer, &members, request).await;
     let rows: Vec<_> = members.iter().zip(usages).collect();
-    let out = if is_json { print::json(&rows, &contents) } else { print::text(&rows, &contents) };
-    write_out(out.as_bytes())
+    let print = if is_json { print::json } else { print::text };
+    write_out(print(&rows, &contents, quotas.as_ref()).as_bytes())
 }
 
 /// The reachable members in the order in which they are given work: the leader last.

@@ -2,7 +2,7 @@
 
 use display::{count, human_size, size};
 use doctor::QUOTA_WARNING_PERCENT;
-use proto::oxetcd::v1::PrefixUsage;
+use proto::oxetcd::v1::{PrefixUsage, Quotas};
 
 use super::Contents;
 use super::usage::{Usage, disks_raise_alarm};
@@ -31,7 +31,11 @@ fn head(names: &[&str]) -> Vec<Vec<String>> {
 }
 
 /// The simple format.
-pub fn text(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
+pub fn text(
+    rows: &[Row<'_>],
+    contents: &Result<Contents, String>,
+    quotas: Option<&Quotas>,
+) -> String {
     let mut table = head(&["MEMBER", "SIZE", "FREE", "QUOTA", "USED", "DISK FREE"]);
     let mut gaps = Vec::new();
     for (member, usage) in rows {
@@ -58,6 +62,7 @@ pub fn text(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
         }
         Err(reason) => gaps.push(format!("live keys, history and prefixes: {reason}")),
     }
+    sections.extend(quotas.map(quota_table));
     if !gaps.is_empty() {
         let gaps = gaps.iter().map(|gap| format!("  - {gap}"));
         sections.push(["Not measured:".to_owned()].into_iter().chain(gaps).collect());
@@ -133,7 +138,11 @@ pub fn with_usage(object: Object, usage: &Usage) -> Object {
 }
 
 /// The JSON format.
-pub fn json(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
+pub fn json(
+    rows: &[Row<'_>],
+    contents: &Result<Contents, String>,
+    quotas: Option<&Quotas>,
+) -> String {
     let members = rows.iter().map(|(member, usage)| match usage {
         Ok(usage) => with_usage(member_object(member), usage).finish(),
         Err(reason) => member_object(member).text("error", reason).finish(),
@@ -146,6 +155,7 @@ pub fn json(rows: &[Row<'_>], contents: &Result<Contents, String>) -> String {
     object
         .always("nospace", has_alarm(rows, NOSPACE))
         .always("contents", contents.finish())
+        .maybe("quotas", quotas.map(quotas_object))
         .finish()
         + "\n"
 }
@@ -163,4 +173,26 @@ fn contents_object(Contents { member, space, why_no_history }: &Contents) -> Obj
     with_counts(Object::new().text("member", member), &space.total.clone().unwrap_or_default())
         .text("history_error", why_no_history.as_deref().unwrap_or_default())
         .always("prefixes", array(prefixes))
+}
+
+fn quota_table(quotas: &Quotas) -> Vec<String> {
+    let mut table = vec![doctor::QUOTA_COLUMNS.map(str::to_uppercase).to_vec()];
+    table.extend(quotas.prefixes.iter().map(|row| doctor::quota_cells(row).to_vec()));
+    [columns(&table), doctor::quota_notes(quotas, usize::MAX)].concat()
+}
+
+fn quotas_object(quotas: &Quotas) -> String {
+    let prefixes = quotas.prefixes.iter().map(|row| {
+        let limit = |limit: Option<u64>| limit.map(|it| it.to_string());
+        Object::new()
+            .always("prefix", base64(&row.prefix))
+            .always("bytes", row.bytes)
+            .maybe("bytes_max", limit(row.bytes_max))
+            .always("keys", row.keys)
+            .maybe("keys_max", limit(row.keys_max))
+            .maybe("writes_per_second", limit(row.writes_per_second))
+            .finish()
+    });
+    let object = Object::new().always("counting", quotas.counting);
+    object.always("count", quotas.prefix_count).always("prefixes", array(prefixes)).finish()
 }

@@ -3,6 +3,7 @@
 use display::{human_size, size};
 use doctor::DiskShortage;
 use proto::etcdserverpb::StatusResponse;
+use proto::oxetcd::v1::Quotas;
 
 use crate::context::Context;
 use crate::members::{Member, metrics};
@@ -45,15 +46,17 @@ impl Usage {
         Ok(Self::new(&link.status, quota))
     }
 
-    /// As [`found`](Self::found), with the free disk space.
-    ///
-    /// # Errors
-    /// Why the member cannot be reached.
-    pub async fn with_disk(context: &Context, member: &Member) -> Result<Self, String> {
-        let link = member.link.as_ref().map_err(String::clone)?;
-        let check = link.client.self_check(&link.endpoint).await.ok();
-        let disk_free = check.as_ref().and_then(doctor::disk_free);
-        Ok(Self { disk_free, ..Self::found(context, member).await? })
+    /// As [`found`](Self::found), with the free disk space and the member's quotas on prefixes.
+    pub async fn with_check(
+        context: &Context,
+        member: &Member,
+    ) -> (Result<Self, String>, Option<Quotas>) {
+        let check = match &member.link {
+            Ok(link) => link.client.self_check(&link.endpoint).await.unwrap_or_default(),
+            Err(reason) => return (Err(reason.clone()), None),
+        };
+        let disk_free = doctor::disk_free(&check);
+        (Self::found(context, member).await.map(|usage| Self { disk_free, ..usage }), check.quotas)
     }
 
     /// The usage in a status, with the quota from elsewhere.

@@ -13,6 +13,7 @@ mod migration;
 mod moved;
 mod outages;
 mod promise;
+mod quotas;
 mod space;
 
 use super::{go, oxetcd};

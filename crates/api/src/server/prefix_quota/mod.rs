@@ -1,0 +1,223 @@
+//! Enforces `--quota-file` before a write is proposed: `mvcc` counts the use, and `flow` decides.
+//!
+//! Invariants: a caller without permission neither learns of a quota nor takes from it; a size is
+//! refused only on a linearizable view; a request that puts below no quota never waits here.
+
+mod count;
+mod report;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use flow::quota::{Charge, Gate, Limit, Quota, Refusal, Stored, Table, WAIT_MAX, charges};
+use flow::{Capacity, Pool};
+use mvcc::{ReadView, UsageCounter};
+use node::Node;
+use proto::access::Op;
+use proto::error::{Code, Error as EtcdError};
+use service::Error;
+use telemetry::{Counter, Labelled, Registry};
+use types::{KeyRange, locked, prefix_end};
+
+use crate::server::Server;
+use crate::server::authorize::Principal;
+
+/// This many requests can wait for the scan after a compaction, and look at this interval.
+const SCAN_WAITERS_MAX: usize = 4;
+const SCAN_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A member's quotas on key prefixes, and their use.
+pub struct Quotas {
+    node: Node,
+    file: String,
+    table: Mutex<Arc<Table>>,
+    /// Why the last reload failed; empty if it succeeded.
+    error: Mutex<String>,
+    counter: UsageCounter,
+    gate: Mutex<Gate>,
+    /// One permit, to read new records on a blocking thread.
+    catch_ups: Arc<Pool>,
+    scan_waiters: Arc<Pool>,
+    refused: Labelled<Counter>,
+    delayed: Counter,
+}
+
+/// Counts a request as stored until it is dropped.
+pub(crate) struct Admitted<'a> {
+    quotas: &'a Quotas,
+    charges: Vec<Charge>,
+    wait: Duration,
+}
+
+impl Drop for Admitted<'_> {
+    fn drop(&mut self) {
+        locked(&self.quotas.gate).release(&self.charges, self.wait);
+    }
+}
+
+impl Quotas {
+    /// Enforces the quotas that were read from `file`. The caller must run [`count`](Self::count).
+    #[must_use]
+    pub fn new(node: &Node, file: &str, quotas: Vec<Quota>, registry: &Registry) -> Arc<Self> {
+        let table = Arc::new(Table::new(quotas));
+        let (refused, delayed) =
+            ("Requests that a quota refused.", "Requests that waited for a quota's rate.");
+        let quotas = Arc::new(Self {
+            node: node.clone(),
+            file: file.to_owned(),
+            counter: UsageCounter::new(&node.view().read, count::prefixes(&table)),
+            table: Mutex::new(table),
+            error: Mutex::default(),
+            gate: Mutex::default(),
+            catch_ups: node.memory().pool(None, Capacity::of(1)),
+            scan_waiters: node.memory().pool(None, Capacity::of(SCAN_WAITERS_MAX)),
+            refused: registry.counters("oxetcd_quota_refused_total", refused, &["limit"]),
+            delayed: registry.counter("oxetcd_quota_delayed_total", delayed),
+        });
+        quotas.register_gauges(registry);
+        quotas
+    }
+
+    /// Replaces the quotas, or keeps them and reports the file's error. May block on the disk.
+    pub fn reload(&self, quotas: Result<Vec<Quota>, String>) {
+        let replaced = quotas.map(|quotas| {
+            let table = Arc::new(Table::new(quotas));
+            self.counter.set_prefixes(count::prefixes(&table));
+            *locked(&self.table) = table;
+        });
+        *locked(&self.error) = replaced.err().unwrap_or_default();
+    }
+
+    fn table(&self) -> Arc<Table> {
+        Arc::clone(&locked(&self.table))
+    }
+
+    fn charges(&self, op: Op<'_>) -> Vec<Charge> {
+        charges(&self.table(), op, &Usage(&self.node.view().read, &self.counter))
+    }
+
+    async fn try_admit(
+        self: &Arc<Self>,
+        charges: Vec<Charge>,
+    ) -> Result<Result<Admitted<'_>, Refusal>, Error> {
+        let attempt = |may_lag| {
+            // A view taken under this lock has every write that was applied and released.
+            let mut gate = locked(&self.gate);
+            let view = &self.node.view().read;
+            (self.follow_inline(view) || may_lag)
+                .then(|| gate.admit(&charges, &Usage(view, &self.counter), self.node.now()))
+        };
+        let mut verdict = attempt(false);
+        if verdict.is_none() {
+            Box::pin(self.catch_up()).await?;
+            verdict = attempt(true);
+        }
+        let verdict = verdict.expect("the second attempt decides");
+        Ok(verdict.map(|wait| Admitted { quotas: self, charges, wait }))
+    }
+
+    /// Gives the scan that follows a compaction up to [`WAIT_MAX`].
+    async fn wait_for_scan(self: &Arc<Self>, prefix: &[u8]) {
+        self.follow_inline(&self.node.view().read);
+        let Some(_permit) = self.scan_waiters.try_acquire(None, 1) else { return };
+        let deadline = self.node.now() + WAIT_MAX;
+        while self.counter.is_stale(prefix) && self.node.now() < deadline {
+            tokio::time::sleep(SCAN_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Counts a refusal, and describes it to the client.
+    fn refuse(&self, Refusal { prefix, limit, max, used, needed }: Refusal) -> Error {
+        let [max, used, needed] = [max, used, needed].map(display::count);
+        let (label, detail) = match limit {
+            Limit::Bytes => (
+                "bytes",
+                format!("{used} of {max} bytes with its history, and the request needs {needed}"),
+            ),
+            Limit::Keys => ("keys", format!("{used} of {max} keys, and the request adds {needed}")),
+            Limit::Rate => ("rate", format!("all of its {max} writes per second on this member")),
+        };
+        self.refused.with(&[label]).inc();
+        let prefix = display::name(prefix);
+        let message = format!("etcdserver: quota exceeded: prefix \"{prefix}\" uses {detail}");
+        Error::new(Code::ResourceExhausted, message)
+    }
+}
+
+impl Server {
+    /// Admits a valid write to its quotas. The caller keeps the result until the write is applied.
+    pub(crate) async fn admit_to_quotas(
+        &self,
+        principal: &Principal,
+        op: Op<'_>,
+    ) -> Result<Option<Admitted<'_>>, Error> {
+        let Some(quotas) = &self.quotas else { return Ok(None) };
+        let charges = quotas.charges(op);
+        if charges.is_empty() {
+            return Ok(None);
+        }
+        // Boxed, so that a member without quotas does not carry this state in every write.
+        Box::pin(self.charge(quotas, principal, op, charges)).await.map(Some)
+    }
+
+    async fn charge<'a>(
+        &self,
+        quotas: &'a Arc<Quotas>,
+        principal: &Principal,
+        op: Op<'_>,
+        charges: Vec<Charge>,
+    ) -> Result<Admitted<'a>, Error> {
+        let check_permission = |principal: &Principal| {
+            let view = self.node.view();
+            view.auth.check_op(&principal.identity, op, |lease| view.leases.keys(lease))
+        };
+        if check_permission(principal).is_err() {
+            let refreshed = Box::pin(self.linearize(principal)).await?;
+            check_permission(&refreshed).map_err(EtcdError::from)?;
+        }
+        let verdict = match quotas.try_admit(charges).await? {
+            Err(Refusal { prefix, limit, .. }) if limit != Limit::Rate => {
+                // The caller may have made room through another member.
+                Box::pin(self.linearize(principal)).await?;
+                if limit == Limit::Bytes {
+                    quotas.wait_for_scan(&prefix).await;
+                }
+                quotas.try_admit(quotas.charges(op)).await?
+            }
+            verdict => verdict,
+        };
+        let admitted = verdict.map_err(|refusal| quotas.refuse(refusal))?;
+        if !admitted.wait.is_zero() {
+            quotas.delayed.inc();
+            tokio::time::sleep(admitted.wait).await;
+        }
+        Ok(admitted)
+    }
+}
+
+/// The keys come from the view's index, and the bytes from the counter.
+struct Usage<'a>(&'a ReadView, &'a UsageCounter);
+
+impl Stored for Usage<'_> {
+    fn has_key(&self, key: &[u8]) -> bool {
+        self.0.has_key(key)
+    }
+
+    fn record_bytes(&self, key: &[u8]) -> u64 {
+        // The first such put brings the record into memory.
+        self.0.cached_record_bytes(key).unwrap_or(0) as u64
+    }
+
+    fn keys(&self, prefix: &Bytes) -> u64 {
+        let range = match prefix.is_empty() {
+            true => KeyRange::All,
+            false => KeyRange::parse(prefix.clone(), prefix_end(prefix)),
+        };
+        self.0.live_keys_in(&range).unsigned_abs()
+    }
+
+    fn bytes(&self, prefix: &[u8]) -> u64 {
+        self.1.bytes(prefix)
+    }
+}

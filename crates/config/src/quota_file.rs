@@ -1,0 +1,133 @@
+//! The content of `--quota-file`. Anything unknown or ambiguous is an error, because an ignored
+//! line would silently lift a limit.
+
+use std::collections::BTreeMap;
+
+use flow::quota::{Limits, Quota};
+
+use crate::yaml::{self, Node, Value};
+
+const PREFIX_BYTES_MAX: usize = 1024;
+const LIMITS: &str = "bytes, keys or writes-per-second";
+const LIST_FORM: &str = "expected a list of entries such as `- {prefix: /teams/*/, bytes: 100MiB}`";
+const SIZE_FORM: &str = "a size above 0, such as 100MiB or 2GB";
+const COUNT_FORM: &str = "a whole number above 0, such as 50000";
+
+/// Parses a quota file.
+///
+/// # Errors
+/// The first error, with its line.
+pub fn parse_quotas(content: &[u8]) -> Result<Vec<Quota>, String> {
+    let source = std::str::from_utf8(content).map_err(|error| {
+        let line = content[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
+        format!("line {line}: the text is not UTF-8")
+    })?;
+    let source = source.trim_start_matches('\u{feff}');
+    let (mut quotas, mut lines) = (Vec::new(), BTreeMap::new());
+    for document in yaml::parse_strictly(source).map_err(|error| error.to_string())? {
+        let entries = match &document.value {
+            Value::Null => continue,
+            Value::List(entries) => entries,
+            _ => return Err(at(&document, LIST_FORM)),
+        };
+        for entry in entries {
+            let quota = parse_entry(entry, source)?;
+            if let Some(first) = lines.insert(quota.prefix.clone(), entry.referenced.line()) {
+                return Err(at(entry, &format!("line {first} has the same prefix")));
+            }
+            quotas.push(quota);
+        }
+    }
+    Ok(quotas)
+}
+
+fn at<T>(node: &serde_saphyr::Spanned<T>, cause: &str) -> String {
+    format!("line {}: {cause}", node.referenced.line())
+}
+
+fn parse_entry(entry: &Node, source: &str) -> Result<Quota, String> {
+    let Value::Map(fields) = &entry.value else { return Err(at(entry, LIST_FORM)) };
+    let (mut prefix, mut limits) = (None, Limits::default());
+    for (key, node) in fields {
+        let name = display::name(&key.value);
+        let text = yaml::spelling(node, source).filter(|_| !matches!(node.value, Value::Null));
+        let limit = |parse: fn(&str) -> Option<u64>, form| {
+            let text = text.as_deref().unwrap_or_default();
+            let cause = || format!("{name} is \"{}\", expected {form}", display::name(text));
+            parse(text).filter(|it| *it > 0).ok_or_else(|| at(key, &cause()))
+        };
+        let count = |text: &str| text.trim().replace('_', "").parse().ok();
+        match &*name {
+            "prefix" => prefix = text,
+            "bytes" => limits.bytes = Some(limit(display::parse_size, SIZE_FORM)?),
+            "keys" => limits.keys = Some(limit(count, COUNT_FORM)?),
+            "writes-per-second" => limits.writes_per_second = Some(limit(count, COUNT_FORM)?),
+            _ if name.starts_with(|c: char| c.is_ascii_digit()) => {
+                return Err(at(key, &format!("a number has a comma before \"{name}\"")));
+            }
+            _ => {
+                return Err(at(key, &format!("unknown key \"{name}\", expected prefix, {LIMITS}")));
+            }
+        }
+    }
+    let quota =
+        Quota { prefix: prefix.ok_or_else(|| at(entry, "the entry needs a prefix"))?, limits };
+    let cause = if quota.prefix.len() > PREFIX_BYTES_MAX {
+        format!("the prefix is longer than {PREFIX_BYTES_MAX} bytes")
+    } else if !quota.is_well_formed() {
+        "a * must be a whole segment that ends with a /, as in /teams/*/".to_owned()
+    } else if quota.prefix.trim() != quota.prefix || quota.prefix.starts_with(['“', '‘', '„'])
+    {
+        "the prefix has white space or typographic quotes around it".to_owned()
+    } else if limits == Limits::default() {
+        format!("the entry needs {LIMITS}")
+    } else {
+        return Ok(quota);
+    };
+    Err(at(entry, &cause))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spellings_give_the_same_quota() {
+        let limits = Limits { bytes: Some(100 << 20), keys: Some(5000), ..Limits::default() };
+        for text in [
+            "- {prefix: /é/*/, bytes: 100MiB, keys: 5000}",
+            "\u{feff}# teams\r\n- prefix: /é/*/\r\n  bytes: 100Mi # each\r\n  keys: 5_000\r\n",
+            "---\n[]\n---\n- {keys: '5000', bytes: 104.8576 MB, prefix: /é/*/}\n",
+            r#"[{"prefix": "/é/*/", "bytes": 104857600, "keys": 5000}]"#,
+        ] {
+            let quota = Quota { prefix: "/é/*/".to_owned(), limits };
+            assert_eq!(parse_quotas(text.as_bytes()), Ok(vec![quota]), "{text}");
+        }
+        assert_eq!(parse_quotas(b"# none\n"), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn errors_name_the_line_and_the_cause() {
+        for (text, cause) in [
+            ("- {prefix: b, bytes: lots}", "bytes is \"lots\", expected a size"),
+            ("- {prefix: b, bytes: }", "expected a size"),
+            ("- {prefix: b, keys: 0}", "above 0"),
+            ("- {prefix: b, keys: 50.000}", "a whole number"),
+            ("- {prefix: b, keys: 50,000}", "a comma"),
+            ("- {prefix: b, byte: 1}", "unknown key \"byte\""),
+            ("- {prefix: b}", "needs bytes"),
+            ("- {prefix: , keys: 1}", "needs a prefix"),
+            ("- {prefix: b/*, keys: 1}", "whole segment"),
+            ("- {prefix: “b”, keys: 1}", "quotes"),
+            ("- {prefix: a, keys: 2}", "line 1 has the same prefix"),
+            ("- b", "expected a list"),
+            ("  prefix: b", "duplicate"),
+        ] {
+            let error =
+                parse_quotas(format!("- prefix: a\n  keys: 1\n{text}").as_bytes()).unwrap_err();
+            assert!(error.contains("line 3") && error.contains(cause), "{text}: {error}");
+        }
+        assert_eq!(parse_quotas(b"\nquotas: []").unwrap_err(), format!("line 2: {LIST_FORM}"));
+        assert_eq!(parse_quotas(b"\xff\xfe-\0").unwrap_err(), "line 1: the text is not UTF-8");
+    }
+}

@@ -1,0 +1,15 @@
+//! Quotas on key prefixes. A [`Table`] finds the quotas of a key, a [`Charge`] is what a request
+//! takes from one of them, and the [`Gate`] admits, delays or refuses the request. The caller
+//! supplies the stored use and the time.
+
+mod charge;
+mod gate;
+mod table;
+
+pub use charge::{Charge, Stored, charges};
+pub use gate::{Gate, Limit, Refusal, WAIT_MAX};
+pub use table::{Limits, Quota, Table};
+
+#[cfg(test)]
+#[path = "quota_test.rs"]
+mod tests;
