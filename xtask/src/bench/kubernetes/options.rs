@@ -40,6 +40,8 @@ pub enum Row {
     Killed,
     Restart,
     Backup,
+    Quotas,
+    Audit,
     CatchUp,
     Defrag,
     Members,
@@ -50,7 +52,7 @@ impl Row {
     /// The rows in the order in which they run. The kill precedes the graceful restart, which could
     /// leave it less to recover. Defragmentation is the last on its store, because it changes the
     /// layout and cannot be cancelled at the time limit.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::Fill,
         Self::Updates,
         Self::Compaction,
@@ -59,6 +61,8 @@ impl Row {
         Self::Killed,
         Self::Restart,
         Self::Backup,
+        Self::Quotas,
+        Self::Audit,
         Self::CatchUp,
         Self::Defrag,
         Self::Members,
@@ -75,6 +79,8 @@ impl Row {
             Self::Killed => "killed",
             Self::Restart => "restart",
             Self::Backup => "backup",
+            Self::Quotas => "quotas",
+            Self::Audit => "audit",
             Self::CatchUp => "catch-up",
             Self::Defrag => "defrag",
             Self::Members => "members",
@@ -82,12 +88,19 @@ impl Row {
         }
     }
 
+    /// Whether the row measures a flag that other builds may lack.
+    fn adds_flag(self) -> bool {
+        matches!(self, Self::Backup | Self::Quotas | Self::Audit)
+    }
+
     /// Whether `self` cannot be measured without `other`.
     fn needs(self, other: Self) -> bool {
-        use Row::{Backup, CatchUp, Compaction, Defrag, List, Save};
+        use Row::{CatchUp, Compaction, Defrag, List, Save};
         match other {
             Self::Fill => self <= Defrag,
-            Self::Updates => matches!(self, Compaction | List | Save | Backup | CatchUp | Defrag),
+            Self::Updates => {
+                self.adds_flag() || matches!(self, Compaction | List | Save | CatchUp | Defrag)
+            }
             _ => false,
         }
     }
@@ -195,7 +208,7 @@ impl Options {
     /// current build has them by default.
     pub fn selects(&self, row: Row, build: Build) -> bool {
         match &self.only {
-            _ if row == Row::Backup && build != Build::Current => false,
+            _ if row.adds_flag() && build != Build::Current => false,
             Some(rows) => rows.iter().any(|named| *named == row || named.needs(row)),
             None => row != Row::Sizes || build == Build::Current,
         }

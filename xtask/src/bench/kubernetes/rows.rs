@@ -1,7 +1,7 @@
 //! Measures the rows of one subject.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -83,6 +83,8 @@ impl<'a> Run<'a> {
             Row::Killed => Self::killed,
             Row::Restart => Self::restart,
             Row::Backup => Self::backup,
+            Row::Quotas => Self::quotas,
+            Row::Audit => Self::audit,
             Row::CatchUp => Self::catch_up,
             Row::Defrag => Self::defrag,
         };
@@ -238,9 +240,16 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Restarts the member with a continuous backup, and then without it.
-    fn backup(&mut self, store: &mut Store) -> Result<()> {
-        let folder = store.subject.cluster.folder().join("continuous");
+    /// Restarts the member with a flag, measures it, and restarts it without the flag. `flag` gets a
+    /// folder for its files.
+    fn with_flag(
+        &mut self,
+        store: &mut Store,
+        flag: fn(&Path) -> Result<String>,
+        measure: fn(&mut Self, &mut Store) -> Result<()>,
+    ) -> Result<()> {
+        let folder = store.subject.cluster.folder().join(format!("row-{}", self.row.name()));
+        fs::create_dir(&folder)?;
         let restart = |store: &mut Store, arguments: Vec<String>| {
             let member = store.subject.cluster.member(0);
             member.terminate()?;
@@ -249,28 +258,66 @@ impl<'a> Run<'a> {
             member.wait_ready_within(WAIT_MAX)
         };
         let plain = store.member().options.arguments.clone();
-        let url = format!("--backup-url=file://{}", folder.display());
-        restart(store, [plain.clone(), vec![url]].concat())?;
-        let measured = self.with_backup(store);
+        restart(store, [plain.clone(), vec![flag(&folder)?]].concat())?;
+        let measured = measure(self, store);
         restart(store, plain)?;
         measured.and(remove(&folder))
     }
 
-    fn with_backup(&mut self, store: &mut Store) -> Result<()> {
-        let etcdctl = self.program.with_file_name("etcdctl");
-        let backup = |store: &Store, which| store.control(&etcdctl, &["backup", which], WAIT_MAX);
-        while !backup(store, "status")?.unwrap_or_default().contains(": ok") {
-            std::thread::sleep(COMMIT_WAIT);
-        }
+    /// Repeats the row `updates`, and records its CPU time beside the ratio to that row's.
+    fn cpu_with(&mut self, store: &Store, feature: &str) -> Result<()> {
         let Options { rate, updates, .. } = *self.options;
         self.prepare_cache(store)?;
-        let logged = store.updates(rate, Some(f64::from(updates) / f64::from(rate)))?.finish()?;
+        let report = store.updates(rate, Some(f64::from(updates) / f64::from(rate)))?.finish()?;
         let plain = self.column.get(Row::Updates, CPU).map(|it| it.value);
+        let label = format!("CPU per update with {feature}, µs");
+        self.record(&label, Figure::relative(report.cpu_micros(), plain));
         self.record(
-            "CPU per update with log backup, µs",
-            Figure::relative(logged.cpu_micros(), plain),
+            &format!("failed updates with {feature}"),
+            Figure::count(report.get("failures")),
         );
-        self.disturbed(store, |store| backup(store, "now")).map(drop)
+        Ok(())
+    }
+
+    fn backup(&mut self, store: &mut Store) -> Result<()> {
+        let flag = |folder: &Path| Ok(format!("--backup-url=file://{}", folder.display()));
+        self.with_flag(store, flag, |run, store| {
+            let etcdctl = run.program.with_file_name("etcdctl");
+            let backup =
+                |store: &Store, which| store.control(&etcdctl, &["backup", which], WAIT_MAX);
+            while !backup(store, "status")?.unwrap_or_default().contains(": ok") {
+                std::thread::sleep(COMMIT_WAIT);
+            }
+            run.cpu_with(store, "log backup")?;
+            run.disturbed(store, |store| backup(store, "now")).map(drop)
+        })
+    }
+
+    /// 999 namespaces have their own entry and a `*` covers the others, so every update is checked.
+    fn quotas(&mut self, store: &mut Store) -> Result<()> {
+        let flag = |folder: &Path| {
+            let limits = "bytes: 64GiB, keys: 100000000, writes-per-second: 1000000";
+            let names = (0..999).map(|number| format!("ns-{number:04}")).chain(["*".to_owned()]);
+            let lines =
+                names.map(|name| format!("- {{prefix: /registry/pods/{name}/, {limits}}}\n"));
+            let file = folder.join("quotas.yaml");
+            fs::write(&file, lines.collect::<String>())?;
+            Ok(format!("--quota-file={}", file.display()))
+        };
+        self.with_flag(store, flag, |run, store| {
+            let (start, address) = (Instant::now(), store.member().endpoint().parse()?);
+            while !harness::http_get_at(address, "/metrics")?.body.contains("quota_counting 0") {
+                ensure!(start.elapsed() < WAIT_MAX, "the use is still being counted");
+                std::thread::sleep(COMMIT_WAIT);
+            }
+            run.record("counting after the start, s", start.elapsed().as_secs_f64());
+            run.cpu_with(store, "1,000 quotas")
+        })
+    }
+
+    fn audit(&mut self, store: &mut Store) -> Result<()> {
+        let flag = |folder: &Path| Ok(format!("--audit-log={}/audit.log", folder.display()));
+        self.with_flag(store, flag, |run, store| run.cpu_with(store, "the audit log"))
     }
 
     fn defrag(&mut self, store: &mut Store) -> Result<()> {
