@@ -24,7 +24,16 @@ pub fn parse_quotas(content: &[u8]) -> Result<Vec<Quota>, String> {
     })?;
     let source = source.trim_start_matches('\u{feff}');
     let (mut quotas, mut lines) = (Vec::new(), BTreeMap::new());
-    for document in yaml::parse_strictly(source).map_err(|error| error.to_string())? {
+    let documents = yaml::parse_strictly(source).map_err(|error| {
+        match source.lines().position(|line| line.contains('\u{a0}')) {
+            Some(index) => format!("{error}; line {} has a no-break space", index + 1),
+            None => error.to_string(),
+        }
+    })?;
+    if documents.iter().all(|document| matches!(document.value, Value::Null)) {
+        return Err("the file is empty; write [] for no quotas".to_owned());
+    }
+    for document in documents {
         let entries = match &document.value {
             Value::Null => continue,
             Value::List(entries) => entries,
@@ -103,7 +112,7 @@ mod tests {
             let quota = Quota { prefix: "/é/*/".to_owned(), limits };
             assert_eq!(parse_quotas(text.as_bytes()), Ok(vec![quota]), "{text}");
         }
-        assert_eq!(parse_quotas(b"# none\n"), Ok(Vec::new()));
+        assert_eq!(parse_quotas(b"[]"), Ok(Vec::new()));
     }
 
     #[test]
@@ -120,6 +129,7 @@ mod tests {
             ("- {prefix: b/*, keys: 1}", "whole segment"),
             ("- {prefix: “b”, keys: 1}", "quotes"),
             ("- {prefix: a, keys: 2}", "line 1 has the same prefix"),
+            ("- prefix:\u{a0}b\n  keys: 1", "no-break space"),
             ("- b", "expected a list"),
             ("  prefix: b", "duplicate"),
         ] {
@@ -127,6 +137,7 @@ mod tests {
                 parse_quotas(format!("- prefix: a\n  keys: 1\n{text}").as_bytes()).unwrap_err();
             assert!(error.contains("line 3") && error.contains(cause), "{text}: {error}");
         }
+        assert!(parse_quotas(b"# none\n").unwrap_err().contains("empty"));
         assert_eq!(parse_quotas(b"\nquotas: []").unwrap_err(), format!("line 2: {LIST_FORM}"));
         assert_eq!(parse_quotas(b"\xff\xfe-\0").unwrap_err(), "line 1: the text is not UTF-8");
     }

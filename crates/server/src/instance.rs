@@ -74,8 +74,7 @@ impl Instance {
         peer_runtime: &tokio::runtime::Handle,
         repair_began: &Arc<SetOnce<()>>,
     ) -> Result<Self, Error> {
-        let disk = &environment.disk;
-        let registry = metrics::registry(config);
+        let (disk, registry) = (&environment.disk, metrics::registry(config));
 
         // Validate.
         check_data_dir(config, &**disk)?;
@@ -113,8 +112,8 @@ impl Instance {
             .with_backup(backup.as_ref())
             .with_trials(Trials::start(config, disk, &security, &node))
             .with_watches(PeerConnections::new(&node, &transport), unrestored.clone());
-        let api = api::Server::new(node.clone(), member::api_settings(config));
-        let api = api.with_quotas(quotas.map(|file| file.start(disk, &node, &registry)));
+        let quotas = quotas.map(|file| file.start(disk, &node, &registry));
+        let api = api::Server::new(node.clone(), member::api_settings(config)).with_quotas(quotas);
         let ready = Arc::new(SetOnce::new());
         let api = Arc::new(api.with_deployment(deployment));
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);

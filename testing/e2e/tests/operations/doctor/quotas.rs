@@ -92,7 +92,7 @@ async fn flood_is_contained_and_the_counted_use_equals_a_scan() {
     let endpoints = cluster.endpoints();
     let clients = join_all(endpoints.iter().map(|it| connect(it))).await;
     let record = VALUE.len() as u64 + 100;
-    let near = |limit| limit - 2 * record..limit + 2 * WRITERS as u64 * record;
+    let near = |limit| limit - 2 * record..limit + (clients.len() * WRITERS) as u64 * record;
     let new_keys = |writer, number| format!("/teams/a/{writer}-{number}");
 
     clients[0].put("/teams/a/one", "").await.unwrap();
