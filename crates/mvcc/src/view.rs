@@ -96,6 +96,12 @@ impl ReadView {
         self.records.clone().non_blocking().reader().get(entry.revision).ok()?.map(<[u8]>::len)
     }
 
+    /// The number of keys that clients can read: without the empty key that marks a bumped restore.
+    #[must_use]
+    pub fn visible_keys(&self) -> i64 {
+        self.index.live() - self.index.count(&KeyRange::Key(Bytes::new()), self.revision)
+    }
+
     /// An estimate of the total length of the live keys in bytes, from a sample of them.
     #[must_use]
     pub fn live_key_bytes(&self) -> u64 {

@@ -89,6 +89,7 @@ fn empty_record_only_bumps_the_revision() {
     fixture.finish_compactions();
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
     assert_eq!(fixture.view().range(&all).unwrap().count, 1);
+    assert_eq!(fixture.view().visible_keys(), 1);
     let old = RangeRequest { revision: 2, ..all };
     assert!(matches!(fixture.view().range(&old), Err(Error::Compacted)));
     let put = PutRequest { key: "new".into(), ..PutRequest::default() };

@@ -79,7 +79,7 @@ impl InspectionService {
             peers,
             leader_changes: self.state.events().leader_changes(now, ELECTIONS_PERIOD) as u32,
             compact_revision: view.read.compact_revision(),
-            keys: view.read.live_keys(),
+            keys: view.read.visible_keys(),
             auto_compaction_period_ms,
             auto_compaction_revisions,
             auto_defrag: self.auto_defrag,

@@ -39,7 +39,7 @@ fn numbers(registry: &Registry, state: &Arc<PublishedState>) {
         |state| state.view().read.compact_revision() as f64,
     );
     number(registry, state, "etcd_debugging_mvcc_keys_total", "Keys in the store.", |state| {
-        state.view().read.live_keys() as f64
+        state.view().read.visible_keys() as f64
     });
     number(
         registry,

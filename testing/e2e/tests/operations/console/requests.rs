@@ -306,3 +306,24 @@ async fn a_client_certificate_replaces_the_login() {
     assert!(header(&alice.post_login("root", "").await, "set-cookie").ends_with("; Secure"));
     alice.logged_in("root").await.page("/ui/activity").await;
 }
+
+#[tokio::test]
+async fn key_count_is_exact_after_a_bumped_restore() {
+    let folder = harness::Folder::new("ui-bumped").unwrap();
+    let mut source = member("ui-source", &[]);
+    source.start();
+    connect(&source).await.put("only", "key").await.unwrap();
+    let save =
+        format!("snapshot save backup.db --dial-timeout=30s --endpoints={}", source.endpoint());
+    let restore = "snapshot restore backup.db --data-dir=data --bump-revision=9 --mark-compacted";
+    for (program, words) in [("etcdctl", &*save), ("etcdutl", restore)] {
+        let mut command = std::process::Command::new(harness::oxetcd().unwrap().join(program));
+        let output = command.args(words.split(' ')).current_dir(folder.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    let data_dir = format!("--data-dir={}", folder.path().join("data").display());
+    let mut restored = member("ui-restored", &[&data_dir]);
+    restored.start();
+    let page = Visitor::of(&restored).page("/ui/").await;
+    assert!(page.contains("<dt>Keys</dt><dd>1</dd>"), "{page}");
+}
