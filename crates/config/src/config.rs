@@ -46,6 +46,9 @@ declare_config! {
         /// The WAL directory, if it is outside the data directory.
         wal_dir: Option<PathBuf> = flag(Member, "wal-dir", "",
             "Dedicated WAL directory"),
+        /// The directory that the `etcd` program changes to. An embedded server ignores it.
+        work_dir: Option<PathBuf> = flag(Member, "work-dir", "",
+            "Directory that relative paths start from; in a configuration file, relative to that file"),
         /// The URLs to listen on for peers.
         listen_peer_urls: Vec<Url> = flag(Member, "listen-peer-urls", "http://localhost:2380",
             "Peer listeners"),

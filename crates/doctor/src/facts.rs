@@ -30,6 +30,8 @@ pub struct Facts {
     pub endpoint: Option<String>,
     /// The other flags that `etcdctl` needs, quoted.
     pub connection_flags: String,
+    /// The step of a CA rotation that should be complete.
+    pub rotation_step: Option<crate::RotationStep>,
 }
 
 /// The cluster as one endpoint describes it.
@@ -131,6 +133,7 @@ impl Facts {
             failed_endpoints: Vec::new(),
             endpoint: None,
             connection_flags: String::new(),
+            rotation_step: None,
         }
     }
 

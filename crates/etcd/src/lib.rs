@@ -52,7 +52,12 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
             Ok(()) => refuse(&notices, &reason),
             Err(error) => refuse_log(&notices, &error),
         },
-        Outcome::Start { config, notices } => {
+        Outcome::Start { mut config, notices } => {
+            if let Err(reason) = config.enter_work_dir() {
+                // The configured log files may be relative to that directory.
+                let _ = logs::install(&Logging::default());
+                return refuse(&notices, &reason);
+            }
             if let Err(error) = logs::install(&config.logging) {
                 return refuse_log(&notices, &error);
             }

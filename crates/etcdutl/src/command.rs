@@ -6,7 +6,7 @@ use offline::error::Result;
 use std::ffi::OsString;
 
 use crate::flags::{DATA_DIR, TIMEOUT, WRITE_OUT};
-use crate::{continuous, defrag, get, hashkv, migrate, restore, status, v2};
+use crate::{continuous, defrag, get, hashkv, migrate, restore, setup, status, v2};
 
 fn root() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
@@ -16,6 +16,7 @@ fn root() -> Spec {
         inherited: flags![TIMEOUT, WRITE_OUT],
         commands: vec![
             v2::backup::spec(),
+            setup::cert::spec(),
             Spec {
                 commands: vec![v2::check::spec()],
                 ..command("check", "", "Checks properties of a data directory")
@@ -25,6 +26,7 @@ fn root() -> Spec {
             get::spec(),
             hashkv::spec(),
             command("help", "[command]", "Shows the help for a command"),
+            setup::init::spec(),
             migrate::spec(),
             crate::recover::spec(),
             Spec {
@@ -60,11 +62,13 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
         .map_err(|message| Failure::new(ERROR, message).with_usage(cli::usage(&root, &path)))?;
     match path.as_slice() {
         ["backup"] => v2::backup::run(&arguments),
+        ["cert", which] => setup::cert::run(&arguments, which),
         ["check", "v2store"] => v2::check::run(&arguments),
         ["completion"] => cli::completion::run(&root, &arguments),
         ["defrag"] => defrag::run(&arguments),
         ["get"] => get::run(&arguments),
         ["hashkv"] => hashkv::run(&arguments),
+        ["init"] => setup::init::run(&arguments),
         ["migrate"] => migrate::run(&arguments),
         ["recover", "plan"] => crate::recover::run(&arguments),
         ["snapshot", "list"] => continuous::list::run(&arguments),

@@ -1,4 +1,4 @@
-//! `etcdutl`: works on backups, and on the data directories of stopped members.
+//! `etcdutl`: sets up clusters, and works on backups and on the data directories of stopped members.
 //!
 //! Messages, output formats and exit codes match Go's `etcdutl` 3.7, and 3.5 for the commands in
 //! `v2`. `command` declares the command line, and each command has a module of its own. The crate
@@ -18,6 +18,7 @@ mod migrate;
 mod recover;
 mod report;
 mod restore;
+mod setup;
 mod status;
 mod v2;
 

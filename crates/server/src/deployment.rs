@@ -134,7 +134,11 @@ impl api::Deployment for Deployment {
         check.unrestored_timelines =
             self.unrestored.as_ref().map(|it| it.timelines().clone()).unwrap_or_default();
         if let Some(trials) = &self.trials {
-            trials.check(check.trial.get_or_insert_default());
+            let trial = check.trial.get_or_insert_default();
+            trials.check(trial);
+            let mut sides = self.contexts.iter().map(|context| crate::trial::authorities(context));
+            trial.peer_authorities = sides.next_back();
+            trial.client_authorities = sides.next();
         }
         check.data_dir = absolute(&self.paths.data);
         check.database_volume = Some(self.volume(&self.paths.snap));

@@ -149,7 +149,11 @@ impl Acceptor {
             attempt.refused = Some(stream.into_inner().0);
             return Err(Failure::Refused(reason));
         }
-        Ok((stream, attempt.presented().first().cloned()))
+        let leaf = attempt.presented().first();
+        if let Some(leaf) = leaf.filter(|_| self.kind != ListenerKind::Peer) {
+            self.context.clients.add(leaf, attempt.remote.map(|remote| remote.ip()));
+        }
+        Ok((stream, leaf.cloned()))
     }
 
     /// The checks after the handshake: revocation, and the client's address.

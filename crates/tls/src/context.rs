@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use env::{Clock, Disk};
 use rustls::sign::CertifiedKey;
 
+use crate::authorities::Clients;
 use crate::auto::Renewal;
 use crate::reload::{Content, Reloading};
 use crate::suites::Protocols;
@@ -22,6 +23,7 @@ pub struct Context {
     pub(crate) client_identity: Option<Reloading<Identity, 2>>,
     pub(crate) roots: Option<Reloading<Vec<Certificate>, 1>>,
     pub(crate) crl: Option<Reloading<RevocationList, 1>>,
+    pub(crate) clients: Clients,
     /// Loaded at first use and never reloaded, as in Go.
     system_roots: OnceLock<Arc<Vec<Certificate>>>,
     /// Set for auto-TLS.
@@ -77,6 +79,7 @@ impl Context {
             client_identity,
             roots: roots.transpose()?,
             crl: crl.transpose()?,
+            clients: Clients::default(),
             system_roots: OnceLock::new(),
             renewal: OnceLock::new(),
             disk,

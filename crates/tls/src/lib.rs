@@ -12,6 +12,7 @@
 
 mod acceptor;
 mod address;
+mod authorities;
 mod auto;
 mod connector;
 mod context;
@@ -32,6 +33,7 @@ mod x509;
 use std::time::Duration;
 
 pub use acceptor::{Acceptor, ListenerKind};
+pub use authorities::Authorities;
 pub use auto::self_signed;
 pub use connector::{Connector, Protocol};
 pub use context::Context;

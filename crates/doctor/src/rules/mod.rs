@@ -11,12 +11,14 @@ mod latency;
 mod links;
 mod quotas;
 mod restart;
+mod rotation;
 mod security;
 mod space;
 mod tolerance;
 
 pub use backup::{backup_facts, backup_state, backups_are_split};
 pub use quotas::{QUOTA_COLUMNS, quota_cells, quota_notes};
+pub use rotation::{RotationStep, is_safe_to_rotate};
 pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};
 
 use std::cmp::Reverse;
@@ -30,6 +32,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     security::certificate_expiring,
     security::certificate_rejected,
     security::tls_file_unusable,
+    rotation::ca_rotation_incomplete,
     host::disk_failing,
     host::disk_nearly_full,
     host::open_files_nearly_used,

@@ -1,15 +1,18 @@
 //! `auth enable`, `auth disable` and `auth status`.
 
-use cli::failure::Failure;
-use cli::{Spec, write_out};
+use cli::failure::{ERROR, Failure};
+use cli::{Flag, Spec, flags, write_out};
 use client::{Client, Error, Safety};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
-    AuthUserGrantRoleRequest,
+    AuthUserAddRequest, AuthUserGrantRoleRequest, AuthUserListRequest,
 };
 
 use crate::context::Context;
+
+const CREATE_ROOT: Flag<bool> =
+    Flag::new("create-root", "first add the user root, whom the certificate in --cert identifies");
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
@@ -19,7 +22,7 @@ pub fn spec() -> Spec {
         summary: "Enables or disables authentication",
         commands: vec![
             command("disable", "Disables authentication"),
-            command("enable", "Enables authentication"),
+            Spec { flags: flags![CREATE_ROOT], ..command("enable", "Enables authentication") },
             command("status", "Shows whether authentication is enabled"),
         ],
         ..Spec::default()
@@ -38,7 +41,10 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     let client = context.client().await?;
     match which {
         "enable" => {
-            context.timed(enable(&client)).await?;
+            match context.arguments.get(CREATE_ROOT) {
+                true => Box::pin(enable_with_new_root(context, &client)).await?,
+                false => context.timed(enable(&client)).await?,
+            }
             write_out(b"Authentication Enabled\n")
         }
         "disable" => {
@@ -50,6 +56,40 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
             let request = AuthStatusRequest {};
             context.print(&context.timed(client.send(Safety::Read, &request)).await?)
         }
+    }
+}
+
+/// Adds root if it is missing, and enables authentication. Only then does it show whether members
+/// take the caller for root. So root gets a random password, which any failure reveals.
+async fn enable_with_new_root(context: &Context, client: &Client) -> Result<(), Failure> {
+    let mut random = [0; 16];
+    getrandom::fill(&mut random).map_err(|error| Failure::new(ERROR, error))?;
+    let password = format!("{:032x}", u128::from_be_bytes(random));
+    let request = AuthUserAddRequest {
+        name: "root".into(),
+        password: password.clone(),
+        ..Default::default()
+    };
+    let mut is_new = true;
+    let steps = async {
+        if let Err(error) = client.send(Safety::Write, &request).await {
+            is_new = error.known() != Some(EtcdError::UserAlreadyExist);
+            if is_new {
+                return Err(error);
+            }
+        }
+        enable(client).await?;
+        client.send(Safety::Read, &AuthUserListRequest {}).await
+    };
+    match context.timed(steps).await {
+        Err(error) if is_new => {
+            let message = format!(
+                "{error}\n--create-root needs a --cert for root, and members with --client-cert-auth. \
+                 If root was added, log in with --user=root:{password}"
+            );
+            Err(Failure::new(ERROR, message))
+        }
+        result => Ok(result.map(drop)?),
     }
 }
 

@@ -9,4 +9,5 @@ mod directories;
 mod fixture;
 mod output;
 mod restore;
+mod setup;
 mod v2;

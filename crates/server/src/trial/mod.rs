@@ -6,11 +6,13 @@
 //! Invariants: a trial changes no file and no state of the member; it dials only registered peer
 //! URLs; its result holds no secret.
 
+mod authorities;
 mod dials;
 mod moved;
 mod settings;
 mod start;
 
+pub use authorities::authorities;
 pub use dials::MEMBER_ID_HEADER;
 
 use std::sync::Arc;

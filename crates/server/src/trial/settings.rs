@@ -49,6 +49,7 @@ pub fn changes(now: (&Config, &str), next: (&Config, &str)) -> Vec<String> {
     let shared = shared_now.iter().map(|(name, it)| (&**name, shared_next.get(name) != Some(it)));
     let (now, next) = (now.0, next.0);
     let own = [
+        ("work-dir", now.work_dir != next.work_dir),
         ("data-dir", now.data_dir != next.data_dir),
         ("quota-file", now.quota_file != next.quota_file),
         ("wal-dir", now.wal_dir != next.wal_dir),

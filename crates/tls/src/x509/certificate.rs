@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::der::{INTEGER, Reader, SEQUENCE, constructed, primitive};
 use super::extensions::Extensions;
@@ -13,6 +13,15 @@ use super::{Malformed, hostname};
 /// A certificate. Clones share the parsed fields.
 #[derive(Clone)]
 pub struct Certificate(pub(super) Arc<Fields>);
+
+/// A reference that does not keep a certificate alive.
+pub struct WeakCertificate(Weak<Fields>);
+
+impl WeakCertificate {
+    pub fn upgrade(&self) -> Option<Certificate> {
+        self.0.upgrade().map(Certificate)
+    }
+}
 
 pub(super) struct Fields {
     pub der: Vec<u8>,
@@ -107,6 +116,10 @@ impl Certificate {
     pub(crate) fn check_constraints_on(&self, issued: &Self) -> Result<(), String> {
         let constraints = self.0.extensions.name_constraints.as_ref();
         constraints.map_or(Ok(()), |constraints| constraints.check(&issued.0.extensions.names))
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakCertificate {
+        WeakCertificate(Arc::downgrade(&self.0))
     }
 
     pub(crate) fn subject(&self) -> String {

@@ -17,7 +17,7 @@ mod name;
 mod path;
 mod policies;
 
-pub use certificate::Certificate;
+pub use certificate::{Certificate, WeakCertificate};
 pub use crl::RevocationList;
 pub use der::format_time;
 pub use key::PublicKey;

@@ -2,4 +2,5 @@
 
 mod authorization;
 mod repair;
+mod setup;
 mod tls;

@@ -7,7 +7,7 @@ mod locked_out;
 use cli::failure::Failure;
 use cli::{Flag, Spec, flags, write_out};
 use doctor::migration::{Step, advise};
-use doctor::{Facts, Finding, Remedy, Report, Severity, Unchecked};
+use doctor::{Facts, Finding, Remedy, Report, RotationStep, Severity, Unchecked};
 use futures_util::future::join;
 
 use super::top::wrap;
@@ -20,6 +20,11 @@ const WARNINGS: u8 = 10;
 const CRITICAL: u8 = 11;
 const INCOMPLETE: u8 = 12;
 
+const AFTER_ROTATION_STEP: Flag<String> = Flag::new(
+    "after-rotation-step",
+    "also check that this step of etcdutl cert rotate is complete",
+)
+.choices(RotationStep::NAMES);
 const BEFORE_MIGRATION: Flag<bool> =
     Flag::new("before-migration", "also list what swapping the Go members for oxetcd involves");
 
@@ -44,7 +49,7 @@ Exit codes:
   11  a critical finding
   12  no finding, but a check failed or needs the root role
   2   no member could be reached, or logging in failed",
-        flags: flags![BEFORE_MIGRATION],
+        flags: flags![AFTER_ROTATION_STEP, BEFORE_MIGRATION],
         ..Spec::default()
     }
 }
@@ -57,14 +62,21 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments("doctor command accepts no arguments"));
     }
+    let rotation_step = RotationStep::named(&context.arguments.get(AFTER_ROTATION_STEP));
+    if rotation_step.is_none() && context.arguments.changed(AFTER_ROTATION_STEP) {
+        let names = RotationStep::NAMES.join(", ");
+        return Err(Failure::arguments(format!("--after-rotation-step must be one of {names}")));
+    }
     let is_json = context.is_json()?;
     let dialer = &context.dialer(context.globals.endpoints.clone())?;
     let found = join(members::discover(context, dialer), endpoints::views(context, dialer));
     let (members, views) = Box::pin(found).await;
     let (mut steps, mut verdict) = (Vec::new(), String::new());
+    let confirms_step = rotation_step.is_some() && members.is_ok();
     let report = match members {
         Ok(members) => {
             let facts = gather::facts(context, dialer, &members, views).await;
+            let facts = Facts { rotation_step, ..facts };
             let mut report = doctor::examine(&facts);
             if context.arguments.get(BEFORE_MIGRATION) {
                 steps = advise(&facts, &gather::pages(context, &members).await, &mut report);
@@ -76,6 +88,12 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     };
     let output = if is_json { json(&report, &steps) } else { text(&report, &steps, verdict) };
     write_out(output.as_bytes())?;
+    if rotation_step.is_some() && !is_json {
+        write_out(match confirms_step && doctor::is_safe_to_rotate(&report) {
+            true => b"The step of the CA rotation is complete. It is safe to go on.\n",
+            false => b"Do not go on with the CA rotation yet.\n",
+        })?;
+    }
     match report.worst() {
         None if report.is_incomplete => Err(Failure::silent(INCOMPLETE)),
         None => Ok(()),

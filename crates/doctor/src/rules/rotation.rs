@@ -1,0 +1,149 @@
+//! Whether a step of `etcdutl cert rotate` has reached every member and every connected client.
+//!
+//! The names of its CAs, `oxetcd <side> CA <generation> <id>`, show which is the newest.
+
+use display::name;
+use proto::oxetcd::v1::{Authorities, Trial};
+
+use crate::{Facts, Finding, Member, Report, Severity};
+
+/// The steps of a CA rotation, in order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum RotationStep {
+    /// Members trust the new CA too.
+    Trust,
+    /// Clients present the new CA's certificates.
+    Users,
+    /// Members present the new CA's certificates.
+    Members,
+    /// Members trust only the new CA.
+    Retire,
+}
+
+impl RotationStep {
+    /// The steps' names on a command line.
+    pub const NAMES: &[&str] = &["trust", "users", "members", "retire"];
+
+    /// The step that has this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        let steps = [Self::Trust, Self::Users, Self::Members, Self::Retire];
+        steps.into_iter().find(|step| Self::NAMES[*step as usize] == name)
+    }
+}
+
+/// The client side or the peer side of the members that report their CAs.
+struct Side<'a> {
+    label: &'static str,
+    members: Vec<(&'a Member, &'a Authorities)>,
+    newest: &'a String,
+}
+
+/// `None` for a CA that `etcdutl` did not make.
+fn generation(subject: &str) -> Option<u32> {
+    subject.strip_prefix("CN=oxetcd ")?.split(' ').nth(2)?.parse().ok()
+}
+
+impl<'a> Side<'a> {
+    fn new(
+        facts: &'a Facts,
+        label: &'static str,
+        select: fn(&Trial) -> Option<&Authorities>,
+    ) -> Option<Self> {
+        let members = facts.trials().filter_map(|(member, trial)| Some((member, select(trial)?)));
+        let members = Vec::from_iter(members);
+        let trusted = members.iter().flat_map(|&(_, own)| &own.trusted);
+        let (_, newest) = trusted.filter_map(|ca| Some((generation(ca)?, ca))).max()?;
+        Some(Self { label, members, newest })
+    }
+
+    fn is_old(&self, ca: &str) -> bool {
+        generation(ca).is_some() && generation(ca) < generation(self.newest)
+    }
+
+    fn is_rotating(&self) -> bool {
+        self.members.iter().any(|(_, own)| own.trusted.iter().any(|ca| self.is_old(ca)))
+    }
+
+    /// The last step that has reached any member or client.
+    fn furthest_step(&self) -> Option<RotationStep> {
+        let started = self.members.iter().filter(|(_, own)| own.trusted.contains(self.newest));
+        let steps = started.map(|(_, own)| {
+            if !own.trusted.iter().any(|ca| self.is_old(ca)) {
+                RotationStep::Retire
+            } else if own.issuers.contains(self.newest) {
+                RotationStep::Members
+            } else if own.clients.iter().any(|client| client.issuer == *self.newest) {
+                RotationStep::Users
+            } else {
+                RotationStep::Trust
+            }
+        });
+        steps.max()
+    }
+
+    /// What the `expected` step, or a later one that has begun, has not reached yet.
+    fn lagging(&self, expected: Option<RotationStep>) -> Vec<String> {
+        let (step, side, mut lines) = (expected.max(self.furthest_step()), self.label, Vec::new());
+        let has_old =
+            |due, cas: &[String]| step >= Some(due) && cas.iter().any(|ca| self.is_old(ca));
+        for (member, own) in &self.members {
+            let mut add = |text: String| lines.push(format!("{}: {text}", member.label()));
+            if !own.trusted.contains(self.newest) {
+                add(format!("does not trust the new {side} CA"));
+            } else if has_old(RotationStep::Members, &own.issuers) {
+                add(format!("presents a certificate from the old {side} CA"));
+            } else if has_old(RotationStep::Retire, &own.trusted) {
+                add(format!("still trusts the old {side} CA"));
+            }
+            // A certificate without a common name is a member's, whose console queries the others.
+            for client in own.clients.iter().filter(|client| !client.common_name.is_empty()) {
+                if step >= Some(RotationStep::Users) && self.is_old(&client.issuer) {
+                    let (user, ip) = (name(&client.common_name), name(&client.ip));
+                    add(format!("{user} at {ip} is connected with a certificate from the old CA"));
+                }
+            }
+        }
+        lines
+    }
+}
+
+/// The finding that makes the next step unsafe.
+pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
+    let client = Side::new(facts, "client", |trial| trial.client_authorities.as_ref());
+    let peer = Side::new(facts, "peer", |trial| trial.peer_authorities.as_ref());
+    let (sides, expected) = (Vec::from_iter(client.into_iter().chain(peer)), facts.rotation_step);
+    let mut evidence = Vec::from_iter(sides.iter().flat_map(|side| side.lagging(expected)));
+    let mut command = "doctor".to_owned();
+    if let Some(step) = expected {
+        command += &format!(" --after-rotation-step={}", RotationStep::NAMES[step as usize]);
+        let is_silent = |it: &&Member| it.trial().is_none_or(|it| it.peer_authorities.is_none());
+        let silent = facts.members.iter().filter(is_silent);
+        evidence.extend(silent.map(|it| format!("{}: did not report its CAs", it.label())));
+        let has_begun = |side: &Side<'_>| match step {
+            RotationStep::Retire => generation(side.newest) > Some(1),
+            _ => side.is_rotating(),
+        };
+        if evidence.is_empty() && !sides.iter().any(has_begun) {
+            evidence.push("no member has a new CA from etcdutl cert rotate".to_owned());
+        }
+    }
+    Finding {
+        name: "ca-rotation-incomplete",
+        severity: Severity::Warning,
+        summary: "A step of a CA rotation is incomplete, so it is not safe to go on.".to_owned(),
+        evidence,
+        advice: "Copy the current tls folder of each listed member and user over the one in use, \
+                 and restart the listed clients. Then check again, as root.",
+        command: facts.etcdctl(&command),
+        last_resort: None,
+    }
+}
+
+/// Whether a report on [`Facts::rotation_step`] allows the next step. Unrelated warnings do.
+#[must_use]
+pub fn is_safe_to_rotate(report: &Report) -> bool {
+    let related = ["ca-rotation-incomplete", "peer-link-broken", "tls-file-unusable"];
+    report.worst() < Some(Severity::Critical)
+        && !report.findings.iter().any(|finding| related.contains(&finding.name))
+}

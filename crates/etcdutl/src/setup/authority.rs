@@ -1,0 +1,131 @@
+//! A CA, and the certificates that it signs. Every certificate has a new P-256 key.
+
+use std::path::Path;
+use std::time::Duration;
+
+use offline::error::{Result, failure};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose,
+};
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+
+use super::files;
+
+const DAY_SECONDS: u64 = 24 * 3600;
+const CA_DAYS: u64 = 3653;
+/// Lets a machine whose clock lags accept a new certificate.
+const BACKDATING: Duration = Duration::from_secs(3600);
+
+/// A CA, whose certificate and key are files in the CA folder.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Authority {
+    /// `client` or `peer`.
+    pub side: String,
+    /// 1 at first; each rotation adds 1.
+    pub generation: u32,
+    /// The start of the public key, in hexadecimal. It tells apart the CAs of different clusters.
+    pub id: String,
+    /// Seconds since 1970.
+    not_after: i64,
+}
+
+/// What a certificate identifies.
+pub enum Subject<'a> {
+    User(&'a str),
+    /// A member's name and hosts. The certificate has no common name, and so is no user's.
+    Member(&'a str, &'a [String]),
+}
+
+/// A P-256 key, which is also what the JWT method ES256 needs.
+pub fn new_key() -> Result<KeyPair> {
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
+}
+
+fn fingerprint(key: &KeyPair) -> String {
+    key.public_key_raw().iter().skip(1).take(6).map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn params(hosts: &[String], name: (DnType, &str), days: u64) -> Result<CertificateParams> {
+    let (mut params, now) = (CertificateParams::new(hosts)?, OffsetDateTime::now_utc());
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(name.0, name.1);
+    params.not_before = now - BACKDATING;
+    params.not_after = now + Duration::from_secs(days * DAY_SECONDS);
+    Ok(params)
+}
+
+impl Authority {
+    /// Generates a CA and writes its files into `dir`.
+    pub fn create(dir: &Path, side: &str, generation: u32) -> Result<Self> {
+        let key = new_key()?;
+        let mut ca = Self { side: side.into(), generation, id: fingerprint(&key), not_after: 0 };
+        let params = ca.params()?;
+        ca.not_after = params.not_after.unix_timestamp();
+        let certificate = params.self_signed(&key)?.pem();
+        files::write(dir, &[(ca.file("crt"), certificate), (ca.file("key"), key.serialize_pem())])?;
+        Ok(ca)
+    }
+
+    fn file(&self, extension: &str) -> String {
+        format!("{}-{}.{extension}", self.side, self.generation)
+    }
+
+    fn params(&self) -> Result<CertificateParams> {
+        // `etcdctl doctor` reads the generation from this name.
+        let name = format!("oxetcd {} CA {} {}", self.side, self.generation, self.id);
+        let mut params = params(&[], (DnType::CommonName, &name), CA_DAYS)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        Ok(params)
+    }
+
+    /// The CA's certificate, as PEM.
+    pub fn certificate(&self, dir: &Path) -> Result<String> {
+        let path = dir.join(self.file("crt"));
+        let text = files::read(&path)?;
+        match pem::parse(&text) {
+            Ok(block) if block.tag() == "CERTIFICATE" => Ok(text),
+            _ => Err(failure(format!("{} holds no certificate", path.display()))),
+        }
+    }
+
+    /// Returns the names and contents of `<stem>.crt` and `<stem>.key`.
+    pub fn issue(
+        &self,
+        dir: &Path,
+        stem: &str,
+        subject: &Subject<'_>,
+        days: u64,
+    ) -> Result<[(String, String); 2]> {
+        let left = self.not_after.saturating_sub(OffsetDateTime::now_utc().unix_timestamp());
+        let days_left = u64::try_from(left).unwrap_or(0) / DAY_SECONDS;
+        if !(1..=days_left).contains(&days) {
+            return Err(failure(format!(
+                "cannot issue a certificate for {days} days: --days must be at least 1, and the {} \
+                 CA expires in {days_left} days",
+                self.side
+            )));
+        }
+        let path = dir.join(self.file("key"));
+        let own = KeyPair::from_pem(&files::read(&path)?).ok();
+        let own = own.filter(|key| fingerprint(key) == self.id);
+        let own = own.ok_or_else(|| failure(format!("{} is not this CA's key", path.display())))?;
+        let mut params = match *subject {
+            Subject::User(name) => params(&[], (DnType::CommonName, name), days)?,
+            Subject::Member(name, hosts) => {
+                let mut params = params(hosts, (DnType::OrganizationalUnitName, name), days)?;
+                params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+                params
+            }
+        };
+        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        let key = new_key()?;
+        let certificate = params.signed_by(&key, &Issuer::new(self.params()?, own))?.pem();
+        Ok([(format!("{stem}.crt"), certificate), (format!("{stem}.key"), key.serialize_pem())])
+    }
+}

@@ -1,0 +1,69 @@
+//! Writes files and folders that only their owner can read.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::Write as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::path::Path;
+
+use offline::error::{IoContext as _, Result, failure};
+
+pub fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).context("read", path)
+}
+
+fn create_dir(dir: &Path) -> Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).context("mkdir", dir)
+}
+
+/// Creates or replaces files in `dir`. All are written before the first is renamed, so a full disk
+/// separates no certificate from its key. A replaced file keeps its owner and mode.
+pub fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
+    create_dir(dir)?;
+    let staged = |name: &str| dir.join(format!(".{name}.tmp"));
+    for (name, text) in files {
+        let path = dir.join(name);
+        let stage = || {
+            // An interrupted command may have left it.
+            let _ = fs::remove_file(staged(name));
+            let mut file =
+                File::options().write(true).create_new(true).mode(0o600).open(staged(name))?;
+            if let Ok(old) = fs::metadata(&path) {
+                fchown(&file, Some(old.uid()), Some(old.gid()))?;
+                file.set_permissions(old.permissions())?;
+            }
+            file.write_all(text.as_bytes())?;
+            file.sync_all()
+        };
+        stage().context("write", &path)?;
+    }
+    for (name, _) in files {
+        fs::rename(staged(name), dir.join(name)).context("rename", &staged(name))?;
+    }
+    File::open(dir).and_then(|dir| dir.sync_all()).context("sync", dir)
+}
+
+/// Runs `fill` on a missing or empty directory, and removes the result if it fails.
+pub fn fill_new(dir: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
+    let existed = dir.exists();
+    create_dir(dir)?;
+    let _lock = lock(dir)?;
+    if fs::read_dir(dir).context("open", dir)?.next().is_some() {
+        return Err(failure(format!("{} is not empty; nothing was overwritten", dir.display())));
+    }
+    // The first error is the one to report.
+    fill().inspect_err(|_| {
+        for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+            let _ = fs::remove_dir_all(entry.path()).or_else(|_| fs::remove_file(entry.path()));
+        }
+        if !existed {
+            let _ = fs::remove_dir(dir);
+        }
+    })
+}
+
+/// Waits for other commands on `dir`, and excludes them until the result is dropped.
+pub fn lock(dir: &Path) -> Result<File> {
+    let file = File::open(dir).context("open", dir)?;
+    file.lock().context("lock", dir)?;
+    Ok(file)
+}

@@ -1,0 +1,90 @@
+//! `init`: writes the files of a new secure cluster, and prints the commands that start it.
+
+use bytes::Bytes;
+use cli::failure::Failure;
+use cli::{Arguments, Flag, Spec, flags, write_out};
+use offline::error::Result;
+
+use super::authority::{Authority, new_key};
+use super::files;
+use super::folders::{CA_DIR, Folders, JWT_KEY, word};
+use super::inventory::{Inventory, Side, Step};
+use super::member::Member;
+use crate::flags::path_flag;
+
+const MEMBERS: Flag<Vec<String>> =
+    Flag::new("members", "NAME=HOST[:PORT] of each member; the peer port is PORT+1 (required)");
+const DAYS: Flag<u64> = Flag::new("days", "validity of the certificates in days").default("365");
+const OUT: Flag<Bytes> = Flag::new("out", "a new or empty directory to write to (required)");
+
+/// Declares the command and its flags.
+pub fn spec() -> Spec {
+    Spec {
+        name: "init",
+        summary: "Writes the certificates and configuration files of a new secure cluster",
+        flags: flags![DAYS, MEMBERS, OUT],
+        ..Spec::default()
+    }
+}
+
+/// Runs the command.
+pub fn run(arguments: &Arguments) -> Result<()> {
+    let mut members = Vec::new();
+    for text in arguments.get(MEMBERS) {
+        members.push(Member::parse(&text, &members)?);
+    }
+    let is_complete = !members.is_empty() && arguments.positional.is_empty();
+    let Some(dir) = path_flag(arguments, OUT).filter(|_| is_complete) else {
+        let message = "init needs --members=NAME=HOST,... and --out=DIR, and accepts no arguments";
+        return Err(Failure::arguments(message));
+    };
+    let mut text = String::new();
+    files::fill_new(&dir, || {
+        let side = |name| {
+            let created = Authority::create(&dir.join(CA_DIR), name, 1);
+            created.map(|newest| Side { newest, retiring: None })
+        };
+        let (client, peer) = (side("client")?, side("peer")?);
+        let (users, days) = (vec!["root".to_owned()], arguments.get(DAYS));
+        let inventory = Inventory { members, users, days, client, peer, step: Step::Retire };
+        let folders = Folders { dir: dir.clone(), inventory };
+        text = instructions(&folders)?;
+        create(&folders)
+    })?;
+    write_out(text.as_bytes())
+}
+
+fn create(folders: &Folders) -> Result<()> {
+    let Inventory { members, peer, .. } = &folders.inventory;
+    files::write(&folders.ca_dir(), &[(JWT_KEY.into(), new_key()?.serialize_pem())])?;
+    let peers = members.iter().map(|member| format!("{}={}", member.name, member.urls()[1]));
+    let bootstrap = format!(
+        "initial-cluster: {}\ninitial-cluster-token: cluster-{}\n",
+        Vec::from_iter(peers).join(","),
+        peer.newest.id
+    );
+    members.iter().try_for_each(|member| folders.create_member(member, &bootstrap))?;
+    folders.update_users(true)?;
+    folders.create_env(&folders.dir, "root", "users/root/tls")?;
+    folders.save()
+}
+
+fn instructions(folders: &Folders) -> Result<String> {
+    let members = &folders.inventory.members;
+    let starts: Result<String> = members.iter().map(|it| folders.start_command(it)).collect();
+    let place = match members.iter().all(Member::is_loopback) {
+        true => "Start each member in a terminal of its own",
+        false => "Copy each member's folder to any path on its host, and start the member there",
+    };
+    Ok(format!(
+        "Wrote a folder for each member. The certificates are valid for {} days.\n\
+         {} has the CA keys: keep it safe, and off the members' hosts.\n\n\
+         {place}:\n\n{}\n\
+         When all have started, turn authentication on and check the cluster:\n\n  \
+         . {}\n  etcdctl auth enable --create-root\n  etcdctl doctor\n",
+        folders.inventory.days,
+        word(&folders.ca_dir())?,
+        starts?,
+        word(&folders.dir.join("root.env"))?,
+    ))
+}

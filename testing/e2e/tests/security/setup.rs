@@ -1,0 +1,242 @@
+//! Clusters from `etcdutl init` and `etcdutl cert`, run with the commands that those print.
+
+use std::fs::{self, File};
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use harness::{Background, Finished, Folder, Port, Run, poll};
+
+/// An operator's shell, whose set-up is in `pki`. The folders in use are copies in `my hosts/pki`.
+struct Shell {
+    folder: Folder,
+    /// The command that sets up `etcdctl`.
+    setup: String,
+}
+
+impl Shell {
+    fn new() -> Self {
+        Self { folder: Folder::new("setup").unwrap(), setup: String::new() }
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let (programs, path) = (harness::oxetcd().unwrap(), std::env::var("PATH").unwrap());
+        let mut command = Command::new("bash");
+        command.args(["-ec", &format!("{}\n{line}", self.setup)]).current_dir(self.folder.path());
+        command.env("PATH", format!("{}:{path}", programs.display()));
+        command.envs(["ETCDCTL_DIAL_TIMEOUT", "ETCDCTL_COMMAND_TIMEOUT"].map(|it| (it, "30s")));
+        command
+    }
+
+    fn run(&self, line: &str) -> Finished {
+        let command = self.command(line);
+        harness::run(Run { command, stdin: Vec::new(), deadline: poll::DEADLINE }).unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns the commands that it prints.
+    #[track_caller]
+    fn ok(&self, line: &str) -> Vec<String> {
+        let finished = self.run(line);
+        assert_eq!(finished.code, 0, "{line}: {}{}", finished.out(), finished.err());
+        finished.out().lines().filter_map(|it| Some(it.strip_prefix("  ")?.to_owned())).collect()
+    }
+
+    fn spawn(&self, line: &str) -> Background {
+        let log = self.folder.path().join("background.log");
+        let log = File::options().create(true).append(true).open(log).unwrap();
+        Background(self.command(line).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
+    }
+
+    fn start(&self, line: &str) -> Background {
+        self.spawn(&format!("cd 'my hosts'; exec {line}"))
+    }
+
+    /// Copies paths of the set-up into use.
+    fn deploy(&self, paths: &str) {
+        self.ok(&format!("mkdir -p 'my hosts'; cp -r --parents pki/{paths} 'my hosts'"));
+    }
+
+    #[track_caller]
+    fn wait_for(&self, line: &str, is_expected: impl Fn(&str) -> bool) {
+        poll::until(line, || {
+            let finished = self.run(line);
+            if is_expected(&finished.out()) {
+                Ok(())
+            } else {
+                Err(finished.out() + &finished.err())
+            }
+        });
+    }
+
+    /// Waits for a report with no findings but those that a busy test machine causes.
+    #[track_caller]
+    fn wait_for_green(&self, doctor: &str) {
+        self.wait_for(doctor, |report| {
+            let is_finding = |it: &&str| it.starts_with("WARNING") || it.starts_with("CRITICAL");
+            let is_load = |it: &str| it.contains(" slow-") || it.contains(" frequent-elections");
+            let has_verdict = report.contains("No findings in") || report.contains("Findings:");
+            let is_safe = !doctor.contains("rotation") || report.contains("It is safe to go on");
+            has_verdict && is_safe && report.lines().filter(is_finding).all(is_load)
+        });
+    }
+
+    #[track_caller]
+    fn wait_for_unsafe(&self, doctor: &str, evidence: &str) {
+        self.wait_for(doctor, |report| {
+            assert!(!report.contains("It is safe"), "{report}");
+            report.contains("WARNING ca-rotation-incomplete") && report.contains(evidence)
+        });
+    }
+}
+
+/// `NAME=HOST:PORT`, with the member's two ports added to `ports`.
+fn member(name: &str, ports: &mut Vec<Port>) -> String {
+    let pair = poll::until("two consecutive ports are free", || {
+        let pair = [(); 2].map(|()| Port::take().unwrap());
+        (pair[0].number() + 1 == pair[1].number()).then_some(pair)
+    });
+    let text = format!("{name}=127.0.0.1:{}", pair[0].number());
+    ports.extend(pair);
+    text
+}
+
+const AS_ALICE: &str = ". 'my hosts/pki/users/alice/alice.env'";
+
+/// Puts by the user alice, each on a new connection to one member.
+#[derive(Default)]
+struct Load {
+    /// Held while a request takes its copy of the user's files, or while these are replaced.
+    files: Mutex<()>,
+    requests: AtomicUsize,
+}
+
+impl Load {
+    fn put(&self, shell: &Shell) {
+        let files = self.files.lock().unwrap();
+        shell.ok("cp -r 'my hosts/pki/users/alice' .");
+        drop(files);
+        let field = self.requests.load(Ordering::SeqCst) % 3 + 1;
+        let one = format!("ETCDCTL_ENDPOINTS=$(echo $ETCDCTL_ENDPOINTS | cut -d, -f{field})");
+        shell.ok(&format!(". alice/alice.env; {one} etcdctl put /alice/key value"));
+        self.requests.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Deploys `tls` folders, and waits until every member has served a later request.
+    fn deploy(&self, shell: &Shell, holders: &str) {
+        let files = self.files.lock().unwrap();
+        shell.deploy(&format!("{holders}/tls"));
+        drop(files);
+        let before = self.requests.load(Ordering::SeqCst);
+        poll::until("the load goes on", || self.requests.load(Ordering::SeqCst) > before + 3);
+    }
+}
+
+fn renew_and_rotate(shell: &Shell, load: &Load) {
+    let printed = shell.ok("etcdutl cert renew --dir=pki");
+    shell.ok("for f in pki/{[abc],users/alice}/tls/*.key; do cmp -s $f \"my hosts/$f\" && exit 1; done; true");
+    ["a", "users/alice", "[bc]"].iter().for_each(|holders| load.deploy(shell, holders));
+    shell.wait_for_green(&printed[0]);
+    shell.ok("cp -r pki/users/alice old");
+    let old_client = shell.spawn(". old/alice.env; exec etcdctl watch /alice/key >events");
+    shell.wait_for("cat events", |events| events.contains("PUT"));
+
+    let deploy_members = |doctor: &str, evidence: &str| {
+        load.deploy(shell, "[ab]");
+        shell.wait_for_unsafe(doctor, evidence);
+        shell.wait_for_unsafe("etcdctl doctor", evidence);
+        load.deploy(shell, "c");
+        shell.wait_for_green(doctor);
+    };
+    let trust = shell.ok("etcdutl cert rotate trust --dir=pki");
+    shell.wait_for_unsafe(&trust[0], "no member has a new CA");
+    deploy_members(&trust[0], "c: does not trust the new peer CA");
+
+    let users = shell.ok(&trust[1]);
+    load.deploy(shell, "users/alice");
+    shell.wait_for_unsafe(&users[0], "alice at 127.0.0.1 is connected with a certificate from");
+    drop(old_client);
+    shell.wait_for_green(&users[0]);
+
+    let members = shell.ok(&users[1]);
+    shell.wait_for_unsafe(&members[0], "a: presents a certificate from the old peer CA");
+    deploy_members(&members[0], "c: presents a certificate from the old client CA");
+
+    let retire = shell.ok(&members[1]);
+    load.deploy(shell, "users/alice");
+    deploy_members(&retire[0], "c: still trusts the old client CA");
+}
+
+#[test]
+fn seven_commands_make_a_secure_cluster_that_rotates_its_cas_under_load() {
+    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let members = ["a", "b", "c"].map(|name| member(name, &mut ports)).join(",");
+    let printed = shell.ok(&format!("etcdutl init --members={members} --out=pki"));
+    let [a, b, c, setup, enable, doctor] = &printed[..] else { panic!("{printed:?}") };
+    shell.deploy("[abc]");
+    let _members = [a, b, c].map(|line| shell.start(line));
+    shell.setup.clone_from(setup);
+    shell.wait_for("etcdctl endpoint health 2>&1", |it| it.matches("is healthy").count() == 3);
+    shell.ok(enable);
+    shell.wait_for_green(doctor);
+
+    shell.ok(&shell.ok("etcdutl cert user alice --dir=pki").join("\n"));
+    shell.deploy("users/alice");
+    assert!(shell.run(&format!("{AS_ALICE}; etcdctl get /b")).err().contains("permission denied"));
+    let load = Load::default();
+    std::thread::scope(|scope| {
+        let operator = scope.spawn(|| renew_and_rotate(&shell, &load));
+        while !operator.is_finished() {
+            load.put(&shell);
+        }
+    });
+    let log = fs::read_to_string(shell.folder.path().join("background.log")).unwrap();
+    assert!(!log.contains("unknown authority"), "{log}");
+    shell.ok("cp pki/users/alice/tls/ca.crt old/tls");
+    let old_client = shell.spawn(". old/alice.env; exec etcdctl get /alice/key");
+    shell.wait_for("grep -c 'unknown authority' background.log", |count| count.trim() != "0");
+    drop(old_client);
+
+    let printed = shell.ok(&format!("etcdutl cert member {} --dir=pki", member("d", &mut ports)));
+    shell.deploy("d");
+    let _further = shell.start(&printed[0]);
+    shell.wait_for("etcdctl member list", |list| list.matches(", false").count() == 4);
+    shell.wait_for_green(doctor);
+}
+
+#[test]
+fn go_member_and_client_accept_the_files() {
+    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let go = |name| format!("'{}'", harness::reference().unwrap().program(name).display());
+    let printed =
+        shell.ok(&format!("etcdutl init --members={} --out=pki", member("a", &mut ports)));
+    let _go = shell.spawn(&format!("cd pki/a; exec {} --config-file=etcd.yaml", go("etcd")));
+    shell.setup.clone_from(&printed[1]);
+    shell.wait_for("etcdctl endpoint health 2>&1", |it| it.contains("is healthy"));
+    shell.ok(&printed[2]);
+    shell.ok("etcdctl user add admin:secret; etcdctl user grant-role admin root");
+    shell.ok(&format!("{} put key value --user=admin:secret", go("etcdctl")));
+
+    let printed = shell.ok(&format!("etcdutl cert member {} --dir=pki", member("b", &mut ports)));
+    shell.deploy("b");
+    let _own = shell.start(&printed[0]);
+    shell.wait_for("etcdctl member list", |list| list.matches(", false").count() == 2);
+    let endpoint = format!("ETCDCTL_ENDPOINTS=https://127.0.0.1:{}", ports[2].number());
+    let get = format!("{endpoint} {} get key --user=admin:secret", go("etcdctl"));
+    shell.wait_for(&get, |output| output == "key\nvalue\n");
+    shell.wait_for_unsafe("etcdctl doctor --after-rotation-step=trust", "a: did not report its");
+}
+
+#[test]
+fn create_root_with_another_certificate_locks_no_one_out() {
+    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let printed =
+        shell.ok(&format!("etcdutl init --members={} --out=pki", member("a", &mut ports)));
+    shell.ok("cd pki; etcdutl cert user alice");
+    shell.deploy("{a,users}");
+    let _member = shell.start(&printed[0]);
+    shell.setup = AS_ALICE.to_owned();
+    shell.wait_for("etcdctl endpoint health 2>&1", |it| it.contains("is healthy"));
+    let error = shell.run(&printed[2]).err();
+    let (_, login) = error.split_once("log in with ").unwrap();
+    shell.ok(&format!("etcdctl auth disable {login}"));
+}
