@@ -31,6 +31,7 @@ use crate::trace::Lines;
 
 /// The time limit for one step of a workload, and for a recovery.
 const TIMEOUT: Duration = Duration::from_secs(60);
+const DEFRAGMENTATIONS: usize = 3;
 
 /// The workload that runs while the disk is recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,7 +40,7 @@ pub enum Workload {
     FirstStart,
     /// Enough writes to fill several WAL segments and trigger snapshots.
     Segments,
-    /// Writes, followed by a compaction and a defragmentation.
+    /// Writes, followed by a compaction, and defragmentations under further writes.
     Defragmentation,
     /// The member is one of three and lags far enough to receive a snapshot.
     Snapshot,
@@ -215,6 +216,10 @@ pub(crate) fn plan(workload: Workload, seed: u64) -> Plan {
         compaction_batch: 10,
         ..plan.flags
     };
+    if workload == Workload::Defragmentation {
+        // Shorter than a copy takes.
+        plan.flags.batch_interval = Duration::from_millis(1);
+    }
     plan.flags.checks = node::Checks::default();
     plan.flags.quota = u64::MAX;
     plan
@@ -234,9 +239,7 @@ fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Opti
                 server.compact(&Caller::default(), compaction).await.is_ok()
             });
             put(sim, record, 10);
-            serve(sim, |server| async move {
-                server.defragment(&Caller::default(), DefragmentRequest {}).await.is_ok()
-            });
+            defragment_under_writes(sim, record);
             put(sim, record, 10);
         }
         Workload::Snapshot => {
@@ -268,6 +271,20 @@ fn run_workload(workload: Workload, sim: &mut Sim, record: &Arc<Record>) -> Opti
     laggard
 }
 
+/// Defragments the first member several times, so that a copy has commits to catch up with.
+fn defragment_under_writes(sim: &mut Sim, record: &Arc<Record>) {
+    for _ in 0..DEFRAGMENTATIONS {
+        let server = sim.servers.get(0).expect("the member runs").server;
+        let writes = puts(sim, record, 10);
+        until_done(sim, async move {
+            let caller = Caller::default();
+            let (done, ()) =
+                tokio::join!(biased; server.defragment(&caller, DefragmentRequest {}), writes);
+            done.expect("the defragmentation succeeds");
+        });
+    }
+}
+
 /// Waits until the first member has an index file, if it keeps one for a small store.
 pub(crate) fn wait_for_index_file(sim: &mut Sim) {
     wait(sim, "the index file is written", |sim| {
@@ -280,6 +297,11 @@ pub(crate) fn wait_for_index_file(sim: &mut Sim) {
 
 /// Puts `count` values sequentially.
 pub(crate) fn put(sim: &mut Sim, record: &Arc<Record>, count: u64) {
+    let writes = puts(sim, record, count);
+    until_done(sim, writes);
+}
+
+fn puts(sim: &Sim, record: &Arc<Record>, count: u64) -> impl Future<Output = ()> + use<> {
     let mut rng = sim.kernel.rng();
     let puts = (0..count).map(|number| {
         let length = env::Rng::below(&mut rng, 600) as usize;
@@ -288,7 +310,7 @@ pub(crate) fn put(sim: &mut Sim, record: &Arc<Record>, count: u64) {
         PutRequest { key, value: value.into(), ..PutRequest::default() }
     });
     let (writer, puts) = (Writer::new(record), puts.collect::<Vec<_>>());
-    until_done(sim, async move { writer.put_all(puts).await });
+    async move { writer.put_all(puts).await }
 }
 
 /// Runs a call on the first member and waits for it to succeed.
