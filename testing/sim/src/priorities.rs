@@ -85,6 +85,19 @@ mod tests {
     }
 
     #[test]
+    fn preferred_member_does_not_lead_between_the_stalls_of_its_disk() {
+        let sim = &mut settled();
+        for _ in 0..2 {
+            disks::delay_syncs(sim, 2, 2 * ELECTION);
+            Load::default().run(sim, ELECTION);
+            sim.machines[2].disk.clear_fault();
+            Load::default().run(sim, 15 * ELECTION);
+            assert_stays(sim, 1, 15 * ELECTION);
+        }
+        assert!(highest_leads_within(sim, 300 * ELECTION));
+    }
+
+    #[test]
     fn member_that_is_out_of_service_is_passed_over() {
         let sim = &mut settled();
         let all = nodes(sim);

@@ -11,7 +11,7 @@ pub(crate) enum Fitness {
     OutOfService = 0,
     Starting = 1,
     DiskNearlyFull = 2,
-    /// It has recently had to give up the leadership for a slow disk.
+    /// Its disk has recently stalled, or was so slow that it gave up the leadership.
     SlowDisk = 3,
     Fit = 4,
 }

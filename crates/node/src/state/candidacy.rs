@@ -29,6 +29,9 @@ pub(crate) struct Candidacy {
 }
 
 impl Candidacy {
+    /// The election timeouts for which a disk still counts as slow.
+    pub(crate) const COOLDOWN: u32 = 300;
+
     /// Requests one attempt to hand over.
     pub(super) fn resign(&self, resignation: Resignation) {
         *locked(&self.resignation) = Some(resignation);
@@ -45,8 +48,8 @@ impl Candidacy {
         }
     }
 
-    pub(crate) fn set_slow_until(&self, until: Monotonic) {
-        *locked(&self.slow_until) = until;
+    pub(crate) fn mark_slow(&self, now: Monotonic, election: Duration) {
+        *locked(&self.slow_until) = now + election * Self::COOLDOWN;
     }
 
     pub(crate) fn is_slow(&self, now: Monotonic) -> bool {
@@ -54,7 +57,11 @@ impl Candidacy {
     }
 
     /// Adds a synced WAL write to the moving average. Only the WAL thread calls it.
-    pub(crate) fn on_sync(&self, took: Duration) {
+    pub(crate) fn on_sync(&self, now: Monotonic, took: Duration, election: Duration) {
+        // A leader steps down for such a stall, and the average forgets it within a few writes.
+        if took >= election {
+            self.mark_slow(now, election);
+        }
         self.sync_micros.store((7 * self.sync_micros() + took.as_micros() as u64) / 8, Relaxed);
     }
 

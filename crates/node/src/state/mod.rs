@@ -16,7 +16,7 @@ mod published;
 mod request_id;
 mod token_table;
 
-pub(crate) use self::candidacy::Resignation;
+pub(crate) use self::candidacy::{Candidacy, Resignation};
 pub(crate) use self::context::Context;
 pub(crate) use self::deadlines::LeaseDeadlines;
 pub use self::disk_space::Reservation;

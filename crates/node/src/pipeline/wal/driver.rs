@@ -66,7 +66,8 @@ impl WalDriver {
         metrics.wal_written(&round.syncs, round.bytes, round.write);
         round.saved.iter().for_each(|saved| metrics.saved(saved));
         if !round.syncs.is_empty() {
-            self.context.candidacy().on_sync(self.context.now().since(self.began));
+            let (now, election) = (self.context.now(), self.context.settings().election);
+            self.context.candidacy().on_sync(now, now.since(self.began), election);
         }
         for done in round.done {
             self.deliver_one(done);

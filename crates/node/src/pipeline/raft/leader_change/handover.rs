@@ -5,8 +5,8 @@
 //! a quorum of the other voters is much faster in most samples of a window. Since the test is
 //! relative, disks that are slow together cause no transfer.
 //!
-//! Invariant: a member hands over at most once per [`COOLDOWN`], in case the slowness follows the
-//! leadership.
+//! Invariant: a member hands over at most once per [`Candidacy::COOLDOWN`], in case the slowness
+//! follows the leadership.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use env::Monotonic;
 use raft::{MemoryStorage, RawNode};
 use types::{Index, MemberId, Term};
 
-use crate::state::{Context, PublishedState};
+use crate::state::{Candidacy, Context, PublishedState};
 
 /// How many times faster the other voters must be. On equal disks, an append that waits for another
 /// sync and starts a WAL segment takes four times as long as one that does neither.
@@ -23,8 +23,6 @@ const FASTER_FACTOR: u32 = 5;
 /// The least length of a window, in election timeouts and in samples.
 const WINDOW: u32 = 4;
 const WINDOW_SAMPLES_MIN: u32 = 4;
-/// The least time between two handovers of one member, in election timeouts.
-const COOLDOWN: u32 = 300;
 
 /// The reason for a handover, from the last sample.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,7 +38,7 @@ pub struct SlowDisk {
 impl SlowDisk {
     /// Requests the handover, and keeps a priority from undoing it during the cooldown.
     pub(crate) fn resign(self, context: &Context, state: &PublishedState) {
-        context.candidacy().set_slow_until(context.now() + context.settings().election * COOLDOWN);
+        context.candidacy().mark_slow(context.now(), context.settings().election);
         let reason = format!(
             "this member takes {} ms to store an entry, and its followers take {} ms",
             self.own.as_millis(),
@@ -141,7 +139,7 @@ impl Handover {
             return None;
         }
         env::cover!("raft: a slow leader hands over");
-        self.next_sample = now + self.election * COOLDOWN;
+        self.next_sample = now + self.election * Candidacy::COOLDOWN;
         slow
     }
 }
