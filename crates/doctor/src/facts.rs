@@ -6,6 +6,9 @@ use proto::oxetcd::v1::{Certificate, Peer, SelfCheckResponse, Trial};
 
 use crate::Observation;
 
+/// The one key of a [`Trial`]'s settings in which members may differ.
+pub const LEADER_PRIORITY: &str = "leader-priority";
+
 /// The input of the rules. Reasons and errors in it must be printable.
 #[derive(Clone, Debug)]
 pub struct Facts {

@@ -20,7 +20,7 @@ mod report;
 mod rules;
 mod shell;
 
-pub use facts::{Cause, Facts, Hash, Member, Presented, State, View, label};
+pub use facts::{Cause, Facts, Hash, LEADER_PRIORITY, Member, Presented, State, View, label};
 pub use metrics::{HeldBack, Metrics};
 pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shortage};
 pub use report::{Finding, Remedy, Report, Severity, Unchecked};

@@ -3,7 +3,7 @@
 use display::{count, duration};
 use std::time::Duration;
 
-use crate::{Facts, Finding, Observation, Severity, State};
+use crate::{Facts, Finding, LEADER_PRIORITY, Member, Observation, Severity, State};
 
 /// A rolling restart of three members causes up to three.
 const LEADER_CHANGES_PER_HOUR_MAX: u64 = 3;
@@ -21,6 +21,7 @@ const ROUND_TRIP_MAX: Duration = Duration::from_millis(150);
 /// those within a quorum of the others.
 const DISTANT: (Duration, u32) = (Duration::from_millis(20), 5);
 
+const DEFAULT_PRIORITY: u32 = 1;
 const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn micros(micros: u64) -> String {
@@ -160,21 +161,32 @@ fn distances(facts: &Facts, leader: u64) -> Option<(Duration, Duration)> {
     Some((nth_nearest(leader, 0)?, to_quorum.min()?))
 }
 
+/// `None` if the member does not report one.
+fn priority(member: &Member) -> Option<u32> {
+    member.trial()?.settings.get(LEADER_PRIORITY)?.parse().ok()
+}
+
 pub fn distant_leader(facts: &Facts) -> Finding {
+    let voters = facts.members.iter().filter(|it| !it.info.is_learner);
+    let highest = voters.map(|it| priority(it).unwrap_or(DEFAULT_PRIORITY)).max();
     let (evidence, command) = facts.cases(|member, observation| {
         let leads = observation.status.leader == member.info.id;
+        // A follower without the flag has no remedy.
+        let would_stay = !member.info.is_learner
+            && priority(member).map_or(leads, |priority| Some(priority) == highest);
+        let verb = if leads { "leads" } else { "could lead" };
         let distant = distances(facts, member.info.id)
-            .filter(|(far, near)| leads && *far >= DISTANT.0.max(*near * DISTANT.1));
+            .filter(|(far, near)| would_stay && *far >= DISTANT.0.max(*near * DISTANT.1));
         Vec::from_iter(distant.map(|(far, near)| {
             let (far, near) = (duration(far), duration(near));
-            let line = format!("leads from {far} away; the others reach a quorum in {near}");
+            let line = format!("{verb} from {far} away; the others reach a quorum in {near}");
             (line, member.etcd("--leader-priority=0"))
         }))
     });
     Finding {
         name: "distant-leader",
         severity: Severity::Warning,
-        summary: "The leader is far from the other voters, which delays every request.".to_owned(),
+        summary: "A voter is far from the others, and delays every request if it leads.".to_owned(),
         evidence,
         advice: "Restart it with a lower priority than theirs, so that it leads only when it must. \
                  Go etcd lacks the flag: use etcdctl move-leader there.",

@@ -55,7 +55,7 @@ pub fn settings_differ(facts: &Facts) -> Finding {
             settings.entry(name).or_default().entry(value).or_default().push(member.label());
         }
     }
-    settings.retain(|_, values| values.len() > 1);
+    settings.retain(|name, values| values.len() > 1 && *name != crate::LEADER_PRIORITY);
     let evidence = settings.iter().map(|(name, values)| {
         let sides = values.iter().map(|(value, members)| {
             let value = if value.is_empty() { "unset" } else { value };

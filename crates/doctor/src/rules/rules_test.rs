@@ -65,9 +65,9 @@ fn after(change: impl FnOnce(&mut ReportResponse)) -> String {
 }
 
 #[test]
-fn only_a_leader_that_is_far_from_a_close_quorum_is_distant() {
+fn a_voter_that_is_far_from_a_close_quorum_needs_a_lower_priority() {
     // The round trips of m1, and the one between the others, in microseconds.
-    let command = |leader, far, near| {
+    let command = |leader, far, near, priorities: &[u32]| {
         let mut facts = facts_of(&healthy());
         for member in &mut facts.members {
             let (mut report, own) = (healthy(), member.info.id);
@@ -76,14 +76,26 @@ fn only_a_leader_that_is_far_from_a_close_quorum_is_distant() {
                 (peer.id, peer.round_trip_us) =
                     (id, Some(if id.min(own) == 1 { far } else { near }));
             }
-            let observation = Observation::of_report(&report, Ok(SelfCheckResponse::default()));
-            member.state = State::Observed(Box::new(observation));
+            let mut check = SelfCheckResponse::default();
+            if let Some(priority) = priorities.get(own as usize - 1) {
+                let settings = &mut check.trial.get_or_insert_default().settings;
+                settings.insert(crate::LEADER_PRIORITY.to_owned(), priority.to_string());
+            }
+            member.state = State::Observed(Box::new(Observation::of_report(&report, Ok(check))));
         }
-        Some(examine(&facts).findings.into_iter().find(|it| it.name == "distant-leader")?.command)
+        let findings = examine(&facts).findings;
+        assert!(findings.iter().all(|it| it.name != "settings-differ"));
+        Some(findings.into_iter().find(|it| it.name == "distant-leader")?.command)
     };
-    assert_eq!(command(1, 60_000, 1000).unwrap(), "etcd --name=m1 --leader-priority=0 ...");
+    for (leader, priorities) in [(1, &[][..]), (1, &[2, 1, 1]), (2, &[1, 1, 1])] {
+        let command = command(leader, 60_000, 1000, priorities);
+        assert_eq!(command.unwrap(), "etcd --name=m1 --leader-priority=0 ...");
+    }
+    for (leader, priorities) in [(1, &[0][..]), (2, &[0, 1, 1]), (2, &[1, 2, 1])] {
+        assert_eq!(command(leader, 60_000, 1000, priorities), None);
+    }
     for (leader, far, near) in [(2, 60_000, 1000), (1, 60_000, 20_000), (1, 10_000, 100)] {
-        assert_eq!(command(leader, far, near), None);
+        assert_eq!(command(leader, far, near, &[]), None);
     }
 }
 

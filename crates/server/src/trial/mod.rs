@@ -54,6 +54,8 @@ impl Trials {
     pub fn check(&self, trial: &mut Trial) {
         let tokens = self.node.tokens().describe();
         trial.settings = settings::shared(&self.config, &tokens);
+        let priority = self.config.leader_priority.to_string();
+        trial.settings.insert(doctor::LEADER_PRIORITY.to_owned(), priority);
         trial.moved_to = moved::new_urls(&self.config, &self.node);
         trial.start_errors = start::errors(&self.config, &*self.disk, &self.node);
         match start::reload(&self.config, &*self.disk) {
