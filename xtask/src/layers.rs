@@ -20,6 +20,7 @@ const LAYERS: [&[&str]; 10] = [
         "liveness",
         "doctor",
         "flow",
+        "audit",
     ],
     &["backend", "snap", "service", "kv-cli"],
     &["mvcc", "lease", "auth", "membership"],

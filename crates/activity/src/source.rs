@@ -24,6 +24,7 @@ const USER_BYTES_MAX: usize = 96;
 pub struct Source {
     activity: Arc<Activity>,
     address: Arc<str>,
+    certificate: Option<Arc<str>>,
     /// The client's row while the user is unknown.
     anonymous: Label,
     identity: OnceLock<Identity>,
@@ -56,10 +57,23 @@ impl Source {
         Self {
             activity: Arc::clone(activity),
             address: address.into(),
+            certificate: None,
             anonymous: client_row(address, ""),
             identity: OnceLock::new(),
             applied: AtomicU64::new(0),
         }
+    }
+
+    /// Adds the common name of the connection's certificate.
+    #[must_use]
+    pub fn with_certificate(self, certificate: Option<Arc<str>>) -> Self {
+        Self { certificate, ..self }
+    }
+
+    /// Empty without a certificate. The name need not be a user's.
+    #[must_use]
+    pub fn certificate(&self) -> &str {
+        self.certificate.as_deref().unwrap_or_default()
     }
 
     /// The connection's remote address.

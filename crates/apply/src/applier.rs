@@ -207,6 +207,7 @@ impl Applier {
         let mut effects = Vec::new();
         self.counts = Counts::default();
         let mut kind = None;
+        let revision_before = self.store.revision();
         let (request_id, outcome) = match entry.entry_type {
             EntryType::Normal if entry.data.is_empty() => {
                 effects.push(Effect::TermBegun(Term(entry.term)));
@@ -226,7 +227,8 @@ impl Applier {
         self.term = Term(entry.term);
         self.log_digests();
         let (revision, counts) = (self.store.revision(), self.counts);
-        Ok(Applied { index, request_id, kind, counts, revision, outcome, effects })
+        let made_revision = revision != revision_before;
+        Ok(Applied { index, request_id, kind, counts, revision, made_revision, outcome, effects })
     }
 
     /// Applies a normal entry, in either the current or the legacy request format.

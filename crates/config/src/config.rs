@@ -260,6 +260,8 @@ declare_config! {
         distributed_tracing_sampling_rate: i64 = flag(Observing, "distributed-tracing-sampling-rate", "0", "Traced calls per million, of those without a trace context"),
         distributed_tracing_service_name: String = flag(Observing, "distributed-tracing-service-name", "etcd", "Trace service name"),
         enable_distributed_tracing: bool = flag(Observing, "enable-distributed-tracing", "false", "Turn on OpenTelemetry tracing"),
+        audit_log: Option<PathBuf> = flag(Observing, "audit-log", "", "File, or stdout, that gets a JSON line for each change, administrative call, login and denial; rotated by --log-rotation-config-json"),
+        audit_reads: Vec<String> = flag(Observing, "audit-reads", "", "Key prefixes whose reads and watches the audit log records too"),
         enable_log_rotation: bool = flag(Observing, "enable-log-rotation", "false", "Rotate the single log output file"),
         enable_pprof: bool = flag(Observing, "enable-pprof", "false", "Serve CPU profiles at /debug/pprof/profile on client URLs; Go's other profiles do not exist"),
         log_format: String = flag(Observing, "log-format", "json", "Log format: json or console"),
@@ -358,6 +360,8 @@ declare_config! {
         extensive_metrics: bool = flags.metrics == "extensive",
         /// The log level, format and outputs.
         logging: Logging = logging,
+        /// `None` without `--audit-log`.
+        audit: Option<crate::Audit> = crate::Audit::from_flags(flags).ok().flatten(),
         /// Profiling and tracing.
         diagnostics: telemetry::Diagnostics = crate::logging::diagnostics(flags),
         /// Set if the configuration was read from a file.

@@ -40,7 +40,7 @@ pub use discovery::{Discovery, Password, V3Discovery, redact_arguments, redact_u
 pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
 pub use join::Join;
-pub use logging::{LogOutput, Logging};
+pub use logging::{Audit, LogOutput, Logging};
 pub use notice::Notice;
 pub use origin::ConfigFile;
 pub use pacing::{Batching, CheckIntervals};

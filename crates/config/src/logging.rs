@@ -1,6 +1,9 @@
 //! The logging, profiling and tracing flags.
 
+mod audit;
 mod rotation;
+
+pub use audit::Audit;
 
 use crate::Error;
 use crate::config::Flags;
@@ -82,7 +85,7 @@ impl Logging {
         let names = &flags.log_outputs;
         let files = names.iter().filter(|name| !OTHER_OUTPUTS.contains(&name.as_str())).count();
         let rotates = flags.enable_log_rotation;
-        if rotates && files != 1 {
+        if rotates && files != 1 && (files > 1 || flags.audit_log.is_none()) {
             return refuse(
                 "--log-outputs requires a single file path when --log-rotate-config-json is defined",
                 &names.join(","),

@@ -36,6 +36,7 @@ pub fn check(
     notices: &mut Vec<Notice>,
 ) -> Result<Logging, Error> {
     let logging = Logging::from_flags(flags)?;
+    crate::Audit::from_flags(flags)?;
     check_urls(flags, notices)?;
     discovery::check(flags, notices)?;
     crate::join::check(flags)?;

@@ -16,7 +16,9 @@ use doctor::{Cause, Facts, Metrics, Presented};
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_ok};
 use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
-use proto::oxetcd::v1::{ActivityRequest, ActivityResponse, ReportResponse, SelfCheckResponse};
+use proto::oxetcd::v1::{
+    ActivityRequest, ActivityResponse, Author, ReportResponse, SelfCheckResponse,
+};
 use service::{Caller, Error};
 use tokio::time::timeout;
 
@@ -111,6 +113,17 @@ impl<'a, S: Source> Cluster<'a, S> {
             Some(client) => client.activity(url, ActivityRequest { limit }).await.map_err(describe),
             None => self.source.activity(self.caller, limit).await.map_err(|it| line(&*it.message)),
         }
+    }
+
+    /// The authors of `revisions` that the other members know. One that fails adds none.
+    pub(crate) async fn remote_authors(&self, revisions: &[i64]) -> Vec<Author> {
+        let mut requests = Vec::new();
+        for member in &self.members {
+            if let Ok(Link { url, client: Some(client), .. }) = &member.link {
+                requests.push(client.authors(url, revisions));
+            }
+        }
+        join_all(requests).await.into_iter().flatten().flat_map(|it| it.authors).collect()
     }
 
     /// Runs the doctor's collector.

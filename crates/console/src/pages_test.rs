@@ -31,7 +31,14 @@ impl Source for Samples {
         Ok(check)
     }
 
-    async fn login(&self, _: String, _: String) -> Result<String, Error> {
+    async fn authors(&self, _: &Caller, revisions: Vec<i64>) -> Result<v1::AuthorsResponse, Error> {
+        let mut author = v1::Author::default();
+        (author.user, author.address, author.time) = (MARKUP.into(), MARKUP.into(), MARKUP.into());
+        author.revision = revisions[0];
+        Ok(v1::AuthorsResponse { header: None, enabled: true, authors: vec![author] })
+    }
+
+    async fn login(&self, _: &Caller, _: String, _: String) -> Result<String, Error> {
         Err(proto::error::Error::AuthFailed.into())
     }
 

@@ -55,7 +55,9 @@ impl<S: Source> Console<S> {
         let path = head.uri.path();
         if head.method == Method::POST && [link::LOGIN, link::LOGOUT].contains(&path) {
             return match read_form(head, body).await {
-                Ok(form) if path == link::LOGIN => self.log_in(&frame, Form(&form), &cookie).await,
+                Ok(form) if path == link::LOGIN => {
+                    self.log_in(&frame, Form(&form), &cookie, remote).await
+                }
                 Ok(_) => self.log_out(head, &cookie),
                 Err(problem) => frame.problem(&problem),
             };
@@ -87,9 +89,9 @@ impl<S: Source> Console<S> {
         remote: &Remote,
     ) -> Result<Option<Visitor>, Error> {
         let token = cookie.read(&head.headers).and_then(|id| self.sessions.token(id));
-        let by_session = token.map(|token| Caller { token: Some(token), ..Caller::default() });
+        let by_session = token.map(|token| Caller { token: Some(token), ..Caller::within(remote) });
         let by_certificate =
-            Caller { common_name: remote.common_name().cloned(), ..Caller::default() };
+            Caller { common_name: remote.common_name().cloned(), ..Caller::within(remote) };
         for caller in by_session.into_iter().chain([by_certificate]) {
             match self.source.user(&caller).await {
                 Ok(user) => return Ok(Some(Visitor { caller, user })),
@@ -109,9 +111,16 @@ impl<S: Source> Console<S> {
         }
     }
 
-    async fn log_in(&self, frame: &Frame<'_>, form: Form<'_>, cookie: &Cookie) -> Reply {
+    async fn log_in(
+        &self,
+        frame: &Frame<'_>,
+        form: Form<'_>,
+        cookie: &Cookie,
+        remote: &Remote,
+    ) -> Reply {
         let (name, next) = (form.text("name"), form.text("next"));
-        match self.source.login(name.clone(), form.text("password")).await {
+        match self.source.login(&Caller::within(remote), name.clone(), form.text("password")).await
+        {
             Ok(token) => {
                 let header = cookie.header(Some(self.sessions.open(token)));
                 reply::with_header(reply::redirect(link::after_login(&next)), SET_COOKIE, header)

@@ -5,7 +5,7 @@ use client::Tls;
 use proto::authpb;
 use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
 use proto::mvccpb::KeyValue;
-use proto::oxetcd::v1::{ActivityResponse, ReportResponse, SelfCheckResponse};
+use proto::oxetcd::v1::{ActivityResponse, AuthorsResponse, ReportResponse, SelfCheckResponse};
 use service::{Caller, Children, Error, KeyHistory, Sample, User};
 
 /// The state of a member without a leader. Every visitor sees it, so it holds only what `/metrics`
@@ -35,6 +35,7 @@ pub trait Source: Send + Sync + 'static {
     /// Exchanges a password for an auth token. Fails at once without a leader.
     fn login(
         &self,
+        caller: &Caller,
         name: String,
         password: String,
     ) -> impl Future<Output = Result<String, Error>> + Send;
@@ -129,6 +130,13 @@ pub trait Source: Send + Sync + 'static {
         at_most: i64,
         limit: usize,
     ) -> impl Future<Output = Result<KeyHistory, Error>> + Send;
+
+    /// Those of the revisions that the member's audit files have.
+    fn authors(
+        &self,
+        caller: &Caller,
+        revisions: Vec<i64>,
+    ) -> impl Future<Output = Result<AuthorsResponse, Error>> + Send;
 
     /// The key as it was at a revision.
     fn get(

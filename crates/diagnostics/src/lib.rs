@@ -1,5 +1,5 @@
-//! What a process exports about itself besides metrics: rotated log files, the systemd journal, CPU
-//! profiles and OpenTelemetry traces.
+//! What a process exports about itself besides metrics: rotated log files, the audit log, the
+//! systemd journal, CPU profiles and OpenTelemetry traces.
 //!
 //! Does not know flags, listeners or etcd's API. The use of the `pprof` and `opentelemetry` crates
 //! stays inside this crate.
@@ -7,11 +7,13 @@
 //! Invariants: nothing here runs unless its flag is set; a collector or a log directory that fails
 //! never fails a request.
 
+mod audit_files;
 mod journal;
 mod profiles;
 mod rotation;
 mod traces;
 
+pub use audit_files::{AuditSearch, AuditWriter};
 pub use journal::{JOURNAL_SOCKET, Journal};
 pub use profiles::{PPROF_PATH, Profiles};
 pub use rotation::RotatingFile;

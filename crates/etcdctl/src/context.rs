@@ -32,6 +32,8 @@ pub struct Context {
     pub arguments: Arguments,
     /// Loaded for the first client that needs it.
     tls: OnceLock<Tls>,
+    /// Kept, so that the password is prompted for only once.
+    user: OnceLock<User>,
     /// The endpoints that a command used one by one, and that failed.
     failed_endpoints: Mutex<Vec<String>>,
 }
@@ -73,7 +75,13 @@ impl Dialer {
 impl Context {
     /// The context of a parsed command line.
     pub const fn new(globals: Globals, arguments: Arguments) -> Self {
-        Self { globals, arguments, tls: OnceLock::new(), failed_endpoints: Mutex::new(Vec::new()) }
+        Self {
+            globals,
+            arguments,
+            tls: OnceLock::new(),
+            user: OnceLock::new(),
+            failed_endpoints: Mutex::new(Vec::new()),
+        }
     }
 
     /// Creates a client for `--endpoints`.
@@ -196,6 +204,9 @@ impl Context {
     }
 
     fn user(&self) -> Result<User, Failure> {
+        if let Some(user) = self.user.get() {
+            return Ok(user.clone());
+        }
         let Globals { user, password, .. } = &self.globals;
         if !password.is_empty() {
             return Ok(User { name: user.clone(), password: password.clone() });
@@ -207,7 +218,7 @@ impl Context {
                 (user.clone(), password.map_err(|error| Failure::new(ERROR, error))?)
             }
         };
-        Ok(User { name, password })
+        Ok(self.user.get_or_init(|| User { name, password }).clone())
     }
 
     /// Runs `work` under `--command-timeout`.

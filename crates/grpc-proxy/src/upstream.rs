@@ -18,6 +18,7 @@ pub const ANONYMOUS: &Caller = &Caller {
     connection: None,
     source: None,
     stream_login: None,
+    audit: None,
 };
 
 /// The members behind the proxy.

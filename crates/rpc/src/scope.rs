@@ -41,7 +41,7 @@ pub(crate) struct Scope {
 impl Scope {
     /// Gives the caller a new source.
     pub(crate) fn new(shared: &Arc<Shared>, remote: Remote, caller: Caller) -> Arc<Self> {
-        let source = Arc::new(Source::new(&shared.activity, remote.as_str()));
+        let source = remote.source(&shared.activity);
         let caller = Caller { source: Some(Arc::clone(&source)), ..caller };
         Arc::new(Self { shared: Arc::clone(shared), remote, caller, source })
     }

@@ -129,6 +129,7 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
         connection: latest.connection,
         source: None,
         stream_login: None,
+        audit: None,
     })
 }
 

@@ -10,10 +10,11 @@ use httpd::{Address, Security};
 use node::data_dir::Paths;
 use proto::oxetcd::v1::listener::Kind;
 use proto::oxetcd::v1::{
-    Backup, Certificate, Dial, Listener, SelfCheckResponse, TlsDefect, Volume,
+    Author, Backup, Certificate, Dial, Listener, SelfCheckResponse, TlsDefect, Volume,
 };
 use service::stream::Boxed;
 
+use crate::audit_log::AuditLog;
 use crate::listeners::{Bound, ClientListeners, Listeners};
 use crate::peers::PeerConnections;
 use crate::transport_security::TransportSecurity;
@@ -34,6 +35,7 @@ pub struct Deployment {
     force_new_cluster: bool,
     unsafe_no_fsync: bool,
     backup: Option<backup::Monitor>,
+    audit_log: Option<Arc<AuditLog>>,
 }
 
 impl Deployment {
@@ -60,6 +62,7 @@ impl Deployment {
             force_new_cluster: config.force_new_cluster,
             unsafe_no_fsync: config.unsafe_no_fsync,
             backup: None,
+            audit_log: None,
         }
     }
 
@@ -69,6 +72,10 @@ impl Deployment {
 
     pub fn with_watches(self, peers: PeerConnections, unrestored: Option<Arc<Unrestored>>) -> Self {
         Self { peer_connections: Some(peers), unrestored, ..self }
+    }
+
+    pub fn with_audit_log(self, audit_log: Option<Arc<AuditLog>>) -> Self {
+        Self { audit_log, ..self }
     }
 
     pub fn with_trials(self, trials: Trials) -> Self {
@@ -140,6 +147,7 @@ impl api::Deployment for Deployment {
             trial.peer_authorities = sides.next_back();
             trial.client_authorities = sides.next();
         }
+        check.audit_log = self.audit_log.as_deref().map(AuditLog::report);
         check.data_dir = absolute(&self.paths.data);
         check.database_volume = Some(self.volume(&self.paths.snap));
         check.wal_volume = Some(self.volume(&self.paths.wal));
@@ -147,6 +155,13 @@ impl api::Deployment for Deployment {
         check.force_new_cluster = self.force_new_cluster;
         check.unsafe_no_fsync = self.unsafe_no_fsync;
         (check.open_files, check.open_files_max) = crate::metrics::open_files().unwrap_or_default();
+    }
+
+    fn authors(&self, revisions: Vec<i64>) -> Boxed<'_, Result<Vec<Author>, String>> {
+        match self.audit_log.clone() {
+            Some(audit_log) => Box::pin(audit_log.authors(revisions)),
+            None => Box::pin(async { Ok(Vec::new()) }),
+        }
     }
 
     fn backup(&self) -> Option<Backup> {

@@ -12,6 +12,7 @@ use service::Outage;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
+use crate::audit_log::AuditLog;
 use crate::continuous_backup::{self, BackupFlags};
 use crate::deployment::Deployment;
 use crate::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
@@ -47,6 +48,7 @@ pub struct Instance {
     api: Arc<api::Server>,
     tracer: Option<Tracer>,
     backup: Option<backup::Service>,
+    audit: Option<Arc<AuditLog>>,
     /// The client listeners.
     clients: Tasks,
     /// The peer and metrics listeners.
@@ -83,11 +85,10 @@ impl Instance {
         let security = TransportSecurity::load(config, disk)?;
         security.monitor(&registry);
         let tracer = start_tracer(config)?;
+        let audit = AuditLog::open(config, &registry)?;
 
         // Bind before the data directory is opened: a port conflict must leave it untouched.
-        let peers = within(peer_runtime, Listeners::for_peers(config, &security)).await?;
-        let clients = ClientListeners::bind(config, &security).await?;
-        let metrics = Listeners::for_metrics(config, &security).await?;
+        let (peers, clients, metrics) = bind(config, &security, peer_runtime).await?;
 
         // Start the member.
         let connector = Arc::new(security.peer_connector(config));
@@ -105,17 +106,17 @@ impl Instance {
             peers.during(Box::pin(start), is_first_start, &clients, &metrics).await?;
         let (member, backup) = continuous_backup::start(backup, config, member, disk, &registry)?;
         let node = member.node().clone();
+        audit.iter().for_each(|audit| node.audit_to(&audit.log));
         node.outages().set(Outage::NotReady, true);
-        let unrestored =
-            Unrestored::new(config, disk, backup.as_ref(), is_first_start, joiner.as_deref());
+        let unrestored = Unrestored::new(config, disk, backup.as_ref(), is_first_start, joins);
         let deployment = deployment
             .with_backup(backup.as_ref())
+            .with_audit_log(audit.clone())
             .with_trials(Trials::start(config, disk, &security, &node))
             .with_watches(PeerConnections::new(&node, &transport), unrestored.clone());
         let quotas = quotas.map(|file| file.start(disk, &node, &registry));
         let api = api::Server::new(node.clone(), member::api_settings(config)).with_quotas(quotas);
-        let ready = Arc::new(SetOnce::new());
-        let api = Arc::new(api.with_deployment(deployment));
+        let (api, ready) = (Arc::new(api.with_deployment(deployment)), Arc::new(SetOnce::new()));
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);
         let console = crate::console_source::console(config, &node, &api);
         let optional = OptionalHandlers { v2, console, tracer: tracer.clone() };
@@ -136,7 +137,7 @@ impl Instance {
 
         let clients = Tasks { close: close_clients, running: client_tasks };
         let others = Tasks { close: close_others, running: other_tasks };
-        Ok(Self { member, ready, api, tracer, backup, clients, others })
+        Ok(Self { member, ready, api, tracer, backup, audit, clients, others })
     }
 
     /// Serves until there is a reason to exit. Calls `on_ready` when clients are served.
@@ -193,6 +194,7 @@ impl Instance {
         self.others.close.send_replace(true);
         tokio::task::block_in_place(|| self.member.stop());
         self.others.finished().await;
+        tokio::task::block_in_place(|| self.audit.iter().for_each(|audit| audit.close()));
         tokio::task::block_in_place(|| self.tracer.iter().for_each(Tracer::shut_down));
         match node.failure() {
             Some(reason) if is_requested => Err(Error::Fatal(reason)),
@@ -215,7 +217,20 @@ impl Instance {
         tokio::task::block_in_place(|| self.backup.iter().for_each(backup::Service::abort));
         tokio::task::block_in_place(|| self.tracer.iter().for_each(Tracer::shut_down));
         tokio::task::block_in_place(|| self.member.stop());
+        tokio::task::block_in_place(|| self.audit.iter().for_each(|audit| audit.close()));
     }
+}
+
+/// The listeners for peers, clients and metrics.
+async fn bind(
+    config: &Config,
+    security: &TransportSecurity,
+    peer_runtime: &tokio::runtime::Handle,
+) -> Result<(Listeners, ClientListeners, Listeners), Error> {
+    let peers = within(peer_runtime, Listeners::for_peers(config, security)).await?;
+    let clients = ClientListeners::bind(config, security).await?;
+    let metrics = Listeners::for_metrics(config, security).await?;
+    Ok((peers, clients, metrics))
 }
 
 fn client_limits(config: &Config, node: &Node) -> Limits {
@@ -258,6 +273,7 @@ async fn serve_clients(
 ) {
     let set_ready = async {
         started.await;
+        node.audit_log().iter().for_each(|log| log.start(node.view().read.revision()));
         node.outages().set(Outage::NotReady, false);
         node.outages().wait_for(|_| !node.outages().has(Outage::Unconfirmed)).await;
         // Before the line, because a probe that follows it must succeed.

@@ -17,6 +17,7 @@
 //! through `tracing`), catches no signals and never exits.
 
 mod access;
+mod audit_log;
 mod config_file;
 mod console_source;
 mod continuous_backup;

@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use audit::{Guard, Outcome};
 use bytes::Bytes;
 use config::Config;
 use console::Console;
@@ -64,6 +65,8 @@ pub struct Routes(Arc<Handlers>);
 struct Handlers {
     api: Arc<api::Server>,
     grpc: Grpc,
+    /// `None` without `--audit-log`.
+    audit: Option<Arc<audit::Log>>,
     budget: Arc<RequestBudget>,
     /// `None` with `--enable-grpc-gateway=false`.
     gateway: Option<Gateway>,
@@ -119,6 +122,7 @@ impl Routes {
         Self(Arc::new(Handlers {
             api,
             grpc,
+            audit: node.audit_log().cloned(),
             budget,
             gateway,
             v2: optional.v2.map(Arc::new),
@@ -148,10 +152,11 @@ impl Routes {
         connection: Connection,
     ) -> (Router, impl FnMut(Head<'_, Metadata>) -> Option<GrpcExchange> + use<>) {
         let mut remote = Remote::new(&connection.remote_text()).with_budget(&self.0.budget);
-        if self.0.common_names_are_users
-            && let Some(certificate) = &connection.certificate
-        {
-            remote = remote.with_common_name(certificate.common_name());
+        if let Some(certificate) = &connection.certificate {
+            remote = remote.with_certificate(certificate.common_name());
+            if self.0.common_names_are_users {
+                remote = remote.with_common_name(certificate.common_name());
+            }
         }
         let has_grpc = matches!(traffic, Traffic::GrpcAndHttp | Traffic::Grpc);
         let mut session = has_grpc.then(|| self.0.grpc.session(remote.clone()));
@@ -233,8 +238,11 @@ impl Router {
         let mut response = match call {
             // No other origin may read its pages, so it gets no CORS headers.
             Call::Console { console, body } => {
-                let reply = console.call(&head, body, &self.remote, self.connection.is_tls);
-                return Box::pin(reply).await.map(boxed);
+                let (remote, audit) = self.audit("Console", &head);
+                let reply =
+                    Box::pin(console.call(&head, body, &remote, self.connection.is_tls)).await;
+                finish_audit(audit, reply.status(), StatusCode::FORBIDDEN);
+                return reply.map(boxed);
             }
             _ if head.method == Method::OPTIONS => empty_response(StatusCode::OK),
             Call::Gateway { path, .. } if path == "/v3" => {
@@ -245,13 +253,31 @@ impl Router {
                 gateway.call(&path, self.remote.clone(), request).await.map(boxed)
             }
             // Boxed, so that the futures of other requests do not grow.
-            Call::V2 { v2, body } => Box::pin(v2.call(&head, body, &self.remote)).await.map(boxed),
+            Call::V2 { v2, body } => {
+                let (remote, audit) = self.audit("V2", &head);
+                let reply = Box::pin(v2.call(&head, body, &remote)).await;
+                finish_audit(audit, reply.status(), StatusCode::UNAUTHORIZED);
+                reply.map(boxed)
+            }
             Call::Endpoint => self.serve_endpoint(&head).await.map(boxed),
         };
         if let Some(origin) = origin {
             access::add_cors_headers(response.headers_mut(), origin);
         }
         response
+    }
+
+    /// Begins the audit log's call for a request that is no RPC. The query can hold a value, so it
+    /// is left out.
+    fn audit(&self, method: &'static str, head: &Parts) -> (Remote, Option<Guard>) {
+        let remote = self.remote.clone();
+        let Some(log) = &self.handlers.audit else { return (remote, None) };
+        let certificate = self.connection.certificate.as_ref().map_or("", |it| it.common_name());
+        let guard = audit::Call::begin(log, method, remote.as_str(), certificate);
+        guard.call().describe(|fields| {
+            fields.text("http_method", head.method.as_str()).text("path", head.uri.path());
+        });
+        (remote.with_audit(guard.call()), Some(guard))
     }
 
     /// Serves a profiling page or a plain endpoint.
@@ -274,14 +300,29 @@ impl Router {
         if let Some(refusal) = httpd::head::refuse_malformed(head) {
             return Some(refusal);
         }
+        let deny = |reply: &Reply| {
+            finish_audit(self.audit("HTTP", head).1, reply.status(), reply.status())
+        };
         if !self.connection.is_tls {
-            return self.handlers.access.refuse_host(head);
+            return self.handlers.access.refuse_host(head).inspect(deny);
         }
         let expects_certificate_auth = matches!(call, Call::Gateway { path, .. } if path != "/v3")
             && self.remote.common_name().is_some_and(|name| !name.is_empty())
             && self.handlers.api.is_auth_enabled();
-        expects_certificate_auth.then(access::refuse_common_name)
+        expects_certificate_auth.then(access::refuse_common_name).inspect(deny)
     }
+}
+
+/// `denial` is the status with which the route refuses credentials.
+fn finish_audit(guard: Option<Guard>, status: StatusCode, denial: StatusCode) {
+    let Some(guard) = guard else { return };
+    let error = format!("HTTP {}", status.as_u16());
+    guard.finish(match status.as_u16() {
+        _ if status == denial => Outcome::Denied(error),
+        ..400 => Outcome::Ok,
+        400..500 => Outcome::Failed(error),
+        500.. => Outcome::Unknown(error),
+    });
 }
 
 /// The decoded path of a request for the gateway, with the alias `/v3beta/` replaced by `/v3/`.

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Once, OnceLock};
 
-use activity::{Cause, Outcome};
+use activity::{Activity, Cause, Outcome, Source};
 use flow::{Account, Claim, ConnectionId, RequestBudget};
 
 use crate::Method;
@@ -14,6 +14,8 @@ pub struct Remote {
     connection: ConnectionId,
     common_name: Option<Arc<str>>,
     account: Option<Arc<Account>>,
+    certificate: Option<Arc<str>>,
+    audit: Option<audit::Call>,
 }
 
 impl Remote {
@@ -21,7 +23,14 @@ impl Remote {
     #[must_use]
     pub fn new(address: &str) -> Self {
         let connection = ConnectionId::unique();
-        Self { address: address.into(), connection, common_name: None, account: None }
+        Self {
+            address: address.into(),
+            connection,
+            common_name: None,
+            account: None,
+            certificate: None,
+            audit: None,
+        }
     }
 
     /// Charges the memory of the connection's requests to `budget`. Without one it is not limited.
@@ -42,6 +51,30 @@ impl Remote {
     #[must_use]
     pub fn with_common_name(self, common_name: &str) -> Self {
         Self { common_name: Some(common_name.into()), ..self }
+    }
+
+    /// Adds the certificate's common name for the audit log. It grants nothing.
+    #[must_use]
+    pub fn with_certificate(self, common_name: &str) -> Self {
+        Self { certificate: Some(common_name.into()), ..self }
+    }
+
+    /// Attaches the audit log's call for one HTTP request.
+    #[must_use]
+    pub fn with_audit(self, call: &audit::Call) -> Self {
+        Self { audit: Some(call.clone()), ..self }
+    }
+
+    /// See [`with_audit`](Self::with_audit).
+    #[must_use]
+    pub const fn audit(&self) -> Option<&audit::Call> {
+        self.audit.as_ref()
+    }
+
+    /// A new source for a caller on this connection.
+    #[must_use]
+    pub fn source(&self, activity: &Arc<Activity>) -> Arc<Source> {
+        Arc::new(Source::new(activity, &self.address).with_certificate(self.certificate.clone()))
     }
 
     /// The sender of an HTTP request with these header names. If a proxy forwarded the request, the
@@ -126,12 +159,20 @@ pub struct Caller {
     /// The connection, whose calls share limits whatever their metadata.
     pub connection: Option<ConnectionId>,
     /// Where the transport counts the caller's requests. The API adds what only it knows.
-    pub source: Option<Arc<activity::Source>>,
+    pub source: Option<Arc<Source>>,
     /// Shared by the requests of one stream, and filled by the API; `None` outside a stream.
     pub stream_login: Option<Arc<OnceLock<StreamLogin>>>,
+    /// The call that is being served, on a member with an audit log.
+    pub audit: Option<audit::Call>,
 }
 
 impl Caller {
+    /// A caller without credentials, whose calls are steps of an HTTP request in the audit log.
+    #[must_use]
+    pub fn within(remote: &Remote) -> Self {
+        Self { audit: remote.audit.clone(), ..Self::default() }
+    }
+
     /// Counts a request of this caller for which there was no room.
     pub fn hold_back(&self, cause: Cause, outcome: Outcome) {
         if let Some(source) = &self.source {

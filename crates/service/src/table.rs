@@ -18,6 +18,8 @@
 //! The gRPC proxy intercepts an RPC with the function of the method's name in its `proxy.rs`, for
 //! example to apply `--namespace` to keys, or to invalidate its cache.
 //!
+//! The audit log has every call of an RPC that is `Once` or for root, and the denials of all RPCs.
+//!
 //! Bidirectional streams and the health service have no `=>` part: each transport has its own
 //! handlers for them.
 
@@ -199,5 +201,7 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
                 inspect::backup_status, forward;
         BackupNow("BackupNow", Unary, LearnerRoot, Once, [])
             => backup_now(v1::BackupNowRequest) -> v1::BackupResponse, inspect::backup_now, forward;
+        Authors("Authors", Unary, LearnerRoot, Repeatable, [])
+            => authors(v1::AuthorsRequest) -> v1::AuthorsResponse, inspect::authors, forward;
     }
 }}}

@@ -67,6 +67,9 @@ impl<S: Service> V2Api<S> {
         if let Some(refusal) = route.refuse_method(&head.method) {
             return refusal;
         }
+        if let Some(call) = remote.audit() {
+            call.describe(|fields| route.describe(&head.method, fields));
+        }
         let access = Access::new(&self.auth, head, remote);
         if route.needs_root(&head.method)
             && let Err(failure) = access.check_root().await
@@ -83,7 +86,7 @@ impl<S: Service> V2Api<S> {
             Route::LeaderStats => return self.stats.leader(),
             Route::StoreStats => return self.stats.store(),
             Route::Keys(key) => Ok(self.keys.serve(head, key, body, &access).await),
-            Route::Members(id) => self.members.serve(head, id, body).await,
+            Route::Members(id) => self.members.serve(head, id, body, remote).await,
             Route::AuthEnable => auth::serve_enable(store, method).await,
             Route::Users => auth::serve_users(store),
             Route::User(name) => auth::serve_user(store, method, name, body).await,

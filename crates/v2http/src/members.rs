@@ -11,7 +11,7 @@ use node::Node;
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use serde::{Deserialize, Serialize};
-use service::{Caller, Service};
+use service::{Caller, Remote, Service};
 use types::MemberId;
 
 use crate::body::{self, RequestBody};
@@ -72,10 +72,12 @@ impl<S: Service> Members<S> {
         head: &Parts,
         rest: &str,
         body: impl RequestBody,
+        remote: &Remote,
     ) -> Result<Reply, Failure> {
+        let anonymous = Caller::within(remote);
         match head.method {
             Method::GET => return self.get(rest),
-            Method::POST => return self.add(peer_urls(head, body).await?).await,
+            Method::POST => return self.add(&anonymous, peer_urls(head, body).await?).await,
             _ if rest.is_empty() => {
                 return Ok(reply::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed"));
             }
@@ -83,7 +85,6 @@ impl<S: Service> Members<S> {
         }
         let id = u64::from_str_radix(rest, 16).ok().filter(|_| !rest.starts_with('+'));
         let id = MemberId(id.ok_or_else(|| no_such_member(rest))?);
-        let anonymous = Caller::default();
         let changed = if head.method == Method::PUT {
             let peer_urls = peer_urls(head, body).await?;
             let request = pb::MemberUpdateRequest { id: id.get(), peer_urls };
@@ -119,9 +120,9 @@ impl<S: Service> Members<S> {
         }
     }
 
-    async fn add(&self, peer_urls: Vec<String>) -> Result<Reply, Failure> {
+    async fn add(&self, caller: &Caller, peer_urls: Vec<String>) -> Result<Reply, Failure> {
         let request = pb::MemberAddRequest { peer_urls, is_learner: false };
-        let response = self.v3.member_add(&Caller::default(), request).await;
+        let response = self.v3.member_add(caller, request).await;
         let added = response.map_err(|status| failure(&status))?.member.unwrap_or_default();
         let member = MemberJson {
             id: MemberId(added.id).to_string(),

@@ -97,6 +97,20 @@ impl Route {
         Some(reply)
     }
 
+    /// Describes a request for the audit log.
+    pub(crate) fn describe(&self, method: &Method, fields: &mut audit::Fields<'_>) {
+        let Self::Keys(key) = self else {
+            fields.logged(self.needs_root(method));
+            return;
+        };
+        match *method {
+            // The key may be a directory.
+            Method::GET | Method::HEAD => fields.read_prefix("get", key.as_bytes()),
+            Method::DELETE => fields.logged(true).key("delete", key.as_bytes(), b""),
+            _ => fields.logged(true).key("put", key.as_bytes(), b""),
+        };
+    }
+
     /// Whether the request needs the root role while v2 auth is enabled.
     pub(crate) fn needs_root(&self, method: &Method) -> bool {
         match self {

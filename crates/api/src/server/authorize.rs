@@ -80,6 +80,7 @@ impl Server {
         if let Some(source) = &caller.source {
             source.identify(&identity.user);
         }
+        caller.audit.iter().for_each(|call| call.identify(&identity.user));
         Ok(identity)
     }
 

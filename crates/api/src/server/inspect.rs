@@ -37,6 +37,9 @@ pub trait Deployment: Send + Sync + 'static {
     /// Makes a new connection to each peer URL of the other members.
     fn dial_peers(&self) -> Boxed<'_, Vec<v1::Dial>>;
 
+    /// Searches the audit files for the calls that made `revisions`.
+    fn authors(&self, revisions: Vec<i64>) -> Boxed<'_, Result<Vec<v1::Author>, String>>;
+
     /// The state of the continuous backup; `None` without one.
     fn backup(&self) -> Option<v1::Backup> {
         None
@@ -99,6 +102,24 @@ pub(crate) async fn resync(
 ) -> Result<v1::ResyncResponse, Error> {
     let response = Box::pin(server.node.agreement().resync(request)).await?;
     Ok(v1::ResyncResponse { header: server.header_now(), ..response })
+}
+
+pub(crate) async fn authors(
+    server: &Server,
+    _: &Principal,
+    request: v1::AuthorsRequest,
+) -> Result<v1::AuthorsResponse, Error> {
+    if request.revisions.len() > audit::REVISIONS_MAX {
+        let message = format!("the request has more than {} revisions", audit::REVISIONS_MAX);
+        return Err(Error::new(proto::error::Code::InvalidArgument, message));
+    }
+    let authors = match &server.deployment {
+        Some(it) if !request.revisions.is_empty() => it.authors(request.revisions).await,
+        _ => Ok(Vec::new()),
+    };
+    let authors = authors.map_err(|cause| Error::new(proto::error::Code::Internal, cause))?;
+    let enabled = server.node.audit_log().is_some();
+    Ok(v1::AuthorsResponse { header: server.header_now(), enabled, authors })
 }
 
 pub(crate) async fn backup_status(

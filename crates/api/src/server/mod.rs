@@ -1,8 +1,9 @@
 //! The API implemented on top of a member.
 //!
 //! [`Service`] is implemented from [`service::table`]: each method checks the rule of its row and
-//! then calls the row's handler, so no RPC is served without a rule.
+//! then calls the row's handler, so no RPC is served without a rule or past the audit log.
 
+mod auditing;
 mod auth;
 mod authorize;
 mod availability;
@@ -144,6 +145,22 @@ impl Server {
     }
 }
 
+/// The future of one call: admits the caller, evaluates `$serve`, and audits the result.
+macro_rules! call {
+    ($server:ident, $caller:ident, $method:ident, $request:ident, |$principal:ident| $serve:expr) => {
+        Box::pin(async move {
+            let audited = $server.audit($caller, Method::$method, &$request);
+            let admitted = $server.admit(audited.caller(), Method::$method).await;
+            let result = match admitted {
+                Ok(ref $principal) => $serve,
+                Err(error) => Err(error),
+            };
+            audited.finish($server, result.as_ref().err());
+            result
+        })
+    };
+}
+
 macro_rules! serve {
     ($($service:literal { $(
         $method:ident $columns:tt
@@ -153,9 +170,8 @@ macro_rules! serve {
             fn $name<'a>(&'a self, caller: &'a Caller, request: $request)
                 -> Boxed<'a, Result<$reply, Error>>
             {
-                Box::pin(async move {
-                    let principal = self.admit(caller, Method::$method).await?;
-                    $handler(self, &principal, request).await
+                call!(self, caller, $method, request, |principal| {
+                    $handler(self, principal, request).await
                 })
             }
         )?)*)*
@@ -169,9 +185,8 @@ macro_rules! chunked {
             caller: &'a Caller,
             request: $request,
         ) -> Boxed<'a, Result<Reply<$reply>, Error>> {
-            Box::pin(async move {
-                let principal = self.admit(caller, Method::$method).await?;
-                Ok(self.reply($handler(self, &principal, request).await?))
+            call!(self, caller, $method, request, |principal| {
+                $handler(self, principal, request).await.map(|outcome| self.reply(outcome))
             })
         }
     };
@@ -192,8 +207,13 @@ impl Service for Server {
         request: pb::LeaseKeepAliveRequest,
     ) -> Boxed<'a, Result<pb::LeaseKeepAliveResponse, Error>> {
         Box::pin(async move {
-            let principal = self.admit_renewals(caller).await?;
-            lease::keep_alive(self, &principal, request).await
+            let audited = self.audit(caller, Method::LeaseKeepAlive, &request);
+            let result = match self.admit_renewals(audited.caller()).await {
+                Ok(principal) => lease::keep_alive(self, &principal, request).await,
+                Err(error) => Err(error),
+            };
+            audited.finish(self, result.as_ref().err());
+            result
         })
     }
 
@@ -203,10 +223,13 @@ impl Service for Server {
         requests: Vec<pb::LeaseKeepAliveRequest>,
     ) -> Boxed<'a, Vec<Result<pb::LeaseKeepAliveResponse, Error>>> {
         Box::pin(async move {
-            match self.admit_renewals(caller).await {
+            let audited = self.audit(caller, Method::LeaseKeepAlive, &requests);
+            let results = match self.admit_renewals(audited.caller()).await {
                 Ok(principal) => lease::keep_alives(self, &principal, requests).await,
                 Err(error) => vec![Err(error)],
-            }
+            };
+            audited.finish(self, results.iter().find_map(|result| result.as_ref().err()));
+            results
         })
     }
 

@@ -141,19 +141,24 @@ impl Reader {
             return self.hub.refuse(EtcdError::Compacted.text().to_owned()).await;
         }
         let create = to_create(request);
-        match self.check_permission(&create.range).await {
+        let server = &self.session.server;
+        let audited = server.audit(&self.caller, Method::Watch, &create);
+        let permitted =
+            self.check_permission(audited.caller(), &create.range).await.map_err(Error::from);
+        audited.finish(server, permitted.as_ref().err());
+        match permitted {
             Ok(()) => self.hub.create(create).await,
-            Err(refusal) => self.hub.refuse(Error::from(refusal).to_string()).await,
+            Err(refusal) => self.hub.refuse(refusal.to_string()).await,
         }
     }
 
     /// Checks that the caller may read a range. As in Go, this is checked again for each watch.
-    async fn check_permission(&self, range: &KeyRange) -> Result<(), EtcdError> {
+    async fn check_permission(&self, caller: &Caller, range: &KeyRange) -> Result<(), EtcdError> {
         let permitted = async {
             let server = &self.session.server;
-            let identity = server.identity(&self.caller).await?;
+            let identity = server.identity(caller).await?;
             let view = server.node.view();
-            let identity = server.stream_identity(&view, &self.caller)?.unwrap_or(identity);
+            let identity = server.stream_identity(&view, caller)?.unwrap_or(identity);
             view.auth.access(&identity).read(range)
         };
         permitted.await.map_err(|refusal| match refusal {

@@ -3,9 +3,9 @@
 use crate::client::Client;
 use crate::error::Error;
 use crate::messages::inspect::{
-    ActivityRequest, ActivityResponse, BackupNowRequest, BackupResponse, BackupStatusRequest,
-    ReportRequest, ReportResponse, ResyncRequest, ResyncResponse, SelfCheckRequest,
-    SelfCheckResponse, SpaceRequest, SpaceResponse,
+    ActivityRequest, ActivityResponse, AuthorsRequest, AuthorsResponse, BackupNowRequest,
+    BackupResponse, BackupStatusRequest, ReportRequest, ReportResponse, ResyncRequest,
+    ResyncResponse, SelfCheckRequest, SelfCheckResponse, SpaceRequest, SpaceResponse,
 };
 
 /// # Inspection
@@ -51,6 +51,16 @@ impl Client {
     /// Makes a member with `--backup-url` upload a full snapshot, and waits until it is stored.
     pub async fn backup_now(&self, endpoint: &str) -> Result<BackupResponse, Error> {
         self.send_to(endpoint, &BackupNowRequest {}).await
+    }
+
+    /// Searches a member's audit files for the calls that made up to 10,000 revisions. Each member
+    /// has only the calls that it received.
+    pub async fn authors(
+        &self,
+        endpoint: &str,
+        revisions: &[i64],
+    ) -> Result<AuthorsResponse, Error> {
+        self.send_to(endpoint, &AuthorsRequest { revisions: revisions.to_vec() }).await
     }
 
     /// Returns a member's recent requests by client, user and prefix.

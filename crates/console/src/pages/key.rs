@@ -1,12 +1,14 @@
 //! One key: a revision's value, its change from the revision before, and the key's history.
 
+use audit::{Authors, author_name, author_time};
 use bytes::Bytes;
 use display::kubernetes::Secrets;
 use http::StatusCode;
 use maud::{Markup, html};
 use service::{Caller, KeyHistory, KeyRevision};
 
-use super::{Frame, Problem};
+use super::{Frame, Problem, Visitor};
+use crate::cluster::Cluster;
 use crate::reply::{self, Reply};
 use crate::widgets::{breadcrumbs, empty, parent, value};
 use crate::{Source, link};
@@ -27,11 +29,13 @@ struct Selected {
 pub(super) async fn serve(
     source: &impl Source,
     frame: &Frame<'_>,
-    caller: &Caller,
+    visitor: &Visitor,
 ) -> Result<Reply, Problem> {
+    let caller = &visitor.caller;
     let selected = select(source, frame, caller).await?;
     let newest = revision_field(frame, "history")?;
     let history = source.history(caller, selected.key.clone(), newest, HISTORY_ROWS).await?;
+    let authors = if visitor.user.is_root { authors(source, caller, &history).await } else { None };
     let Selected { key, entry, value, previous } = &selected;
     let is_requested = frame.query().text("secret") == "show";
     let secrets = if is_requested { Secrets::Shown } else { Secrets::Hidden };
@@ -48,7 +52,7 @@ pub(super) async fn serve(
                     section.card { header { h2 { "Change from revision " (revision) } } (diff) }
                 }
             }
-            (history_card(&selected, &history, newest))
+            (history_card(&selected, &history, newest, authors.as_ref()))
         }
     };
     Ok(frame.page("Key", &content))
@@ -60,6 +64,20 @@ pub(super) async fn download(
     caller: &Caller,
 ) -> Result<Reply, Problem> {
     select(source, frame, caller).await?.value.map(reply::download).ok_or_else(missing)
+}
+
+/// `None` if this member has no audit log.
+async fn authors(source: &impl Source, caller: &Caller, history: &KeyHistory) -> Option<Authors> {
+    let revisions = Vec::from_iter(history.revisions.iter().map(|entry| entry.revision));
+    let mut authors = Authors::default();
+    match source.authors(caller, revisions.clone()).await {
+        Ok(local) if !local.enabled => return None,
+        local => authors.add(local.unwrap_or_default().authors),
+    }
+    if let Ok(cluster) = Cluster::contact(source, caller).await {
+        authors.add(cluster.remote_authors(&revisions).await);
+    }
+    Some(authors)
 }
 
 fn missing() -> Problem {
@@ -145,7 +163,12 @@ fn secret_switch(key: &[u8], revision: i64, secrets: Secrets) -> Markup {
 }
 
 /// `newest` is the revision at which this page of the history begins; 0 for the first page.
-fn history_card(selected: &Selected, history: &KeyHistory, newest: i64) -> Markup {
+fn history_card(
+    selected: &Selected,
+    history: &KeyHistory,
+    newest: i64,
+    authors: Option<&Authors>,
+) -> Markup {
     let url = |revision: i64, newest: i64| {
         let url = link::key(link::KEY, &selected.key, revision);
         if newest == 0 { url } else { format!("{url}&history={newest}") }
@@ -165,6 +188,15 @@ fn history_card(selected: &Selected, history: &KeyHistory, newest: i64) -> Marku
                             } @else {
                                 td.number { (entry.version) }
                                 td.number { (display::size(entry.value_bytes)) }
+                            }
+                        }
+                        @if let Some(authors) = authors {
+                            tr.author aria-current=[is_selected.then_some("true")] {
+                                td.muted colspan="3" {
+                                    @if let Some(author) = authors.get(entry.revision) {
+                                        "by " (author_name(author)) br; (author_time(author))
+                                    } @else { "by unknown" }
+                                }
                             }
                         }
                     }

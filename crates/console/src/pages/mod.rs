@@ -61,7 +61,7 @@ pub(crate) async fn serve(source: &impl Source, frame: Frame<'_>, visitor: &Visi
         link::OVERVIEW if !visitor.user.is_root => Ok(reply::redirect(link::KEYS)),
         link::OVERVIEW => overview::serve(source, frame, caller).await,
         link::KEYS => keys::serve(source, frame, visitor).await,
-        link::KEY => key::serve(source, frame, caller).await,
+        link::KEY => key::serve(source, frame, visitor).await,
         link::DOWNLOAD => key::download(source, frame, caller).await,
         link::LEASES => leases::list(source, frame, visitor).await,
         link::LEASE => leases::one(source, frame, caller).await,

@@ -21,7 +21,7 @@ const GZIP: &str = ".gz";
 
 /// The backups of one log file.
 #[derive(Clone)]
-pub(super) struct Backups {
+pub(crate) struct Backups {
     pub log: PathBuf,
     pub settings: Rotation,
     /// The parts of a backup's name before and after the time.
@@ -73,6 +73,16 @@ impl Backups {
                 report(&plain, replace_with_gzip(&plain, &self.path(*time, GZIP)));
             }
         }
+    }
+
+    /// The plain and the compressed path of each backup, newest first. One of the two exists.
+    pub fn newest_first(&self) -> io::Result<Vec<[PathBuf; 2]>> {
+        Ok(self
+            .list()?
+            .keys()
+            .rev()
+            .map(|time| ["", GZIP].map(|it| self.path(*time, it)))
+            .collect())
     }
 
     /// The files of each backup. An interrupted compression leaves two.

@@ -14,7 +14,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 
 use telemetry::Rotation;
 
-use backups::Backups;
+pub(crate) use backups::Backups;
 
 /// A log file that rotates itself. Each `write` is one line.
 pub struct RotatingFile {
@@ -46,6 +46,30 @@ impl RotatingFile {
         Ok(Self { bytes: file.metadata()?.len(), file, backups, cleanup, is_failing: false })
     }
 
+    /// Appends all of `lines` or, if the disk is full, nothing. A file that was removed or renamed
+    /// is created again.
+    pub(crate) fn append_whole(&mut self, lines: &[u8]) -> io::Result<()> {
+        let inode = self.file.metadata()?.ino();
+        if !fs::metadata(&self.backups.log).is_ok_and(|named| named.ino() == inode) {
+            self.file = open_to_append(&self.backups.log)?;
+        }
+        self.bytes = self.file.metadata()?.len();
+        self.make_room(lines.len());
+        self.file.write_all(lines).inspect_err(|_| _ = self.file.set_len(self.bytes))
+    }
+
+    fn make_room(&mut self, bytes: usize) {
+        if self.bytes > 0 && self.bytes + bytes as u64 > self.backups.settings.bytes_max {
+            let rotated = self.rotate();
+            if let (Err(error), false) = (&rotated, self.is_failing) {
+                // This runs inside the logger, which cannot be reentered.
+                let path = self.backups.log.display();
+                let _ = writeln!(io::stderr(), "failed to rotate log file {path}: {error}");
+            }
+            self.is_failing = rotated.is_err();
+        }
+    }
+
     fn rotate(&mut self) -> io::Result<()> {
         let old = self.file.metadata()?;
         // A device or a pipe, such as `/dev/stdout`, must keep its name.
@@ -67,15 +91,7 @@ impl RotatingFile {
 
 impl Write for RotatingFile {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        if self.bytes > 0 && self.bytes + line.len() as u64 > self.backups.settings.bytes_max {
-            let rotated = self.rotate();
-            if let (Err(error), false) = (&rotated, self.is_failing) {
-                // This runs inside the logger, which cannot be reentered.
-                let path = self.backups.log.display();
-                let _ = writeln!(io::stderr(), "failed to rotate log file {path}: {error}");
-            }
-            self.is_failing = rotated.is_err();
-        }
+        self.make_room(line.len());
         self.file.write_all(line)?;
         self.bytes += line.len() as u64;
         Ok(line.len())

@@ -1,6 +1,7 @@
 //! The rules, by subject. Each returns a finding, which counts only if it has evidence.
 
 mod agreement;
+mod audit;
 mod availability;
 mod backup;
 mod consistency;
@@ -49,6 +50,8 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     space::alarm_nospace,
     space::quota_nearly_used,
     space::no_compaction,
+    audit::audit_lines_lost,
+    audit::audit_log_missing,
     quotas::quota_file_invalid,
     quotas::quotas_differ,
     quotas::quota_without_compaction,

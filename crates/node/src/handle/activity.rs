@@ -1,9 +1,9 @@
-//! What the member's clients do, as `etcdctl top` and the console show it.
+//! What the member's clients do, for `etcdctl top`, the console and the audit log.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use activity::{Activity, Source};
+use activity::Activity;
 use proto::oxetcd::v1::ActivityResponse;
 use service::{Caller, Remote};
 
@@ -19,11 +19,27 @@ impl Node {
         self.0.context.activity()
     }
 
+    /// `None` without `--audit-log`.
+    #[must_use]
+    #[inline]
+    pub fn audit_log(&self) -> Option<&Arc<audit::Log>> {
+        self.0.context.audit().get()
+    }
+
+    /// Records calls in `log` from now on. Only the first log counts.
+    pub fn audit_to(&self, log: &Arc<audit::Log>) {
+        self.0.context.audit().get_or_init(|| Arc::clone(log));
+    }
+
     /// A caller without credentials on this connection, for a request outside the v3 API.
     #[must_use]
     pub fn caller_at(&self, remote: &Remote) -> Caller {
-        let source = Arc::new(Source::new(self.activity(), remote.as_str()));
-        Caller { connection: Some(remote.connection()), source: Some(source), ..Caller::default() }
+        let source = remote.source(self.activity());
+        Caller {
+            connection: Some(remote.connection()),
+            source: Some(source),
+            ..Caller::within(remote)
+        }
     }
 
     /// The recent traffic, the slow requests and the lagging watchers, without a header. `limit` is

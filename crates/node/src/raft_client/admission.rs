@@ -27,6 +27,7 @@ pub(super) struct Proposal {
     pub(super) id: u64,
     pub(super) data: Bytes,
     pub(super) has_priority: bool,
+    pub(super) audit: Option<audit::Call>,
 }
 
 impl Proposal {
@@ -69,6 +70,7 @@ impl RaftClient {
         let abandoned = OnAbandon::new(|| {
             permit.take().into_iter().for_each(|permit| self.keep_until_applied(permit, proposal));
         });
+        proposal.audit.iter().for_each(|call| call.proposed(proposal.id));
         let event = |id| Ok(RaftEvent::Propose { id, data: proposal.data.clone() });
         let result = self.submit(proposal.id, event).await;
         abandoned.disarm();

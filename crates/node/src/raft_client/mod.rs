@@ -4,6 +4,7 @@
 //! [`RaftClient`].
 
 mod admission;
+mod auditing;
 mod control;
 mod inbound;
 mod propose;

@@ -45,8 +45,10 @@ impl RaftClient {
         // The member must be able to start, however low `--max-request-bytes` is.
         let is_limited =
             request.cluster_member_attr_set.is_none() && request.cluster_version_set.is_none();
+        let own_call = self.audit(caller, &request).map(Box::new);
+        let audit = own_call.as_ref().map(|it| it.call()).or(caller.audit.as_ref()).cloned();
         // The request struct is large and mostly empty, so the future keeps only its encoding.
-        let proposal = Proposal { id, data: request.encode_to_vec().into(), has_priority };
+        let proposal = Proposal { id, data: request.encode_to_vec().into(), has_priority, audit };
         async move {
             let record = move |success| {
                 let took = self.context.now().since(start);
@@ -59,6 +61,9 @@ impl RaftClient {
             };
             abandoned.disarm();
             record(result.is_ok());
+            if let Some(guard) = own_call {
+                guard.finish(audit::Outcome::of(result.as_ref().err()));
+            }
             result
         }
     }
@@ -70,7 +75,8 @@ impl RaftClient {
         request: v2store::Request,
     ) -> Result<ApplyResult, Status> {
         let id = self.context.next_id();
-        let proposal = Proposal { id, data: request.encode(id).into(), has_priority: false };
+        let (data, audit) = (request.encode(id).into(), caller.audit.clone());
+        let proposal = Proposal { id, data, has_priority: false, audit };
         if self.is_too_large(&proposal) {
             return Err(EtcdError::RequestTooLarge.into());
         }
@@ -96,6 +102,7 @@ impl RaftClient {
     pub(crate) fn propose_and_forget(&self, mut request: InternalRaftRequest) {
         let id = self.context.next_id();
         request.header = Some(RequestHeader { id, ..RequestHeader::default() });
+        self.audit_unadmitted(id, &request);
         self.queues.raft().push(RaftEvent::Propose { id, data: request.encode_to_vec().into() });
     }
 
@@ -220,6 +227,7 @@ impl RaftClient {
             Some(RequestHeader { id, username: identity.user, auth_revision: identity.revision });
         let data = request.encode_to_vec().into();
         let waiter = self.pending.proposals().register(id);
+        self.audit_unadmitted(id, &request);
         self.queues.raft().push(RaftEvent::ProposeIfLeader { term, data });
         waiter
     }

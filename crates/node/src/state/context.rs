@@ -1,7 +1,7 @@
 //! What stays fixed while a member runs: its identity, settings, environment and metrics.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use activity::Activity;
@@ -36,6 +36,7 @@ pub(crate) struct Context {
     candidacy: Candidacy,
     metrics: Metrics,
     activity: Arc<Activity>,
+    audit: OnceLock<Arc<audit::Log>>,
     wal_write_start: Mutex<Option<Monotonic>>,
     memory: Arc<MemoryPlan>,
     controller: Controller,
@@ -60,6 +61,7 @@ impl Context {
             outages: Outages::new(registry),
             candidacy: Candidacy::default(),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
+            audit: OnceLock::new(),
             wal_write_start: Mutex::default(),
             controller: Controller::new(&memory, options.limits.window_bytes),
             memory,
@@ -90,6 +92,11 @@ impl Context {
 
     pub(crate) const fn activity(&self) -> &Arc<Activity> {
         &self.activity
+    }
+
+    /// Stays empty without `--audit-log`.
+    pub(crate) const fn audit(&self) -> &OnceLock<Arc<audit::Log>> {
+        &self.audit
     }
 
     /// When the WAL thread began its current batch. The metrics count only finished syncs.

@@ -14,8 +14,8 @@ use proto::authpb;
 use proto::etcdserverpb::{self as pb, AuthenticateRequest, RangeRequest};
 use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{
-    ActivityRequest, ActivityResponse, ReportRequest, ReportResponse, SelfCheckRequest,
-    SelfCheckResponse,
+    ActivityRequest, ActivityResponse, AuthorsRequest, AuthorsResponse, ReportRequest,
+    ReportResponse, SelfCheckRequest, SelfCheckResponse,
 };
 use service::{Caller, Children, Error, KeyHistory, Sample, Service, User};
 
@@ -54,10 +54,15 @@ impl Source for ConsoleSource {
         (!self.node.has_leader()).then(|| Outage { unconnected: unconnected() })
     }
 
-    async fn login(&self, name: String, password: String) -> Result<String, Error> {
+    async fn login(
+        &self,
+        caller: &Caller,
+        name: String,
+        password: String,
+    ) -> Result<String, Error> {
         self.api.check_ready()?;
         let request = AuthenticateRequest { name, password };
-        let caller = Caller { requires_leader: true, ..Caller::default() };
+        let caller = Caller { requires_leader: true, ..caller.clone() };
         Ok(self.api.authenticate(&caller, request).await?.token)
     }
 
@@ -152,6 +157,14 @@ impl Source for ConsoleSource {
         limit: usize,
     ) -> Result<KeyHistory, Error> {
         self.api.key_history(caller, key, at_most, limit).await
+    }
+
+    async fn authors(
+        &self,
+        caller: &Caller,
+        revisions: Vec<i64>,
+    ) -> Result<AuthorsResponse, Error> {
+        self.api.authors(caller, AuthorsRequest { revisions }).await
     }
 
     async fn get(

@@ -52,6 +52,7 @@ pub fn changes(now: (&Config, &str), next: (&Config, &str)) -> Vec<String> {
         ("work-dir", now.work_dir != next.work_dir),
         ("data-dir", now.data_dir != next.data_dir),
         ("quota-file", now.quota_file != next.quota_file),
+        ("audit-log", now.audit != next.audit),
         ("wal-dir", now.wal_dir != next.wal_dir),
         ("listen-peer-urls", now.listen_peer_urls != next.listen_peer_urls),
         ("listen-client-urls", now.listen_client_urls != next.listen_client_urls),

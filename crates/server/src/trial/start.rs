@@ -56,12 +56,18 @@ pub fn errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
 
 /// Why a start would fail to open its log files. With rotation, it creates their directories.
 pub fn log_errors(config: &Config) -> impl Iterator<Item = String> {
-    config.logging.outputs.iter().filter_map(|output| {
+    let audit = config.audit.as_ref().and_then(|audit| {
+        let file = std::path::absolute(audit.file.as_ref()?).ok()?;
+        let needed = file.ancestors().find(|path| path.exists())?;
+        Some(format!("--audit-log: {}", describe(needed, &check_writable(needed).err()?)))
+    });
+    let outputs = config.logging.outputs.iter().filter_map(|output| {
         let LogOutput::File(file) = output else { return None };
         let file = std::path::absolute(file).ok()?;
         let needed = if file.exists() { &file } else { file.parent()? };
         Some(format!("--log-outputs: {}", describe(needed, &check_writable(needed).err()?)))
-    })
+    });
+    outputs.chain(audit)
 }
 
 fn check_writable(path: &Path) -> io::Result<()> {

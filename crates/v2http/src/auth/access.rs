@@ -64,8 +64,12 @@ impl<'a> Access<'a> {
     /// The header takes precedence over the certificate.
     async fn client(&self) -> Result<Client, Status> {
         let Some(header) = self.authorization else {
-            let user = self.remote.common_name().and_then(|name| self.store.user(name).ok());
-            return Ok(user.map_or(Client::Guest, Client::User));
+            let known = |name: &str| Some(self.identified(name, self.store.user(name).ok()?));
+            return Ok(self
+                .remote
+                .common_name()
+                .and_then(|name| known(name))
+                .unwrap_or(Client::Guest));
         };
         let Some((name, password)) = basic_credentials(header) else {
             tracing::warn!("malformed basic auth encoding");
@@ -74,8 +78,16 @@ impl<'a> Access<'a> {
         let user = self.store.login(self.remote, &name, password).await?;
         if user.is_none() {
             tracing::warn!("user-name" = name, "incorrect password");
+            if let Some(call) = self.remote.audit() {
+                call.describe(|fields| _ = fields.text("name", &name));
+            }
         }
-        Ok(user.map_or(Client::Refused, Client::User))
+        Ok(user.map_or(Client::Refused, |user| self.identified(&name, user)))
+    }
+
+    fn identified(&self, name: &str, user: User) -> Client {
+        self.remote.audit().iter().for_each(|call| call.identify(name));
+        Client::User(user)
     }
 }
 

@@ -41,6 +41,7 @@ pub enum Row {
     Restart,
     Backup,
     Quotas,
+    Audit,
     CatchUp,
     Defrag,
     Members,
@@ -51,7 +52,7 @@ impl Row {
     /// The rows in the order in which they run. The kill precedes the graceful restart, which could
     /// leave it less to recover. Defragmentation is the last on its store, because it changes the
     /// layout and cannot be cancelled at the time limit.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Fill,
         Self::Updates,
         Self::Compaction,
@@ -61,6 +62,7 @@ impl Row {
         Self::Restart,
         Self::Backup,
         Self::Quotas,
+        Self::Audit,
         Self::CatchUp,
         Self::Defrag,
         Self::Members,
@@ -78,6 +80,7 @@ impl Row {
             Self::Restart => "restart",
             Self::Backup => "backup",
             Self::Quotas => "quotas",
+            Self::Audit => "audit",
             Self::CatchUp => "catch-up",
             Self::Defrag => "defrag",
             Self::Members => "members",
@@ -87,7 +90,7 @@ impl Row {
 
     /// Whether the row measures a flag that other builds may lack.
     fn adds_flag(self) -> bool {
-        matches!(self, Self::Backup | Self::Quotas)
+        matches!(self, Self::Backup | Self::Quotas | Self::Audit)
     }
 
     /// Whether `self` cannot be measured without `other`.

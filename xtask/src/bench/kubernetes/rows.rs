@@ -84,6 +84,7 @@ impl<'a> Run<'a> {
             Row::Restart => Self::restart,
             Row::Backup => Self::backup,
             Row::Quotas => Self::quotas,
+            Row::Audit => Self::audit,
             Row::CatchUp => Self::catch_up,
             Row::Defrag => Self::defrag,
         };
@@ -312,6 +313,11 @@ impl<'a> Run<'a> {
             run.record("counting after the start, s", start.elapsed().as_secs_f64());
             run.cpu_with(store, "1,000 quotas")
         })
+    }
+
+    fn audit(&mut self, store: &mut Store) -> Result<()> {
+        let flag = |folder: &Path| Ok(format!("--audit-log={}/audit.log", folder.display()));
+        self.with_flag(store, flag, |run, store| run.cpu_with(store, "the audit log"))
     }
 
     fn defrag(&mut self, store: &mut Store) -> Result<()> {

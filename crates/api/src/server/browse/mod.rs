@@ -53,6 +53,9 @@ impl Server {
         start: Bytes,
         limit: usize,
     ) -> Result<Children, Error> {
+        if let Some(call) = &caller.audit {
+            call.describe(|fields| _ = fields.read_prefix("list", &prefix));
+        }
         self.browse(caller, move |access, view| {
             let visible = access.readable()?;
             Ok(view.children(&visible, &prefix, &start, limit.clamp(1, PAGE_MAX)))
@@ -71,6 +74,9 @@ impl Server {
         at_most: i64,
         limit: usize,
     ) -> Result<KeyHistory, Error> {
+        if let Some(call) = &caller.audit {
+            call.describe(|fields| _ = fields.read("list", &KeyRange::Key(key.clone())));
+        }
         self.browse(caller, move |access, view| {
             access.read(&KeyRange::Key(key.clone()))?;
             Ok(view.key_history(&key, at_most, limit.clamp(1, PAGE_MAX)))

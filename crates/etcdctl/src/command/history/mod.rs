@@ -4,6 +4,7 @@
 //! too, and needs only read permission on the key. Revisions are printed as they arrive, so memory
 //! does not grow with their number.
 
+mod authors;
 mod prefix;
 mod print;
 
@@ -18,6 +19,7 @@ use proto::mvccpb::Event;
 use std::time::Duration;
 
 use crate::context::Context;
+use authors::Attribution;
 use print::Printer;
 
 const REV: Flag<i64> = Flag::new("rev", "with --prefix, the first revision to list");
@@ -45,7 +47,9 @@ whole history, so there is no timeout for that unless --command-timeout is given
 A Kubernetes object is shown and compared as a tree of fields. A Secret's data is hidden, unless
 --show-secrets, --hex or -w json is given.
 
-With --prefix, each change of a key with that prefix is one line. `revert` undoes changes.",
+With --prefix, each change of a key with that prefix is one line. `revert` undoes changes.
+
+If the members run with --audit-log, root also sees who made each change, and when.",
         flags: flags![PREFIX, REV, SHOW_SECRETS],
         ..Spec::default()
     }
@@ -76,6 +80,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         revision: current.header.unwrap_or_default().revision,
         last_put: current.kvs.first().map(|kv| kv.mod_revision),
     };
+    printer.attribution = Attribution::connect(context, &client).await;
     let replayed = async { Ok(replay(&client, &key, end, &mut printer).await) };
     context.timed_if_given(replayed).await??;
     printer.finish(end.revision)
@@ -136,6 +141,7 @@ async fn replay_from(
     }
     let mut watch = client.watch(&key[..]).start_revision(start).await?;
     loop {
+        printer.attribution.fetch(&events).await;
         for event in events {
             let revision = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
             let is_new = revision > printer.last_revision() && revision <= end.revision.max(start);

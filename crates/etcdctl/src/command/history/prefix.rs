@@ -11,6 +11,7 @@ use display::{count, size};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 
+use super::authors::Attribution;
 use super::print::{action, json};
 use super::{COMPACTED_MEANWHILE, REV, next_response};
 use crate::context::Context;
@@ -40,6 +41,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::new(ERROR, message));
     }
     let mut list = List { prefix, is_json, start: start.max(1), end, ..List::default() };
+    list.attribution = Attribution::connect(context, &client).await;
     context.timed_if_given(async { Ok(list.replay(&client).await) }).await??;
     list.finish()
 }
@@ -49,6 +51,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 struct List {
     prefix: Bytes,
     is_json: bool,
+    attribution: Attribution,
     start: i64,
     end: i64,
     /// 0 unless a compaction has moved `start`.
@@ -78,6 +81,7 @@ impl List {
         let mut watch = client.watch(Keys::prefix(&self.prefix)).start_revision(self.start).await?;
         loop {
             let response = next_response(&mut watch, true).await?;
+            self.attribution.fetch(&response.events).await;
             for events in response.events.chunks(WRITE_EVENTS_MAX) {
                 let text: String = events.iter().filter_map(|event| self.format(event)).collect();
                 write_out(text.as_bytes())?;
@@ -107,14 +111,16 @@ impl List {
         }
         (self.has_events, self.is_deleting) = (true, kind == EventType::Delete);
         if self.is_json {
-            return Some(separator + &json(kind, kv).always("key", base64(&kv.key)).finish());
+            let event = json(kind, kv).always("key", base64(&kv.key));
+            return Some(separator + &self.attribution.json(revision, event).finish());
         }
         let size = match kind {
             EventType::Put => format!(" ({})", size(kv.value.len() as u64)),
             EventType::Delete => String::new(),
         };
         let (action, key) = (action(kind, kv), key_line(&kv.key));
-        Some(format!("{separator}revision {revision}: {action} {key}{size}\n"))
+        let author = self.attribution.text(revision);
+        Some(format!("{separator}revision {revision}: {action} {key}{size}{author}\n"))
     }
 
     fn head(&self) -> String {

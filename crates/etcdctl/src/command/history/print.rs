@@ -9,6 +9,7 @@ use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use std::time::{Duration, Instant};
 
+use super::authors::Attribution;
 use crate::print::json::{Object, base64, string};
 
 /// The bytes that are shown of a text value and of a binary one.
@@ -30,6 +31,8 @@ pub struct Printer {
     pub secrets: Secrets,
     /// 0 if the history is complete. Set before the first event.
     pub compact_revision: i64,
+    /// Fetched before each series of events.
+    pub attribution: Attribution,
     /// The last event that was printed.
     previous: Option<(EventType, KeyValue)>,
 }
@@ -43,6 +46,7 @@ impl Printer {
             is_hex,
             secrets: Secrets::Hidden,
             compact_revision: 0,
+            attribution: Attribution::default(),
             previous: None,
         }
     }
@@ -62,7 +66,11 @@ impl Printer {
             None => self.head(),
             Some(_) => if self.is_json { "," } else { "\n" }.to_owned(),
         };
-        let body = if self.is_json { json(kind, &kv).finish() } else { self.text(kind, &kv) };
+        let body = if self.is_json {
+            self.attribution.json(kv.mod_revision, json(kind, &kv)).finish()
+        } else {
+            self.text(kind, &kv)
+        };
         self.previous = Some((kind, kv));
         write_out((separator + &body).as_bytes())
     }
@@ -95,6 +103,7 @@ impl Printer {
             let previous = self.previous.as_ref().filter(|(kind, _)| *kind == EventType::Put);
             lines.extend(self.value(previous.map(|(_, kv)| &kv.value[..]), &kv.value));
         }
+        lines[0] += &self.attribution.text(kv.mod_revision);
         lines.join("\n  ") + "\n"
     }
 

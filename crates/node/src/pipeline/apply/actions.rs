@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use apply::Response;
+use audit::Outcome;
 use proto::RequestKind;
 use proto::error::Error as EtcdError;
 use tokio::sync::oneshot;
@@ -44,6 +46,11 @@ impl ApplyContext {
             }
             ApplyAction::Respond(applied, cost) => {
                 self.record_applied(&applied, cost);
+                if let Some(log) = self.context.audit().get()
+                    && let Some(call) = log.take_proposal(applied.request_id)
+                {
+                    audit_applied(&call, &applied);
+                }
                 let apply::Applied { index, request_id, revision, outcome, .. } = applied;
                 if let Some(proposer) = self.pending.proposals().take(request_id) {
                     let result = outcome.map(|response| ApplyResult { index, revision, response });
@@ -119,11 +126,34 @@ impl ApplyContext {
         let is_success = !matches!(&applied.outcome, Err(error) if *error != EtcdError::Compacted);
         metrics.requests.applied(kind, cost.took, is_success, || Slow {
             request: cost.slow.unwrap_or_default(),
-            response: match applied.outcome.as_ref().ok().and_then(apply::Response::encoded_len) {
+            response: match applied.outcome.as_ref().ok().and_then(Response::encoded_len) {
                 Some(bytes) => format!("size:{bytes}"),
                 None => String::new(),
             },
             error: applied.outcome.as_ref().err().map(|error| error.text().to_owned()),
         });
     }
+}
+
+/// Gives the audit log an entry's result, whether or not the proposer still waits.
+fn audit_applied(call: &audit::Call, applied: &apply::Applied) {
+    let mut outcome = Outcome::Ok;
+    call.describe(|fields| match &applied.outcome {
+        Ok(Response::Lease(lease)) => _ = fields.lease(lease.id.get()),
+        Ok(Response::Txn(txn)) => _ = fields.value("succeeded", txn.succeeded),
+        Ok(Response::Draft(draft)) => {
+            if let proto::raw::Response::ResponseTxn(txn) = &draft.response {
+                fields.value("succeeded", txn.succeeded);
+            }
+        }
+        Ok(Response::V2(result)) => {
+            // The error's cause can hold values.
+            if let Err(error) = &**result {
+                outcome = Outcome::Failed(format!("HTTP {}", error.code.http_status()));
+            }
+        }
+        Ok(_) => {}
+        Err(error) => outcome = Outcome::of(Some(&(*error).into())),
+    });
+    call.applied(applied.made_revision.then_some(applied.revision), outcome);
 }

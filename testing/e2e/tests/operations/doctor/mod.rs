@@ -1,6 +1,7 @@
 //! `etcdctl doctor`, `space` and `history`, run as a user would.
 
 mod agreement;
+mod audit;
 mod backup;
 mod certificates;
 mod dangers;

@@ -65,6 +65,8 @@ impl Fixture {
             format!("--listen-metrics-urls={},{}", metrics.url(), https(&tls_ports[1])),
             format!("--listen-peer-urls={},{}", peer.url(), https(&tls_ports[2])),
             "--strict-reconfig-check=false".to_owned(),
+            format!("--audit-log={}/audit.log", files.path().display()),
+            "--audit-reads=app/".to_owned(),
             // Every request is logged, and logged again as slow.
             "--log-level=debug".to_owned(),
             "--warning-unary-request-duration=1ns".to_owned(),
@@ -124,6 +126,11 @@ impl Fixture {
     /// A hash of the whole database: keys, leases, users, roles, members and alarms.
     pub async fn database_hash(&self) -> u32 {
         self.query::<pb::HashResponse>("Maintenance/Hash").await.hash
+    }
+
+    /// The lines that have been written so far.
+    pub fn audit_log(&self) -> String {
+        std::fs::read_to_string(self.files.path().join("audit.log")).unwrap()
     }
 
     pub async fn cluster_id(&self) -> u64 {
@@ -194,7 +201,11 @@ impl Fixture {
             let key = std::fs::read_to_string(self.files.path().join(name)).unwrap();
             secrets.push(key.lines().nth(1).unwrap().to_owned());
         }
-        for (place, text) in [("log", &*log), ("metrics", &metrics), ("responses", responses)] {
+        let audit = self.audit_log();
+        assert!(!audit.contains("stored-value"), "a value is in the audit log");
+        for (place, text) in
+            [("log", &*log), ("audit log", &audit), ("metrics", &metrics), ("responses", responses)]
+        {
             // Most words repeat, and there are hundreds of secrets to search for.
             let words: BTreeSet<&str> = text.split(['"', ' ', '\n']).collect();
             let words = Vec::from_iter(words).join(" ");

@@ -3,6 +3,7 @@
 //! `rpcs` and `routes` try every RPC and HTTP route with every identity. Both take their lists from
 //! the product's own tables, so a new RPC or route fails them until it has a row here.
 
+mod audit;
 mod certificate_user;
 mod etcdctl;
 mod fixture;

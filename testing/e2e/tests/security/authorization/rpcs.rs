@@ -16,13 +16,13 @@ const COMMON_NAME_REFUSED: &str = "CommonName of client sending a request agains
 
 /// How a request reaches the API.
 #[derive(Clone, Copy, Debug)]
-enum Transport {
+pub enum Transport {
     Grpc,
     Gateway(&'static str),
 }
 
-struct Matrix {
-    fixture: Fixture,
+pub struct Matrix {
+    pub fixture: Fixture,
     identities: Vec<Identity>,
     /// Every error that was returned.
     errors: String,
@@ -80,7 +80,7 @@ async fn gateway_follows_the_table() {
 }
 
 impl Matrix {
-    async fn start(tokens: Tokens) -> Self {
+    pub async fn start(tokens: Tokens) -> Self {
         let (fixture, identities) = (Fixture::start(tokens).await, IDENTITIES.to_vec());
         Self { fixture, identities, errors: String::new(), mismatches: Vec::new(), cells: 0 }
     }
@@ -143,14 +143,14 @@ impl Matrix {
         self.cells += 1;
     }
 
-    async fn as_root(&mut self, calls: &[Call]) {
+    pub async fn as_root(&mut self, calls: &[Call]) {
         for (method, request) in calls {
             let request = self.fixture.expand(request).await;
             let _ = self.fixture.call(ROOT_CERTIFICATE, (method, &request)).await;
         }
     }
 
-    async fn send(
+    pub async fn send(
         &mut self,
         identity: Identity,
         (method, request): (&str, &str),

@@ -152,6 +152,7 @@ pub const RPCS: &[Row] = &[
     read("Inspect/Resync", Root, "{}").failing("the endpoint belongs to another member"),
     read("Inspect/BackupStatus", Root, "{}"),
     read("Inspect/BackupNow", Root, "{}").failing("the member runs without --backup-url"),
+    read("Inspect/Authors", Root, r#"{"revisions":[2]}"#),
     read("Health/Check", Open, "{}"),
     read("Health/List", Open, "{}"),
     read("Health/Watch", Open, "{}"),

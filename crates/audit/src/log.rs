@@ -1,0 +1,175 @@
+//! A member's queue of lines, its proposed calls, and its count of lost lines.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Write;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use env::{Clock, Monotonic};
+use proto::oxetcd::v1::AuditLog;
+use telemetry::Timestamp;
+use types::KeyRange;
+
+use crate::call::Call;
+use crate::fields::{Mark, prefix_range, push_text, push_value};
+
+/// The most bytes that wait for the destination.
+pub(crate) const QUEUE_BYTES_MAX: usize = 8 << 20;
+/// The memory of the proposals that have outlived their handlers. The oldest are forgotten.
+pub(crate) const DETACHED_BYTES_MAX: usize = 8 << 20;
+
+/// A member's audit log, up to its destination.
+pub struct Log {
+    clock: Arc<dyn Clock>,
+    member: String,
+    pub(crate) reads: Vec<KeyRange>,
+    queue: Mutex<String>,
+    loss: Mutex<Loss>,
+    /// By request ID.
+    proposals: Mutex<BTreeMap<u64, Call>>,
+    detached: Mutex<Detached>,
+}
+
+#[derive(Default)]
+struct Loss {
+    lines: u64,
+    cause: String,
+    time: Monotonic,
+}
+
+/// The proposals whose handlers finished first. Most have been applied since.
+#[derive(Default)]
+struct Detached {
+    /// The time, request ID and size of each, oldest first.
+    list: VecDeque<(Monotonic, u64, usize)>,
+    /// This many of the oldest have a line.
+    reported: usize,
+    bytes: usize,
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Log {
+    /// `member` is the member's name, and `reads` has the prefixes whose reads are logged.
+    #[must_use]
+    pub fn new(clock: Arc<dyn Clock>, member: &str, reads: &[String]) -> Arc<Self> {
+        Arc::new(Self {
+            clock,
+            member: member.to_owned(),
+            reads: reads.iter().map(|prefix| prefix_range(prefix.as_bytes())).collect(),
+            queue: Mutex::default(),
+            loss: Mutex::default(),
+            proposals: Mutex::default(),
+            detached: Mutex::default(),
+        })
+    }
+
+    /// Logs that the member has caught up with its cluster, at this revision.
+    pub fn start(&self, revision: i64) {
+        self.push(&self.line(Some(Mark::Start(revision)), "Start", |_| {}));
+    }
+
+    /// Logs the proposals that the stopped member will not apply, and a last line.
+    pub fn stop(&self) {
+        self.report_unapplied(Duration::ZERO);
+        lock(&self.proposals).clear();
+        self.push(&self.line(None, "Stop", |_| {}));
+    }
+
+    /// Takes the call that proposed an entry, if it is this member's.
+    pub fn take_proposal(&self, id: u64) -> Option<Call> {
+        lock(&self.proposals).remove(&id)
+    }
+
+    pub(crate) fn add_proposal(&self, id: u64, call: Call) {
+        lock(&self.proposals).insert(id, call);
+    }
+
+    pub(crate) fn detach(&self, id: u64, bytes: usize) {
+        let mut detached = lock(&self.detached);
+        detached.list.push_back((self.clock.now(), id, bytes));
+        detached.bytes += bytes;
+        while detached.bytes > DETACHED_BYTES_MAX
+            && let Some((_, id, bytes)) = detached.list.pop_front()
+        {
+            detached.bytes -= bytes;
+            let call = self.take_proposal(id);
+            match detached.reported {
+                0 => call.iter().for_each(Call::report_unapplied),
+                _ => detached.reported -= 1,
+            }
+        }
+    }
+
+    /// Logs the proposals that are not applied `age` after their handlers finished, as unknown.
+    /// One that is applied later gets a second line.
+    pub fn report_unapplied(&self, age: Duration) {
+        let mut detached = lock(&self.detached);
+        while let Some(&(time, id, _)) = detached.list.get(detached.reported)
+            && self.clock.now().since(time) >= age
+        {
+            detached.reported += 1;
+            let call = lock(&self.proposals).get(&id).cloned();
+            call.iter().for_each(Call::report_unapplied);
+        }
+    }
+
+    pub(crate) fn line(
+        &self,
+        mark: Option<Mark>,
+        method: &str,
+        fields: impl FnOnce(&mut String),
+    ) -> String {
+        let mut out = String::with_capacity(512);
+        let time = Timestamp { unix_nanos: self.clock.wall().0, offset_seconds: 0 };
+        write!(out, "{{\"time\":\"{time}\"").expect("writing to a string cannot fail");
+        mark.iter().for_each(|mark| mark.push(&mut out));
+        push_text(&mut out, "member", &self.member);
+        push_text(&mut out, "method", method);
+        fields(&mut out);
+        out + "}\n"
+    }
+
+    pub(crate) fn push(&self, line: &str) {
+        let mut queue = lock(&self.queue);
+        if queue.len() + line.len() > QUEUE_BYTES_MAX {
+            return self.lose(1, "the destination is too slow");
+        }
+        queue.push_str(line);
+    }
+
+    /// Replaces `lines` with the queued lines, and reuses its memory.
+    pub fn take_lines(&self, lines: &mut String) {
+        lines.clear();
+        std::mem::swap(&mut *lock(&self.queue), lines);
+    }
+
+    /// Counts lines that did not reach the destination.
+    pub fn lose(&self, lines: u64, cause: &str) {
+        let mut loss = lock(&self.loss);
+        (loss.lines, loss.time) = (loss.lines + lines, self.clock.now());
+        cause.clone_into(&mut loss.cause);
+    }
+
+    /// The line that stands for lost ones.
+    #[must_use]
+    pub fn loss_marker(&self, lines: u64, cause: &str) -> String {
+        self.line(None, "Lost", |out| {
+            push_value(out, "lines", lines);
+            push_text(out, "error", cause);
+        })
+    }
+
+    /// The losses so far, without the destination's name.
+    #[must_use]
+    pub fn report(&self) -> AuditLog {
+        let (mut report, loss) = (AuditLog::default(), lock(&self.loss));
+        if loss.lines > 0 {
+            (report.lost_lines, report.loss_cause) = (loss.lines, loss.cause.clone());
+            report.loss_age_ms = self.clock.now().since(loss.time).as_millis() as u64;
+        }
+        report
+    }
+}

@@ -1,0 +1,210 @@
+//! Finds the lines of revisions in the audit file and its backups.
+//!
+//! The first search in a file notes the revisions of each block, so later ones read only the blocks
+//! that can match. A file is known by its first line, which rotation and compression keep.
+
+use std::collections::{BTreeSet, HashMap};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
+use std::path::Path;
+
+use audit::{LINE_BYTES_MAX, Mark};
+use flate2::read::GzDecoder;
+use proto::oxetcd::v1::Author;
+use serde_json::Value;
+use telemetry::Rotation;
+
+use crate::rotation::Backups;
+
+const BLOCK_BYTES: u64 = 256 << 10;
+/// The index is dropped when it has this many files, which also forgets the removed ones.
+const FILES_MAX: usize = 1024;
+/// The part of the first line that identifies a file. It has the time in microseconds.
+const IDENTITY_BYTES: usize = 128;
+
+/// The audit files of one member.
+pub struct AuditSearch {
+    backups: Backups,
+    index: HashMap<Vec<u8>, FileIndex>,
+}
+
+#[derive(Default)]
+struct FileIndex {
+    blocks: Vec<Block>,
+    /// The file is a backup, and was read to its end.
+    is_complete: bool,
+}
+
+/// A series of whole lines.
+#[derive(Clone, Copy, Default)]
+struct Block {
+    start: u64,
+    end: u64,
+    /// The lowest and the highest revision. Lines are only roughly in order.
+    revisions: Option<(i64, i64)>,
+    has_start: bool,
+}
+
+enum Hit {
+    Author(Author),
+    Start(i64),
+}
+
+impl AuditSearch {
+    /// Reads nothing yet.
+    #[must_use]
+    pub fn new(path: &Path, rotation: Rotation) -> Self {
+        Self { backups: Backups::new(path, rotation), index: HashMap::new() }
+    }
+
+    /// The authors of those revisions that have a line.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn authors(&mut self, mut wanted: BTreeSet<i64>) -> io::Result<Vec<Author>> {
+        if self.index.len() >= FILES_MAX {
+            self.index.clear();
+        }
+        // Opened before the listing, so that a rotation between the two hides no file.
+        let current = Lines::open(&self.backups.log, Form::Current);
+        let backups = self.backups.newest_first()?.into_iter().filter_map(|[plain, gzip]| {
+            Lines::open(&plain, Form::Backup).or_else(|| Lines::open(&gzip, Form::Gzip))
+        });
+        let mut authors = Vec::new();
+        for lines in current.into_iter().chain(backups) {
+            let mut lines = lines?;
+            let index = self.index.entry(lines.identity.clone()).or_default();
+            for hit in index.search(&mut lines, &wanted)?.into_iter().rev() {
+                match hit {
+                    Hit::Author(it) => authors.extend(wanted.remove(&it.revision).then_some(it)),
+                    Hit::Start(revision) => wanted.retain(|it| *it <= revision),
+                }
+            }
+            // The few lines of a new file may all be late ones.
+            let highest = index.blocks.iter().filter_map(|it| Some(it.revisions?.1)).max();
+            let highest = highest.filter(|_| index.is_complete).unwrap_or(i64::MAX);
+            if wanted.first().is_none_or(|lowest| *lowest > highest) {
+                break;
+            }
+        }
+        Ok(authors)
+    }
+}
+
+impl FileIndex {
+    /// Returns the hits in the file's order, and indexes the lines that are new.
+    fn search(&mut self, lines: &mut Lines, wanted: &BTreeSet<i64>) -> io::Result<Vec<Hit>> {
+        let mut hits = Vec::new();
+        // The last block may have grown.
+        let tail = (!self.is_complete).then(|| self.blocks.pop().unwrap_or_default().start);
+        for block in &self.blocks {
+            let is_wanted = |(low, high): (i64, i64)| wanted.range(low..=high).next().is_some();
+            if block.has_start || block.revisions.is_some_and(is_wanted) {
+                lines.scan(block.start, wanted, &mut hits)?;
+            }
+        }
+        if let Some(mut start) = tail {
+            loop {
+                let block = lines.scan(start, wanted, &mut hits)?;
+                self.blocks.push(block);
+                if block.end - start < BLOCK_BYTES {
+                    break;
+                }
+                start = block.end;
+            }
+            self.is_complete = lines.form != Form::Current;
+        }
+        Ok(hits)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Current,
+    Backup,
+    Gzip,
+}
+
+/// An open file, which is read forwards.
+struct Lines {
+    file: File,
+    form: Form,
+    reader: Box<dyn BufRead>,
+    /// The reader's offset in the uncompressed text.
+    offset: u64,
+    identity: Vec<u8>,
+}
+
+impl Lines {
+    /// `None` for a missing file, a pipe or a device.
+    fn open(path: &Path, form: Form) -> Option<io::Result<Self>> {
+        let open = || {
+            let (file, mut identity) = (File::open(path)?, Vec::new());
+            reader(&file, form, 0)?.take(IDENTITY_BYTES as u64).read_until(b'\n', &mut identity)?;
+            Ok(Self { reader: reader(&file, form, 0)?, file, form, offset: 0, identity })
+        };
+        let opened: io::Result<Self> = path.is_file().then(open)?;
+        let is_removed = opened.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
+        (!is_removed).then_some(opened)
+    }
+
+    /// Reads the block at `start`.
+    fn scan(
+        &mut self,
+        start: u64,
+        wanted: &BTreeSet<i64>,
+        hits: &mut Vec<Hit>,
+    ) -> io::Result<Block> {
+        if self.form == Form::Gzip {
+            let gap = start.saturating_sub(self.offset);
+            io::copy(&mut self.reader.by_ref().take(gap), &mut io::sink())?;
+        } else if start != self.offset {
+            self.reader = reader(&self.file, self.form, start)?;
+        }
+        let (mut block, mut line) = (Block { start, end: start, ..Block::default() }, Vec::new());
+        while block.end - start < BLOCK_BYTES {
+            line.clear();
+            self.reader.by_ref().take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line)?;
+            if !line.ends_with(b"\n") && line.len() < LINE_BYTES_MAX {
+                break;
+            }
+            block.end += line.len() as u64;
+            match Mark::of(&line) {
+                Some(Mark::Revision(revision)) => {
+                    let (low, high) = block.revisions.unwrap_or((revision, revision));
+                    block.revisions = Some((low.min(revision), high.max(revision)));
+                    if wanted.contains(&revision) {
+                        hits.extend(author(revision, &line).map(Hit::Author));
+                    }
+                }
+                Some(Mark::Start(revision)) => {
+                    block.has_start = true;
+                    hits.push(Hit::Start(revision));
+                }
+                None => {}
+            }
+        }
+        self.offset = block.end;
+        Ok(block)
+    }
+}
+
+fn reader(file: &File, form: Form, offset: u64) -> io::Result<Box<dyn BufRead>> {
+    let mut file = file.try_clone()?;
+    file.seek(SeekFrom::Start(offset))?;
+    Ok(match form {
+        Form::Gzip => Box::new(BufReader::new(GzDecoder::new(file))),
+        Form::Current | Form::Backup => Box::new(BufReader::with_capacity(LINE_BYTES_MAX, file)),
+    })
+}
+
+/// `None` for a line that a crash has cut.
+fn author(revision: i64, line: &[u8]) -> Option<Author> {
+    let line: Value = serde_json::from_slice(line).ok()?;
+    let text = |name: &str| line[name].as_str().unwrap_or_default().to_owned();
+    let mut author = Author::default();
+    (author.revision, author.time, author.method) = (revision, text("time"), text("method"));
+    (author.user, author.certificate) = (text("user"), text("certificate"));
+    author.address = text("address");
+    Some(author)
+}

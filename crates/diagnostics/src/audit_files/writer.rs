@@ -1,0 +1,126 @@
+//! The thread that takes the audit log's lines to their destination. It polls, so a request costs no
+//! wake-up and no system call.
+//!
+//! Invariant: the `Lost` lines add up to the lost lines, once the destination works again.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
+
+use audit::{LINE_BYTES_MAX, Log};
+use telemetry::Rotation;
+
+use crate::RotatingFile;
+
+const WRITE_INTERVAL: Duration = Duration::from_millis(50);
+/// How long the line of a proposal waits for its entry, after its client has left or timed out.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+const FLUSHES_MAX: usize = 8;
+
+/// Writes whole lines.
+type Append = Box<dyn FnMut(&[u8]) -> io::Result<()> + Send>;
+
+/// The handle of the thread, which exits when this is dropped.
+pub struct AuditWriter {
+    /// The thread drops each sender that it receives after its next write.
+    flushes: SyncSender<SyncSender<()>>,
+}
+
+impl AuditWriter {
+    /// Starts to write to a file or, without one, to the standard output.
+    ///
+    /// # Errors
+    /// If the file cannot be opened.
+    pub fn start(log: Arc<Log>, file: Option<&Path>, rotation: Rotation) -> io::Result<Self> {
+        let append: Append = match file {
+            None => Box::new(|lines| io::stdout().write_all(lines)),
+            Some(path) => {
+                let mut file = RotatingFile::open(path, rotation)?;
+                if path.is_file() && last_byte(path).is_some_and(|byte| byte != b'\n') {
+                    // A crash has cut the last line. A full disk must not stop the start.
+                    let _ = file.append_whole(b"\n");
+                }
+                Box::new(move |lines| file.append_whole(lines))
+            }
+        };
+        let (flushes, requests) = sync_channel(FLUSHES_MAX);
+        let output = Output { log, append, marked: 0, is_losing: false };
+        std::thread::Builder::new()
+            .name("audit".to_owned())
+            .spawn(move || output.run(&requests))?;
+        Ok(Self { flushes })
+    }
+
+    /// Blocks until the queued lines are written, for at most 3 seconds.
+    pub fn flush(&self) {
+        let (request, done) = sync_channel(0);
+        if self.flushes.try_send(request).is_ok() {
+            let _ = done.recv_timeout(FLUSH_TIMEOUT);
+        }
+    }
+}
+
+fn last_byte(path: &Path) -> Option<u8> {
+    let (file, mut last) = (File::open(path).ok()?, [0]);
+    file.read_exact_at(&mut last, file.metadata().ok()?.len().checked_sub(1)?).ok()?;
+    Some(last[0])
+}
+
+struct Output {
+    log: Arc<Log>,
+    append: Append,
+    /// The lost lines that the written markers stand for.
+    marked: u64,
+    /// The last round had a loss to mark, which was logged.
+    is_losing: bool,
+}
+
+impl Output {
+    fn run(mut self, flushes: &Receiver<SyncSender<()>>) {
+        let mut lines = String::new();
+        loop {
+            let flush = flushes.recv_timeout(WRITE_INTERVAL);
+            self.log.report_unapplied(APPLY_TIMEOUT);
+            self.log.take_lines(&mut lines);
+            self.write(lines.as_bytes());
+            self.mark_loss();
+            if matches!(flush, Err(RecvTimeoutError::Disconnected)) {
+                return;
+            }
+        }
+    }
+
+    /// Writes in pieces, so that no file exceeds its size.
+    fn write(&mut self, mut lines: &[u8]) {
+        while !lines.is_empty() {
+            let head = &lines[..lines.len().min(LINE_BYTES_MAX)];
+            let end = head.iter().rposition(|byte| *byte == b'\n').map_or(lines.len(), |at| at + 1);
+            let (piece, rest) = lines.split_at(end);
+            if let Err(error) = (self.append)(piece) {
+                let count = piece.iter().filter(|byte| **byte == b'\n').count();
+                self.log.lose(count as u64, &error.to_string());
+            }
+            lines = rest;
+        }
+    }
+
+    fn mark_loss(&mut self) {
+        let report = self.log.report();
+        let unmarked = report.lost_lines - self.marked;
+        if unmarked > 0 {
+            if !self.is_losing {
+                tracing::warn!(error = report.loss_cause, "the audit log is losing lines");
+            }
+            let marker = self.log.loss_marker(unmarked, &report.loss_cause);
+            if (self.append)(marker.as_bytes()).is_ok() {
+                self.marked = report.lost_lines;
+            }
+        }
+        self.is_losing = unmarked > 0;
+    }
+}
