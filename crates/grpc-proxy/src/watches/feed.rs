@@ -1,7 +1,7 @@
 //! One upstream watch, which resumes on another member when its own fails.
 //!
 //! A feed reads from its member only while a reader waits for more. The fastest reader therefore
-//! sets the speed, and flow control holds back an unread watch.
+//! sets the speed, and an unread feed closes its watch until a reader returns.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,6 +26,9 @@ use crate::upstream::{self, encode, is_auth_refusal};
 
 /// The pause before a broken watch is opened again.
 const RESUME_DELAY: Duration = Duration::from_millis(200);
+/// How long a watch stays open unread. The streams of a connection take turns at the memory of a busy
+/// member, so it would block the other feeds.
+const UNREAD_MAX: Duration = Duration::from_secs(1);
 /// A member ignores progress requests while the watch catches up, so they are repeated.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -158,6 +161,8 @@ impl Shared {
                 Err(error) => tracing::debug!(%error, "resuming an upstream watch"),
             }
             sleep(RESUME_DELAY).await;
+            let next = self.next_revision();
+            let _ = self.wanted.subscribe().wait_for(|wanted| *wanted >= next).await;
         }
     }
 
@@ -179,6 +184,7 @@ impl Shared {
                     }
                 }
                 _ = wanted.changed(), if !is_wanted => {}
+                () = sleep(UNREAD_MAX), if !is_wanted => return Err(EtcdError::WatchCanceled.into()),
                 () = self.progress_wanted.notified() => {
                     let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
                     stream.try_send(encode(&WatchRequest { request_union: Some(progress) }));

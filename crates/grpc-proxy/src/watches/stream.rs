@@ -28,6 +28,8 @@ use crate::upstream::{is_auth_refusal, requiring_leader};
 
 /// The size at which a response is fragmented, if the client allows it: a member's default.
 const FRAGMENT_BYTES: usize = 2 << 20;
+/// A larger response waits until the stream's queue is empty, which bounds the queue in bytes.
+const QUEUED_RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// How long a stream holds back events for a progress request before it ignores the request.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -257,6 +259,9 @@ impl Stream {
 
     async fn send(&mut self, response: WatchResponse) -> Result<(), Error> {
         self.log.response(Method::Watch, None);
+        if watch::weight(&response) > QUEUED_RESPONSE_BYTES_MAX {
+            drop(self.sender.reserve_many(self.sender.max_capacity()).await);
+        }
         self.sender.send(Ok(response)).await.map_err(|_| EtcdError::WatchCanceled.into())
     }
 }

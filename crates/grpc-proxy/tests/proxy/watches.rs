@@ -22,6 +22,8 @@ scenarios!(
     periodic_progress_reaches_only_watchers_that_want_it,
     #[ignore = "full tier: writes 32 MiB"]
     stalled_watcher_delays_nobody_and_loses_nothing,
+    #[ignore = "full tier: writes 30 MB"]
+    unread_watches_leave_the_member_and_resume_without_a_gap,
 );
 go_scenarios!(stream_follows_the_watch_protocol, earlier_watcher_catches_up_and_merges);
 
@@ -109,6 +111,28 @@ async fn thousand_watchers_share_one_watch_and_survive_a_killed_member(program: 
     drop(streams);
     wait_for_watchers(&cluster, 0).await;
     until_async("no coalesced watchers", async || proxy.metric("watchers_coalescing") == 0).await;
+}
+
+async fn unread_watches_leave_the_member_and_resume_without_a_gap(program: &Path) {
+    const REVISIONS: std::ops::Range<i64> = 2..32;
+    let (cluster, direct) = start(program, 1, &["--max-memory-bytes=256MiB"]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    // Distinct ranges, so that each has a watch on the member.
+    let mut streams = join_all((0..12).map(async |number| {
+        let mut stream = RawStream::open(proxy.channel().await, false).await;
+        let range_end = format!("l{number}").into();
+        stream.create(WatchCreateRequest { range_end, ..key("k") }).await;
+        stream
+    }))
+    .await;
+    wait_for_watchers(&cluster, 12).await;
+    for _ in REVISIONS {
+        direct.put("k", vec![0; 1_000_000]).await.unwrap();
+    }
+    wait_for_watchers(&cluster, 0).await;
+    for revision in REVISIONS {
+        assert_eq!(Vec::from_iter(revisions(&streams[0].next().await)), [revision]);
+    }
 }
 
 async fn stream_follows_the_watch_protocol(program: &Path) {
