@@ -215,7 +215,8 @@ impl Call {
             };
             let line = next.map(|next| -> Result<Bytes, Error> {
                 let (encoded, share) = next?;
-                Ok(share.attach(render(&message, &encoded, "{\"result\":", "}\n")?))
+                let line = render(&message, &encoded, "{\"result\":", "}\n")?;
+                Ok(share.attach(service::unsent::deduplicate(line)))
             });
             match &line {
                 Some(Ok(_)) => {}

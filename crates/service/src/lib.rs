@@ -18,6 +18,7 @@ pub mod recipes;
 mod service;
 pub mod stream;
 pub mod table;
+pub mod unsent;
 
 pub use crate::service::{Service, WatchStream};
 pub use caller::{Caller, Remote, StreamLogin, is_proxy_header};

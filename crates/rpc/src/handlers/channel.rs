@@ -12,6 +12,7 @@ use prost::{Message, Name};
 use proto::error::Status;
 use service::Share;
 use service::dispatch::Encode;
+use service::unsent::{SHARED_BYTES_MIN, deduplicate};
 
 use crate::metrics::traffic::Traffic;
 use crate::scope::Scope;
@@ -23,6 +24,8 @@ use crate::wire::metadata::Metadata;
 const POLL_COST_MAX: usize = 128 << 10;
 /// What a message costs in addition to its bytes.
 const MESSAGE_COST: usize = 64;
+/// Covers the fields before a watch response's events, which differ between watchers.
+const WATCH_HEAD_BYTES: usize = 128;
 
 /// The messages of one direction in one poll.
 #[derive(Clone, Copy, Default)]
@@ -96,10 +99,20 @@ impl<'a> Channel<'a> {
     pub(super) fn send(&mut self, response: &impl Encode) -> Result<(), Status> {
         let len = response.size();
         let prefix = codec::prefix(len)?;
-        self.connection.send_with(self.stream, PREFIX_BYTES + len, |buffer| {
+        let encode = |buffer: &mut Vec<u8>| {
             buffer.extend_from_slice(&prefix);
             response.append_to(buffer);
-        });
+        };
+        if len >= SHARED_BYTES_MIN && response.as_any().is::<proto::raw::WatchResponse>() {
+            let mut buffer = Vec::with_capacity(PREFIX_BYTES + len);
+            encode(&mut buffer);
+            // The cut is counted from the end, since the heads differ in length.
+            let cut = WATCH_HEAD_BYTES + buffer.len() % WATCH_HEAD_BYTES;
+            self.connection.send_data(self.stream, &buffer[..cut]);
+            self.connection.send_shared(self.stream, deduplicate(Bytes::from(buffer).slice(cut..)));
+        } else {
+            self.connection.send_with(self.stream, PREFIX_BYTES + len, encode);
+        }
         self.sent.add(len);
         self.meter.sent(response.as_any(), len);
         Ok(())

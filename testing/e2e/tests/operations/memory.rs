@@ -325,3 +325,42 @@ fn each_load_stays_below_the_memory_limit() {
 fn all_loads_together_stay_below_the_memory_limit() {
     check("memory-all", &[&LOADS]);
 }
+
+#[test]
+#[ignore = "encodes hundreds of megabytes"]
+fn connections_that_stall_at_the_same_revisions_share_their_memory() {
+    const CONNECTIONS: usize = 400;
+    const REVISION_BYTES: usize = 1_400_000;
+    let flag = format!("--max-memory-bytes={LIMIT_BYTES}");
+    let member = Member::started("memory-connections", server_under_test(), &[&flag]);
+    runtime().block_on(async {
+        let (mut api, mut unread) = (member.api().await, Vec::new());
+        for byte in 0..4 {
+            api.put(b"k", &vec![byte; REVISION_BYTES]).await.unwrap();
+        }
+        let watch = |watch_id| {
+            let (key, start_revision) = ("k".into(), 2 + watch_id % 4);
+            let create = WatchCreateRequest { key, start_revision, watch_id, ..Default::default() };
+            WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+        };
+        for number in 0..CONNECTIONS {
+            let body = framed(false, &watch(number as i64).encode_to_vec());
+            let connection = connect(&member.endpoint()).await;
+            let response = send(&connection, "/etcdserverpb.Watch/Watch", body).await;
+            unread.push(response.await.unwrap());
+        }
+        let sent = "etcd_network_client_grpc_sent_bytes_total";
+        wait_for_metric(&member, sent, CONNECTIONS * REVISION_BYTES..).await;
+
+        let opened = api.watch.watch(tokio_stream::once(watch(1000))).await;
+        let mut responses = opened.unwrap().into_inner();
+        assert!(responses.message().await.unwrap().unwrap().created);
+        for byte in 0..4 {
+            let response = responses.message().await.unwrap().unwrap();
+            assert_eq!(response.watch_id, 1000);
+            assert!(response.events[0].kv.as_ref().unwrap().value == vec![byte; REVISION_BYTES]);
+        }
+    });
+    let peak = peak_bytes(&member);
+    assert!(peak < LIMIT_BYTES / 2, "peak {} MiB", peak >> 20);
+}

@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use backend::Sizes;
+use bytes::Bytes;
 use env::Monotonic;
 use mvcc::ReadView;
-use watch::{Event, Hub, Limits};
+use service::unsent::{SHARED_BYTES_MIN, deduplicate};
+use watch::{Action, Event, Hub, Limits};
 
 use super::stream::{WatchStreams, permits_of};
 use crate::pipeline::{Owners, Queues};
@@ -121,7 +123,11 @@ impl WatchDriver {
             self.paused_until = self.context.now() + pause_after(responses);
         }
         if self.hub.needs_catch_up() {
-            self.streams.deliver(self.hub.catch_up()?);
+            let mut actions = self.hub.catch_up()?;
+            if self.hub.queued_bytes() / 2 >= self.context.limits().watch.total_bytes {
+                actions.iter_mut().for_each(|Action::Send(_, it)| share_events(&mut it.events));
+            }
+            self.streams.deliver(actions);
         }
         if needs_held_pages(&self.context, &self.sizes) {
             self.hub.drop_earlier_views();
@@ -146,6 +152,15 @@ impl WatchDriver {
             let (watchers, lagging) = self.hub.counts();
             self.context.metrics().watches.counts(self.hub.streams(), watchers, lagging);
         }
+    }
+}
+
+/// Each catch-up step encodes its revisions anew. The copies would pile up in the outboxes of a full
+/// hub while the connections' threads lag.
+fn share_events(events: &mut [Bytes]) {
+    if events.iter().map(Bytes::len).sum::<usize>() >= SHARED_BYTES_MIN {
+        let mut shared = deduplicate(events.concat().into());
+        events.iter_mut().for_each(|event| *event = shared.split_to(event.len()));
     }
 }
 
