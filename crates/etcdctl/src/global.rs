@@ -154,6 +154,13 @@ impl Globals {
     }
 }
 
+/// Whether `--endpoints` picks some of the variable's endpoints, as `snapshot save` needs. Both
+/// then name the same cluster, so they do not conflict.
+fn narrows(chosen: &[String], variable: &OsString) -> bool {
+    let all = Vec::from_iter(variable.to_str().unwrap_or_default().split(','));
+    (1..all.len()).contains(&chosen.len()) && chosen.iter().all(|it| all.contains(&it.as_str()))
+}
+
 fn variable_of(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
@@ -165,7 +172,9 @@ fn apply_variables(arguments: &mut Arguments, flags: &[FlagSpec]) -> Result<(), 
         let name = variable_of(flag.name);
         let value = std::env::var_os(&name).filter(|value| !value.is_empty());
         if arguments.changed(*flag) {
-            if value.is_some() {
+            let is_choice =
+                |all| flag.name == "endpoints" && narrows(&arguments.get(ENDPOINTS), all);
+            if value.as_ref().is_some_and(|value| !is_choice(value)) {
                 let message = "conflicting environment variable is shadowed by corresponding \
                                command-line flag (either unset environment variable or disable \
                                flag)";
