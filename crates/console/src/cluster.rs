@@ -74,6 +74,13 @@ impl Contact {
         self.link.as_ref().map_err(String::clone)
     }
 
+    async fn authors(&self, revisions: &[i64]) -> Result<Vec<Author>, String> {
+        let named = |reason: String| format!("{}: {reason}", doctor::label(&self.info));
+        let Link { url, client, .. } = self.link().map_err(named)?;
+        let Some(client) = client else { return Ok(Vec::new()) };
+        Ok(client.authors(url, revisions).await.map_err(describe).map_err(named)?.authors)
+    }
+
     pub(crate) const fn is_local(&self) -> bool {
         matches!(self.link, Ok(Link { client: None, .. }))
     }
@@ -90,12 +97,13 @@ impl<'a, S: Source> Cluster<'a, S> {
             members.push(Member { id: own.member_id, ..Member::default() });
         }
         members.sort_by_key(doctor::label);
+        let remote = Caller { token: source.token(caller).await, ..caller.clone() };
         let contacts = members.into_iter().map(|info| async {
             let link = if info.id == own.member_id {
                 let url = info.client_urls.first().cloned().unwrap_or_default();
                 Ok(Link { url, client: None, status: status.clone() })
             } else {
-                link(source, caller, &info, own.cluster_id).await
+                link(source, &remote, &info, own.cluster_id).await
             };
             Contact { info, link }
         });
@@ -115,15 +123,13 @@ impl<'a, S: Source> Cluster<'a, S> {
         }
     }
 
-    /// The authors of `revisions` that the other members know. One that fails adds none.
-    pub(crate) async fn remote_authors(&self, revisions: &[i64]) -> Vec<Author> {
-        let mut requests = Vec::new();
-        for member in &self.members {
-            if let Ok(Link { url, client: Some(client), .. }) = &member.link {
-                requests.push(client.authors(url, revisions));
-            }
-        }
-        join_all(requests).await.into_iter().flatten().flat_map(|it| it.authors).collect()
+    /// The authors of `revisions` that each other member knows, or its name and why it failed.
+    pub(crate) async fn remote_authors(
+        &self,
+        revisions: &[i64],
+    ) -> Vec<Result<Vec<Author>, String>> {
+        let requests = Vec::from_iter(self.members.iter().map(|member| member.authors(revisions)));
+        join_all(requests).await
     }
 
     /// Runs the doctor's collector.

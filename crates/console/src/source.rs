@@ -46,6 +46,11 @@ pub trait Source: Send + Sync + 'static {
     /// The member list. Fails unless the caller may inspect every member.
     fn members(&self, caller: &Caller) -> impl Future<Output = Result<Vec<Member>, Error>> + Send;
 
+    /// The token with which other members are queried for the caller. The visitor never gets it.
+    fn token(&self, caller: &Caller) -> impl Future<Output = Option<String>> + Send {
+        std::future::ready(caller.token.clone())
+    }
+
     /// The URLs at which another member may be queried with the caller's token.
     fn client_urls(&self, caller: &Caller, member: &Member) -> Vec<String>;
 

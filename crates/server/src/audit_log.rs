@@ -1,15 +1,25 @@
 //! Connects the parts of `--audit-log`: the member's lines, their writer, and the search.
 
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, io};
 
-use audit::Log;
+use audit::{Call, Log, Outcome};
 use config::Config;
 use diagnostics::{AuditSearch, AuditWriter};
+use env::{Disk, RealDisk};
 use proto::oxetcd::v1;
 use telemetry::Registry;
 use tokio::sync::Mutex;
 
+use crate::transport_security::TransportSecurity;
 use crate::{Error, go_error_text};
+
+/// The log leaves a quarter of a data volume free, within these bounds. That is at least twice the
+/// member's own reserve.
+const RESERVE_BYTES_MIN: u64 = 16 << 20;
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
 /// A member's open audit log.
 pub struct AuditLog {
@@ -21,16 +31,23 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// `None` without the flag.
-    pub fn open(config: &Config, registry: &Registry) -> Result<Option<Arc<Self>>, Error> {
+    /// `None` without the flag. Listeners that are bound later log the certificates they refuse.
+    pub fn open(
+        config: &Config,
+        registry: &Registry,
+        security: &mut TransportSecurity,
+    ) -> Result<Option<Arc<Self>>, Error> {
         let Some(audit) = &config.audit else { return Ok(None) };
         let file = audit.file.as_deref();
         let destination = file.map_or_else(|| "stdout".to_owned(), |it| it.display().to_string());
         let log = Log::new(Arc::new(env::RealClock::new()), &config.name, &audit.reads);
+        let data = [config.member_dir(), config.wal_path()];
+        let check = Box::new(move |file: &Path| check_room(file, &data));
         let writer =
-            AuditWriter::start(Arc::clone(&log), file, audit.rotation).map_err(|error| {
+            AuditWriter::start(Arc::clone(&log), file, audit.rotation, check).map_err(|error| {
                 Error::Start(format!("--audit-log: {destination}: {}", go_error_text(&error)))
             })?;
+        security.denials = Some(Arc::new(Handshakes(Arc::clone(&log))));
         let counted = Arc::clone(&log);
         registry.counter_fn(
             "oxetcd_audit_lost_lines_total",
@@ -64,5 +81,38 @@ impl AuditLog {
     pub fn close(&self) {
         self.log.stop();
         self.writer.flush();
+    }
+}
+
+/// Fails if `file` would take the last room of a volume that holds one of the `data` directories.
+/// Refused requests have lines too, so any client could otherwise raise `NOSPACE`.
+fn check_room(file: &Path, data: &[PathBuf]) -> io::Result<()> {
+    let (Ok(available), Ok(volume)) = (RealDisk.available(file), RealDisk.volume(file)) else {
+        return Ok(());
+    };
+    let is_shared = |dir: &PathBuf| RealDisk.volume(dir).is_ok_and(|it| it.id == volume.id);
+    let reserve = (volume.size / 4).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX);
+    if available < reserve && file.is_file() && data.iter().any(is_shared) {
+        return Err(io::Error::other("the rest of the volume is kept for the member's data"));
+    }
+    Ok(())
+}
+
+/// Logs refused client certificates, which are failed logins.
+struct Handshakes(Arc<Log>);
+
+impl fmt::Debug for Handshakes {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Handshakes")
+    }
+}
+
+impl tls::Denials for Handshakes {
+    fn record(&self, remote: Option<SocketAddr>, leaf: &tls::Certificate, error: &str) {
+        let address = remote.map_or_else(|| "@".to_owned(), |it| it.to_string());
+        // The field `certificate` is for verified names.
+        let guard = Call::begin(&self.0, "Handshake", &address, "");
+        guard.call().describe(|fields| _ = fields.text("name", leaf.common_name()));
+        guard.finish(Outcome::Denied(error.to_owned()));
     }
 }

@@ -82,10 +82,10 @@ impl Instance {
         check_data_dir(config, &**disk)?;
         let backup = BackupFlags::parse(config)?;
         let quotas = QuotaFile::load(config, &**disk)?;
-        let security = TransportSecurity::load(config, disk)?;
+        let mut security = TransportSecurity::load(config, disk)?;
         security.monitor(&registry);
         let tracer = start_tracer(config)?;
-        let audit = AuditLog::open(config, &registry)?;
+        let audit = AuditLog::open(config, &registry, &mut security)?;
 
         // Bind before the data directory is opened: a port conflict must leave it untouched.
         let (peers, clients, metrics) = bind(config, &security, peer_runtime).await?;

@@ -8,7 +8,7 @@ use config::{Config, Tls};
 use env::{Disk, RealClock};
 use membership::Url;
 use telemetry::{Registry, json_strings};
-use tls::{Acceptor, Context, ListenerKind, Options};
+use tls::{Acceptor, Context, Denials, ListenerKind, Options};
 
 use crate::Error;
 
@@ -22,6 +22,8 @@ pub struct TransportSecurity {
     /// Present if a client or metrics listener uses TLS. As in Go, the files are ignored otherwise.
     client: Option<Arc<Context>>,
     common_names_are_users: bool,
+    /// Gets the certificates that client listeners refuse.
+    pub denials: Option<Arc<dyn Denials>>,
 }
 
 impl TransportSecurity {
@@ -66,7 +68,7 @@ impl TransportSecurity {
         let client = is_used
             .then(|| load(client, "client", &config.client_tls, &client_urls))
             .transpose()?;
-        Ok(Self { peer, client, common_names_are_users })
+        Ok(Self { peer, client, common_names_are_users, denials: None })
     }
 
     /// The acceptor for a listener at `url`; `None` if the URL is plain text.
@@ -79,7 +81,9 @@ impl TransportSecurity {
             ListenerKind::Client | ListenerKind::Metrics => self.client.as_ref(),
         };
         let context = context.filter(|_| url.is_tls());
-        Ok(context.map(|context| Acceptor::new(context, kind)).transpose()?)
+        let acceptor = context.map(|context| Acceptor::new(context, kind)).transpose()?;
+        let denials = self.denials.clone().filter(|_| kind == ListenerKind::Client);
+        Ok(acceptor.map(|acceptor| acceptor.with_denials(denials)))
     }
 
     /// Dials peers.

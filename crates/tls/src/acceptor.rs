@@ -33,12 +33,19 @@ pub enum ListenerKind {
     Metrics,
 }
 
+/// Records the clients whose certificates a listener refuses.
+pub trait Denials: std::fmt::Debug + Send + Sync {
+    /// `leaf` is not verified. `remote` is `None` on unix sockets.
+    fn record(&self, remote: Option<SocketAddr>, leaf: &Certificate, error: &str);
+}
+
 /// Starts TLS on incoming connections. Clones share one cap on unfinished handshakes.
 #[derive(Clone, Debug)]
 pub struct Acceptor {
     context: Arc<Context>,
     kind: ListenerKind,
     pending: Arc<Pending>,
+    denials: Option<Arc<dyn Denials>>,
 }
 
 /// What a handshake has revealed so far, for the log line of a refusal.
@@ -84,7 +91,13 @@ impl Acceptor {
                 "no trusted CA file is set; the allowed names and the CRL do not restrict callers"
             );
         }
-        Ok(Self { context: context.clone(), kind, pending: Arc::default() })
+        Ok(Self { context: context.clone(), kind, pending: Arc::default(), denials: None })
+    }
+
+    /// Also reports each refused certificate to `denials`.
+    #[must_use]
+    pub fn with_denials(self, denials: Option<Arc<dyn Denials>>) -> Self {
+        Self { denials, ..self }
     }
 
     /// Whether a handshake needs a trusted client certificate.
@@ -116,6 +129,11 @@ impl Acceptor {
             }
         };
         attempt.log(self.kind, &failure);
+        if let (Some(denials), Failure::Refused(error), [leaf, ..]) =
+            (&self.denials, &failure, attempt.presented())
+        {
+            denials.record(remote, leaf, error);
+        }
         if let Some(stream) = attempt.refused {
             tokio::select! {
                 _ = tokio::time::timeout(LINGER_TIMEOUT, drain(stream)) => {}

@@ -32,7 +32,7 @@ mod x509;
 
 use std::time::Duration;
 
-pub use acceptor::{Acceptor, ListenerKind};
+pub use acceptor::{Acceptor, Denials, ListenerKind};
 pub use authorities::Authorities;
 pub use auto::self_signed;
 pub use connector::{Connector, Protocol};

@@ -27,9 +27,13 @@ impl Audit {
             let error = || Error::Invalid("--audit-reads needs --audit-log".to_owned());
             return if reads.is_empty() { Ok(None) } else { Err(error()) };
         };
+        // Quotas have wildcards. Taken literally here, one would silently match no key.
+        if let Some(prefix) = reads.iter().find(|it| it.contains('*')) {
+            return refuse("invalid --audit-reads", prefix, "a prefix without *, such as /teams/");
+        }
         let is = |name: &str| path == Path::new(name);
         // The link may lead to a regular file, which must not be rotated under this name.
-        let file = (!is("stdout") && !is("/dev/stdout")).then(|| path.clone());
+        let file = (!["stdout", "-", "/dev/stdout"].into_iter().any(is)).then(|| path.clone());
         let mut others = flags.log_outputs.iter().map(String::as_str).chain(OTHER_OUTPUTS);
         if file.is_some() && others.any(is) {
             let expected = "stdout, or a file that is not in --log-outputs";
@@ -47,7 +51,9 @@ mod tests {
         let audit = parse("--audit-log=stdout --audit-reads=/a,,/b").unwrap().unwrap();
         assert_eq!((audit.file, audit.reads.join(" ")), (None, "/a /b".to_owned()));
         assert!(parse("--audit-log=a --enable-log-rotation").unwrap().is_some());
+        assert_eq!(parse("--audit-log=-").unwrap().unwrap().file, None);
         for (line, error) in [
+            ("--audit-log=a --audit-reads=/a,/teams/*/", "without *"),
             ("--audit-reads=/a", "needs --audit-log"),
             ("--audit-log=stderr", "expected stdout"),
             ("--audit-log=a --log-outputs=a", "not in --log-outputs"),

@@ -66,18 +66,37 @@ pub(super) async fn download(
     select(source, frame, caller).await?.value.map(reply::download).ok_or_else(missing)
 }
 
+/// The result of searching the members' audit files.
+#[derive(Default)]
+struct Attribution {
+    authors: Authors,
+    /// The members that were not searched, each with the reason.
+    gaps: Vec<String>,
+}
+
 /// `None` if this member has no audit log.
-async fn authors(source: &impl Source, caller: &Caller, history: &KeyHistory) -> Option<Authors> {
+async fn authors(
+    source: &impl Source,
+    caller: &Caller,
+    history: &KeyHistory,
+) -> Option<Attribution> {
     let revisions = Vec::from_iter(history.revisions.iter().map(|entry| entry.revision));
-    let mut authors = Authors::default();
-    match source.authors(caller, revisions.clone()).await {
+    let mut results = vec![match source.authors(caller, revisions.clone()).await {
         Ok(local) if !local.enabled => return None,
-        local => authors.add(local.unwrap_or_default().authors),
-    }
+        Ok(local) => Ok(local.authors),
+        Err(error) => Err(format!("this member: {}", display::name(&*error.message))),
+    }];
     if let Ok(cluster) = Cluster::contact(source, caller).await {
-        authors.add(cluster.remote_authors(&revisions).await);
+        results.extend(cluster.remote_authors(&revisions).await);
     }
-    Some(authors)
+    let mut found = Attribution::default();
+    for result in results {
+        match result {
+            Ok(authors) => found.authors.add(authors),
+            Err(gap) => found.gaps.push(gap),
+        }
+    }
+    Some(found)
 }
 
 fn missing() -> Problem {
@@ -167,7 +186,7 @@ fn history_card(
     selected: &Selected,
     history: &KeyHistory,
     newest: i64,
-    authors: Option<&Authors>,
+    authors: Option<&Attribution>,
 ) -> Markup {
     let url = |revision: i64, newest: i64| {
         let url = link::key(link::KEY, &selected.key, revision);
@@ -190,10 +209,10 @@ fn history_card(
                                 td.number { (display::size(entry.value_bytes)) }
                             }
                         }
-                        @if let Some(authors) = authors {
+                        @if let Some(found) = authors {
                             tr.author aria-current=[is_selected.then_some("true")] {
                                 td.muted colspan="3" {
-                                    @if let Some(author) = authors.get(entry.revision) {
+                                    @if let Some(author) = found.authors.get(entry.revision) {
                                         "by " (author_name(author)) br; (author_time(author))
                                     } @else { "by unknown" }
                                 }
@@ -201,6 +220,9 @@ fn history_card(
                         }
                     }
                 }
+            }
+            @for gap in authors.iter().flat_map(|found| &found.gaps) {
+                p.note.muted { "Cannot search the audit log of " (gap) }
             }
             @if history.next.is_none() && history.compact_revision > 0 {
                 p.note { "The history is compacted up to revision " (history.compact_revision) "." }

@@ -3,9 +3,9 @@
 //!
 //! Invariant: the `Lost` lines add up to the lost lines, once the destination works again.
 
-use std::fs::File;
+use std::fs::{DirBuilder, File};
 use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -24,6 +24,8 @@ const FLUSHES_MAX: usize = 8;
 
 /// Writes whole lines.
 type Append = Box<dyn FnMut(&[u8]) -> io::Result<()> + Send>;
+/// Fails while a file must not grow.
+type CheckRoom = Box<dyn Fn(&Path) -> io::Result<()> + Send>;
 
 /// The handle of the thread, which exits when this is dropped.
 pub struct AuditWriter {
@@ -32,20 +34,31 @@ pub struct AuditWriter {
 }
 
 impl AuditWriter {
-    /// Starts to write to a file or, without one, to the standard output.
+    /// Starts to write to a file or, without one, to the standard output. A file's lines are lost
+    /// while `check_room` fails.
     ///
     /// # Errors
     /// If the file cannot be opened.
-    pub fn start(log: Arc<Log>, file: Option<&Path>, rotation: Rotation) -> io::Result<Self> {
+    pub fn start(
+        log: Arc<Log>,
+        file: Option<&Path>,
+        rotation: Rotation,
+        check_room: CheckRoom,
+    ) -> io::Result<Self> {
         let append: Append = match file {
             None => Box::new(|lines| io::stdout().write_all(lines)),
             Some(path) => {
+                if let Some(dir) = path.parent() {
+                    // It may be the data directory of a first start.
+                    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+                }
                 let mut file = RotatingFile::open(path, rotation)?;
                 if path.is_file() && last_byte(path).is_some_and(|byte| byte != b'\n') {
                     // A crash has cut the last line. A full disk must not stop the start.
                     let _ = file.append_whole(b"\n");
                 }
-                Box::new(move |lines| file.append_whole(lines))
+                let path = path.to_owned();
+                Box::new(move |lines| check_room(&path).and_then(|()| file.append_whole(lines)))
             }
         };
         let (flushes, requests) = sync_channel(FLUSHES_MAX);

@@ -74,6 +74,13 @@ impl Source for ConsoleSource {
         self.api.members_to_inspect(caller).await
     }
 
+    async fn token(&self, caller: &Caller) -> Option<String> {
+        match &caller.token {
+            None if self.protects_tokens => self.api.token_to_inspect(caller).await,
+            token => token.clone(),
+        }
+    }
+
     fn client_urls(&self, caller: &Caller, member: &pb::Member) -> Vec<String> {
         dialing::client_urls(member, self.protects_tokens && caller.token.is_some())
     }

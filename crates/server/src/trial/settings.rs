@@ -39,6 +39,10 @@ pub fn shared(config: &Config, tokens: &str) -> BTreeMap<String, String> {
         settings.push(("restore-from-backup", policy));
         settings.push(("backup-retention", duration(config.backup_retention)));
     }
+    if let Some(audit) = &config.audit {
+        let prefixes = BTreeSet::from_iter(audit.reads.iter().map(String::as_str));
+        settings.push(("audit-reads", Vec::from_iter(prefixes).join(",")));
+    }
     settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 

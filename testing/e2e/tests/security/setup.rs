@@ -203,6 +203,59 @@ fn seven_commands_make_a_secure_cluster_that_rotates_its_cas_under_load() {
     shell.wait_for_green(doctor);
 }
 
+/// Starts two members with auth, the console and audit logs. Only `a` audits reads.
+fn audited_pair(shell: &mut Shell, ports: &mut Vec<Port>) -> ([Background; 2], [String; 2]) {
+    let members = ["a", "b"].map(|name| member(name, ports)).join(",");
+    let printed = shell.ok(&format!("etcdutl init --members={members} --out=pki"));
+    shell.ok("echo 'enable-ui: true\naudit-log: data/audit.log' | tee -a pki/[ab]/etcd.yaml");
+    shell.ok("echo 'audit-reads: /s' >>pki/a/etcd.yaml");
+    let members = [0, 1].map(|it| shell.spawn(&format!("exec {}", printed[it])));
+    shell.setup.clone_from(&printed[2]);
+    shell.wait_for("etcdctl endpoint health 2>&1", |it| it.matches("is healthy").count() == 2);
+    shell.ok(&printed[3]);
+    (members, [0, 2].map(|it| format!("https://127.0.0.1:{}", ports[it].number())))
+}
+
+#[tokio::test]
+async fn root_with_a_certificate_picks_a_member_and_sees_all_authors() {
+    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let (_members, [a, b]) = audited_pair(&mut shell, &mut ports);
+    shell.ok(&format!("etcdctl --endpoints={a} snapshot save saved.db"));
+    assert!(shell.run("etcdctl --endpoints=unix://other:0 get k").err().contains("conflicting"));
+
+    // The reads wait until both members have auth on.
+    shell.ok(&format!("etcdctl --endpoints={a} get k; etcdctl --endpoints={b} get k"));
+    shell.ok(&format!("etcdctl --endpoints={b} put k v"));
+    let file = |name: &str| Some(shell.folder.path().join("pki/users/root/tls").join(name));
+    let options = client::TlsOptions {
+        cert_file: file("client.crt"),
+        key_file: file("client.key"),
+        trusted_ca_file: file("ca.crt"),
+        ..client::TlsOptions::default()
+    };
+    let tls = client::Tls::load(options).unwrap();
+    poll::until_async("the console shows the other member's author", async || {
+        let page = client::fetch_path(&a, "/ui/key?key=k", Some(&tls)).await;
+        page.is_ok_and(|page| String::from_utf8_lossy(&page).contains("by root from 127."))
+    })
+    .await;
+}
+
+#[test]
+fn refused_certificates_are_audited_and_other_audited_reads_are_a_finding() {
+    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let _members = audited_pair(&mut shell, &mut ports);
+    assert_eq!(shell.run("stat -c %a pki/a/data").out(), "700\n");
+    shell.wait_for("etcdctl doctor", |it| it.contains("--audit-reads: unset on b; /s on a"));
+
+    shell.ok("etcdutl init --members=a=localhost --out=other");
+    let _stranger = shell.spawn(
+        "cd other/users/root/tls; ETCDCTL_CERT=client.crt ETCDCTL_KEY=client.key exec etcdctl get k",
+    );
+    let parts = [r#""Handshake","address":"127."#, r#""name":"root","result":"denied""#];
+    shell.wait_for("cat pki/[ab]/data/audit.log", |log| parts.iter().all(|it| log.contains(it)));
+}
+
 #[test]
 fn go_member_and_client_accept_the_files() {
     let (mut shell, mut ports) = (Shell::new(), Vec::new());

@@ -38,6 +38,18 @@ impl Server {
         Ok(self.node.view().cluster.members().map(cluster::to_wire).collect())
     }
 
+    /// A JWT for a caller that has only a certificate, which cannot be passed on to other members.
+    /// `None` unless auth is on, the caller has the root role, and this member signs tokens.
+    pub async fn token_to_inspect(&self, caller: &Caller) -> Option<String> {
+        let identity = self.authorize(caller, Rule::LearnerRoot).await.ok()?.identity;
+        if identity.user.is_empty() || !self.node.tokens().has_signed_tokens() {
+            return None;
+        }
+        let ::auth::Identity { user, revision } = identity;
+        let login = ::auth::Login { user, revision, simple_token: String::new() };
+        self.node.tokens().issue_token(login).await.ok()
+    }
+
     /// The number of leases that the caller may see, and `limit` of them after the first `skip`, each
     /// with its first key. Without the root role, those are the leases whose keys the caller may
     /// all read. A lease without keys is not among them: its ID would let the caller revoke it.

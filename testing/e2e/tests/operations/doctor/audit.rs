@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use client::Client;
-use e2e::Member;
 use e2e::gateway_client::{Exchange, base64, enable_auth, metric, put, start, wait_for_metric};
+use e2e::{Member, SmallDisk};
 use futures_util::future::join_all;
 use harness::{Cluster, ClusterOptions, Folder, Network, poll};
 use serde_json::{Value, json};
@@ -145,6 +145,8 @@ async fn write_whose_client_left_is_attributed_and_one_without_a_line_is_unknown
     }
     page_with(&endpoints[1], "/ui/key?key=k", &expected);
     diagnose(&endpoints[0], "", &["audit-log-missing"]);
+    cluster.member(0).kill().unwrap();
+    page_with(&endpoints[1], "/ui/key?key=k", &["Cannot search the audit log of "]);
 }
 
 #[tokio::test]
@@ -278,6 +280,30 @@ fn full_destination_is_a_finding() {
     put(&member, "k", "v");
     let (_, report) = diagnose(&member.endpoint(), "", &["audit-lines-lost"]);
     assert!(finding(&report, "audit-lines-lost").contains("No space left"), "{report}");
+}
+
+#[tokio::test]
+#[ignore = "full tier: needs root"]
+async fn log_leaves_room_for_the_data_on_its_volume() {
+    let mut member = Member::new("audit", oxetcd(), &[]);
+    let disk = SmallDisk::mount(&member.options.data_dir, 600);
+    member.options.program = disk.program(&oxetcd(), &member.folder().join("etcd"));
+    let file = member.options.data_dir.join("audit.log");
+    member.options.arguments.push(format!("--audit-log={}", file.display()));
+    member.start();
+    let (endpoint, client) = (&member.endpoint(), connect(&member.endpoint()).await);
+    let is_logged = async || {
+        let revision = client.put("k", "v").await.unwrap().header.unwrap().revision;
+        !client.authors(endpoint, &[revision]).await.unwrap().authors.is_empty()
+    };
+    poll::until_async("a put is logged", async || is_logged().await).await;
+    // Below a quarter, and above the level at which the member trims its WAL.
+    disk.leave(140);
+    assert!(!is_logged().await);
+    let (_, report) = diagnose(endpoint, "", &["audit-lines-lost"]);
+    assert!(finding(&report, "audit-lines-lost").contains("kept for the member"), "{report}");
+    disk.clear();
+    poll::until_async("puts are logged again", async || is_logged().await).await;
 }
 
 #[test]
