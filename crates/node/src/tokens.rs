@@ -43,7 +43,7 @@ impl TokenService {
     /// Removes expired simple tokens periodically.
     pub(crate) async fn expire_tokens(self) {
         loop {
-            self.context.sleep(TOKEN_INTERVAL).await;
+            self.context.tick(TOKEN_INTERVAL).await;
             let now = self.context.now();
             self.tokens.lock().sweep(now);
         }

@@ -167,7 +167,7 @@ impl Monitor {
         if self.pass.is_none() {
             self.service.admit().await;
             (self.chunk_bytes, self.contested_since) = (CHUNK_BYTES, None);
-            INTERVAL
+            self.service.context.until_tick(INTERVAL)
         } else if self.service.is_out_of_service() {
             self.chunk_bytes = CHUNK_BYTES_MAX.min(2 * self.chunk_bytes);
             Duration::ZERO

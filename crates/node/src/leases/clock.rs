@@ -51,7 +51,7 @@ impl LeaseService {
         loop {
             let (committed, applied) = (self.state.raft_status().committed, self.state.applied());
             let progress = self.confirmations.progress();
-            self.context.sleep(POLL_INTERVAL).await;
+            self.context.tick(POLL_INTERVAL).await;
             let is_waiting = progress.is_some() && self.confirmations.progress() == progress;
             unconfirmed = if is_waiting { unconfirmed + POLL_INTERVAL } else { Duration::ZERO };
             let is_stalled = applied < committed && self.state.applied() == applied

@@ -21,7 +21,7 @@ impl LeaseService {
     /// Proposes the revocation of expired leases, and checkpoints the remaining TTL of long ones.
     pub(crate) async fn revoke_expired_leases(self) {
         loop {
-            self.context.sleep(LOOP_INTERVAL).await;
+            self.context.tick(LOOP_INTERVAL).await;
             while let Some(mut last) = self.propose_batch() {
                 env::cover!("lease: expiry has a backlog");
                 // A batch that raft dropped is due again after this timeout.

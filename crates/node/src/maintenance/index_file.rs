@@ -22,7 +22,7 @@ impl MaintenanceService {
     /// Keeps an index file while the database is large.
     pub(crate) async fn save_index(self, saver: Arc<IndexSaver>) {
         loop {
-            self.context.sleep(INTERVAL).await;
+            self.context.tick(INTERVAL).await;
             if let Some(error) = saver.file().take_error() {
                 tracing::warn!(%error, "failed to update the index file; removed it");
                 self.context.sleep(RETRY_INTERVAL).await;

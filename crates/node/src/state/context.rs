@@ -158,6 +158,19 @@ impl Context {
         self.tasks().sleep(duration)
     }
 
+    /// The time until the clock's next multiple of `interval`. Periodic tasks that wait for it share
+    /// one wake-up, which costs an idle member more than their work.
+    pub(crate) fn until_tick(&self, interval: Duration) -> Duration {
+        /// A timer that fires this early does not tick twice.
+        const EARLY: Duration = Duration::from_millis(1);
+        interval + EARLY - Duration::from_nanos((self.now() + EARLY).0 % interval.as_nanos() as u64)
+    }
+
+    /// Sleeps [until the next tick](Self::until_tick).
+    pub(crate) fn tick(&self, interval: Duration) -> Task {
+        self.sleep(self.until_tick(interval))
+    }
+
     pub(crate) fn timeout<F: Future>(&self, limit: Duration, future: F) -> Timeout<F> {
         env::timeout(self.tasks(), limit, future)
     }

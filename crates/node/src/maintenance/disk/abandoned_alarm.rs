@@ -19,7 +19,7 @@ impl MaintenanceService {
     pub(crate) async fn disarm_abandoned_alarms(self) {
         let mut claims = BTreeMap::new();
         loop {
-            self.context.sleep(ROUND_INTERVAL).await;
+            self.context.tick(ROUND_INTERVAL).await;
             let earlier = std::mem::take(&mut claims);
             let alarms = self.state.view().alarms.of_kind(AlarmType::Nospace.into());
             for owner in alarms.into_iter().map(|alarm| MemberId(alarm.member_id)) {

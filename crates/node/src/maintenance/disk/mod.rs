@@ -140,7 +140,7 @@ impl MaintenanceService {
         loop {
             self.measure().await;
             let is_near = self.disk.request_max.load(Ordering::Relaxed) < NEAR_BYTES;
-            let interval = if is_near { NEAR_INTERVAL } else { INTERVAL };
+            let interval = self.context.until_tick(if is_near { NEAR_INTERVAL } else { INTERVAL });
             if self.context.timeout(interval, self.space().measurement_due()).await.is_ok() {
                 self.context.sleep(PAUSE).await;
             }
