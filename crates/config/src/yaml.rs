@@ -44,7 +44,8 @@ pub fn spelling(node: &Node, source: &str) -> Option<String> {
         Value::Text(text) => Some(text.clone()),
         Value::Null | Value::Bool(_) | Value::Number(_) => {
             let span = node.defined.span();
-            Some(source.chars().skip(span.offset() as usize).take(span.len() as usize).collect())
+            let start = span.byte_offset()? as usize;
+            source.get(start..start + span.byte_len()? as usize).map(str::to_owned)
         }
         Value::List(_) | Value::Map(_) => None,
     }
