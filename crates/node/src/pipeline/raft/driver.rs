@@ -11,7 +11,6 @@ use go_format::GoDuration;
 use proto::raftpb::{Entry, Message};
 use types::{Index, MemberId};
 
-use super::acknowledged::Acknowledged;
 use super::core::RaftCore;
 use super::data_loss::DataLossGuard;
 use super::disk_gate::drop_unfit;
@@ -44,7 +43,6 @@ pub(crate) struct RaftDriver {
     log_bytes: Arc<AtomicUsize>,
     /// The messages to send at the end of this step.
     messages: Vec<Message>,
-    acknowledged: Acknowledged,
     data_loss: DataLossGuard,
     context: Arc<Context>,
     state: Arc<PublishedState>,
@@ -74,7 +72,6 @@ impl RaftDriver {
             hold: Hold::default(),
             log_bytes: owners.context.memory().gauge(flow::Budget::RaftLog),
             messages: Vec::new(),
-            acknowledged: Acknowledged::default(),
             data_loss,
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
@@ -284,10 +281,8 @@ impl RaftDriver {
 
     /// Sends an append to the WAL thread. One that only advances the commit index completes
     /// immediately, because raft rediscovers the commit index after a crash.
-    fn append(&mut self, mut append: Append) {
+    fn append(&mut self, append: Append) {
         let is_commit = append.entries.is_empty() && append.snapshot.is_none();
-        let advances_commit = is_commit && append.hard_state.is_some();
-        self.acknowledged.drop_repeats(&mut append.responses, advances_commit);
         if !is_commit {
             self.context.disk_space().on_append(&append.entries);
         }

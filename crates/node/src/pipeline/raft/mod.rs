@@ -1,6 +1,5 @@
 //! The raft thread: `core` is the state machine, and `driver` connects it to the member.
 
-mod acknowledged;
 mod core;
 mod data_loss;
 mod disk_gate;
