@@ -68,6 +68,12 @@ pub struct Section {
 /// A line before it has results: the figure's name, the label, and the floor.
 type Entry = (&'static str, &'static str, Option<Floor>);
 
+const COMMANDS: [Entry; 1] = [(
+    "etcdctl-tls.p50",
+    "one `etcdctl put` over TLS, with its start",
+    Some(FractionOfReference(1.0)),
+)];
+
 const MEMORY: [Entry; 7] = [
     ("idle-member.resident", "a small, idle member", HALF),
     ("idle-streams.resident", "20,000 idle watch streams", HALF),
@@ -190,7 +196,7 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
     let sections = [
         ("cpu", "Server CPU seconds per 100,000 operations", true, loads("cpu")),
         ("rate", "Operations per second", true, loads("rate")),
-        ("p50", "Median latency in ms", false, loads("p50")),
+        ("p50", "Median latency in ms", false, [loads("p50"), listed(&COMMANDS)].concat()),
         ("p99", "99th percentile latency in ms", false, loads("p99")),
         ("memory", "Resident memory in MiB", true, listed(&MEMORY)),
         ("large-reads", "Large reads", false, listed(&LARGE_READS)),

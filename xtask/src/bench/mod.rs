@@ -5,6 +5,7 @@
 //! in alternating order. CPU time and memory are those of the server processes. On a busy machine
 //! throughput and latency are unreliable, so most floors use CPU seconds and ratios.
 
+mod command;
 mod distance;
 mod incidents;
 mod kubernetes;
@@ -74,6 +75,7 @@ fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Vec<&'sta
         let run = &mut Run { subjects, side: *side, scale: plan.scale, samples };
         let result = match task {
             Task::Loads(setup, rows) => loads::measure(run, *setup, rows),
+            Task::Command => command::measure(run),
             Task::IdleMember => memory::idle_member(run),
             Task::IdleStreams => memory::idle_streams(run),
             Task::LargeLists => memory::large_lists(run),

@@ -6,7 +6,7 @@ use super::incidents::{self, Incident};
 use super::loads::{LOADS, Setup, Workload};
 use super::results::Side;
 use super::subject::{Scale, order};
-use super::{distance, ordinary};
+use super::{command, distance, ordinary};
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
 const ROUNDS: usize = 5;
@@ -17,8 +17,9 @@ const SHORT_ROUNDS_MAX: usize = 3;
 const INCIDENTS: &str = "incidents";
 
 /// The tasks other than the request workloads and the incidents, each with its part.
-fn other_tasks() -> [(&'static str, Task); 9] {
+fn other_tasks() -> [(&'static str, Task); 10] {
     [
+        ("commands", Task::Command),
         ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
         ("distance", Task::DistantReads(distance::READS.map(|(row, ..)| row).into())),
         ("distance", Task::FarLeader),
@@ -35,6 +36,7 @@ fn other_tasks() -> [(&'static str, Task); 9] {
 #[derive(Clone, Debug)]
 pub enum Task {
     Loads(Setup, Vec<&'static Workload>),
+    Command,
     IdleMember,
     IdleStreams,
     LargeLists,
@@ -55,6 +57,7 @@ impl Task {
             Self::Incident(_, rows) | Self::Ordinary(rows) | Self::DistantReads(rows) => {
                 return rows.clone();
             }
+            Self::Command => command::ROW,
             Self::FarLeader => distance::FAR_LEADER,
             Self::IdleMember => "idle-member",
             Self::IdleStreams => "idle-streams",
@@ -68,7 +71,8 @@ impl Task {
     /// In how many of `rounds` the task runs on `side`.
     fn rounds(&self, side: Side, rounds: usize) -> usize {
         match (self, side) {
-            (Self::Loads(..) | Self::Incident(..), _) | (Self::OneKey, Side::Oxetcd) => rounds,
+            (Self::Loads(..) | Self::Command | Self::Incident(..), _)
+            | (Self::OneKey, Side::Oxetcd) => rounds,
             (Self::IdleMember | Self::Ordinary(_) | Self::DistantReads(_) | Self::FarLeader, _) => {
                 rounds.min(SHORT_ROUNDS_MAX)
             }

@@ -1,7 +1,6 @@
 //! The two servers under comparison, and the load generator.
 
 use anyhow::{Context, Result, bail, ensure};
-use harness::pki::{Ca, Profile};
 use harness::{Cluster, ClusterOptions, Network, Port};
 use serde_json::Value;
 use std::fmt;
@@ -10,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use super::results::{Samples, Side, shown};
-use crate::release;
+use crate::{process, release};
 
 /// The order of the sides in a round. It alternates, because the second server finds the machine in
 /// a different state.
@@ -96,10 +95,9 @@ impl Subjects {
     /// HTTP gets a port of its own, because Go otherwise serves gRPC through the slower `net/http`.
     pub fn start_with_tls(&self, side: Side) -> Result<Subject> {
         let mut subject = self.stopped(side, 1)?;
-        let ca = Ca::new(subject.cluster.folder(), "ca")?;
-        let server = ca.issue("server", &Profile::loopback("server"))?;
-        let client = ca.issue("client", &Profile::client("client"))?;
-        let file = |flag: &str, file: &Path| format!("--{flag}={}", file.display());
+        let pki = subject.cluster.folder().to_owned();
+        write_certificates(&pki)?;
+        let file = |flag: &str, file: &str| format!("--{flag}={}", pki.join(file).display());
         let (http, metrics) = (Port::take()?, Port::take()?);
         let member = subject.cluster.member(0);
         let endpoint = member.endpoint();
@@ -109,15 +107,12 @@ impl Subjects {
             format!("--listen-client-http-urls=https://127.0.0.1:{}", http.number()),
             format!("--listen-metrics-urls={}", metrics.url()),
             "--client-cert-auth".to_owned(),
-            file("trusted-ca-file", &ca.cert_file),
-            file("cert-file", &server.cert_file),
-            file("key-file", &server.key_file),
+            file("trusted-ca-file", "ca.crt"),
+            file("cert-file", "server.crt"),
+            file("key-file", "server.key"),
         ]);
-        subject.client_flags = vec![
-            file("cacert", &ca.cert_file),
-            file("cert", &client.cert_file),
-            file("key", &client.key_file),
-        ];
+        subject.client_flags =
+            vec![file("cacert", "ca.crt"), file("cert", "client.crt"), file("key", "client.key")];
         subject.ports.extend([http, metrics]);
         subject.started()
     }
@@ -191,6 +186,22 @@ impl Subjects {
     }
 }
 
+/// Writes a CA and two P-256 certificates. With `harness::pki`, every command would wait for aws-lc
+/// to compile.
+fn write_certificates(folder: &Path) -> Result<()> {
+    const REQUEST: &str = "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256";
+    const LEAF: &str = "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE \
+                        -addext subjectAltName=DNS:localhost,IP:127.0.0.1";
+    for (name, issuer) in [("ca", ""), ("server", LEAF), ("client", LEAF)] {
+        let arguments =
+            format!("{REQUEST} -subj /CN={name} -keyout {name}.key -out {name}.crt {issuer}");
+        let mut openssl = Command::new("openssl");
+        openssl.args(arguments.split_whitespace()).current_dir(folder);
+        process::succeed(openssl)?;
+    }
+    Ok(())
+}
+
 /// The concurrency and request count of a workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
@@ -216,8 +227,8 @@ impl Load {
 pub struct Subject {
     benchmark: PathBuf,
     pub cluster: Cluster,
-    /// The TLS flags of the load generator.
-    client_flags: Vec<String>,
+    /// The TLS flags of the load generator and of `etcdctl`.
+    pub client_flags: Vec<String>,
     /// Keeps the ports of additional listeners reserved.
     ports: Vec<Port>,
 }
