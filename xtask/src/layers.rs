@@ -56,6 +56,7 @@ const TEST_CRATES: &[&str] = &[
     "workload",
     "harness",
     "e2e",
+    "smoke",
     "fuzz",
     "xtask",
 ];

@@ -1,10 +1,11 @@
 //! The project's own commands: `cargo xtask <command>`.
 
 mod bench;
-mod deny;
 mod dist;
 mod hunt;
 mod layers;
+mod links;
+mod linters;
 mod outcome;
 mod process;
 mod programs;
@@ -17,18 +18,21 @@ mod tidy;
 mod tier;
 mod workspace;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use std::process::ExitCode;
 use tier::Tier;
 
 const USAGE: &str = "Usage: cargo xtask <command>
 
-  test         the quick tier: formatting, tidy and every test that needs no root
-  test --full  adds clippy, cargo-deny, network faults, third-party programs, longer runs; needs root
+  test         the quick tier: the core crates, simulator seeds and a cluster of the real programs
+    --portable with the fallbacks that replace Linux's system calls on macOS
+    --full     adds all other tests, lints and longer runs; needs Debian and root
+  advisories   checks the dependencies against the RustSec database
+  seeds N M    runs M simulator seeds, starting at N, in an optimized build
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
-  dist         writes a release tarball, a Debian package and a container image to target/dist
+  dist         writes tarballs, Debian packages and images to target/dist; name amd64 or arm64 for one
   hunt         plants each known bug, or the named ones, and reports how soon it is found
-  tidy         checks layers, module cycles, sizes, headers and calls that are reserved for `env`
+  tidy         checks layers, module cycles, sizes, headers, calls reserved for `env`, and the manual's links
   reference    installs Go etcd 3.5.16 under target/ if it is missing, and prints its directory
 ";
 
@@ -45,10 +49,18 @@ fn main() -> ExitCode {
 
 fn command(arguments: &[&str]) -> Result<()> {
     match arguments {
-        ["test"] => test_command::run(Tier::Quick),
-        ["test", "--full"] => test_command::run(Tier::Full),
+        ["test"] => test_command::run(Tier::Quick, &[]),
+        ["test", "--portable"] => test_command::run(Tier::Quick, &["--features=env/portable"]),
+        ["test", "--full"] => test_command::run(Tier::Full, &[]),
+        ["advisories"] => linters::advisories(),
+        ["seeds", first, count] => {
+            let mut sim = workspace::cargo(&["run", "--profile=simulator", "--package=sim", "--"]);
+            let status = sim.args(["--seed", first, "--seeds", count]).status()?;
+            ensure!(status.success(), "the simulator failed");
+            Ok(())
+        }
         ["bench", arguments @ ..] => bench::run(arguments),
-        ["dist"] => dist::run(),
+        ["dist", architectures @ ..] => dist::run(architectures),
         ["hunt", bugs @ ..] => hunt::run(bugs),
         ["tidy"] => tidy::run(),
         ["reference"] => {

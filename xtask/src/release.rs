@@ -7,12 +7,20 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 /// The directory with the programs of `packages`: `OXETCD_BIN` if that is set, otherwise cargo's
-/// output directory after a `dist` build. A relative `OXETCD_BIN` starts at the workspace's root.
+/// output directory after a `dist` build.
 pub fn binaries(packages: &[&str]) -> Result<PathBuf> {
-    if let Some(folder) = std::env::var_os("OXETCD_BIN") {
-        return Ok(workspace::root().join(folder));
-    }
-    let output = workspace::cargo(&["build", "--profile=dist"])
+    prebuilt().map_or_else(|| build(&["build"], packages), Ok)
+}
+
+/// The directory in `OXETCD_BIN`. A relative path starts at the workspace's root.
+pub fn prebuilt() -> Option<PathBuf> {
+    Some(workspace::root().join(std::env::var_os("OXETCD_BIN")?))
+}
+
+/// Runs a cargo `command` with the `dist` profile, and returns the directory of its programs.
+pub fn build(command: &[&str], packages: &[&str]) -> Result<PathBuf> {
+    let output = workspace::cargo(command)
+        .arg("--profile=dist")
         .args(packages.iter().map(|package| format!("--package={package}")))
         .arg("--message-format=json-render-diagnostics")
         .stderr(Stdio::inherit())

@@ -8,7 +8,7 @@ use crate::process::succeed;
 use crate::programs::{self, Build};
 use crate::schedule::{self, Job};
 use crate::tier::Tier;
-use crate::{deny, tidy, workspace};
+use crate::{linters, tidy, workspace};
 use anyhow::{Result, bail, ensure};
 use signal_hook::consts::SIGINT;
 use std::process::Command;
@@ -21,8 +21,13 @@ const SLOWEST: usize = 12;
 
 /// The features that tests need. Fail points and planted bugs are inactive until a test arms them,
 /// so one build serves all tests.
-const TEST_FEATURES: &str =
-    "--features=etcd/failpoints,backend/failpoints,sim/planted-bugs,oxetcd/server";
+const TEST_FEATURES: &str = "--features=etcd/failpoints,backend/failpoints,sim/planted-bugs";
+
+/// The quick tier's targets among the default members. The programs' own tests have other names.
+const QUICK_TARGETS: [&str; 3] = ["--lib", "--test=integration", "--test=smoke"];
+
+/// The full tier's packages.
+const EVERYTHING: [&str; 2] = ["--workspace", "--features=oxetcd/server"];
 
 #[derive(Default)]
 struct Report {
@@ -31,8 +36,8 @@ struct Report {
     times: Vec<(Duration, String)>,
 }
 
-/// Runs every step of a tier, also after a step has failed.
-pub fn run(tier: Tier) -> Result<()> {
+/// Runs every step of a tier, also after a step has failed. `features` are flags for cargo.
+pub fn run(tier: Tier, features: &[&str]) -> Result<()> {
     ensure!(
         tier == Tier::Quick || rustix::process::geteuid().is_root(),
         "the full tier needs root, for network namespaces and mounts"
@@ -42,28 +47,9 @@ pub fn run(tier: Tier) -> Result<()> {
     signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::new(AtomicBool::new(true)))?;
     let start = Instant::now();
     let mut report = Report::default();
-    // Downloads during the build.
-    let reference = std::thread::spawn(harness::reference);
-    report.step("format", || succeed(workspace::cargo(&["fmt", "--all", "--check"])));
-    report.step("tidy", || {
-        let violations = tidy::check()?;
-        ensure!(violations.is_empty(), "{}", violations.join("\n"));
-        Ok(())
-    });
-    let build = report.step("build", || programs::build(cargo_test(tier, &[])));
-    report.step("reference", || {
-        reference.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-    });
-    if let Some(build) = build {
-        report.workspace_tests(&build, tier);
-    }
-    if tier == Tier::Full {
-        report.step("cargo-deny", deny::check);
-        report.step("clippy without test features", || {
-            let arguments = ["clippy", "--quiet", "--workspace", "--", "-D", "warnings"];
-            succeed(workspace::cargo(&arguments))
-        });
-        report.optimized_simulator();
+    match tier {
+        Tier::Quick => report.quick(features),
+        Tier::Full => report.full(),
     }
     report.print_slowest();
     let Counts { passed, failed, skipped } = report.counts;
@@ -74,18 +60,57 @@ pub fn run(tier: Tier) -> Result<()> {
     Ok(())
 }
 
-/// `cargo test` for the workspace. The full tier has clippy as the compiler of its crates, so that
-/// one pass both lints and builds them.
-fn cargo_test(tier: Tier, arguments: &[&str]) -> Command {
-    let mut command = workspace::cargo(&["test", "--workspace", TEST_FEATURES]);
+/// A cargo command with the tests' features. The full tier has clippy as the compiler of its crates,
+/// so that one pass both lints and builds them.
+fn cargo(tier: Tier, subcommand: &str, arguments: &[&str]) -> Command {
+    let mut command = workspace::cargo(&[subcommand, TEST_FEATURES]);
     command.args(arguments);
+    // Incremental state makes the first build slower.
+    command.env("CARGO_INCREMENTAL", std::env::var_os("CARGO_INCREMENTAL").unwrap_or("0".into()));
     if tier == Tier::Full {
         command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
     }
     command
 }
 
+/// Builds the three programs and the quick tier's tests. The full tier reuses all of it.
+fn build_quick(tier: Tier, features: &[&str]) -> Result<Build> {
+    let binaries = ["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"];
+    let status = cargo(tier, "build", features).args(binaries).status()?;
+    ensure!(status.success(), "cargo build failed");
+    programs::build(cargo(tier, "test", &[features, &QUICK_TARGETS].concat()))
+}
+
 impl Report {
+    fn quick(&mut self, features: &[&str]) {
+        let jobs = || Tier::Quick.jobs(&build_quick(Tier::Quick, features)?);
+        let Some(jobs) = self.step("build", jobs) else { return };
+        self.run_jobs("tests", jobs);
+    }
+
+    /// The quick tier's tests run among the others, with the full counts.
+    fn full(&mut self) {
+        // Downloads during the build.
+        let reference = std::thread::spawn(harness::reference);
+        self.step("format", || succeed(workspace::cargo(&["fmt", "--all", "--check"])));
+        self.step("tidy", tidy::run);
+        let build = self.step("build", || programs::build(cargo(Tier::Full, "test", &EVERYTHING)));
+        self.step("build the quick tier", || build_quick(Tier::Full, &[]));
+        self.step("reference", || {
+            reference.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
+        if let Some(build) = build {
+            self.workspace_tests(&build);
+        }
+        self.step("cargo-deny", linters::dependencies);
+        self.step("actionlint", linters::workflows);
+        self.step("clippy without test features", || {
+            let arguments = ["clippy", "--quiet", "--workspace", "--", "-D", "warnings"];
+            succeed(workspace::cargo(&arguments))
+        });
+        self.optimized_simulator();
+    }
+
     /// Runs a step that is not a test. It is counted only if it fails.
     fn step<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T>) -> Option<T> {
         let start = Instant::now();
@@ -99,9 +124,10 @@ impl Report {
         result.ok()
     }
 
-    fn workspace_tests(&mut self, build: &Build, tier: Tier) {
-        let Some(mut jobs) = self.step("list tests", || tier.jobs(build)) else { return };
-        jobs.push(Job::new("doc tests", cargo_test(tier, &["--doc", "--no-fail-fast"])));
+    fn workspace_tests(&mut self, build: &Build) {
+        let Some(mut jobs) = self.step("list tests", || Tier::Full.jobs(build)) else { return };
+        let arguments = [EVERYTHING, ["--doc", "--no-fail-fast"]].concat();
+        jobs.push(Job::new("doc tests", cargo(Tier::Full, "test", &arguments)));
         // With `--package`, the dependencies would get other features and be compiled again.
         let plain = workspace::cargo(&["test", "--workspace", "--test=production"]);
         jobs.push(Job::new("env without test features", plain));

@@ -42,6 +42,7 @@ pub fn check() -> Result<Vec<String>> {
     let packages = workspace::packages()?;
     let mut violations = layers::check(&packages);
     violations.extend(crate::structure::check()?);
+    violations.extend(crate::links::check(&workspace::root())?);
     for package in &packages {
         if package.test_programs > 1 {
             violations

@@ -1,7 +1,7 @@
 //! The two test tiers: the tests that each runs, their counts and their order.
 //!
-//! Tests that need root or third-party programs, and long variants of other tests, are
-//! `#[ignore]`d, and only the full tier includes them.
+//! The quick tier builds only some targets. The full tier builds all, and includes the `#[ignore]`d
+//! tests: those that need root or third-party programs, and long variants of others.
 
 use crate::programs::{Build, Program};
 use crate::schedule::Job;
@@ -12,30 +12,36 @@ use std::path::Path;
 /// A level of testing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tier {
-    /// Every kind of check that needs no root, with small counts.
+    /// The core crates and `smoke`, with small counts. Needs only Rust and a C compiler.
     Quick,
-    /// Adds network namespaces, mounts, third-party programs and larger counts.
+    /// Every test, with larger counts.
     Full,
 }
 
-/// Variables that size tests, with their values in the quick and the full tier.
-const COUNTS: &[(&str, &str, &str)] = &[
-    ("OXETCD_BACKUP_KILLS", "1", "2"),
-    ("OXETCD_CATCHUP_MIB", "8", "64"),
-    ("OXETCD_FLAG_STRIDE", "40", "5"),
-    ("OXETCD_FLOOD", "1000", "5000"),
-    ("OXETCD_IMAGES", "20", "1250"),
-    ("OXETCD_INJURIES", "20", "80"),
-    ("OXETCD_KILL_ROUNDS", "3", "8"),
-    ("OXETCD_LOAD_SECONDS", "2", "5"),
-    ("OXETCD_RAFT_SEEDS", "100", "400"),
-    ("OXETCD_SEEDS", "1", "150"),
-    ("OXETCD_SEQUENCES", "4", "40"),
-    ("OXETCD_TEST_SEEDS", "2", "6"),
-    ("OXETCD_V2_SEQUENCES", "2", "6"),
-    ("OXETCD_WATCH_SEEDS", "20", "100"),
-    ("OXETCD_WRITE_PAUSE_MS", "50", "0"),
-    ("WAL_CRASH_SEEDS", "2", "6"),
+/// Variables that size tests.
+const QUICK_COUNTS: &[(&str, &str)] = &[
+    ("OXETCD_RAFT_SEEDS", "100"),
+    ("OXETCD_TEST_SEEDS", "2"),
+    ("OXETCD_WATCH_SEEDS", "20"),
+    ("WAL_CRASH_SEEDS", "2"),
+];
+const FULL_COUNTS: &[(&str, &str)] = &[
+    ("OXETCD_BACKUP_KILLS", "2"),
+    ("OXETCD_CATCHUP_MIB", "64"),
+    ("OXETCD_FLAG_STRIDE", "5"),
+    ("OXETCD_FLOOD", "5000"),
+    ("OXETCD_IMAGES", "1250"),
+    ("OXETCD_INJURIES", "80"),
+    ("OXETCD_KILL_ROUNDS", "8"),
+    ("OXETCD_LOAD_SECONDS", "5"),
+    ("OXETCD_RAFT_SEEDS", "400"),
+    ("OXETCD_SEEDS", "150"),
+    ("OXETCD_SEQUENCES", "40"),
+    ("OXETCD_TEST_SEEDS", "6"),
+    ("OXETCD_V2_SEQUENCES", "6"),
+    ("OXETCD_WATCH_SEEDS", "100"),
+    ("OXETCD_WRITE_PAUSE_MS", "0"),
+    ("WAL_CRASH_SEEDS", "6"),
 ];
 
 /// The longest jobs, which start first. Names of jobs that a tier does not have are ignored.
@@ -49,7 +55,7 @@ const FIRST: &[&str] = &[
     "e2e cluster golden",
     "e2e security tls",
     "e2e security authorization",
-    "sim seeds",
+    "smoke seeds",
     "etcdctl differential",
     "node wiped",
     "e2e cluster downgrade",
@@ -75,11 +81,11 @@ impl Tier {
         let mut jobs = Vec::new();
         for program in &build.programs {
             // The full tier runs the simulator in an optimized build.
-            if self == Self::Quick || program.package() != "sim" {
+            if program.package() != "sim" {
                 jobs.extend(self.program_jobs(program)?);
             }
         }
-        for name in EXCLUSIVE {
+        for name in EXCLUSIVE.iter().filter(|_| self == Self::Full) {
             ensure!(jobs.iter().any(|job| job.name == *name), "there is no test job {name:?}");
         }
         if std::env::var_os("OXETCD_BIN").is_none() {
@@ -122,9 +128,8 @@ impl Tier {
 
     fn job(self, name: &str, program: &Program) -> Job {
         let mut command = program.command();
-        for (variable, quick, full) in COUNTS {
-            command.env(variable, if self == Self::Full { full } else { quick });
-        }
+        let counts = if self == Self::Full { FULL_COUNTS } else { QUICK_COUNTS };
+        command.envs(counts.iter().copied());
         let includes_ignored =
             if name == RAFT_SCENARIOS { has_raft_scenarios() } else { self == Self::Full };
         if includes_ignored {

@@ -81,6 +81,11 @@ fn dependency(value: &Value) -> Dependency {
 
 /// All Rust files under `folder`, sorted, excluding build output.
 pub fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
+    files(folder, "rs")
+}
+
+/// Like [`rust_files`], for any extension.
+pub fn files(folder: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
@@ -88,10 +93,10 @@ pub fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
         for entry in entries.with_context(|| format!("list {}", folder.display()))? {
             let path = entry?.path();
             if path.is_dir() {
-                if !path.ends_with("target") {
+                if !path.ends_with("target") && !path.ends_with(".git") {
                     folders.push(path);
                 }
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
+            } else if path.extension().is_some_and(|found| found == extension) {
                 files.push(path);
             }
         }

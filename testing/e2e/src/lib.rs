@@ -14,7 +14,7 @@
 //! | `operations` | `doctor`, `space`, `history`, `top` and the console |
 //! | `third_party` | unmodified programs that use etcd |
 //!
-//! `cargo xtask test` starts one process per second-level module, as in
+//! `cargo xtask test --full` starts one process per second-level module, as in
 //! `cargo test -p e2e storage::golden::`. Tests that need root or third-party programs are
 //! marked `#[ignore]`; the full tier runs them with `--include-ignored`.
 //!

@@ -1,12 +1,13 @@
 //! The container image, as an OCI archive: `cargo xtask dist` writes it, and the chart's test runs it.
 //!
-//! It has one layer and no base image. The C library and the public root certificates are copied
-//! from this machine.
+//! It has one layer and no base image. The public root certificates are copied from this machine,
+//! and the C library from the programs' [`Platform`].
 
 use crate::network::run_checked;
-use anyhow::{Context, Result, bail, ensure};
-use aws_lc_rs::digest::{SHA256, digest};
+use crate::platform::{Architecture, Platform};
+use anyhow::{Context, Result};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,11 +39,12 @@ const FILES: [(&str, &str); 3] = [
 /// If a program, a library or the root certificates are missing, or a file cannot be written.
 pub fn build(binaries: &Path, staging: &Path) -> Result<PathBuf> {
     let (root, layout) = (staging.join("image-root"), staging.join("image-layout"));
-    stage(binaries, &root)?;
+    let platform = Platform::of(binaries, staging)?;
+    stage(binaries, &platform, &root)?;
     let layer = staging.join("layer.tar");
     archive(&root, &layer)?;
     let layer = blob(&layout, "layer.v1.tar", &read(&layer)?)?;
-    let architecture = architecture()?;
+    let architecture = platform.architecture.name;
     let config = json!({
         "architecture": architecture,
         "os": "linux",
@@ -66,14 +68,19 @@ pub fn build(binaries: &Path, staging: &Path) -> Result<PathBuf> {
         "layers": [layer],
     });
     let mut manifest = blob(&layout, "manifest.v1+json", manifest.to_string().as_bytes())?;
+    // kubeadm reads the tag as etcd's version. The second sorts after its own, such as `3.7.1-0`.
+    let tags =
+        [VERSION.to_owned(), format!("{}-oxetcd.{VERSION}", platform.etcd_version(binaries)?)];
+    // `skopeo copy oci-archive:FILE` needs an index with a single entry, which has a single name.
     manifest["annotations"] = json!({
         "io.containerd.image.name": format!("docker.io/library/oxetcd:{VERSION}"),
         "org.opencontainers.image.ref.name": VERSION,
+        "org.opencontainers.image.version": tags[1],
     });
     // `docker load` reads `manifest.json`.
     let docker = json!([{
         "Config": blob_path(&config)?,
-        "RepoTags": [format!("oxetcd:{VERSION}")],
+        "RepoTags": tags.map(|tag| format!("oxetcd:{tag}")),
         "Layers": [blob_path(&layer)?],
     }]);
     for (name, content) in [
@@ -111,34 +118,22 @@ pub fn unpack(image: &Path, folder: &Path) -> Result<(PathBuf, Value)> {
     Ok((root, json(&blob_path(&manifest["config"])?)?["config"].take()))
 }
 
-/// This machine's architecture, by the name that etcd's releases, Debian and OCI all use.
-///
-/// # Errors
-/// If oxetcd is not packaged for it.
-pub fn architecture() -> Result<&'static str> {
-    Ok(match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => bail!("packages can be made on x86_64 and aarch64, not on {other}"),
-    })
-}
-
 /// Creates the image's file system in `root`.
-fn stage(binaries: &Path, root: &Path) -> Result<()> {
-    let mut copied = BTreeSet::new();
+fn stage(binaries: &Path, platform: &Platform, root: &Path) -> Result<()> {
+    let mut libraries = BTreeSet::from(RESOLVERS.map(str::to_owned));
     for program in PROGRAMS {
         copy(&binaries.join(program), &root.join("usr/local/bin").join(program))?;
-        let listing = run("ldd", &[], &binaries.join(program))?;
-        ensure!(!listing.contains("not found"), "{program} lacks a library:\n{listing}");
-        let paths = listing.lines().filter_map(|line| line.get(line.find('/')?..line.rfind(" (")?));
-        copied.extend(paths.map(PathBuf::from));
+        let headers = run("objdump", &["-p"], &binaries.join(program))?;
+        let needed = headers.lines().filter_map(|line| line.trim().strip_prefix("NEEDED"));
+        libraries.extend(needed.map(|name| name.trim().to_owned()));
     }
-    let libc = copied.iter().find(|path| path.ends_with("libc.so.6")).cloned();
-    let libc = libc.context("the programs are not linked with glibc")?;
-    let resolvers = RESOLVERS.map(|name| libc.with_file_name(name));
+    let Architecture { cpu, loader, .. } = platform.architecture;
+    copy(&platform.loader()?, &root.join(loader))?;
+    for name in libraries {
+        copy(&platform.library(&name)?, &root.join(format!("lib/{cpu}-linux-gnu/{name}")))?;
+    }
     let notices = PACKAGES.map(|name| PathBuf::from(format!("/usr/share/doc/{name}/copyright")));
-    copied.extend(resolvers.into_iter().chain(notices).filter(|path| path.exists()));
-    for path in &copied {
+    for path in notices.iter().filter(|path| path.exists()) {
         copy(path, &root.join(path.strip_prefix("/")?))?;
     }
     copy(&crate::workspace_folder().join("LICENSE"), &root.join("usr/share/doc/oxetcd/LICENSE"))?;
@@ -174,8 +169,8 @@ fn media_type(kind: &str) -> String {
 
 /// Stores a blob in the layout, and returns its descriptor.
 fn blob(layout: &Path, kind: &str, content: &[u8]) -> Result<Value> {
-    let hash = digest(&SHA256, content);
-    let hex: String = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = Sha256::digest(content);
+    let hex: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
     let (digest, size) = (format!("sha256:{hex}"), content.len());
     let descriptor = json!({"mediaType": media_type(kind), "digest": digest, "size": size});
     write(&layout.join(blob_path(&descriptor)?), content)?;
@@ -189,7 +184,7 @@ fn blob_path(descriptor: &Value) -> Result<String> {
 
 fn run(program: &str, flags: &[&str], path: &Path) -> Result<String> {
     let mut command = Command::new(program);
-    command.args(flags).arg(path).env("LC_ALL", "C").env_remove("LD_LIBRARY_PATH");
+    command.args(flags).arg(path).env("LC_ALL", "C");
     run_checked(command, "")
 }
 

@@ -23,7 +23,9 @@ mod mask;
 mod network;
 mod oxetcd;
 mod pins;
+#[cfg(feature = "pki")]
 pub mod pki;
+mod platform;
 pub mod poll;
 mod port;
 mod process;
@@ -43,6 +45,7 @@ pub use mask::{Mask, Masks};
 pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route, Tool};
 pub use oxetcd::{oxetcd, oxetcd_on_faulty_disk, oxetcd_with_fail_points};
 pub use pins::{Compared, Pins};
+pub use platform::{Architecture, Platform};
 pub use port::Port;
 pub use process::{Background, Finished, Run, run};
 pub use reference::{Reference, older_reference, reference};

@@ -1,8 +1,9 @@
 //! The Debian package, which replaces Debian's `etcd-server` and `etcd-client` and has their paths.
 
-use super::{PROGRAMS, VERSION, files};
+use super::{PROGRAMS, VERSION, files, glibc};
 use crate::workspace;
 use anyhow::{Context, Result};
+use harness::Platform;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -16,7 +17,8 @@ const FILES: [(&str, &str); 4] = [
 ];
 
 /// Makes the package in `staging` from the programs in `binaries`, and returns its path.
-pub fn build(binaries: &Path, staging: &Path, architecture: &str) -> Result<PathBuf> {
+pub fn build(binaries: &Path, staging: &Path, platform: &Platform) -> Result<PathBuf> {
+    let architecture = platform.architecture.name;
     let tree = staging.join("deb");
     for program in PROGRAMS {
         files::copy(&binaries.join(program), &tree.join("usr/bin").join(program))?;
@@ -24,11 +26,10 @@ pub fn build(binaries: &Path, staging: &Path, architecture: &str) -> Result<Path
     for (source, path) in FILES {
         files::copy(&workspace::root().join("packaging").join(source), &tree.join(path))?;
     }
-    write_completions(binaries, &tree.join("usr/share"))?;
+    write_completions(binaries, platform, &tree.join("usr/share"))?;
     files::copy_manual(&tree.join("usr/share/doc/oxetcd"))?;
-    // Debian sorts `1.0~rc.1` before `1.0`, and `1.0-rc.1` after it.
-    let version = VERSION.replace('-', "~");
-    fill_control(&tree, &version, architecture)?;
+    let version = version();
+    fill_control(&tree, &version, platform)?;
     files::normalize_modes(&tree)?;
     let package = staging.join(format!("oxetcd_{version}_{architecture}.deb"));
     let mut dpkg = Command::new("dpkg-deb");
@@ -37,15 +38,19 @@ pub fn build(binaries: &Path, staging: &Path, architecture: &str) -> Result<Path
     Ok(package)
 }
 
-fn write_completions(binaries: &Path, share: &Path) -> Result<()> {
+/// The package's version. Debian sorts `1.0~rc.1` before `1.0`, and `1.0-rc.1` after it.
+pub fn version() -> String {
+    VERSION.replace('-', "~")
+}
+
+fn write_completions(binaries: &Path, platform: &Platform, share: &Path) -> Result<()> {
     for program in ["etcdctl", "etcdutl"] {
         for (shell, path) in [
             ("bash", format!("bash-completion/completions/{program}")),
             ("zsh", format!("zsh/vendor-completions/_{program}")),
             ("fish", format!("fish/vendor_completions.d/{program}.fish")),
         ] {
-            let mut command = Command::new(binaries.join(program));
-            let script = files::output_of(command.args(["completion", shell]).env_clear())?;
+            let script = platform.run(&binaries.join(program), &["completion", shell])?;
             files::write(&share.join(path), &script)?;
         }
     }
@@ -53,31 +58,19 @@ fn write_completions(binaries: &Path, share: &Path) -> Result<()> {
 }
 
 /// Replaces the placeholders in the staged `control` file.
-fn fill_control(tree: &Path, version: &str, architecture: &str) -> Result<()> {
+fn fill_control(tree: &Path, version: &str, platform: &Platform) -> Result<()> {
     let usage = files::output_of(Command::new("du").args(["-sk", "--apparent-size"]).arg(tree))?;
-    let mut objdump = Command::new("objdump");
-    let headers =
-        files::output_of(objdump.arg("-p").args(PROGRAMS).current_dir(tree.join("usr/bin")))?;
-    let banner = files::output_of(Command::new(tree.join("usr/bin/etcd")).arg("--version"))?;
-    let etcd_version = banner.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+    let binaries = tree.join("usr/bin");
+    let (glibc, etcd_version) = (glibc::required(&binaries)?, platform.etcd_version(&binaries)?);
     let values = [
         ("@VERSION@", version),
-        ("@ARCHITECTURE@", architecture),
+        ("@ARCHITECTURE@", platform.architecture.name),
         ("@INSTALLED_SIZE@", usage.split('\t').next().unwrap_or_default()),
-        ("@GLIBC@", required_glibc(&headers).context("the programs are not linked with glibc")?),
-        ("@ETCD_VERSION@", etcd_version.context("etcd --version names no version")?),
+        ("@GLIBC@", &glibc),
+        ("@ETCD_VERSION@", &etcd_version),
     ];
     let path = tree.join("DEBIAN/control");
     let template = std::fs::read_to_string(&path).context("read the control file")?;
     let control = values.iter().fold(template, |text, (name, value)| text.replace(name, value));
     files::write(&path, &control)
-}
-
-/// The highest version of glibc in the output of `objdump -p`.
-pub fn required_glibc(headers: &str) -> Option<&str> {
-    let versions = headers.split_whitespace().filter_map(|word| word.strip_prefix("GLIBC_"));
-    // A name such as `GLIBC_PRIVATE` gives `None`, which sorts first.
-    versions.max_by_key(|version| {
-        version.split('.').map(|part| part.parse::<u32>().ok()).collect::<Vec<_>>()
-    })
 }

@@ -29,7 +29,9 @@ fn unpacked() -> Folder {
 fn packages_have_the_paths_of_go_etcd() {
     let folder = unpacked();
     let run = |script: &str| shell(folder.path(), script);
-    let architecture = architecture().unwrap();
+    let architecture = Architecture::of(&folder.path().join("etcd")).unwrap().name;
+    write_checksums(&folder.path().join("out")).unwrap();
+    assert_eq!(run("cd out; sha256sum -c SHA256SUMS").lines().count(), 3);
     assert_eq!(run("ls tar"), format!("oxetcd-v{VERSION}-linux-{architecture}\n"));
     let top = "ARCHITECTURE.md CONTRIBUTING.md Documentation LICENSE README-etcdctl.md \
                README-etcdutl.md README.md SECURITY.md docs etcd etcdctl etcdutl\n";
@@ -84,6 +86,10 @@ fn the_image_has_the_official_paths_and_its_own_libraries() {
     let (_, config) = image::unpack(&archive, folder.path()).unwrap();
     assert_eq!(config["Cmd"][0], "/usr/local/bin/etcd");
     assert_eq!(config["WorkingDir"], "/var/lib/etcd/");
+    for listing in [run("cat layout/index.json"), run("cat layout/manifest.json")] {
+        assert!(listing.contains(&format!("oxetcd:{VERSION}\"")), "{listing}");
+        assert!(listing.contains(&format!("3.7.1-oxetcd.{VERSION}\"")), "{listing}");
+    }
     run("cd layout/blobs/sha256; for blob in *; do echo $blob $blob; done | sha256sum -c");
     assert_eq!(
         run("cd root; stat -c '%n %a' usr/local/bin/* var/etcd var/lib/etcd tmp"),
@@ -106,7 +112,16 @@ fn a_missing_program_is_named_and_leaves_no_package() {
 #[test]
 fn glibc_versions_are_compared_as_numbers() {
     let headers = "0x1 0x00 03 GLIBC_2.9\n0x2 0x00 04 GLIBC_2.34\nGLIBC_PRIVATE GLIBC_2.2.5";
-    assert_eq!(deb::required_glibc(headers), Some("2.34"));
+    assert_eq!(glibc::highest(headers), Some("2.34"));
+    assert_eq!(["2.9", "2.28", "2.29"].map(|it| glibc::check(it).is_ok()), [true, true, false]);
+}
+
+#[test]
+fn unknown_architectures_are_refused() {
+    assert_eq!(select(&[]).unwrap(), select(&["amd64", "arm64"]).unwrap());
+    assert!(select(&["s390x"]).unwrap_err().to_string().contains("s390x"));
+    let error = Architecture::of(&workspace::root().join("LICENSE")).unwrap_err();
+    assert!(error.to_string().contains("not a Linux program"), "{error}");
 }
 
 /// Runs `preinst` on a private dpkg database, in which `etcd-server` deletes its data on a purge.

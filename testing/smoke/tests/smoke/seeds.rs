@@ -1,0 +1,8 @@
+//! A few runs of the simulator. The tests of `sim` have many more.
+
+#[test]
+fn simulated_clusters_survive_their_faults() {
+    let summary = sim::Summary::of(9..11, 2);
+    assert!(summary.failed.is_empty(), "{summary}");
+    assert!(summary.count("operations checked") >= 2000, "{summary}");
+}
