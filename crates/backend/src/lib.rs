@@ -34,6 +34,7 @@ mod records;
 mod rows;
 pub mod schema;
 mod sizes;
+pub mod stored_format;
 mod view;
 
 pub use backend::{Backend, CommittedSnapshot, Savepoint, SnapshotRequestId};

@@ -25,7 +25,7 @@ pub fn spec() -> Spec {
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
     catch_interrupts()?;
-    defragment(&member_dir(arguments), arguments.get(TIMEOUT)).map_err(|cause| {
+    defragment(&member_dir(arguments)?, arguments.get(TIMEOUT)).map_err(|cause| {
         let (dir, cause) = (arguments.display(DATA_DIR), cause.message());
         let failed = || failure(format!("Failed to defragment etcd data[{dir}] ({cause})"));
         check_interrupt().err().unwrap_or_else(failed)

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use cli::{Arguments, Flag};
 use offline::data_dir::MemberDir;
+use offline::error::Result;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
@@ -30,7 +31,7 @@ pub fn path_flag(arguments: &Arguments, flag: Flag<Bytes>) -> Option<PathBuf> {
     Some(arguments.get(flag)).filter(|word| !word.is_empty()).map(|word| path_of(&word))
 }
 
-/// The `member` directory in `--data-dir`.
-pub fn member_dir(arguments: &Arguments) -> MemberDir {
-    MemberDir(path_of(&arguments.get(DATA_DIR)).join("member"))
+/// The `member` directory in `--data-dir`, unless its format is too new.
+pub fn member_dir(arguments: &Arguments) -> Result<MemberDir> {
+    MemberDir(path_of(&arguments.get(DATA_DIR)).join("member")).checked()
 }

@@ -46,7 +46,7 @@ pub fn spec() -> Spec {
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
     let target = parse_target(&arguments.get(TARGET_VERSION)).map_err(Failure::arguments)?;
-    let (member, timeout) = (member_dir(arguments), arguments.get(TIMEOUT));
+    let (member, timeout) = (member_dir(arguments)?, arguments.get(TIMEOUT));
     let path = member.database();
     let checksums = member.prepare_for_writing(timeout)?.map_or(Checksums::Off, Checksums::At);
     let before = std::fs::metadata(&path).context("stat", &path)?;

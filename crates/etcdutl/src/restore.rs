@@ -131,7 +131,7 @@ impl Job<'_> {
             // This file may be all that is left of the cluster.
             tracing::warn!(error = problem.message(), "restoring from the remaining meta page");
         }
-        let member = MemberDir::of_database(path);
+        let member = MemberDir::of_database(path).map(MemberDir::checked).transpose()?;
         member.iter().for_each(|member| v2::check::warn_of_data(member, V2_WARNING));
         let staging = self.stage(&path.display())?;
         let mut summary = restore::copy_verified(&source, &staging.member, checks_digest)?;

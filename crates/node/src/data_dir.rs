@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use backend::stored_format;
 use env::{Disk, OpenMode};
 
 /// The subdirectory of a member.
@@ -115,13 +116,17 @@ pub enum Error {
         .0.display()
     )]
     Restoring(PathBuf),
+    /// The stored format is newer than this release's, or cannot be read.
+    #[error(transparent)]
+    Format(#[from] stored_format::Error),
 }
 
 /// Detects what a data directory holds. A missing directory counts as empty.
 ///
 /// # Errors
-/// If it cannot be listed, holds both kinds of data, or holds only an unfinished restore.
+/// If it cannot be listed, holds both kinds of data, a newer format or only an unfinished restore.
 pub fn identify(disk: &dyn Disk, data: &Path) -> Result<Kind, Error> {
+    stored_format::check(disk, &data.join(MEMBER))?;
     let entries = match disk.list(data) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Kind::Empty),
@@ -174,6 +179,14 @@ pub fn sync_names(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
         })?;
     }
     Ok(())
+}
+
+/// Stores the directory's format number. A failure is only logged, since a member must also start on
+/// a full disk.
+pub(crate) fn record_format(disk: &dyn Disk, paths: &Paths) {
+    if let Err(error) = stored_format::record(disk, &paths.data.join(MEMBER)) {
+        tracing::warn!(%error, "failed to store the format number; the next start tries again");
+    }
 }
 
 /// Whether the member has no WAL yet, and will query its peers before it starts.

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::database::Database;
-use crate::error::{IoContext as _, Result};
+use crate::error::{IoContext as _, Result, failure};
 use crate::progress::Progress;
 
 /// Opens a snapshot or a database. One in a data directory is read with its page checksums.
 pub fn open_with_checksums(path: &Path, timeout: Duration) -> Result<Database> {
-    let checksums = match MemberDir::of_database(path) {
+    let checksums = match MemberDir::of_database(path).map(MemberDir::checked).transpose()? {
         Some(member) if member.has_valid_checksums(&member.wal())? => Some(member.checksums()),
         _ => None,
     };
@@ -30,6 +30,12 @@ impl MemberDir {
             .flatten()
             .find(|it| it.ends_with("member/snap/db"))?;
         path.ancestors().nth(2).map(|member| Self(member.to_owned()))
+    }
+
+    /// Fails if a newer release has written the directory in a format that this one lacks.
+    pub fn checked(self) -> Result<Self> {
+        backend::stored_format::check(&RealDisk, &self.0).map_err(failure)?;
+        Ok(self)
     }
 
     /// The directory of the database and the raft snapshots.

@@ -44,7 +44,7 @@ impl Survivor {
     /// Verifies and reads a data directory; `None` if it has no entries.
     pub fn read(dir: &Path, timeout: Duration) -> Result<Option<Self>> {
         std::fs::read_dir(dir).context("open", dir)?;
-        let member = MemberDir(dir.join("member"));
+        let member = MemberDir(dir.join("member")).checked()?;
         let has_wal = wal::exists(&RealDisk, &member.wal())?;
         // A member that was found to have lost its data has forgotten what it acknowledged.
         if member.0.join("lost").exists() || !has_wal && !member.database().exists() {

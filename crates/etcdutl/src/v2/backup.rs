@@ -49,7 +49,7 @@ pub fn spec() -> Spec {
 
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let source = member_dir(arguments);
+    let source = member_dir(arguments)?;
     let source_wal = path_flag(arguments, WAL_DIR).unwrap_or_else(|| source.wal());
     let destination = Destination::new(
         (BACKUP_DIR.name(), path_of(&arguments.get(BACKUP_DIR))),

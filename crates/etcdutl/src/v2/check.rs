@@ -21,7 +21,7 @@ pub fn spec() -> Spec {
 
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let member = member_dir(arguments);
+    let member = member_dir(arguments)?;
     let wal = path_flag(arguments, WAL_DIR).unwrap_or_else(|| member.wal());
     let (database, timeout) = (member.database(), arguments.get(TIMEOUT));
     // Only its lock is needed.

@@ -71,6 +71,7 @@ pub async fn open(
 ) -> Result<Member, Error> {
     let env = Env::new(disk, clock, Arc::clone(network));
     let Assembled { node, owners, drivers } = Box::pin(assemble(&env, registry, options)).await?;
+    crate::data_dir::record_format(&*env.disk, &options.paths);
     let threads = Threads::start(drivers, &owners)
         .map_err(|source| Error::io("start the threads of", &options.paths.data, source))?;
     start_background_tasks(&node, &owners, options);

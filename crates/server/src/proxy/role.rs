@@ -18,7 +18,8 @@ pub enum Role {
 
 impl Role {
     /// # Errors
-    /// If the data directory has both a member's and a proxy's data, or only an unfinished restore.
+    /// If the data directory has both a member's and a proxy's data, a newer format, or only an
+    /// unfinished restore.
     pub fn choose(config: &Config, disk: &dyn Disk) -> Result<Self, Error> {
         let (role, name) = match data_dir::identify(disk, &config.data_dir) {
             Ok(Kind::Empty) => return Ok(Self::from_flags(config)),

@@ -10,3 +10,4 @@ mod operator_directories;
 mod readers;
 mod recovery;
 mod rollback;
+mod stored_format;
