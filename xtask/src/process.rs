@@ -76,12 +76,9 @@ fn read(pipe: PipeReader) -> Receiver<std::io::Result<Vec<u8>>> {
     receiver
 }
 
-/// A process and its descendants, according to `/proc`.
+/// A process and its descendants.
 fn process_tree(head: Pid) -> Vec<Pid> {
-    let folders = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let all =
-        folders.filter_map(|folder| Pid::from_raw(folder.file_name().to_str()?.parse().ok()?));
-    let parents: Vec<_> = all.filter_map(|process| Some((process, parent(process)?))).collect();
+    let parents = parents();
     let (mut process_tree, mut next) = (vec![head], 0);
     while let Some(&member) = process_tree.get(next) {
         process_tree
@@ -89,6 +86,19 @@ fn process_tree(head: Pid) -> Vec<Pid> {
         next += 1;
     }
     process_tree
+}
+
+/// Each process with its parent. A Linux container may lack `ps`.
+fn parents() -> Vec<(Pid, Pid)> {
+    let pid = |text: &str| Pid::from_raw(text.trim().parse().ok()?);
+    if let Ok(folders) = std::fs::read_dir("/proc") {
+        let all = folders.flatten().filter_map(|folder| pid(folder.file_name().to_str()?));
+        return all.filter_map(|process| Some((process, parent(process)?))).collect();
+    }
+    let output = Command::new("ps").args(["-A", "-o", "pid=", "-o", "ppid="]).output();
+    let table = output.ok().and_then(|it| String::from_utf8(it.stdout).ok()).unwrap_or_default();
+    let rows = table.lines().filter_map(|line| line.trim().split_once(' '));
+    rows.filter_map(|(process, parent)| pid(process).zip(pid(parent))).collect()
 }
 
 fn parent(process: Pid) -> Option<Pid> {

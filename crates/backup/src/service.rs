@@ -76,8 +76,7 @@ impl Service {
         let (alive, running) = mpsc::sync_channel(0);
         let finished = events.clone();
         shared.spawn("backup-job", true, alive.clone(), move |mut context, _| {
-            // Linux applies this to the calling thread only.
-            let _ = rustix::process::nice(JOB_NICENESS);
+            env::os::lower_thread_priority(JOB_NICENESS);
             for job in queue {
                 let _ = finished.send(Event::Finished(Box::new(job.run(&mut context))));
             }

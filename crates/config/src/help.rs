@@ -1,5 +1,6 @@
 //! `--version`, `--help`, and the usage line after a bad flag.
 
+use crate::build::{Build, VERSION};
 use crate::flag::{self, Flag, Kind, Status};
 use crate::gates::{FeatureGates, Gate};
 use std::fmt::Write as _;
@@ -7,22 +8,22 @@ use std::fmt::Write as _;
 /// The etcd version that oxetcd implements.
 pub const ETCD_VERSION: &str = "3.7.1";
 
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The text reported in place of a Go version.
 pub const GO_VERSION: &str = concat!("none (Rust ", env!("CARGO_PKG_RUST_VERSION"), ")");
-const GIT_SHA: Option<&str> = option_env!("OXETCD_GIT_SHA");
 
-/// The output of `etcd --version`: etcd's four lines, then oxetcd's version.
+/// The output of `etcd --version`: etcd's four lines, then oxetcd's version and build.
 #[must_use]
 pub fn version_text() -> String {
-    let (os, architecture) = (std::env::consts::OS, go_architecture());
+    let os = if cfg!(target_os = "macos") { "darwin" } else { std::env::consts::OS };
+    let (architecture, build) = (go_architecture(), Build::current());
     format!(
         "etcd Version: {ETCD_VERSION}\n\
          Git SHA: {}\n\
          Go Version: {GO_VERSION}\n\
          Go OS/Arch: {os}/{architecture}\n\
-         oxetcd Version: {VERSION}\n",
-        GIT_SHA.unwrap_or("not provided"),
+         oxetcd Version: {VERSION}\n\
+         oxetcd Build: {build}\n",
+        build.commit.unwrap_or("not provided"),
     )
 }
 

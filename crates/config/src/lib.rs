@@ -11,6 +11,7 @@
 //! replaces everything else; otherwise a flag, then its variable, then the default. Setting both a
 //! flag and its variable is an error.
 
+mod build;
 mod config;
 mod declare;
 mod discovery;
@@ -32,6 +33,8 @@ mod security;
 mod validate;
 mod yaml;
 
+#[doc(hidden)]
+pub use build::Build;
 pub use config::{
     AutoCompaction, ClusterState, Config, DEFAULT_NAME, MaxClusterVersion, Pings,
     QUOTA_DEFAULT_BYTES, Quota, RestoreFromBackup, SocketOptions,

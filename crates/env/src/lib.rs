@@ -10,11 +10,11 @@ mod clock;
 mod deprecated;
 mod disk;
 pub mod fail;
-mod gradual_free;
 pub mod marks;
+#[doc(hidden)]
+pub mod os;
 pub mod planted;
 mod real_disk;
-mod reserved_blocks;
 mod rng;
 mod tasks;
 

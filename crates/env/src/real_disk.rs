@@ -1,28 +1,19 @@
 //! [`Disk`] implemented on the operating system's file system.
 
 use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
+use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, FsWord};
+use rustix::fs::FlockOperation;
 
 use crate::disk::{DirEntry, Disk, File, Lock, Metadata, OpenMode, Volume};
-use crate::gradual_free::GradualFree;
-use crate::reserved_blocks;
+use crate::os::{self, GradualFree};
 
-/// The maximum number of buffers per system call (`IOV_MAX` is 1024 on Linux).
+/// The maximum number of buffers per system call (`IOV_MAX` is 1024 on Linux and macOS).
 const BUFFERS_PER_CALL_MAX: usize = 1024;
-/// The most bytes in one request to read ahead. Linux ignores what exceeds the device's limit, which
-/// is at least this by default.
-const READ_AHEAD_BYTES_MAX: u64 = 128 << 10;
-/// File system types, from `statfs(2)`.
-const EXT4: FsWord = 0xef53;
-const XFS: FsWord = 0x5846_5342;
-const TMPFS: FsWord = 0x0102_1994;
-const OVERLAY: FsWord = 0x794c_7630;
 
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -90,15 +81,13 @@ impl Disk for RealDisk {
         if stat.f_blocks == 0 {
             return Ok(u64::MAX);
         }
-        Ok(reserved_blocks::usable(path, &stat).saturating_mul(stat.f_frsize))
+        Ok(os::usable_blocks(path, &stat).saturating_mul(stat.f_frsize))
     }
 
     fn available_inodes(&self, path: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(path)?;
-        // File systems without a limit report no inodes. Some network and FUSE file systems report
-        // none as free, so only those are believed that are known to count them.
-        let kind = rustix::fs::statfs(path)?.f_type;
-        let is_known = stat.f_files > 0 && matches!(kind, EXT4 | XFS | TMPFS | OVERLAY);
+        // File systems without a limit report no inodes.
+        let is_known = stat.f_files > 0 && os::counts_inodes(path)?;
         Ok(if is_known { stat.f_favail } else { u64::MAX })
     }
 
@@ -151,61 +140,40 @@ impl File for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        use rustix::io::Errno;
-        loop {
-            match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, len) {
-                Err(Errno::INTR) => {}
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                    let current = self.len()?;
-                    return if current < len { self.0.set_len(len) } else { Ok(()) };
-                }
-                result => return Ok(result?),
-            }
-        }
+        os::allocate(&self.0, len)
     }
 
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        let mode = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        Ok(rustix::io::retry_on_intr(|| rustix::fs::fallocate(&self.0, mode, offset, len))?)
+        os::punch_hole(&self.0, offset, len)
     }
 
     fn try_lock(&self, lock: Lock) -> io::Result<bool> {
-        use rustix::io::Errno;
-        let result = match lock {
+        match lock {
             Lock::FlockExclusive => {
                 self.1.watch(&self.0, self.len()?);
-                rustix::fs::flock(&self.0, FlockOperation::NonBlockingLockExclusive)
+                os::try_flock(&self.0, FlockOperation::NonBlockingLockExclusive)
             }
-            Lock::FlockShared => rustix::fs::flock(&self.0, FlockOperation::NonBlockingLockShared),
-            Lock::OfdExclusive => return ofd_lock(&self.0),
-        };
-        match result {
-            Ok(()) => Ok(true),
-            Err(Errno::WOULDBLOCK | Errno::ACCESS) => Ok(false),
-            Err(error) => Err(error.into()),
+            Lock::FlockShared => os::try_flock(&self.0, FlockOperation::NonBlockingLockShared),
+            Lock::OfdExclusive => os::try_lock_segment(&self.0),
         }
     }
 
     fn forget_cached(&self, offset: u64, len: u64) {
         let Some(len) = NonZeroU64::new(len) else { return };
         // This is only advice, so a failure is harmless.
-        let _ = rustix::fs::fadvise(&self.0, offset, Some(len), Advice::DontNeed);
+        let _ = os::forget_cached(&self.0, offset, Some(len));
     }
 
     fn read_ahead(&self, offset: u64, len: u64) {
-        for done in (0..len).step_by(READ_AHEAD_BYTES_MAX as usize) {
-            let part = NonZeroU64::new((len - done).min(READ_AHEAD_BYTES_MAX));
-            let _ = rustix::fs::fadvise(&self.0, offset + done, part, Advice::WillNeed);
-        }
+        os::read_ahead(&self.0, offset, len);
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        use rustix::io::{Errno, ReadWriteFlags, preadv2};
-        let len = buffer.len();
-        match preadv2(&self.0, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
-            Ok(count) if count == len || offset + count as u64 >= self.len()? => Ok(count),
-            Ok(_) | Err(Errno::AGAIN) => Err(io::ErrorKind::WouldBlock.into()),
-            // Not every file system has the flag. Any other error occurs again.
+        match os::read_cached(&self.0, buffer, offset) {
+            Ok(count) if count == buffer.len() || offset + count as u64 >= self.len()? => Ok(count),
+            Ok(_) => Err(io::ErrorKind::WouldBlock.into()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
+            // Not every file system can tell. Any other error occurs again.
             Err(_) => self.read_at(buffer, offset),
         }
     }
@@ -233,24 +201,6 @@ fn write_group(file: &fs::File, group: &[IoSlice<'_>], mut offset: u64) -> io::R
     }
     debug_assert_eq!(offset, end);
     Ok(end)
-}
-
-/// An open-file-description lock on the whole file, as etcd takes it on WAL segments.
-fn ofd_lock(file: &fs::File) -> io::Result<bool> {
-    use nix::errno::Errno;
-    use nix::libc;
-    let whole = libc::flock {
-        l_type: libc::F_WRLCK as libc::c_short,
-        l_whence: libc::SEEK_SET as libc::c_short,
-        l_start: 0,
-        l_len: 0,
-        l_pid: 0,
-    };
-    match nix::fcntl::fcntl(file, nix::fcntl::FcntlArg::F_OFD_SETLK(&whole)) {
-        Ok(_) => Ok(true),
-        Err(Errno::EAGAIN | Errno::EACCES) => Ok(false),
-        Err(error) => Err(error.into()),
-    }
 }
 
 #[cfg(test)]
@@ -301,6 +251,16 @@ mod tests {
         let mut back = [0; 4];
         assert_eq!((file.read_cached_at(&mut back, 1).expect("read"), &back), (4, b"bcde"));
         assert_eq!(file.read_cached_at(&mut back, 4).expect("read the tail"), 2);
+        fs::remove_dir_all(dir).expect("clean up");
+    }
+
+    #[test]
+    fn allocation_extends_with_zeros_and_never_truncates() {
+        let dir = scratch("allocate");
+        let file = RealDisk.open(&dir.join("file"), OpenMode::CreateNew).expect("open");
+        file.write_at(b"abc", 0).expect("write");
+        file.allocate(5).and_then(|()| file.allocate(1)).expect("allocate");
+        assert_eq!(fs::read(dir.join("file")).expect("read"), b"abc\0\0");
         fs::remove_dir_all(dir).expect("clean up");
     }
 

@@ -2,7 +2,6 @@
 //!
 //! [`main`] takes the disk as an argument, so that tests can run the same program on one that fails.
 
-mod default_host;
 #[cfg(feature = "failpoints")]
 mod failpoints;
 mod logs;
@@ -16,7 +15,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use config::{Logging, Notice, Outcome, ParseContext};
+use config::{Build, Logging, Notice, Outcome, ParseContext};
 use env::Disk;
 use server::{Environment, read_config_file};
 
@@ -29,6 +28,7 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         println!("{reason}");
         return ExitCode::FAILURE;
     }
+    Build { commit: option_env!("OXETCD_GIT_SHA"), source: Some(env!("OXETCD_SOURCE")) }.install();
     // First, because reading the configuration or opening a log can block.
     let Some(signals) = run::prepare_process() else { return ExitCode::FAILURE };
     if let Some(code) = subcommand::dispatch(std::env::args_os().skip(1).collect()) {
@@ -40,7 +40,7 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     let read_file = &|path: &str| read_config_file(&*disk, path);
-    let context = ParseContext { variables, default_host: default_host::default_host(), read_file };
+    let context = ParseContext { variables, default_host: env::os::default_host(), read_file };
     match config::parse(&arguments, &context) {
         Outcome::Exit { code, stdout, stderr } => {
             // There is nowhere to report a closed output.

@@ -5,7 +5,6 @@
 
 use std::ffi::OsStr;
 use std::io::{Error, ErrorKind, Result};
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
@@ -26,7 +25,7 @@ pub fn ready() {
 /// Sends to a socket in the file system, or to an abstract one, whose name begins with `@`.
 fn send(socket: &OsStr) -> Result<()> {
     let address = match socket.as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => env::os::abstract_socket(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
     let sender = UnixDatagram::unbound()?;
@@ -62,7 +61,10 @@ mod tests {
     #[test]
     fn readiness_goes_to_an_abstract_socket() {
         let name = format!("oxetcd-notify-{}", std::process::id());
-        let address = SocketAddr::from_abstract_name(&name).unwrap();
+        if env::os::IS_PORTABLE {
+            return assert_eq!(send(OsStr::new("@a")).unwrap_err().kind(), ErrorKind::Unsupported);
+        }
+        let address = env::os::abstract_socket(name.as_bytes()).unwrap();
         let manager = UnixDatagram::bind_addr(&address).unwrap();
         send(OsStr::new(&format!("@{name}"))).unwrap();
         assert_eq!(received(&manager), b"READY=1");

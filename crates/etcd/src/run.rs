@@ -4,7 +4,6 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::Config;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use server::{Environment, Error, Handle, Server};
 
 use crate::notify;
@@ -82,7 +81,7 @@ pub fn prepare_process() -> Option<StopSignals> {
     if let Err(error) = signals::ignore_harmless() {
         eprintln!("ignore harmless signals: {error}");
     }
-    raise_descriptor_limit();
+    env::os::raise_descriptor_limit();
     StopSignals::catch().inspect_err(|error| eprintln!("catch signals: {error}")).ok()
 }
 
@@ -92,13 +91,4 @@ async fn supervise(server: &Handle) -> Option<Error> {
         notify::ready();
     }
     server.errors().await
-}
-
-/// Raises the soft limit on open files to the hard limit, as Go programs do.
-fn raise_descriptor_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        // On failure the soft limit stays in effect.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
-    }
 }

@@ -7,9 +7,6 @@ use std::sync::atomic::AtomicBool;
 use signal_hook::SigId;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The real-time signals that are free to use (signal(7)).
-const REAL_TIME: std::ops::RangeInclusive<i32> = 34..=64;
-
 /// The exit code of a Go program that receives a fatal signal whose default action has no effect.
 const SIGNALED_EXIT_CODE: i32 = 2;
 
@@ -64,12 +61,11 @@ pub fn ignore_harmless() -> std::io::Result<()> {
         Signal::VTALARM,
         Signal::PROF,
         Signal::IO,
-        Signal::POWER,
         Signal::XCPU,
         Signal::XFSZ,
     ];
     let seen = Arc::default();
-    for number in named.into_iter().map(Signal::as_raw).chain(REAL_TIME) {
+    for number in named.into_iter().map(Signal::as_raw).chain(env::os::harmless_signals()) {
         // The flag is never read.
         signal_hook::flag::register(number, Arc::clone(&seen))?;
     }

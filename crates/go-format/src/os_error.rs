@@ -17,7 +17,7 @@ mod tests {
 
     #[test]
     fn os_errors_have_go_texts() {
-        assert_eq!(go_error_text(&io::Error::from_raw_os_error(98)), "address already in use");
+        assert_eq!(go_error_text(&io::Error::from_raw_os_error(13)), "permission denied");
         assert_eq!(go_error_text(&io::Error::from_raw_os_error(2)), "no such file or directory");
         assert_eq!(go_error_text(&io::Error::other("Own words")), "own words");
     }

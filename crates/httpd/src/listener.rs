@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -178,11 +179,8 @@ impl Stream {
     /// which a small response on the same connection has to wait for.
     pub(crate) fn shorten_send_queue(&self) {
         match self {
-            // A kernel without the option only has the longer queue.
-            #[cfg(target_os = "linux")]
             Self::Tcp(stream) => {
-                let _ = SockRef::from(stream)
-                    .set_tcp_notsent_lowat(crate::limits::KERNEL_UNSENT_BYTES_MAX);
+                env::os::limit_unsent_bytes(stream.as_fd(), crate::limits::KERNEL_UNSENT_BYTES_MAX);
             }
             Self::Tls(stream) => stream.get_ref().0.shorten_send_queue(),
             _ => {}

@@ -30,7 +30,7 @@ pub fn detect_memory() -> u64 {
 }
 
 fn read_file(path: &Path) -> Option<String> {
-    std::fs::read_to_string(path).ok()
+    env::os::read_kernel_file(path)
 }
 
 /// The limit in bytes, and where it comes from.

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use config::{AutoCompaction, ClusterState, Config, Discovery, ETCD_VERSION, Quota};
+use config::{AutoCompaction, Build, ClusterState, Config, Discovery, ETCD_VERSION, Quota};
 use env::Disk;
 use go_format::GoDuration;
 use membership::Url;
@@ -31,6 +31,8 @@ pub fn log(config: &Config, disk: &dyn Disk) {
     let (compaction_mode, compaction_interval) = compaction(config.auto_compaction);
     tracing::info!(
         "etcd-version" = ETCD_VERSION,
+        "git-sha" = Build::current().commit,
+        "oxetcd-build" = %Build::current(),
         "member-initialized" = was_started,
         name = config.name,
         "data-dir" = %config.data_dir.display(),

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Context, Result, ensure};
-use rustix::fs::{major, minor, syncfs};
+use rustix::fs::{Dev, major, minor};
 
 use super::kubernetes::Store;
 use super::subject::Run;
@@ -30,7 +30,8 @@ pub fn measure(run: &mut Run, rows: &[&str]) -> Result<()> {
     let [warm_up, seconds] = [WARM_UP_SECONDS, SECONDS].map(|it| it / run.scale.divisor as f64);
     store.updates(ROWS[0].1, Some(warm_up))?.finish()?;
     for (row, rate) in ROWS.into_iter().filter(|(row, _)| rows.contains(row)) {
-        syncfs(&folder).context("sync earlier writes")?;
+        // Earlier writes must not count.
+        rustix::fs::sync();
         let before = device_counters(&folder)?;
         let report = store.updates(rate, Some(seconds))?.finish().with_context(|| store.log())?;
         let after = device_counters(&folder)?;
@@ -48,7 +49,7 @@ pub fn measure(run: &mut Run, rows: &[&str]) -> Result<()> {
 
 /// The write requests, written kB and flushes of the block device that holds `folder`.
 fn device_counters(folder: &File) -> Result<[f64; 3]> {
-    let device = folder.metadata()?.dev();
+    let device = folder.metadata()?.dev() as Dev;
     let path = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
     let stat = std::fs::read_to_string(&path)
         .with_context(|| format!("read {path}; target/tmp must be on a block device"))?;

@@ -31,6 +31,7 @@ fn repacking_and_releasing_free_disk_space_and_change_no_view() {
     let path = dir.join("db");
     let options = Options { checksums: Checksums::At(dir.join("sums")), ..Options::default() };
     let on_disk = || std::fs::metadata(&path).unwrap().blocks() * 512;
+    let has_holes = !env::os::IS_PORTABLE;
     let is_kept = |number: &u32| !number.is_multiple_of(3);
     let (mut writer, _) = bolt::open(&RealDisk, &path, &options).unwrap();
     writer.create_bucket(b"key").unwrap();
@@ -44,11 +45,13 @@ fn repacking_and_releasing_free_disk_space_and_change_no_view() {
         writer.repack_edited(b"key").unwrap();
         writer.commit().unwrap();
     }
-    writer.release_free_pages().unwrap();
+    if has_holes {
+        writer.release_free_pages().unwrap();
+    }
     assert_has(&full, |_| true);
     drop(full);
-    writer.release_free_pages().unwrap();
-    assert!(on_disk() < before / 4 * 3, "{} of {before}", on_disk());
+    assert_eq!(writer.release_free_pages().is_ok(), has_holes);
+    assert_eq!(on_disk() < before / 4 * 3, has_holes, "{} of {before}", on_disk());
     drop(writer);
 
     let (mut writer, view) = bolt::open(&RealDisk, &path, &options).unwrap();

@@ -73,7 +73,7 @@ fn stack(frames: &Frames) -> impl Iterator<Item = Frame> {
 
 /// The user and system time of the process, in hundredths of a second.
 fn cpu_ticks() -> Option<i64> {
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    let stat = env::os::read_kernel_file("/proc/self/stat")?;
     // The 14th and 15th fields. The second is the program's name, which may contain spaces.
     let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     times.map(|ticks| ticks.parse::<i64>().ok()).sum()

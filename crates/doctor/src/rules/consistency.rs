@@ -5,7 +5,8 @@ use proto::oxetcd::v1::Agreement;
 use std::collections::BTreeSet;
 
 use super::agreement;
-use crate::{Facts, Finding, Hash, Severity, State, Unchecked, View, label};
+use crate::collect::RefusalKind;
+use crate::{Facts, Finding, Hash, Observation, Severity, State, Unchecked, View, label};
 
 /// Whether `other` is not a part of the cluster of `own`.
 fn excludes(own: &View, other: &View) -> bool {
@@ -140,6 +141,31 @@ pub fn unchecked_hashes(facts: &Facts) -> Vec<Unchecked> {
         },
     });
     unchecked.collect()
+}
+
+/// `None` for Go etcd, and for a member whose self-check failed.
+fn build(observation: &Observation) -> Option<&str> {
+    let reported = observation.check.trial.as_ref().map(|trial| trial.build.as_str());
+    let is_earlier = observation.check.header.is_some()
+        || observation.has_report && observation.refused == Some(RefusalKind::Unimplemented);
+    reported.filter(|build| !build.is_empty()).or(is_earlier.then_some("an earlier build"))
+}
+
+pub fn build_skew(facts: &Facts) -> Finding {
+    let builds: Vec<&str> = facts.observed().filter_map(|(_, it)| build(it)).collect();
+    // An embedded member reports only its release, which matches every build of that release.
+    let differ = |a: &str, b: &str| a.split('+').zip(b.split('+')).any(|(a, b)| a != b);
+    let is_mixed = builds.iter().any(|a| builds.iter().any(|b| differ(a, b)));
+    Finding {
+        name: "build-skew",
+        severity: Severity::Warning,
+        summary: "The members run different builds of oxetcd.".to_owned(),
+        evidence: facts.evidence(|it| build(it).filter(|_| is_mixed).map(display::name)),
+        advice: "Install the same program for every member, and restart those that run another, \
+                 one at a time. This shows the installed build.",
+        command: "etcd --version".to_owned(),
+        last_resort: None,
+    }
 }
 
 pub fn version_skew(facts: &Facts) -> Finding {

@@ -75,6 +75,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     latency::frequent_elections,
     agreement::membership_mismatch,
     consistency::version_skew,
+    consistency::build_skew,
     flags::fsync_off,
     security::auth_off,
     security::tls_off,

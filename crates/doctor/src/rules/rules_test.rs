@@ -100,6 +100,28 @@ fn a_voter_that_is_far_from_a_close_quorum_needs_a_lower_priority() {
 }
 
 #[test]
+fn members_with_different_builds_are_named() {
+    let evidence = |builds: [&str; 3]| {
+        let mut facts = facts_of(&healthy());
+        for (member, build) in facts.members.iter_mut().zip(builds) {
+            let mut check = SelfCheckResponse::default();
+            if build != "failed" {
+                check.header.get_or_insert_default();
+                check.trial.get_or_insert_default().build = build.to_owned();
+            }
+            member.state = State::Observed(Box::new(Observation::of_report(&healthy(), Ok(check))));
+        }
+        let finding = examine(&facts).findings.into_iter().find(|it| it.name == "build-skew");
+        finding.map(|it| it.evidence.join(", ")).unwrap_or_default()
+    };
+    assert_eq!(evidence(["1+a", "1", "1+a"]), "");
+    assert_eq!(evidence(["1+a", "failed", "1+a"]), "");
+    assert_eq!(evidence(["1+a", "1", "1+b"]), "m1: 1+a, m2: 1, m3: 1+b");
+    assert_eq!(evidence(["1+a", "2", "failed"]), "m1: 1+a, m2: 2");
+    assert_eq!(evidence(["1+a", "", "failed"]), "m1: 1+a, m2: an earlier build");
+}
+
+#[test]
 fn one_healthy_report_has_no_finding_and_lists_its_gaps() {
     let report = examine(&facts_of(&healthy()));
     assert_eq!(report.worst(), None);

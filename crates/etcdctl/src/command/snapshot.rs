@@ -243,7 +243,7 @@ fn sync(file: &File) -> io::Result<Duration> {
     file.sync_data()?;
     let took = start.elapsed();
     // This is only advice, so a failure is harmless.
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    let _ = env::os::forget_cached(file, 0, None);
     Ok(took)
 }
 

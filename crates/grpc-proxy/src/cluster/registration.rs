@@ -33,8 +33,7 @@ pub struct Registration {
 impl Registration {
     /// With a `resolver`, starts the task that keeps the proxy registered.
     pub fn start(store: Arc<Store>, address: String, resolver: Option<Resolver>) -> Arc<Self> {
-        let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let host_name = host_name.trim_end().to_owned();
+        let host_name = dns_lookup::get_hostname().unwrap_or_default();
         let registration = Arc::new(Self { store, address, host_name, resolver: resolver.clone() });
         if let Some(resolver) = resolver {
             tokio::spawn(Arc::clone(&registration).run(resolver));

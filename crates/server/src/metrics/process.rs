@@ -87,7 +87,7 @@ struct Stat {
 
 impl Stat {
     fn read() -> Option<Self> {
-        Self::parse(&fs::read_to_string("/proc/self/stat").ok()?)
+        Self::parse(&env::os::read_kernel_file("/proc/self/stat")?)
     }
 
     /// Parses the fields after the program name, which may contain spaces and parentheses.
@@ -125,7 +125,7 @@ fn ticks_per_second() -> f64 {
 
 /// The machine's boot time, in seconds since the Unix epoch.
 fn boot_time() -> Option<f64> {
-    let text = fs::read_to_string("/proc/stat").ok()?;
+    let text = env::os::read_kernel_file("/proc/stat")?;
     text.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()
 }
 
@@ -142,11 +142,11 @@ pub fn open_files() -> Option<(u64, u64)> {
 
 fn open_descriptors() -> Option<f64> {
     // Excludes the descriptor of the directory being read.
-    Some(fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as f64)
+    Some(fs::read_dir(env::os::DESCRIPTORS).ok()?.count().saturating_sub(1) as f64)
 }
 
 fn octets(name: &str) -> Option<f64> {
-    table_value(&fs::read_to_string("/proc/self/net/netstat").ok()?, "IpExt:", name)
+    table_value(&env::os::read_kernel_file("/proc/self/net/netstat")?, "IpExt:", name)
 }
 
 /// A value from a table that consists of a line of names followed by a line of numbers.
@@ -184,13 +184,16 @@ mod tests {
         register(&registry);
         let text = registry.render();
         let families = text.lines().filter(|line| line.starts_with("# TYPE")).count();
-        assert_eq!(families, 11, "{text}");
         let value = |name: &str| -> f64 {
             let line = text.lines().find_map(|line| line.strip_prefix(name)).unwrap();
             line.trim().parse().unwrap()
         };
-        assert!(value("process_resident_memory_bytes ") > 0.0);
         assert!(value("process_open_fds ") < value("process_max_fds "));
+        if env::os::IS_PORTABLE {
+            return assert!(!text.contains("\nprocess_resident_memory_bytes "), "{text}");
+        }
+        assert_eq!(families, 11, "{text}");
+        assert!(value("process_resident_memory_bytes ") > 0.0);
         assert!(value("process_start_time_seconds ") > 1.7e9);
     }
 }

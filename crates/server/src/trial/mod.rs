@@ -56,6 +56,7 @@ impl Trials {
         trial.settings = settings::shared(&self.config, &tokens);
         let priority = self.config.leader_priority.to_string();
         trial.settings.insert(doctor::LEADER_PRIORITY.to_owned(), priority);
+        trial.build = config::Build::current().to_string();
         trial.moved_to = moved::new_urls(&self.config, &self.node);
         trial.start_errors = start::errors(&self.config, &*self.disk, &self.node);
         match start::reload(&self.config, &*self.disk) {

@@ -172,7 +172,8 @@ fn check_writing(log: &Log, scratch: &Path) {
     let dir = scratch.join("copy");
     let _ = fs::remove_dir_all(&dir);
     let mut copy = Command::new("cp");
-    copy.args(["-r", "--sparse=always"]).arg(&log.dir).arg(&dir);
+    copy.args((!env::os::IS_PORTABLE).then_some("--sparse=always"));
+    copy.arg("-R").arg(&log.dir).arg(&dir);
     assert!(copy.status().expect("run cp").success());
     let newest = wal::valid_snapshot_entries(&RealDisk, &dir).expect("list").pop().expect("one");
     let before = wal::read_only(&RealDisk, &dir, &newest).expect("read");

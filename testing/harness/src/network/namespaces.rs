@@ -9,11 +9,9 @@ use super::proxy::{LinkDelay, Proxy, Route};
 use super::tool::{Tool, run_checked};
 use crate::server::Address;
 use anyhow::{Context, Result, ensure};
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fmt::Write as _;
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -125,8 +123,15 @@ impl Namespaces {
     /// If the namespace cannot be opened or entered.
     pub fn enter(&self) -> Result<()> {
         let file = File::open(Path::new(NAMES).join(&self.hub)).context("open the hub")?;
-        move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
-            .context("enter the hub's namespace")
+        cfg_select! {
+            target_os = "linux" => {
+                use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+                use std::os::fd::AsFd as _;
+                move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
+                    .context("enter the hub's namespace")
+            }
+            _ => { anyhow::bail!("cannot enter {file:?}: network namespaces need Linux") }
+        }
     }
 
     /// Starts a proxy in front of each member. The thread must have called [`enter`](Self::enter).

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use rustix::fs::{Advice, fadvise};
 
 /// The size of the reads that warm the cache.
 const READ_BYTES: usize = 1 << 20;
@@ -35,7 +34,7 @@ impl Cache {
                 Self::Warm => {
                     io::copy(&mut BufReader::with_capacity(READ_BYTES, file), &mut io::sink())?;
                 }
-                Self::Evicted => fadvise(&file, 0, None, Advice::DontNeed)?,
+                Self::Evicted => env::os::forget_cached(&file, 0, None)?,
             }
             Ok(())
         })

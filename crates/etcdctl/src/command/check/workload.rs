@@ -9,7 +9,6 @@ use kv_cli::range::prefix_range;
 use proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, PutRequest, RangeRequest,
 };
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::future::Future;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
@@ -72,8 +71,7 @@ impl Workload {
         hint_quote: &str,
     ) -> Result<Self, Failure> {
         // The usual soft limit of 1,024 files is too low. A failure shows when connecting.
-        let maximum = getrlimit(Resource::Nofile).maximum;
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+        env::os::raise_descriptor_limit();
         let dialer = context.dialer(context.globals.endpoints.clone())?;
         let first = context.connect(dialer.clone()).await?;
         let prefix = context.arguments.get(PREFIX);

@@ -66,6 +66,19 @@ fn hashes_are_compared_after_a_compaction_of_the_newest_revision_and_a_restart()
 }
 
 #[test]
+fn member_reports_the_build_that_its_program_prints() {
+    let output = std::process::Command::new(oxetcd()).arg("--version").output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    let build = text.lines().find_map(|line| line.strip_prefix("oxetcd Build: ")).unwrap();
+    assert_eq!(build.split_once('+').unwrap().1.len(), 16, "{text}");
+    let member = Member::started("build", oxetcd(), &[]);
+    let endpoint = member.endpoint();
+    let check = runtime().block_on(async { connect(&endpoint).await.self_check(&endpoint).await });
+    assert_eq!(check.unwrap().trial.unwrap().build, build);
+    assert!(member.server().log().contains(build));
+}
+
+#[test]
 fn go_member_is_version_skew_and_its_gaps_are_listed() {
     let cluster = started(vec![go(), oxetcd(), oxetcd()], &[]);
     succeed(&cluster.endpoints()[0], "put a 1");

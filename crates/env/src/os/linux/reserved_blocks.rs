@@ -11,7 +11,7 @@ use rustix::fs::{StatVfs, major, minor};
 use rustix::process::{getegid, geteuid, getgroups};
 
 /// The free blocks that this process may use on the file system of `path`.
-pub(crate) fn usable(path: &Path, stat: &StatVfs) -> u64 {
+pub(crate) fn usable_blocks(path: &Path, stat: &StatVfs) -> u64 {
     let withheld = (stat.f_bfree > stat.f_bavail).then(|| withheld_if_entitled(path)).flatten();
     withheld.map_or(0, |blocks| stat.f_bfree.saturating_sub(blocks)).max(stat.f_bavail)
 }
