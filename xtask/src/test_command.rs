@@ -20,8 +20,9 @@ use std::time::{Duration, Instant};
 const SLOWEST: usize = 12;
 
 /// The features that tests need. Fail points and planted bugs are inactive until a test arms them,
-/// so one build serves all tests.
-const TEST_FEATURES: &str = "--features=etcd/failpoints,backend/failpoints,sim/planted-bugs";
+/// so one build serves all tests. `env` is named because the programs alone do not include `sim`.
+const TEST_FEATURES: &str =
+    "--features=etcd/failpoints,backend/failpoints,env/planted-bugs,sim/planted-bugs";
 
 /// The quick tier's targets among the default members. The programs' own tests have other names.
 const QUICK_TARGETS: [&str; 3] = ["--lib", "--test=integration", "--test=smoke"];
