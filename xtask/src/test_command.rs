@@ -109,6 +109,11 @@ impl Report {
             let arguments = ["clippy", "--quiet", "--workspace", "--", "-D", "warnings"];
             succeed(workspace::cargo(&arguments))
         });
+        self.step("rustdoc", || {
+            let mut doc = cargo(Tier::Full, "doc", &["--quiet", "--no-deps", "--lib"]);
+            doc.args(EVERYTHING).env("RUSTDOCFLAGS", "-Dwarnings");
+            succeed(doc)
+        });
         self.optimized_simulator();
     }
 

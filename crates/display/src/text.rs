@@ -46,7 +46,7 @@ pub fn line(bytes: impl AsRef<[u8]>, chars_max: usize) -> String {
     out
 }
 
-/// A [`line`] of at most [`NAME_CHARS`].
+/// A [`line()`] of at most [`NAME_CHARS`].
 #[must_use]
 pub fn name(bytes: impl AsRef<[u8]>) -> String {
     line(bytes, NAME_CHARS)

@@ -1,6 +1,6 @@
 //! Planted bugs: known mistakes that a test build can switch on, to check that the tests find them.
 //!
-//! Each is a [`planted!`](crate::planted) statement after the correct code. Without the cargo
+//! Each is a [`planted!`](crate::planted!) statement after the correct code. Without the cargo
 //! feature `planted-bugs` the statement expands to nothing, and a release build refuses the
 //! feature. A name that is not in [`BUGS`] never compiles.
 //!
@@ -18,7 +18,7 @@ pub use active::{is_planted, plant};
 /// A bug that can be planted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bug {
-    /// The name used in [`planted!`](crate::planted).
+    /// The name used in [`planted!`](crate::planted!).
     pub name: &'static str,
     /// The source of the bug: an etcd issue unless stated otherwise, or the etcd rule that it
     /// violates.
@@ -191,7 +191,7 @@ pub const fn number(name: &str) -> usize {
     panic!("unknown planted bug");
 }
 
-/// Marks the expression form of [`planted!`](crate::planted) as deprecated.
+/// Marks the expression form of [`planted!`](crate::planted!) as deprecated.
 #[doc(hidden)]
 #[deprecated(note = "use `planted!(name, variable = value);` or `planted!(name, { .. });`")]
 #[must_use]

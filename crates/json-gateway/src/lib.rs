@@ -1,6 +1,6 @@
 //! The JSON gateway: etcd's v3 API as JSON over HTTP and WebSocket, compatible with grpc-gateway.
 //!
-//! Each route in [`ROUTES`] calls the same [`service::Service`] method as its gRPC counterpart, in
+//! Each route in [`ROUTES`] calls the same [`::service::Service`] method as its gRPC counterpart, in
 //! process. Where etcd 3.5 and 3.7 differ, the gateway follows 3.7.
 //!
 //! Does not know listeners, TLS, CORS or the host whitelist; the `server` crate applies those first.

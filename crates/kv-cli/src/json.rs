@@ -76,7 +76,7 @@ pub fn array(values: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", values.into_iter().collect::<Vec<_>>().join(","))
 }
 
-/// Like [`array`], but an empty array is `null`, as Go encodes a nil slice.
+/// Like [`array()`], but an empty array is `null`, as Go encodes a nil slice.
 pub fn array_or_null(values: impl IntoIterator<Item = String>) -> String {
     let mut values = values.into_iter().peekable();
     if values.peek().is_none() { "null".to_owned() } else { array(values) }

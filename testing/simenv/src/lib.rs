@@ -1,4 +1,4 @@
-//! Simulated implementations of [`env`]: a disk and clocks that tests control.
+//! Simulated implementations of [`mod@env`]: a disk and clocks that tests control.
 //!
 //! [`SimDisk`] keeps its files in memory, logs every change with its time, and computes what a
 //! power cut may leave of them ([`Crash`]). On request it injects errors, delays and operations

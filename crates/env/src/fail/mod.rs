@@ -1,6 +1,6 @@
 //! Fail points: named places where a test can crash, delay or fail the program.
 //!
-//! The names are those of etcd 3.7's `server` module and the terms use gofail's syntax ([`terms`]),
+//! The names are those of etcd 3.7's `server` module and the terms use gofail's syntax (`terms`),
 //! so that etcd's robustness tests can drive oxetcd. Without the cargo feature `failpoints`,
 //! [`fail_point!`](crate::fail_point) expands to nothing. A name that is not in [`POINTS`] never
 //! compiles.

@@ -23,7 +23,7 @@ pub fn plant(name: Option<&str>) {
     PLANTED.store(name.map_or(NONE, number), Ordering::Relaxed);
 }
 
-/// Whether the bug at this index of [`BUGS`] is planted; called by [`planted!`](crate::planted).
+/// Whether the bug at this index of [`BUGS`] is planted; called by [`planted!`](crate::planted!).
 #[must_use]
 pub fn is_planted(number: usize) -> bool {
     PLANTED.load(Ordering::Relaxed) == number
