@@ -252,10 +252,7 @@ async fn read(peer_status: &PeerStatus, kind: StreamKind, mut stream: Stream) ->
     let mut decoder = Decoder::new(peer_status, kind);
     let half = peer_status.shared.read_timeout / 2;
     let (mut silent_halves, mut replacement) = (0, None);
-    // Postponing a timer costs less than registering one for each message.
-    let mut silence = std::pin::pin!(tokio::time::sleep(half));
     loop {
-        silence.as_mut().reset(tokio::time::Instant::now() + half);
         let frame = tokio::select! {
             biased;
             frame = stream.body.frame() => frame,
@@ -264,7 +261,7 @@ async fn read(peer_status: &PeerStatus, kind: StreamKind, mut stream: Stream) ->
                 (decoder, silent_halves) = (Decoder::new(peer_status, kind), 0);
                 continue;
             }
-            () = &mut silence => {
+            () = tokio::time::sleep(half) => {
                 silent_halves += 1;
                 if silent_halves == 2 {
                     return ReadError::Timeout;
