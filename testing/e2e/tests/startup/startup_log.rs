@@ -5,9 +5,13 @@ use e2e::{Member, server_under_test};
 use harness::{LogLine, reference};
 use serde_json::{Map, Value};
 use std::path::PathBuf;
+use std::process::Command;
 
 /// Fields of every log line, and fields that were added or changed after 3.5.
 const NOT_COMPARED: [&str; 5] = ["ts", "caller", "etcd-version", "v2-deprecation", "max-learners"];
+
+/// The fields that identify the build, with their labels in `--version`.
+const BUILD: [(&str, &str); 2] = [("git-sha", "Git SHA"), ("oxetcd-build", "oxetcd Build")];
 
 /// Flags whose defaults changed after 3.5.
 const CHANGED_DEFAULTS: [&str; 2] = ["--snapshot-count=10000", "--max-snapshots=5"];
@@ -33,7 +37,15 @@ fn settings(program: PathBuf, flags: &[&str]) -> [Map<String, Value>; 2] {
 }
 
 fn compare(flags: &[&str]) {
-    let oxetcd = settings(server_under_test(), flags);
+    let mut oxetcd = settings(server_under_test(), flags);
+    let version = Command::new(server_under_test()).arg("--version").output().unwrap();
+    let version = String::from_utf8(version.stdout).unwrap();
+    for (name, label) in BUILD {
+        for value in oxetcd.iter_mut().filter_map(|fields| fields.remove(name)) {
+            let line = format!("{label}: {}\n", value.as_str().unwrap());
+            assert!(version.contains(&line), "{line} is not in {version}");
+        }
+    }
     let reference = settings(reference().unwrap().program("etcd"), flags);
     for (oxetcd, reference) in oxetcd.iter().zip(&reference) {
         assert!(oxetcd.len() > 30, "{oxetcd:?}");
