@@ -1,4 +1,4 @@
-//! Who made each change, from the members' audit files.
+//! The author of each change, from the members' audit files.
 //!
 //! Invariant: without an audit log or the root role, the output has no authors at all.
 

@@ -49,7 +49,7 @@ A Kubernetes object is shown and compared as a tree of fields. A Secret's data i
 
 With --prefix, each change of a key with that prefix is one line. `revert` undoes changes.
 
-If the members run with --audit-log, root also sees who made each change, and when.",
+If the members run with --audit-log, root also sees the author and time of each change.",
         flags: flags![PREFIX, REV, SHOW_SECRETS],
         ..Spec::default()
     }
