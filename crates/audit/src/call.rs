@@ -3,9 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use proto::error::{Error, Status};
+use types::locked;
 
 use crate::fields::{Fields, Mark, Request, push_text};
-use crate::log::{Log, lock};
+use crate::log::Log;
 
 /// A line's `result`, with its `error`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -104,25 +105,25 @@ impl Call {
 
     /// Adds to the description of the request.
     pub fn describe(&self, describe: impl FnOnce(&mut Fields<'_>)) {
-        let request = &mut lock(&self.0.state).request;
+        let request = &mut locked(&self.0.state).request;
         describe(&mut Fields { request, reads: &self.0.log.reads });
     }
 
     /// Records the user that the credentials were verified to name.
     pub fn identify(&self, user: &str) {
-        user.clone_into(&mut lock(&self.0.state).user);
+        user.clone_into(&mut locked(&self.0.state).user);
         self.0.parent.iter().for_each(|parent| parent.identify(user));
     }
 
     /// Empty until the user is [identified](Self::identify).
     #[must_use]
     pub fn user(&self) -> String {
-        lock(&self.0.state).user.clone()
+        locked(&self.0.state).user.clone()
     }
 
     /// Makes the line wait for the entry with this request ID. Call it before raft gets the entry.
     pub fn proposed(&self, id: u64) {
-        let mut state = lock(&self.0.state);
+        let mut state = locked(&self.0.state);
         if state.request.is_logged {
             (state.proposal, state.applied) = (Some(id), None);
             drop(state);
@@ -132,7 +133,7 @@ impl Call {
 
     /// Records the result of the call's entry, and the revision if the entry made one.
     pub fn applied(&self, revision: Option<i64>, outcome: Outcome) {
-        let mut state = lock(&self.0.state);
+        let mut state = locked(&self.0.state);
         (state.proposal, state.revision) = (None, revision);
         if state.is_detached {
             self.write(&state, &outcome);
@@ -142,14 +143,14 @@ impl Call {
 
     /// Writes a line for a proposal that is overdue.
     pub(crate) fn report_unapplied(&self) {
-        let state = lock(&self.0.state);
+        let state = locked(&self.0.state);
         if state.proposal.is_some() {
             self.write(&state, &Outcome::Unknown("the member has not applied it".to_owned()));
         }
     }
 
     fn finish(&self, returned: Option<Outcome>) {
-        let mut state = lock(&self.0.state);
+        let mut state = locked(&self.0.state);
         if let Some(id) = state.proposal {
             state.is_detached = true;
             let bytes = size_of::<Shared>() + state.request.bytes() + state.user.len();
@@ -168,7 +169,7 @@ impl Call {
             self.write(&state, &outcome);
         }
         if is_denied && let Some(parent) = &self.0.parent {
-            lock(&parent.0.state).has_denied_child = true;
+            locked(&parent.0.state).has_denied_child = true;
         }
     }
 

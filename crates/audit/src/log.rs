@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use env::{Clock, Monotonic};
 use proto::oxetcd::v1::AuditLog;
 use telemetry::Timestamp;
-use types::KeyRange;
+use types::{KeyRange, locked};
 
 use crate::call::Call;
 use crate::fields::{Mark, prefix_range, push_text, push_value};
@@ -47,10 +47,6 @@ struct Detached {
     bytes: usize,
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Log {
     /// `member` is the member's name, and `reads` has the prefixes whose reads are logged.
     #[must_use]
@@ -74,21 +70,21 @@ impl Log {
     /// Logs the proposals that the stopped member will not apply, and a last line.
     pub fn stop(&self) {
         self.report_unapplied(Duration::ZERO);
-        lock(&self.proposals).clear();
+        locked(&self.proposals).clear();
         self.push(&self.line(None, "Stop", |_| {}));
     }
 
     /// Takes the call that proposed an entry, if it is this member's.
     pub fn take_proposal(&self, id: u64) -> Option<Call> {
-        lock(&self.proposals).remove(&id)
+        locked(&self.proposals).remove(&id)
     }
 
     pub(crate) fn add_proposal(&self, id: u64, call: Call) {
-        lock(&self.proposals).insert(id, call);
+        locked(&self.proposals).insert(id, call);
     }
 
     pub(crate) fn detach(&self, id: u64, bytes: usize) {
-        let mut detached = lock(&self.detached);
+        let mut detached = locked(&self.detached);
         detached.list.push_back((self.clock.now(), id, bytes));
         detached.bytes += bytes;
         while detached.bytes > DETACHED_BYTES_MAX
@@ -106,12 +102,12 @@ impl Log {
     /// Logs the proposals that are not applied `age` after their handlers finished, as unknown.
     /// One that is applied later gets a second line.
     pub fn report_unapplied(&self, age: Duration) {
-        let mut detached = lock(&self.detached);
+        let mut detached = locked(&self.detached);
         while let Some(&(time, id, _)) = detached.list.get(detached.reported)
             && self.clock.now().since(time) >= age
         {
             detached.reported += 1;
-            let call = lock(&self.proposals).get(&id).cloned();
+            let call = locked(&self.proposals).get(&id).cloned();
             call.iter().for_each(Call::report_unapplied);
         }
     }
@@ -133,7 +129,7 @@ impl Log {
     }
 
     pub(crate) fn push(&self, line: &str) {
-        let mut queue = lock(&self.queue);
+        let mut queue = locked(&self.queue);
         if queue.len() + line.len() > QUEUE_BYTES_MAX {
             return self.lose(1, "the destination is too slow");
         }
@@ -143,12 +139,12 @@ impl Log {
     /// Replaces `lines` with the queued lines, and reuses its memory.
     pub fn take_lines(&self, lines: &mut String) {
         lines.clear();
-        std::mem::swap(&mut *lock(&self.queue), lines);
+        std::mem::swap(&mut *locked(&self.queue), lines);
     }
 
     /// Counts lines that did not reach the destination.
     pub fn lose(&self, lines: u64, cause: &str) {
-        let mut loss = lock(&self.loss);
+        let mut loss = locked(&self.loss);
         (loss.lines, loss.time) = (loss.lines + lines, self.clock.now());
         cause.clone_into(&mut loss.cause);
     }
@@ -165,7 +161,7 @@ impl Log {
     /// The losses so far, without the destination's name.
     #[must_use]
     pub fn report(&self) -> AuditLog {
-        let (mut report, loss) = (AuditLog::default(), lock(&self.loss));
+        let (mut report, loss) = (AuditLog::default(), locked(&self.loss));
         if loss.lines > 0 {
             (report.lost_lines, report.loss_cause) = (loss.lines, loss.cause.clone());
             report.loss_age_ms = self.clock.now().since(loss.time).as_millis() as u64;
