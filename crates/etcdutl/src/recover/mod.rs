@@ -47,7 +47,10 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             Ok(None) => empty.push_str(&format!("{shown} has no data.\n")),
             Err(error) => {
                 let cause = error.message();
-                return Err(failure(format!("cannot use {shown}, so leave it out: {cause}")));
+                return Err(failure(format!(
+                    "cannot use {shown}: {cause}\n\
+                     It may have the newest writes, so leave it out only if you cannot correct this."
+                )));
             }
         }
     }
