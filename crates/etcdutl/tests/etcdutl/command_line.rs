@@ -39,6 +39,19 @@ fn every_command_and_flag_of_go_exists_with_its_default() {
 }
 
 #[test]
+fn recovery_plan_does_not_dismiss_a_survivor_that_it_cannot_read() {
+    let folder = harness::Folder::new("newer-survivor").unwrap();
+    std::fs::create_dir(folder.path().join("member")).unwrap();
+    std::fs::write(folder.path().join("member/format"), "1000\n").unwrap();
+    let done = etcdutl(&["recover", "plan", folder.path().to_str().unwrap()]);
+    let error = done.err();
+    assert_eq!((done.code, done.out().as_str()), (1, ""));
+    assert!(error.contains("run the newer release"), "{error}");
+    assert!(error.contains("may have the newest writes"), "{error}");
+}
+
+#[test]
+#[ignore = "full tier: needs Go etcd 3.5.16, not its fallback"]
 fn errors_equal_those_of_go() {
     let (folder, file) = Etcd::Go.backup().file();
     let lines = [

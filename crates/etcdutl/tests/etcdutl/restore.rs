@@ -68,6 +68,7 @@ fn bumped_revision_is_current_and_compacted() {
 }
 
 #[test]
+#[ignore = "full tier: needs Go etcd 3.5.16, not its fallback"]
 fn rows_and_wal_equal_those_that_go_restores() {
     let (folder, file) = Etcd::Go.backup().file();
     let flags = [
