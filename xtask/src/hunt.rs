@@ -85,7 +85,7 @@ fn build(packages: &BTreeSet<&String>) -> Result<Vec<Program>> {
     ensure!(cargo(&["build"]).args(SIMULATOR).status()?.success(), "simulator build failed");
     let mut tests = cargo(&["test", "--features=env/planted-bugs"]);
     tests.args(packages.iter().map(|package| format!("--package={package}")));
-    Ok(programs::build(tests)?.programs)
+    Ok(programs::build(tests, programs::Warnings::Deny)?.programs)
 }
 
 /// Runs the three phases and returns a description of the check that found the bug, if any.

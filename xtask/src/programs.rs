@@ -74,11 +74,18 @@ impl Program {
     }
 }
 
+/// The effect of compiler warnings on a build.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Warnings {
+    Print,
+    Deny,
+}
+
 /// Builds the programs of a `cargo test` command.
 ///
 /// # Errors
-/// The compiler's output, if it has an error or a warning.
-pub fn build(mut cargo: Command) -> Result<Build> {
+/// The compiler's output, if it has an error or a denied warning.
+pub fn build(mut cargo: Command, warnings: Warnings) -> Result<Build> {
     cargo.args(["--no-run", "--quiet", "--message-format=json"]);
     let (mut programs, mut output, mut has_diagnostics) = (Vec::new(), Vec::new(), false);
     let status = lines(cargo, |line| match serde_json::from_str::<Value>(line) {
@@ -91,7 +98,11 @@ pub fn build(mut cargo: Command) -> Result<Build> {
         }
         Err(_) => output.push(line.to_owned()),
     })?;
-    ensure!(status.success() && !has_diagnostics, "{}", output.join("\n"));
+    let is_denied = has_diagnostics && warnings == Warnings::Deny;
+    ensure!(status.success() && !is_denied, "{}", output.join("\n"));
+    if has_diagnostics {
+        eprintln!("{}", output.join("\n"));
+    }
     programs.sort_by(|one, other| one.name.cmp(&other.name));
     // Test programs are in <binaries>/deps.
     let binaries = programs.first().and_then(|program| program.path.ancestors().nth(2));
@@ -124,21 +135,24 @@ mod tests {
     }
 
     #[test]
-    fn a_warning_fails_the_build() {
+    fn only_a_denied_warning_fails_the_build() {
         let program = json!({
             "manifest_path": "/w/a/Cargo.toml",
             "target": {"kind": ["lib"]},
             "profile": {"test": true},
             "executable": "/w/debug/deps/a",
         });
-        let build_printing = |output: String| {
+        let build_printing = |output: String, warnings| {
             let mut cargo = Command::new("sh");
             cargo.args(["-c", r#"echo "$0""#, &output]);
-            build(cargo)
+            build(cargo, warnings)
         };
-        assert_eq!(build_printing(program.to_string()).unwrap().binaries, Path::new("/w/debug"));
+        let clean = build_printing(program.to_string(), Warnings::Deny).unwrap();
+        assert_eq!(clean.binaries, Path::new("/w/debug"));
         let warning = json!({"message": {"rendered": "warning: unused"}});
-        let error = build_printing(format!("{warning}\n{program}")).err().unwrap();
+        let output = format!("{warning}\n{program}");
+        assert_eq!(build_printing(output.clone(), Warnings::Print).unwrap().programs.len(), 1);
+        let error = build_printing(output, Warnings::Deny).err().unwrap();
         assert_eq!(error.to_string(), "warning: unused");
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::outcome::{Counts, Outcome};
 use crate::process::succeed;
-use crate::programs::{self, Build};
+use crate::programs::{self, Build, Warnings};
 use crate::schedule::{self, Job};
 use crate::tier::Tier;
 use crate::{linters, tidy, workspace};
@@ -79,7 +79,9 @@ fn build_quick(tier: Tier, features: &[&str]) -> Result<Build> {
     let binaries = ["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"];
     let status = cargo(tier, "build", features).args(binaries).status()?;
     ensure!(status.success(), "cargo build failed");
-    programs::build(cargo(tier, "test", &[features, &QUICK_TARGETS].concat()))
+    // A newer compiler has new warnings, which must not keep a user from running the tests.
+    let warnings = if tier == Tier::Quick { Warnings::Print } else { Warnings::Deny };
+    programs::build(cargo(tier, "test", &[features, &QUICK_TARGETS].concat()), warnings)
 }
 
 impl Report {
@@ -95,7 +97,8 @@ impl Report {
         let reference = std::thread::spawn(harness::reference);
         self.step("format", || succeed(workspace::cargo(&["fmt", "--all", "--check"])));
         self.step("tidy", tidy::run);
-        let build = self.step("build", || programs::build(cargo(Tier::Full, "test", &EVERYTHING)));
+        let tests = cargo(Tier::Full, "test", &EVERYTHING);
+        let build = self.step("build", || programs::build(tests, Warnings::Deny));
         self.step("build the quick tier", || build_quick(Tier::Full, &[]));
         self.step("reference", || {
             reference.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -143,7 +146,9 @@ impl Report {
     /// Runs the simulator's tests with their full counts, in an optimized build.
     fn optimized_simulator(&mut self) {
         let arguments = ["test", "--profile=simulator", "--package=sim", "--features=planted-bugs"];
-        let jobs = || Tier::simulator_jobs(&programs::build(workspace::cargo(&arguments))?);
+        let jobs = || {
+            Tier::simulator_jobs(&programs::build(workspace::cargo(&arguments), Warnings::Deny)?)
+        };
         let Some(jobs) = self.step("build simulator", jobs) else { return };
         self.run_jobs("simulator", jobs);
     }
