@@ -1,4 +1,4 @@
-//! The limits of a connection. Each is above what real clients do; `docs/security.md` lists them.
+//! The limits of a connection. Each is above what real clients do; `docs/limits.md` lists them.
 
 use std::time::Duration;
 
