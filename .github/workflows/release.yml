@@ -22,9 +22,10 @@ jobs:
       - name: Install the cross tools
         run: |
           apt-get update
-          apt-get install --yes binutils-aarch64-linux-gnu python3-pip qemu-user
+          apt-get install --yes binutils-aarch64-linux-gnu python3-pip qemu-user util-linux-extra
           pip install --break-system-packages cargo-zigbuild==0.24.1 ziglang==0.14.1
           rustup target add aarch64-unknown-linux-gnu
+          rustup component add llvm-tools
       - run: cargo xtask dist
         env:
           OXETCD_GIT_SHA: ${{ github.sha }}

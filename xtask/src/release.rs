@@ -9,7 +9,7 @@ use std::process::Stdio;
 /// The directory with the programs of `packages`: `OXETCD_BIN` if that is set, otherwise cargo's
 /// output directory after a `dist` build.
 pub fn binaries(packages: &[&str]) -> Result<PathBuf> {
-    prebuilt().map_or_else(|| build(&["build"], packages), Ok)
+    prebuilt().map_or_else(|| build(&["build"], packages, &[]), Ok)
 }
 
 /// The directory in `OXETCD_BIN`. A relative path starts at the workspace's root.
@@ -18,8 +18,16 @@ pub fn prebuilt() -> Option<PathBuf> {
 }
 
 /// Runs a cargo `command` with the `dist` profile, and returns the directory of its programs.
-pub fn build(command: &[&str], packages: &[&str]) -> Result<PathBuf> {
-    let output = workspace::cargo(command)
+/// `flags` are added to `RUSTFLAGS`.
+pub fn build(command: &[&str], packages: &[&str], flags: &[&str]) -> Result<PathBuf> {
+    let mut cargo = workspace::cargo(command);
+    if !flags.is_empty() {
+        let inherited = std::env::var("RUSTFLAGS").unwrap_or_default();
+        let all: Vec<&str> = inherited.split_whitespace().chain(flags.iter().copied()).collect();
+        // This form allows spaces in paths.
+        cargo.env("CARGO_ENCODED_RUSTFLAGS", all.join("\x1f"));
+    }
+    let output = cargo
         .arg("--profile=dist")
         .args(packages.iter().map(|package| format!("--package={package}")))
         .arg("--message-format=json-render-diagnostics")

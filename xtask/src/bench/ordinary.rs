@@ -32,14 +32,21 @@ pub fn measure(run: &mut Run, rows: &[&str]) -> Result<()> {
     for (row, rate) in ROWS.into_iter().filter(|(row, _)| rows.contains(row)) {
         // Earlier writes must not count.
         rustix::fs::sync();
-        let before = device_counters(&folder)?;
+        let before = device_counters(&folder);
         let report = store.updates(rate, Some(seconds))?.finish().with_context(|| store.log())?;
-        let after = device_counters(&folder)?;
+        let after = device_counters(&folder);
         ensure!(report.get("failures") == 0.0, "updates failed; {}", store.log());
-        let [writes, kb, flushes] = std::array::from_fn(|at| after[at] - before[at]);
         let cpu_ms = report.cpu_micros() * report.get("requests") / 1000.0;
-        for (name, total) in [("writes", writes), ("kb", kb), ("flushes", flushes), ("cpu", cpu_ms)]
-        {
+        let mut totals = Vec::new();
+        match (before, after) {
+            (Ok(before), Ok(after)) => {
+                let names = ["writes", "kb", "flushes"].into_iter().enumerate();
+                totals.extend(names.map(|(at, name)| (name, after[at] - before[at])));
+            }
+            (Err(error), _) | (_, Err(error)) => eprintln!("{row} has no disk figures: {error:#}"),
+        }
+        totals.push(("cpu", cpu_ms));
+        for (name, total) in totals {
             run.record(&format!("{row}.{name}"), total / seconds / MEMBERS as f64);
         }
         run.record(&format!("{row}.p50"), report.get("p50_ms"));

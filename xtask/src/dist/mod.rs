@@ -10,6 +10,7 @@ mod deb;
 mod dist_test;
 mod files;
 mod glibc;
+mod pgo;
 mod tarball;
 
 use crate::{release, workspace};
@@ -55,7 +56,11 @@ fn select(names: &[&str]) -> Result<Vec<Architecture>> {
 /// Reports a missing tool before the long build.
 fn check_tools(architecture: Architecture) -> Result<()> {
     let tools = ["cargo-zigbuild", "dpkg-deb", "objdump"].map(str::to_owned).into_iter();
-    for tool in tools.chain([architecture.strip()]).chain(architecture.emulator()) {
+    let others = match architecture.emulator() {
+        None => vec![pgo::profdata()?.display().to_string(), "fincore".to_owned()],
+        Some(emulator) => vec![emulator],
+    };
+    for tool in tools.chain([architecture.strip()]).chain(others) {
         files::output_of(Command::new(&tool).arg("--version")).with_context(|| {
             format!("the {} packages need {tool}; see docs/install.md", architecture.name)
         })?;
@@ -66,7 +71,11 @@ fn check_tools(architecture: Architecture) -> Result<()> {
 /// Builds the programs with Zig as C compiler and linker, because it can target an older glibc.
 fn build(architecture: Architecture) -> Result<PathBuf> {
     let target = format!("--target={}-unknown-linux-gnu.{}", architecture.cpu, glibc::OLDEST);
-    let binaries = release::build(&["zigbuild", "--locked", &target], &PROGRAMS)?;
+    let command = ["zigbuild", "--locked", &target];
+    let binaries = match architecture.emulator() {
+        None => pgo::build(&command, &PROGRAMS)?,
+        Some(_) => release::build(&command, &PROGRAMS, &[])?,
+    };
     glibc::check(&glibc::required(&binaries)?)?;
     Ok(binaries)
 }
