@@ -175,6 +175,8 @@ fn wal_segment_allocation_failure_exits_without_data_loss() {
 #[ignore = "full tier: needs root"]
 fn full_database_disk_exits_without_data_loss() {
     const KEYS: usize = 100;
+    // These keys are not deleted.
+    const KEPT: usize = 10;
     // A commit extends both, and either can be the first to need a block.
     const FILES: [&str; 2] = ["member/snap/db", "member/db.sums"];
     let mut member = Member::new("full", server_under_test(), &["--log-level=warn"]);
@@ -186,17 +188,22 @@ fn full_database_disk_exits_without_data_loss() {
     member.start();
     // A tombstone is as large as its key.
     let key = |number: usize| format!("{number:03}{}", "k".repeat(50_000));
-    let (mut deleted, runtime) = (0, runtime());
+    let runtime = runtime();
     runtime.block_on(async {
         let mut api = member.api().await;
         for number in 0..KEYS {
             api.put(key(number).as_bytes(), b"v").await.unwrap();
         }
         disk.resize(7);
-        let delete = |number| DeleteRangeRequest { key: key(number).into(), ..Default::default() };
-        while deleted < KEYS && api.kv.delete_range(delete(deleted)).await.is_ok() {
-            deleted += 1;
-        }
+        let delete = |from, to| DeleteRangeRequest {
+            key: key(from).into(),
+            range_end: key(to).into(),
+            ..Default::default()
+        };
+        api.kv.delete_range(delete(KEPT, KEPT + 1)).await.unwrap();
+        // This exceeds the room by megabytes. A smaller excess could fit after the restart, which
+        // frees the pages that readers held. The server may exit before it responds.
+        let _ = api.kv.delete_range(delete(KEPT + 1, KEYS)).await;
     });
     assert_eq!(member.wait(DEADLINE), 1);
     assert_error_names_any(&member, "ENOSPC", &FILES);
@@ -208,9 +215,9 @@ fn full_database_disk_exits_without_data_loss() {
     member.start();
     runtime.block_on(async {
         let api = member.api().await;
-        let left = api.all_at(0).await.unwrap().kvs.len();
-        // The delete that failed may have taken effect.
-        assert!((KEYS - 1..=KEYS).contains(&(left + deleted)), "{left} after {deleted} deletes");
+        let left = api.all_at(0).await.unwrap().kvs;
+        let is_exact = left.iter().map(|kv| kv.key.clone()).eq((0..KEPT).map(key));
+        assert!(is_exact, "{} keys are left", left.len());
         api.put(b"more", b"v").await.unwrap();
     });
     member.kill();
