@@ -8,6 +8,7 @@ mod links;
 mod linters;
 mod outcome;
 mod process;
+mod profiles;
 mod programs;
 mod release;
 mod schedule;

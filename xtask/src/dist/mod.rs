@@ -57,11 +57,12 @@ fn select(names: &[&str]) -> Result<Vec<Architecture>> {
 fn check_tools(architecture: Architecture) -> Result<()> {
     let tools = ["cargo-zigbuild", "dpkg-deb", "objdump"].map(str::to_owned).into_iter();
     let others = match architecture.emulator() {
-        None => vec![pgo::profdata()?.display().to_string(), "fincore".to_owned()],
+        None => vec![pgo::profdata()?.display().to_string(), "fincore".into(), "openssl".into()],
         Some(emulator) => vec![emulator],
     };
     for tool in tools.chain([architecture.strip()]).chain(others) {
-        files::output_of(Command::new(&tool).arg("--version")).with_context(|| {
+        let argument = if tool == "openssl" { "version" } else { "--version" };
+        files::output_of(Command::new(&tool).arg(argument)).with_context(|| {
             format!("the {} packages need {tool}; see docs/install.md", architecture.name)
         })?;
     }
