@@ -147,6 +147,9 @@ fn walk(dir: &Path, prefix: &str, of: Listing, all: &mut Vec<(String, u64)>) -> 
             continue;
         }
         let Some(metadata) = if_present(fs::metadata(entry.path()))? else { continue };
+        if of == Listing::Folders && is_empty(&entry.path()) {
+            continue;
+        }
         if metadata.is_dir() == (of == Listing::Folders) {
             all.push((name, metadata.len()));
         } else if metadata.is_dir() && name.split('/').count() < DEPTH_MAX {
@@ -154,6 +157,12 @@ fn walk(dir: &Path, prefix: &str, of: Listing, all: &mut Vec<(String, u64)>) -> 
         }
     }
     Ok(())
+}
+
+/// Whether a directory holds at most temporary files. An unreadable one is not empty.
+fn is_empty(dir: &Path) -> bool {
+    let is_temporary = |entry: fs::DirEntry| entry.file_name().to_string_lossy().contains('#');
+    fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_temporary)))
 }
 
 /// An object that is written under a temporary name.

@@ -26,7 +26,8 @@ pub trait Store {
     /// All objects below a folder, with their paths within it and their sizes in bytes.
     fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>>;
 
-    /// The names of the folders directly in a folder.
+    /// The names of the folders directly in a folder. A timeline's folder must not appear before
+    /// its head, or other members would take it for that of another history.
     fn folders(&self, folder: &str) -> io::Result<Vec<String>>;
 
     /// Removes objects. A missing one is not an error.

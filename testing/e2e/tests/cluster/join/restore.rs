@@ -391,3 +391,16 @@ fn the_restore_goes_on_once_a_member_with_an_empty_mount_point_sees_the_backup()
     std::os::unix::fs::symlink("backup", &mount).unwrap();
     assert_keys(&cluster, 2, 1);
 }
+
+/// A higher generation would make the two timelines unrelated, and prevent an automatic restore.
+#[test]
+fn a_timeline_whose_first_head_is_being_written_does_not_raise_the_generation() {
+    let mut cluster = sole_member();
+    let other = cluster.folder().join("backup").join(Timeline { generation: 1, id: 1 }.folder());
+    fs::create_dir_all(&other).unwrap();
+    fs::write(other.join("head#7"), "").unwrap();
+    cluster.start().unwrap();
+    put(&cluster, "a");
+    let heads = run(cluster.folder(), "find backup -name head").out();
+    assert!(heads.starts_with("backup/v1/1-") && heads.lines().count() == 1, "{heads}");
+}
