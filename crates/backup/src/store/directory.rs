@@ -143,7 +143,7 @@ fn walk(dir: &Path, prefix: &str, of: Listing, all: &mut Vec<(String, u64)>) -> 
     for entry in if_present(fs::read_dir(dir))?.into_iter().flatten() {
         let entry = entry?;
         let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
-        if name.contains('#') {
+        if is_temporary(&entry) {
             continue;
         }
         let Some(metadata) = if_present(fs::metadata(entry.path()))? else { continue };
@@ -159,10 +159,13 @@ fn walk(dir: &Path, prefix: &str, of: Listing, all: &mut Vec<(String, u64)>) -> 
     Ok(())
 }
 
+fn is_temporary(entry: &fs::DirEntry) -> bool {
+    entry.file_name().to_string_lossy().contains('#')
+}
+
 /// Whether a directory holds at most temporary files. An unreadable one is not empty.
 fn is_empty(dir: &Path) -> bool {
-    let is_temporary = |entry: fs::DirEntry| entry.file_name().to_string_lossy().contains('#');
-    fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_temporary)))
+    fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|it| it.as_ref().is_ok_and(is_temporary)))
 }
 
 /// An object that is written under a temporary name.
