@@ -26,6 +26,9 @@ spec:
         - alert: EtcdMemberDown
           expr: up{{ $job }} == 0
           for: 3m
+        - alert: EtcdMemberOutOfService
+          expr: max without (reason) (oxetcd_out_of_service{{ $job }}) == 1
+          for: 3m
         - alert: EtcdNoLeader
           expr: etcd_server_has_leader{{ $job }} == 0
           for: 1m
