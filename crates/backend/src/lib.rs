@@ -34,6 +34,7 @@ mod records;
 mod rows;
 pub mod schema;
 mod sizes;
+pub mod state_file;
 pub mod stored_format;
 mod view;
 

@@ -5,15 +5,14 @@
 //!
 //! Invariant: the number is never lowered.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
-use env::{Disk, OpenMode};
+use env::Disk;
+
+use crate::state_file::{self, StateFile, StateFiles};
 
 /// The format that this release writes, and the highest that it opens.
 const CURRENT: u64 = 3;
-const FILE_NAME: &str = "format";
-const LINE_BYTES_MAX: usize = 64;
 
 /// Why a directory must not be opened, or its format was not stored.
 #[derive(Debug, thiserror::Error)]
@@ -31,34 +30,31 @@ pub enum Error {
         /// The number in it.
         format: u64,
     },
-    /// The file cannot be read or written.
-    #[error("{}: {source}", path.display())]
-    Io {
-        /// The format file.
-        path: PathBuf,
-        /// The operating system's error.
-        source: io::Error,
-    },
+    /// The file cannot be read or parsed.
+    #[error("{0}; if no newer oxetcd has run on this data directory, remove the file")]
+    Unreadable(state_file::Error),
+    /// The file cannot be written.
+    #[error(transparent)]
+    Unwritable(state_file::Error),
 }
 
 /// Checks that this release may open the `member` directory. Returns the number, unless the file is
-/// missing or has none, as after a crash or on a full disk.
+/// missing, or is blank as earlier releases left it after a crash or on a full disk.
 ///
 /// # Errors
 /// If the format is newer, or the file cannot be read.
 pub fn check(disk: &dyn Disk, member: &Path) -> Result<Option<u64>, Error> {
-    let path = member.join(FILE_NAME);
-    // The caller reports an inaccessible directory when it opens the data.
-    if !disk.exists(&path).unwrap_or(false) {
-        return Ok(None);
-    }
-    let mut bytes = [0; LINE_BYTES_MAX];
-    let len = disk.open(&path, OpenMode::Read).and_then(|file| file.read_at(&mut bytes, 0));
-    let len = len.map_err(|source| Error::Io { path: path.clone(), source })?;
-    let text = String::from_utf8_lossy(&bytes[..len]);
-    match text.lines().next().and_then(|line| line.trim().parse().ok()) {
-        Some(format) if format > CURRENT => Err(Error::Newer { path, format }),
-        format => Ok(format),
+    let files = StateFiles::new(disk, member);
+    let parse = |text: &str| match text.trim_matches('\0').lines().next() {
+        Some(line) => line.trim().parse().ok().map(Some),
+        None => Some(None),
+    };
+    match files.parse(StateFile::Format, parse).map(Option::flatten) {
+        Ok(Some(format)) if format > CURRENT => {
+            Err(Error::Newer { path: files.path(StateFile::Format), format })
+        }
+        Err(error) if error.is_dir_inaccessible() => Ok(None),
+        format => format.map_err(Error::Unreadable),
     }
 }
 
@@ -70,11 +66,6 @@ pub fn record(disk: &dyn Disk, member: &Path) -> Result<(), Error> {
     if check(disk, member)? == Some(CURRENT) {
         return Ok(());
     }
-    let path = member.join(FILE_NAME);
-    let written = disk.open(&path, OpenMode::Truncate).and_then(|file| {
-        file.write_at(format!("{CURRENT}\n").as_bytes(), 0)?;
-        file.sync_all()?;
-        disk.sync_dir(member)
-    });
-    written.map_err(|source| Error::Io { path, source })
+    let files = StateFiles::new(disk, member);
+    files.write(StateFile::Format, &format!("{CURRENT}\n")).map_err(Error::Unwritable)
 }

@@ -149,7 +149,7 @@ impl Job<'_> {
             tracing::warn!("last-restored-revision" = summary.revision, "{COPY_WARNING}");
         }
         let staged = &staging.member.0;
-        Origin::of_database(&source.state).store(&RealDisk, staged).context("write to", staged)?;
+        Origin::of_database(&source.state).store(&RealDisk, staged)?;
         self.publish(staging, summary, &path.display())
     }
 

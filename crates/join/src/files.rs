@@ -6,11 +6,10 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use backend::state_file::StateFile;
 use env::Disk;
 use node::data_dir::Paths;
 use types::MemberId;
-
-use crate::record::FILE_NAME;
 
 /// The subdirectory of the snapshot and WAL directories in which a restore is built.
 const STAGED: &str = "staged";
@@ -71,7 +70,7 @@ fn move_files(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     for entry in disk.list(from)? {
         let path = from.join(&entry.name);
         // A listing does not follow a link to a directory.
-        if !entry.is_dir && entry.name != FILE_NAME && disk.list(&path).is_err() {
+        if !entry.is_dir && entry.name != StateFile::Join.name() && disk.list(&path).is_err() {
             disk.rename(&path, &to.join(&entry.name))?;
         }
     }
@@ -81,6 +80,7 @@ fn move_files(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use backend::state_file::StateFile;
     use env::OpenMode;
     use node::data_dir::sync_names;
     use simenv::SimDisk;

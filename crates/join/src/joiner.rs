@@ -1,7 +1,6 @@
 //! The driver of `decide`: gathers each round, carries out its step, and keeps the record.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,7 +18,7 @@ use crate::backup::{Backup, Policy};
 use crate::decide::{Earlier, Identity, Initial, Probe, Round, Step, View};
 use crate::endpoints::{self, Endpoints, Survey};
 use crate::host::{CallError, Connection, Host, Settings};
-use crate::record::{FILE_NAME, Record, Report};
+use crate::record::{Record, Report};
 use crate::waiting::Waiting;
 use crate::{Error, files};
 
@@ -75,9 +74,8 @@ impl Joiner {
             paths: settings.paths,
             record: Mutex::default(),
         };
-        let path = joiner.path();
-        *joiner.record() = Record::load(&*joiner.disk, &path)
-            .map_err(|error| Error(format!("read {}: {error}", path.display())))?;
+        *joiner.record() = Record::load(joiner.paths.state_files(&*joiner.disk))
+            .map_err(|error| Error(error.to_string()))?;
         joiner.move_files()?;
         // A repair that crashed while it replaced the WAL must not look like a first start.
         if wal::is_replace_unfinished(&*joiner.disk, &joiner.paths.wal) {
@@ -364,9 +362,8 @@ impl Joiner {
 
     fn store(&self, record: &Record) -> Result<(), Error> {
         if self.record().as_ref() != Some(record) {
-            let path = self.path();
-            let stored = record.store(&*self.disk, &path);
-            stored.map_err(|error| Error(format!("write {}: {error}", path.display())))?;
+            let stored = record.store(self.paths.state_files(&*self.disk));
+            stored.map_err(|error| Error(error.to_string()))?;
             *self.record() = Some(record.clone());
         }
         Ok(())
@@ -374,10 +371,6 @@ impl Joiner {
 
     fn record(&self) -> MutexGuard<'_, Option<Record>> {
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn path(&self) -> PathBuf {
-        self.paths.snap.with_file_name(FILE_NAME)
     }
 }
 

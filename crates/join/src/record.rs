@@ -1,21 +1,14 @@
 //! The file `member/join`: how far this data directory has come (`docs/formats/side-files.md`).
 
 use std::collections::BTreeSet;
-use std::io;
-use std::path::Path;
 
-use env::{Disk, OpenMode};
+use backend::state_file::{Error, StateFile, StateFiles};
 use membership::Member;
 use node::Admission;
 use serde::{Deserialize, Serialize};
 use types::{ClusterId, MemberId};
 
 use crate::backup::Policy;
-
-/// The name of the file in `member`.
-pub const FILE_NAME: &str = "join";
-/// A longer file is corrupt.
-const BYTES_MAX: u64 = 1 << 20;
 
 /// The state of a data directory. It never returns to `Empty` or `Agreed`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -40,28 +33,20 @@ pub enum Record {
 impl Record {
     /// Reads the file, if there is one. A corrupt file counts as [`Self::Joining`], which permits
     /// the least.
-    pub fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<Self>> {
-        if !disk.exists(path)? {
-            return Ok(None);
+    pub fn load(files: StateFiles<'_>) -> Result<Option<Self>, Error> {
+        match files.parse(StateFile::Join, |text| serde_json::from_str(text).ok()) {
+            Err(error) if error.is_malformed() => {
+                tracing::warn!(%error,
+                    "the join record is corrupt; this member will not bootstrap a cluster");
+                Ok(Some(Self::Joining))
+            }
+            record => record,
         }
-        let file = disk.open(path, OpenMode::Read)?;
-        let mut text = vec![0; usize::try_from(file.len()?.min(BYTES_MAX)).unwrap_or(0)];
-        file.read_exact_at(&mut text, 0)?;
-        Ok(Some(serde_json::from_slice(&text).unwrap_or_else(|error| {
-            tracing::warn!(path = %path.display(), %error,
-                "the join record is corrupt; this member will not bootstrap a cluster");
-            Self::Joining
-        })))
     }
 
     /// Replaces the file atomically and durably.
-    pub fn store(&self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
-        let draft = path.with_extension("tmp");
-        let file = disk.open(&draft, OpenMode::Truncate)?;
-        file.write_at(&serde_json::to_vec(self)?, 0)?;
-        file.sync_all()?;
-        disk.rename(&draft, path)?;
-        path.parent().map_or(Ok(()), |parent| disk.sync_dir(parent))
+    pub fn store(&self, files: StateFiles<'_>) -> Result<(), Error> {
+        files.write(StateFile::Join, &serde_json::to_string(self).expect("a record has no map"))
     }
 
     /// The state of a directory that turns out to have no WAL. One that had a WAL has lost it.

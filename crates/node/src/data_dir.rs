@@ -3,8 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use backend::state_file::StateFiles;
 use backend::stored_format;
 use env::{Disk, OpenMode};
+use types::Index;
 
 /// The subdirectory of a member.
 const MEMBER: &str = "member";
@@ -36,31 +38,19 @@ impl Paths {
         }
     }
 
-    /// The marker file of a member that is known to have lost its data.
+    /// The small files in `member`.
     #[must_use]
-    pub fn lost(&self) -> PathBuf {
-        self.snap.with_file_name("lost")
+    pub fn state_files<'a>(&'a self, disk: &'a dyn Disk) -> StateFiles<'a> {
+        StateFiles::new(disk, self.member())
     }
 
-    /// The marker file of a member whose log lacks entries that it has acknowledged.
-    #[must_use]
-    pub fn rolled_back(&self) -> PathBuf {
-        self.snap.with_file_name("rolled-back")
+    pub(crate) fn member(&self) -> &Path {
+        self.snap.parent().unwrap_or(&self.data)
     }
 
-    /// The file that counts the member's repairs.
-    pub(crate) fn repairs(&self) -> PathBuf {
-        self.snap.with_file_name("repairs")
-    }
-
-    /// The file with the index at which a resync last replaced data that the member had served.
-    pub(crate) fn resynced(&self) -> PathBuf {
-        self.snap.with_file_name("resynced")
-    }
-
-    /// The file that identifies a NOSPACE alarm as raised for lack of disk space.
-    pub(crate) fn disk_alarm(&self) -> PathBuf {
-        self.snap.with_file_name("disk-alarm")
+    /// Where the database is kept that the one at `successor` replaces.
+    pub(crate) fn kept_database(&self, successor: Index) -> PathBuf {
+        self.snap.with_file_name(format!("db.replaced-{successor}"))
     }
 
     /// The file with the database's page checksums.

@@ -15,7 +15,6 @@
 // Foundations.
 pub mod data_dir;
 pub mod next_start;
-mod number_file;
 pub mod peer_api;
 mod runtime;
 mod sync;
@@ -28,7 +27,6 @@ mod options;
 // Storage and metrics.
 mod database;
 mod index_saver;
-mod markers;
 mod metrics;
 mod snapshot;
 mod store_loader;

@@ -1,5 +1,6 @@
 //! The layout of a data directory, and the steps before and after its database is modified.
 
+use backend::state_file::StateFiles;
 use env::RealDisk;
 use std::fs::{self, File, Metadata};
 use std::os::unix::fs::MetadataExt as _;
@@ -36,6 +37,11 @@ impl MemberDir {
     pub fn checked(self) -> Result<Self> {
         backend::stored_format::check(&RealDisk, &self.0).map_err(failure)?;
         Ok(self)
+    }
+
+    /// The small files in the directory.
+    pub fn state_files(&self) -> StateFiles<'_> {
+        StateFiles::new(&RealDisk, &self.0)
     }
 
     /// The directory of the database and the raft snapshots.

@@ -2,15 +2,12 @@
 //! store already had (`docs/formats/side-files.md`).
 
 use backend::schema::member;
+use backend::state_file::{Error, StateFile, StateFiles};
 use backend::{Bucket, Committed};
 use backup::layout::Timeline;
 use backup::upload::Settings;
-use env::{Disk, OpenMode};
-use std::io;
+use env::Disk;
 use std::path::Path;
-
-const FILE_NAME: &str = "origin";
-const BYTES_MAX: usize = 1024;
 
 /// How a cluster began.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -40,15 +37,16 @@ impl Origin {
         }
     }
 
-    /// Reads the file in the directory `member`. An unusable file counts as none.
-    pub fn load(disk: &dyn Disk, member: &Path) -> Option<Self> {
-        let mut bytes = [0; BYTES_MAX];
-        let file = disk.open(&member.join(FILE_NAME), OpenMode::Read).ok()?;
-        let len = file.read_at(&mut bytes, 0).ok()?;
-        match str::from_utf8(&bytes[..len]).ok()?.strip_suffix('\n')?.split_once(' ')? {
+    /// Reads the file in the directory `member`, if there is one.
+    pub fn load(disk: &dyn Disk, member: &Path) -> Result<Option<Self>, Error> {
+        StateFiles::new(disk, member).parse(StateFile::Origin, Self::parse)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        match text.strip_suffix('\n')?.split_once(' ')? {
             ("restored", timeline) => Timeline::parse(timeline).map(Self::Restored),
             ("members", ids) => {
-                let ids = ids.split(',').map(|id| u64::from_str_radix(id, 16).ok());
+                let ids = ids.split_terminator(',').map(|id| u64::from_str_radix(id, 16).ok());
                 ids.collect::<Option<_>>().map(Self::Members)
             }
             ("empty", time_ms) => time_ms.parse().ok().map(Self::Empty),
@@ -57,7 +55,7 @@ impl Origin {
     }
 
     /// Writes the file durably.
-    pub fn store(self, disk: &dyn Disk, member: &Path) -> io::Result<()> {
+    pub fn store(self, disk: &dyn Disk, member: &Path) -> Result<(), Error> {
         let line = match self {
             Self::Restored(timeline) => format!("restored {timeline}\n"),
             Self::Members(ids) => {
@@ -66,14 +64,11 @@ impl Origin {
             }
             Self::Empty(time_ms) => format!("empty {time_ms}\n"),
         };
-        let file = disk.open(&member.join(FILE_NAME), OpenMode::Truncate)?;
-        file.write_at(line.as_bytes(), 0)?;
-        file.sync_all()?;
-        disk.sync_dir(member)
+        StateFiles::new(disk, member).write(StateFile::Origin, &line)
     }
 
     /// Removes the file.
-    pub fn remove(disk: &dyn Disk, member: &Path) -> io::Result<()> {
-        disk.remove_file(&member.join(FILE_NAME))
+    pub fn remove(disk: &dyn Disk, member: &Path) -> Result<(), Error> {
+        StateFiles::new(disk, member).remove(StateFile::Origin)
     }
 }

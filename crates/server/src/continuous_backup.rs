@@ -105,8 +105,10 @@ pub fn start(
     registry: &Registry,
 ) -> Result<(Member, Option<Service>), Error> {
     let Some(BackupFlags(location, mut settings)) = flags else { return Ok((member, None)) };
-    if let Some(origin) = Origin::load(&**disk, &config.member_dir()) {
-        origin.configure(&mut settings);
+    match Origin::load(&**disk, &config.member_dir()) {
+        Ok(Some(origin)) => origin.configure(&mut settings),
+        Ok(None) => {}
+        Err(error) => tracing::error!(%error, "cannot tell which timeline this cluster continues"),
     }
     tracing::info!(url = %location, encrypted = settings.recipients.encrypts(),
         "starting continuous backup");

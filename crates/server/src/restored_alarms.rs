@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use backend::state_file::{StateFile, StateFiles};
 use env::Disk;
 use node::Node;
 use offline::restore::alarms;
@@ -18,13 +19,17 @@ const ATTEMPTS_MAX: usize = 3;
 /// later alarm can have the same member ID.
 pub async fn disarm_when_ready(node: Node, disk: Arc<dyn Disk>, member_dir: PathBuf) {
     node.ready().await;
-    let path = member_dir.join(alarms::FILE_NAME);
-    let Some(restored) = alarms::load(&*disk, &path) else { return };
+    let files = StateFiles::new(&*disk, &member_dir);
+    let Some(restored) = alarms::load(files).transpose() else { return };
+    let restored = restored.unwrap_or_else(|error| {
+        tracing::error!(%error, "alarms from before the restore stay; run `etcdctl alarm disarm`");
+        Vec::new()
+    });
     for alarm in restored {
         disarm(&node, alarm).await;
     }
-    if let Err(error) = disk.remove_file(&path).and_then(|()| disk.sync_dir(&member_dir)) {
-        tracing::warn!(%error, path = %path.display(), "failed to remove a file");
+    if let Err(error) = files.remove(StateFile::RestoredAlarms) {
+        tracing::warn!(%error, "failed to remove a file");
     }
 }
 

@@ -54,7 +54,7 @@ impl Unrestored {
                 tracing::warn!(%error, "failed to record that the cluster started empty");
             }
         }
-        let Origin::Empty(start_ms) = Origin::load(&*disk, &member_dir)? else { return None };
+        let Origin::Empty(start_ms) = Origin::load(&*disk, &member_dir).ok()?? else { return None };
         let watch =
             Self { disk, member_dir, location, monitor, start_ms, timelines: Mutex::default() };
         if config.restore_from_backup == RestoreFromBackup::Never {

@@ -95,7 +95,7 @@ pub(crate) fn on_failure(sim: &mut Sim, number: usize, reason: &str, old_disk: &
         return;
     }
     let machine = &sim.machines[number];
-    let marker = machine.options.paths.rolled_back();
+    let marker = machine.options.paths.snap.with_file_name("rolled-back");
     match old_disk.content(&marker) {
         // The process syncs the file before it exits, however long that takes.
         Some(content) => machine.disk.put_file(&marker, &content),

@@ -8,4 +8,5 @@ mod failpoints;
 mod golden;
 mod model;
 mod schema;
+mod state_file;
 mod support;

@@ -12,7 +12,7 @@ use types::Index;
 
 use super::AgreementService;
 use super::round::{Ballot, Contents, Round, Vote};
-use crate::peer_api::{self, DigestRequest, DigestResponse, PeerError, ValueChunk};
+use crate::peer_api::{DigestRequest, DigestResponse, PeerError, ValueChunk, routes};
 
 /// The most bytes of records that a member puts into one chunk of values.
 pub(super) const CHUNK_BYTES_MAX: usize = 32 << 20;
@@ -92,9 +92,8 @@ impl AgreementService {
         request: &DigestRequest,
         timeout: Duration,
     ) -> Option<Result<DigestResponse, PeerError>> {
-        let (network, request) = (self.context.network(), (self.context.cluster_id(), request));
         for url in &peer.peer_urls {
-            match peer_api::client::digest(network, url, request, timeout).await {
+            match self.context.peer_client(timeout).query_url(routes::DIGEST, url, request).await {
                 Err(PeerError::NoAnswer(_)) => {}
                 // Another member may have taken over the URL.
                 Ok(response) if response.member != peer.id.get() => {}
@@ -145,7 +144,7 @@ fn fill(
             }
         }
         Some(Ok(_) | Err(PeerError::Refused { status: 404, .. })) => Vote::Unsupported,
-        Some(Err(PeerError::Refused { status: 403, .. })) => Vote::Refused,
+        Some(Err(error)) if error.is_forbidden() => Vote::Refused,
         _ => return,
     };
 }

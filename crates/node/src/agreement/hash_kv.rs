@@ -10,7 +10,7 @@ use proto::outage::Outage;
 use types::MemberId;
 
 use super::AgreementService;
-use crate::peer_api;
+use crate::peer_api::{HashRequest, routes};
 
 /// The scrub intervals between two comparisons while the hashes are equal.
 const SCRUB_INTERVALS: u32 = 6;
@@ -53,14 +53,9 @@ impl AgreementService {
     }
 
     async fn has_other_hash(&self, peer: &Member, own: KvHash) -> bool {
-        let (network, cluster) = (self.context.network(), self.context.cluster_id());
-        for url in &peer.peer_urls {
-            let request = peer_api::client::hash_kv(network, url, cluster, own.revision, TIMEOUT);
-            if let Ok(its) = request.await {
-                let compacted = [its.compact_revision, self.state.view().read.compact_revision()];
-                return compacted == [own.compact_revision; 2] && its.hash != own.hash;
-            }
-        }
-        false
+        let (client, request) = (self.context.peer_client(TIMEOUT), HashRequest(own.revision));
+        let Ok(its) = client.query(routes::HASH_KV, peer, &request).await else { return false };
+        let compacted = [its.compact_revision, self.state.view().read.compact_revision()];
+        compacted == [own.compact_revision; 2] && its.hash != own.hash
     }
 }

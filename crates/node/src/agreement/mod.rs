@@ -17,6 +17,8 @@ mod resync;
 mod round;
 mod sample;
 
+pub(crate) use self::resync::MAJORITY_LINE;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -24,6 +26,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use apply::{DigestLog, View};
+use backend::state_file::{self, StateFile, StateFiles};
 use env::{Monotonic, WallTime};
 use mvcc::ReadView;
 use proto::outage::Outage;
@@ -32,8 +35,6 @@ use types::{Index, MemberId, Term, locked};
 
 use crate::data_dir::Paths;
 use crate::error::Error;
-use crate::markers::{Marker, Markers};
-use crate::number_file;
 use crate::options::Options;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::state::{Context, KnownPeers, PublishedState};
@@ -57,23 +58,20 @@ impl Provenance {
     /// Reads the markers. No restore tool writes one, so this marks a database that has data but no
     /// entry of any leader. A sole voter is its own quorum.
     pub(crate) fn load(
-        markers: Markers<'_>,
+        markers: StateFiles<'_>,
         view: &View,
         digests: DigestLog,
         is_sole_voter: bool,
     ) -> Result<Self, Error> {
         let is_empty = view.digest().is_empty();
         if !is_sole_voter && view.term <= INITIAL_TERM && !is_empty {
-            markers.write(Marker::Restored, "")?;
+            markers.write(StateFile::Unconfirmed, "")?;
         }
-        let path = markers.paths.resynced();
-        let [resynced_at] = number_file::read(markers.disk, &path)
-            .map_err(|source| Error::io("read", &path, source))?;
         Ok(Self {
             digests,
-            resynced_at: Index(resynced_at).min(view.index),
-            is_restored: markers.has(Marker::Restored)?,
-            is_diverged: markers.has(Marker::Diverged)?,
+            resynced_at: resync::resynced_at(markers, view.index)?,
+            is_restored: markers.has(StateFile::Unconfirmed)?,
+            is_diverged: markers.has(StateFile::Diverged)?,
             is_new: is_empty && !is_sole_voter,
         })
     }
@@ -82,7 +80,7 @@ impl Provenance {
 /// What the comparisons have found so far.
 #[derive(Default)]
 struct Findings {
-    /// Whether [`Marker::Restored`] and [`Marker::Diverged`] apply.
+    /// Whether [`StateFile::Unconfirmed`] and [`StateFile::Diverged`] apply.
     is_restored: bool,
     is_diverged: bool,
     /// A recomputation has contradicted the digest, so the member acts as if it had none.
@@ -230,10 +228,10 @@ impl AgreementService {
     /// Changes the markers on a blocking thread.
     async fn change_markers(
         &self,
-        change: impl FnOnce(Markers<'_>) -> Result<(), Error> + Send + 'static,
+        change: impl FnOnce(StateFiles<'_>) -> Result<(), state_file::Error> + Send + 'static,
     ) -> Result<(), Error> {
         let (context, paths) = (Arc::clone(&self.context), Arc::clone(&self.paths));
-        let work = move || change(Markers { disk: context.disk(), paths: &paths });
+        let work = move || change(paths.state_files(context.disk())).map_err(Error::from);
         self.context.blocking(work).await.unwrap_or(Err(Error::Stopped))
     }
 }

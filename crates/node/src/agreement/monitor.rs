@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use backend::state_file::StateFile;
 use env::Monotonic;
 use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
@@ -16,7 +17,6 @@ use types::{Index, MemberId};
 use super::AgreementService;
 use super::compare::{CHUNK_BYTES_MAX, Query};
 use super::round::{Group, Round, Vote};
-use crate::markers::Marker;
 
 /// The pause between two comparisons of the digests.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -107,7 +107,7 @@ impl AgreementService {
         self.state.events().record(self.context.clock(), EventKind::Alarm, &event);
         self.findings().is_diverged = true;
         self.set_outage(Outage::Diverged, true);
-        if let Err(error) = self.change_markers(|it| it.write(Marker::Diverged, "")).await {
+        if let Err(error) = self.change_markers(|it| it.write(StateFile::Diverged, "")).await {
             tracing::error!(%error, "failed to record that this member's data differs");
         }
     }
@@ -116,8 +116,8 @@ impl AgreementService {
     async fn admit(&self) {
         if self.is_marked() {
             let removed = self.change_markers(|markers| {
-                markers.remove(Marker::Restored)?;
-                markers.remove(Marker::Diverged)
+                markers.remove(StateFile::Unconfirmed)?;
+                markers.remove(StateFile::Diverged)
             });
             if let Err(error) = removed.await {
                 tracing::warn!(%error, "the next start will compare all values again");

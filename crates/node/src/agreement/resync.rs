@@ -3,19 +3,37 @@
 
 use std::time::Duration;
 
+use backend::state_file::{StateFile, StateFiles};
 use proto::error::{Code, Status};
 use proto::outage::Outage;
 use proto::oxetcd::v1::{ResyncRequest, ResyncResponse};
 use tokio::sync::oneshot;
-use types::MemberId;
+use types::{Index, MemberId};
 
 use super::round::{Ballot, Round, Vote};
 use super::{AgreementService, Resynced};
-use crate::markers::Marker;
+use crate::error::Error;
 use crate::pipeline::apply::ApplyEvent;
 
 /// The time for the response and for other calls in flight to leave before the restart.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
+
+/// Follows the URLs in [`StateFile::Resync`] unless an operator has chosen the source.
+pub(crate) const MAJORITY_LINE: &str = "majority";
+
+/// Reads [`StateFile::Resynced`]. A corrupt file still shows that there was a resync, which was at
+/// `applied` at the latest.
+pub(super) fn resynced_at(files: StateFiles<'_>, applied: Index) -> Result<Index, Error> {
+    match files.numbers(StateFile::Resynced) {
+        Err(error) if error.is_malformed() => {
+            tracing::error!(%error, "assuming that the last resync has just happened");
+            // After a failure, the next start assumes the same.
+            let _ = files.write_numbers(StateFile::Resynced, &[applied.get()]);
+            Ok(applied)
+        }
+        numbers => Ok(numbers?.map_or(Index(0), |[index]| Index(index).min(applied))),
+    }
+}
 
 impl AgreementService {
     /// Makes the member restart and replace its database. The response has no header.
@@ -35,15 +53,16 @@ impl AgreementService {
         let sources = sources(&round, MemberId(request.from)).map_err(refuse)?;
         let mut members = self.state.other_members();
         members.retain(|member| sources.iter().any(|source| source.id == member.id));
-        let urls: Vec<String> = members.into_iter().flat_map(|member| member.peer_urls).collect();
+        let mut urls: Vec<_> = members.into_iter().flat_map(|member| member.peer_urls).collect();
+        urls.extend((request.from == 0).then(|| MAJORITY_LINE.to_owned()));
         let successors = sources.iter().filter(|it| it.is_voter && !it.is_diverged);
         let successors = successors.map(|it| it.id).collect();
         // A task of its own, so that a cancelled call cannot leave the marker for a later start.
         let ((sender, recorded), service) = (oneshot::channel(), self.clone());
         self.context.tasks().spawn(Box::pin(async move {
             let written = service.change_markers(move |markers| {
-                let written = markers.write(Marker::Resync, &urls.join("\n"));
-                written.inspect_err(|_| _ = markers.remove(Marker::Resync))
+                let written = markers.write(StateFile::Resync, &urls.join("\n"));
+                written.inspect_err(|_| _ = markers.remove(StateFile::Resync))
             });
             let written = written.await.map_err(|error| error.to_string());
             let _ = sender.send(written.clone());

@@ -1,7 +1,6 @@
 //! Checks that a recovered member may run in its cluster.
 
-use std::sync::Arc;
-
+use backend::state_file::StateFile;
 use raft::Storage as _;
 use types::Index;
 
@@ -10,7 +9,6 @@ use crate::cluster::old_members;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::Options;
-use crate::pipeline::raft::LostMarker;
 
 /// Rejects a cluster that this member is incompatible with.
 pub(crate) async fn check_cluster(
@@ -64,16 +62,12 @@ fn check_learners(options: &Options, booted: &Booted) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses a member that is known to have lost its data. Returns no marker for a log that begins at
-/// a snapshot: that member may have been restored, and then its peers are the stale ones.
-pub(crate) fn lost_marker(
-    env: &Env,
-    options: &Options,
-    booted: &Booted,
-) -> Result<Option<LostMarker>, Error> {
-    let marker = LostMarker { disk: Arc::clone(&env.disk), path: options.paths.lost() };
-    if marker.exists()? && !options.force_new_cluster {
+/// Refuses a member that is known to have lost its data. Returns whether to record a later loss,
+/// which is not done for a log that begins at a snapshot: that member may have been restored, and
+/// then its peers are the stale ones.
+pub(crate) fn check_not_lost(env: &Env, options: &Options, booted: &Booted) -> Result<bool, Error> {
+    if options.paths.state_files(&*env.disk).has(StateFile::Lost)? && !options.force_new_cluster {
         return Err(Error::LostData { member: booted.member_id });
     }
-    Ok((booted.storage.first_index() == Index(1)).then_some(marker))
+    Ok(booted.storage.first_index() == Index(1))
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use membership::Member;
 use types::MemberId;
 
-use crate::peer_api::{self, Network};
+use crate::peer_api::{Network, NoBody, PeerClient, routes};
 use crate::runtime::first_some;
 
 /// Whether `members` shows that member `id` has run: it publishes its client URLs before it serves.
@@ -28,13 +28,13 @@ pub(crate) async fn is_known_to_peers(
     timeout: Duration,
 ) -> bool {
     let peers = members.iter().filter(|member| member.id != me);
+    let client = PeerClient::new(network, timeout);
     let queries = peers.flat_map(|peer| &peer.peer_urls).map(|url| async move {
-        let response =
-            peer_api::client::members(network, url, timeout).await.inspect_err(|error| {
-                tracing::info!(address = %url, %error,
+        let response = client.query_url(routes::MEMBERS, url, &NoBody).await.inspect_err(|error| {
+            tracing::info!(address = %url, %error,
                 "could not check with a peer whether this member has run before");
-            });
-        response.ok().filter(|(_, members)| has_run(members, me))
+        });
+        response.ok().filter(|list| has_run(&list.members, me))
     });
     first_some(queries).await.is_some()
 }

@@ -15,7 +15,7 @@ use crate::cluster::old_members;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::Admission;
-use crate::peer_api::{self, MEMBERS, Network};
+use crate::peer_api::{Network, NoBody, PeerClient, routes};
 
 /// How long a joining member waits for each URL, at the default election timeout.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,16 +94,17 @@ async fn fetch_members(
     let others = named.iter().filter(|member| member.attributes.name != flags.name);
     let mut urls: Vec<&String> = others.flat_map(|member| &member.peer_urls).collect();
     urls.sort();
+    let client = PeerClient::new(network, flags.settings.scaled(JOIN_TIMEOUT));
     for url in urls {
-        match peer_api::client::members(network, url, flags.settings.scaled(JOIN_TIMEOUT)).await {
-            Ok((_, members)) if members.is_empty() => {
+        match client.query_url(routes::MEMBERS, url, &NoBody).await {
+            Ok(list) if list.members.is_empty() => {
                 return Err(Error::Join(
                     "failed to get raft cluster member(s) from the given URLs".to_owned(),
                 ));
             }
-            Ok(found) => return Ok(found),
+            Ok(list) => return Ok((list.cluster, list.members)),
             Err(error) => {
-                tracing::warn!(address = %format!("{url}{}", MEMBERS), %error,
+                tracing::warn!(address = %format!("{url}{}", routes::MEMBERS.rule.path), %error,
                     "failed to get cluster response");
             }
         }
@@ -120,9 +121,7 @@ async fn fetch_cluster_version(
 ) -> Result<Version, Error> {
     let mut found = Vec::new();
     for member in others {
-        match peer_api::client::member_versions(network, member, flags.settings.request_timeout)
-            .await
-        {
+        match PeerClient::new(network, flags.settings.request_timeout).versions(member).await {
             Some(versions) => {
                 old_members::check(member.id, &versions)?;
                 match versions.cluster.parse::<Version>() {
@@ -161,9 +160,10 @@ async fn fetch_cluster_version(
 /// Whether a downgrade is in progress, according to the first peer that responds. That read is
 /// linearizable.
 async fn downgrade_enabled(network: &dyn Network, others: &[Member], timeout: Duration) -> bool {
+    let client = PeerClient::new(network, timeout);
     for url in others.iter().flat_map(|member| &member.peer_urls) {
-        match peer_api::client::downgrade_enabled(network, url, timeout).await {
-            Ok(enabled) => return enabled,
+        match client.query_url(routes::DOWNGRADE_ENABLED, url, &NoBody).await {
+            Ok(downgrade) => return downgrade.is_enabled,
             Err(error) => tracing::warn!(address = %url, %error,
                 "failed to get downgrade enabled status"),
         }

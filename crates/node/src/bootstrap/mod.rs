@@ -22,7 +22,7 @@ mod replay;
 mod resolve;
 mod restart;
 
-pub(crate) use self::checks::{check_cluster, lost_marker};
+pub(crate) use self::checks::{check_cluster, check_not_lost};
 pub(crate) use self::restart::BaseSnapshot;
 
 use std::path::PathBuf;

@@ -14,7 +14,7 @@ use types::ClusterId;
 
 use super::ClusterService;
 use crate::error::Error;
-use crate::peer_api;
+use crate::peer_api::{MemberList, NoBody, routes};
 use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::runtime::first_some;
 
@@ -83,8 +83,9 @@ impl ClusterService {
     /// The peer at `url`, if it is in another cluster that has served. If neither cluster has, the
     /// flags of either side may be the wrong ones.
     async fn foreign(&self, url: &str) -> Option<ForeignPeer> {
-        let (network, timeout) = (self.context.network(), self.context.settings().peer_timeout());
-        let (cluster, members) = peer_api::client::members(network, url, timeout).await.ok()?;
+        let client = self.context.peer_client(self.context.settings().peer_timeout());
+        let MemberList { cluster, members } =
+            client.query_url(routes::MEMBERS, url, &NoBody).await.ok()?;
         (cluster != self.context.cluster_id() && members.iter().any(has_served))
             .then(|| ForeignPeer { url: url.to_owned(), cluster, members })
     }

@@ -14,7 +14,7 @@ use types::MemberId;
 
 use super::ClusterService;
 use crate::error::Error;
-use crate::peer_api::{self, Network, PeerVersions};
+use crate::peer_api::{Network, PeerClient, PeerVersions};
 use crate::runtime::first_some;
 
 /// The delay before the members' versions are fetched again.
@@ -34,7 +34,7 @@ pub(crate) async fn refuse(
         return Ok(());
     }
     let checks = cluster.members().filter(|member| member.id != me).map(|member| async move {
-        check(member.id, &peer_api::client::member_versions(network, member, timeout).await?).err()
+        check(member.id, &PeerClient::new(network, timeout).versions(member).await?).err()
     });
     first_some(checks).await.map_or(Ok(()), Err)
 }

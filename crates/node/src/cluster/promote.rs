@@ -8,7 +8,7 @@ use telemetry::OnAbandon;
 use types::MemberId;
 
 use super::ClusterService;
-use crate::peer_api;
+use crate::peer_api::{Promotion, routes};
 
 /// The delay before the request is forwarded to the leader again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,9 +38,9 @@ impl ClusterService {
                 self.state.wait_for_leader().await;
                 let (leader, settings) = (self.state.raft_status().leader, self.context.settings());
                 for url in self.state.leader_urls() {
-                    let (network, timeout) = (self.context.network(), settings.request_timeout);
-                    let forwarded =
-                        peer_api::client::promote(network, &url, id, token.clone(), timeout);
+                    let client = self.context.peer_client(settings.request_timeout);
+                    let request = Promotion { id, token: token.clone() };
+                    let forwarded = client.query_url(routes::PROMOTE, &url, &request);
                     // A deposed leader responds soon, unless it is frozen.
                     let deposed = async {
                         self.state.leader_leaves(leader).await;
@@ -52,7 +52,7 @@ impl ClusterService {
                         () = deposed => return Err(EtcdError::TimeoutDueToLeaderFail.into()),
                     };
                     match response {
-                        Ok(members) => return Ok(members),
+                        Ok(list) => return Ok(list.members),
                         Err(failure) => {
                             if let Some(refusal) = failure.promotion_refusal() {
                                 return Err(refusal.into());

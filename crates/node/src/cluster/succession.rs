@@ -18,7 +18,7 @@ use proto::oxetcd::v1::event::Kind as EventKind;
 use types::{Index, MemberId, Term};
 
 use super::ClusterService;
-use crate::peer_api::{Fitness, Rank, client};
+use crate::peer_api::{Fitness, Rank};
 use crate::state::{Resignation, Standing};
 
 /// How long a voter must be healthy before its priority counts. Each failed transfer doubles that,
@@ -184,14 +184,9 @@ impl ClusterService {
     }
 
     async fn rank_of(&self, id: MemberId) -> Option<Rank> {
-        let urls = self.state.view().cluster.member(id)?.peer_urls.clone();
+        let member = self.state.view().cluster.member(id)?.clone();
         let timeout = REPORT_TICKS * self.context.settings().tick;
-        for url in urls {
-            if let Ok(rank) = client::rank(self.context.network(), &url, timeout).await {
-                return Some(rank);
-            }
-        }
-        None
+        self.context.peer_client(timeout).rank(&member).await.ok()
     }
 
     /// Updates the match indexes, and puts the best first. Leaves none if this member does not lead.

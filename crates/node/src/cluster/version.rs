@@ -16,7 +16,6 @@ use tokio::sync::oneshot;
 use types::MemberId;
 
 use super::{ClusterService, old_members};
-use crate::peer_api;
 use crate::pipeline::apply::ApplyEvent;
 
 /// How often the members' versions are checked.
@@ -155,9 +154,7 @@ impl ClusterService {
                 let context = Arc::clone(&self.context);
                 let (sender, receiver) = oneshot::channel();
                 self.context.tasks().spawn(Box::pin(async move {
-                    let reported =
-                        peer_api::client::member_versions(context.network(), &member, timeout)
-                            .await;
+                    let reported = context.peer_client(timeout).versions(&member).await;
                     if reported.is_none() {
                         tracing::warn!("remote-member-id" = %member.id, "failed to get version");
                     }

@@ -27,6 +27,8 @@ pub enum Error {
     #[error(transparent)]
     Backend(#[from] backend::Error),
     #[error(transparent)]
+    StateFile(#[from] backend::state_file::Error),
+    #[error(transparent)]
     Wal(#[from] wal::Error),
     #[error(transparent)]
     Snap(#[from] snap::Error),
@@ -147,6 +149,7 @@ impl Error {
         match self {
             Self::DataDir(_)
             | Self::Io { .. }
+            | Self::StateFile(_)
             | Self::Schema(_)
             | Self::InitialCluster(_)
             | Self::AlreadyBootstrapped { .. }

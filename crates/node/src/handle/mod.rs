@@ -319,7 +319,7 @@ impl Node {
 
     /// Serves a request to one of the peer endpoints.
     pub async fn serve_peer(&self, request: PeerRequest) -> PeerResponse {
-        serve(self, request).await
+        serve(self, self.0.context.cluster_id(), request).await
     }
 
     /// Resolves once the member has published its name and client URLs, and may serve clients.

@@ -1,25 +1,18 @@
-//! Routes the operations of the peer endpoints to the services.
-
-use std::sync::Arc;
+//! Serves each row of the table of peer routes with the member's services.
 
 use apply::View;
 use auth::Identity;
-use bytes::Bytes;
 use membership::Member;
 use mvcc::KvHash;
 use proto::error::{Error as EtcdError, Status};
-use proto::etcdserverpb::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
+use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader};
+use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::outage::Outage;
-use proto::raftpb::Entry;
-use proto::version::Version;
-use types::{ClusterId, Index, LeaseId, MemberId};
+use types::LeaseId;
 
 use super::Node;
 use crate::leases::Requester;
-use crate::peer_api::{
-    CopyKind, DbCopy, DeadlinesRequest, DeadlinesResponse, DigestRequest, DigestResponse, Handler,
-    LeaseError, Rank, RepairError, SpaceReport,
-};
+use crate::peer_api::*;
 
 impl Node {
     /// A leader with other data may lack a lease that the follower has, which must try the next one.
@@ -27,92 +20,129 @@ impl Node {
         let hands_over = self.agreement().is_disputed() && self.outages().current().is_some();
         if hands_over { LeaseError::NotPrimary } else { error }
     }
-}
 
-impl Handler for Node {
-    fn cluster_id(&self) -> ClusterId {
-        self.0.context.cluster_id()
+    /// Disputed data reaches a peer only by an operator's choice.
+    fn check_undisputed(&self) -> Result<(), Refusal> {
+        match self.agreement().is_disputed() {
+            true => Err(Refusal::new(503, "its data differs from its peers'")),
+            false => Ok(()),
+        }
     }
 
-    fn view(&self) -> Arc<View> {
-        self.0.state.view()
-    }
-
-    fn versions(&self) -> (Version, String) {
-        (self.cluster().advertised_version(), self.cluster().storage_version())
-    }
-
-    async fn is_downgrade_enabled(&self) -> Result<bool, Status> {
-        self.linearize().await?;
-        Ok(self.view().cluster.downgrade().is_enabled)
-    }
-
-    fn disk_space(&self) -> SpaceReport {
-        self.maintenance().space_report()
-    }
-
-    fn rank(&self) -> Rank {
-        self.cluster().rank()
-    }
-
-    async fn promote(&self, id: MemberId, token: Option<&str>) -> Result<Vec<Member>, Status> {
+    async fn promote_for_peer(&self, request: &Promotion) -> Result<Vec<Member>, Status> {
         if self.view().auth.is_enabled() {
-            let identity = match token {
+            let identity = match &request.token {
                 Some(token) => self.tokens().identify(token).await.map_err(EtcdError::from)?,
                 None => Identity::default(),
             };
             self.view().auth.check_admin(&identity).map_err(EtcdError::from)?;
         }
-        self.cluster().promote_as_leader(id).await
+        self.cluster().promote_as_leader(request.id).await
+    }
+}
+
+impl Handler for Node {
+    async fn members(&self, _: NoBody) -> Result<MemberList, Refusal> {
+        let members = self.view().cluster.members().cloned().collect();
+        Ok(MemberList { cluster: self.0.context.cluster_id(), members })
     }
 
-    async fn renew_lease(&self, id: LeaseId) -> Result<i64, LeaseError> {
+    async fn promote(&self, request: Promotion) -> Result<MemberList, Refusal> {
+        let members = self.promote_for_peer(&request).await.map_err(|error| {
+            tracing::warn!("member-id" = %request.id, %error, "failed to promote a member");
+            Refusal::of_promotion(&error)
+        })?;
+        Ok(MemberList { cluster: self.0.context.cluster_id(), members })
+    }
+
+    async fn hash_kv(&self, request: HashRequest) -> Result<PeerHash, Refusal> {
+        let refuse = |error: Status| Refusal::new(400, &error.message);
+        // A member of the majority would fail its initial corruption check, and exit.
+        if self.outages().has(Outage::Diverged) {
+            return Err(refuse(Outage::Diverged.into()));
+        }
+        let revision = self.view().read.revision();
+        let KvHash { hash, compact_revision, revision: hash_revision } =
+            self.maintenance().hash_at(request.0).await.map_err(refuse)?;
+        Ok(PeerHash { revision, hash, compact_revision, hash_revision })
+    }
+
+    async fn versions(&self, _: NoBody) -> Result<PeerVersions, Refusal> {
+        let cluster = self.view().cluster.version();
+        Ok(PeerVersions {
+            server: self.cluster().advertised_version().to_string(),
+            cluster: cluster.map_or_else(|| "not_decided".to_owned(), |known| known.to_string()),
+            storage: self.cluster().storage_version(),
+        })
+    }
+
+    async fn downgrade(&self, _: NoBody) -> Result<Downgrade, Refusal> {
+        self.linearize().await.map_err(|error| {
+            Refusal::new(500, format!("failed linearized read: {}", error.message))
+        })?;
+        Ok(Downgrade { is_enabled: self.view().cluster.downgrade().is_enabled })
+    }
+
+    async fn renew_lease(
+        &self,
+        LeaseKeepAliveRequest { id }: LeaseKeepAliveRequest,
+    ) -> Result<LeaseKeepAliveResponse, Refusal> {
         // The follower has checked its client's permissions.
         let check = |_: &View| Ok(());
-        let renewed = self.leases().renew_as_leader(id, Requester::Member, &check);
+        let renewed = self.leases().renew_as_leader(LeaseId(id), Requester::Member, &check);
         let context = &self.0.context;
-        let renewed = context.timeout(context.settings().request_timeout, renewed).await;
-        let renewed = renewed.map_err(|_| LeaseError::Status(EtcdError::Timeout.into()))?;
-        renewed.map_err(|error| self.unless_diverged(error))
+        let error = match context.timeout(context.settings().request_timeout, renewed).await {
+            Ok(Ok(ttl)) => return Ok(LeaseKeepAliveResponse { header: None, id, ttl }),
+            Ok(Err(error)) => self.unless_diverged(error),
+            Err(_) => LeaseError::Status(EtcdError::Timeout.into()),
+        };
+        Err(Refusal::of_lease(error, 400))
     }
 
     async fn lease_time_to_live(
         &self,
-        request: &LeaseTimeToLiveRequest,
-    ) -> Result<LeaseTimeToLiveResponse, LeaseError> {
+        request: LeaseInternalRequest,
+    ) -> Result<LeaseInternalResponse, Refusal> {
+        let request = request.lease_time_to_live_request.ok_or_else(Refusal::malformed)?;
         let found =
-            self.leases().time_to_live_as_leader(request, Requester::Member, &|_| Ok(())).await;
-        found.map_err(|error| self.unless_diverged(error))
+            self.leases().time_to_live_as_leader(&request, Requester::Member, &|_| Ok(())).await;
+        let mut found = found.map_err(|it| Refusal::of_lease(self.unless_diverged(it), 500))?;
+        found.header = Some(ResponseHeader::default());
+        Ok(LeaseInternalResponse { lease_time_to_live_response: Some(found) })
     }
 
-    async fn deadlines(&self, request: DeadlinesRequest) -> DeadlinesResponse {
-        self.leases().hand_over_deadlines(request).await
-    }
-
-    async fn hash_kv(&self, revision: i64) -> Result<KvHash, Status> {
-        // A member of the majority would fail its initial corruption check, and exit.
-        if self.outages().has(Outage::Diverged) {
-            return Err(Outage::Diverged.into());
+    async fn begin_copy(&self, request: CopyRequest) -> Result<DbCopy, Refusal> {
+        if request.kind != CopyKind::Chosen {
+            self.check_undisputed()?;
         }
-        self.maintenance().hash_at(revision).await
+        let copy = self.0.repair.begin_copy(request.kind, request.requester).await;
+        copy.map_err(|error| Refusal::of_repair(error, "copy"))
     }
 
-    async fn digest(&self, request: DigestRequest) -> DigestResponse {
-        self.agreement().respond(request).await
+    async fn read_chunk(&self, request: ChunkRequest) -> Result<Chunk, Refusal> {
+        let chunk = self.0.repair.read_chunk(request.copy, request.offset).await;
+        chunk.map(Chunk).map_err(|error| Refusal::of_repair(error, "copy"))
     }
 
-    async fn begin_copy(&self, kind: CopyKind, requester: MemberId) -> Result<DbCopy, RepairError> {
-        if kind != CopyKind::Chosen && self.agreement().is_disputed() {
-            return Err(RepairError::Unavailable("its data differs from its peers'".to_owned()));
-        }
-        self.0.repair.begin_copy(kind, requester).await
+    async fn committed_entry(&self, request: EntryRequest) -> Result<CommittedEntry, Refusal> {
+        self.check_undisputed()?;
+        let entry = self.0.repair.committed_entry(request.0).await;
+        entry.map(CommittedEntry).map_err(|error| Refusal::of_repair(error, "entry"))
     }
 
-    async fn read_chunk(&self, copy: u64, offset: u64) -> Result<Bytes, RepairError> {
-        self.0.repair.read_chunk(copy, offset).await
+    async fn deadlines(&self, request: DeadlinesRequest) -> Result<DeadlinesResponse, Refusal> {
+        Ok(self.leases().hand_over_deadlines(request).await)
     }
 
-    async fn committed_entry(&self, index: Index) -> Result<Entry, RepairError> {
-        self.0.repair.committed_entry(index).await
+    async fn digest(&self, request: DigestRequest) -> Result<DigestResponse, Refusal> {
+        Ok(self.agreement().respond(request).await)
+    }
+
+    async fn disk_space(&self, _: NoBody) -> Result<SpaceReport, Refusal> {
+        Ok(self.maintenance().space_report())
+    }
+
+    async fn rank(&self, _: NoBody) -> Result<Rank, Refusal> {
+        Ok(self.cluster().rank())
     }
 }

@@ -14,7 +14,7 @@ use types::locked;
 
 use self::samples::Samples;
 use crate::options::{Options, Retention};
-use crate::peer_api;
+use crate::peer_api::{NoBody, routes};
 use crate::pipeline::Owners;
 use crate::raft_client::RaftClient;
 use crate::state::{Context, KnownPeers, PublishedState};
@@ -120,7 +120,11 @@ impl InspectionService {
     /// Whether the requests to all of a peer's URLs time out. A stopped member refuses them.
     async fn is_silent(&self, member: &Member) -> bool {
         let queries = member.peer_urls.iter().map(|url| {
-            let query = peer_api::client::versions(self.context.network(), url, 2 * QUERY_TIMEOUT);
+            let query = self.context.peer_client(2 * QUERY_TIMEOUT).query_url(
+                routes::VERSION,
+                url,
+                &NoBody,
+            );
             self.context.timeout(QUERY_TIMEOUT, query)
         });
         join_all(queries).await.iter().all(Result::is_err)
@@ -146,8 +150,7 @@ impl InspectionService {
         peer.connected = transport.active_since(member.id).is_some();
         if peer.connected {
             peer.round_trip_us = transport.round_trip(member.id).map(|it| it.as_micros() as u64);
-            let network = self.context.network();
-            let query = peer_api::client::member_versions(network, member, QUERY_TIMEOUT);
+            let query = self.context.peer_client(QUERY_TIMEOUT).versions(member);
             if let Ok(Some(versions)) = self.context.timeout(QUERY_TIMEOUT, query).await {
                 peer.version = versions.server;
             }

@@ -10,7 +10,6 @@ use proto::etcdserverpb::{
 use types::LeaseId;
 
 use super::LeaseService;
-use crate::peer_api;
 use crate::pipeline::ProposalOutcome;
 use crate::sync::Waiter;
 
@@ -84,10 +83,8 @@ impl LeaseService {
                 && self.peers.transport().active_since(member.id).is_some()
                 && let Some(url) = member.peer_urls.first()
             {
-                let (network, request) =
-                    (self.context.network(), LeaseTimeToLiveRequest::default());
-                let _ = peer_api::client::lease_time_to_live(network, url, request, LOOP_INTERVAL)
-                    .await;
+                let client = self.context.peer_client(LOOP_INTERVAL);
+                let _ = client.lease_time_to_live(url, LeaseTimeToLiveRequest::default()).await;
             }
         }
     }

@@ -9,7 +9,7 @@ use proto::outage::Outage;
 use types::{Index, LeaseId, MemberId, Term};
 
 use super::LeaseService;
-use crate::peer_api::{DeadlinesRequest, DeadlinesResponse, IdleLease, client};
+use crate::peer_api::{DeadlinesRequest, DeadlinesResponse, IdleLease, routes};
 
 /// The election timeouts that an inherited lease has at least, for a renewal that was held up.
 const GRACE: u32 = 2;
@@ -38,25 +38,22 @@ impl LeaseService {
         while self.deadlines.lock().term() != Some(term) {
             applied.changed().await.ok()?;
         }
-        let (index, urls) = {
+        let (index, member) = {
             let view = self.state.view();
             view.leases.iter().next()?;
-            (view.index.get(), view.cluster.member(previous)?.peer_urls.clone())
+            (view.index.get(), view.cluster.member(previous)?.clone())
         };
-        let request = (self.context.cluster_id(), DeadlinesRequest { term: term.get(), index });
-        let (network, settings) = (self.context.network(), self.context.settings());
-        for url in urls {
-            let fetched = client::deadlines(network, &url, request, settings.peer_timeout()).await;
-            let Ok(DeadlinesResponse { leases }) = fetched else { continue };
-            let now = self.context.now();
-            for lease in &leases {
-                let left = Duration::from_millis(lease.millis).max(GRACE * settings.election);
-                self.deadlines.lock().inherit(now, term, LeaseId(lease.id), left);
-            }
-            tracing::info!(leases = leases.len(), "previous-leader-member-id" = %previous,
-                "kept the deadlines of the leases that the previous leader had not renewed");
-            break;
+        let request = DeadlinesRequest { term: term.get(), index };
+        let settings = self.context.settings();
+        let client = self.context.peer_client(settings.peer_timeout());
+        let leases = client.query(routes::DEADLINES, &member, &request).await.ok()?.leases;
+        let now = self.context.now();
+        for lease in &leases {
+            let left = Duration::from_millis(lease.millis).max(GRACE * settings.election);
+            self.deadlines.lock().inherit(now, term, LeaseId(lease.id), left);
         }
+        tracing::info!(leases = leases.len(), "previous-leader-member-id" = %previous,
+            "kept the deadlines of the leases that the previous leader had not renewed");
         Some(())
     }
 

@@ -17,7 +17,7 @@ use proto::etcdserverpb::InternalRaftRequest;
 use types::{LeaseId, MemberId};
 
 use super::LeaseService;
-use crate::peer_api::{self, LeaseError, PeerError};
+use crate::peer_api::{LeaseError, PeerError};
 
 /// The delay before a request is forwarded to the leader again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -76,12 +76,8 @@ impl LeaseService {
                 check(&self.state.view())?;
                 let leader = self.state.raft_status().leader;
                 for url in self.state.leader_urls() {
-                    let forwarded = peer_api::client::renew_lease(
-                        self.context.network(),
-                        &url,
-                        id,
-                        self.context.settings().request_timeout,
-                    );
+                    let client = self.context.peer_client(self.context.settings().request_timeout);
+                    let forwarded = client.renew_lease(&url, id);
                     match self.forward_renewal(leader, forwarded).await {
                         Forwarded::Response(ttl) => return Ok(ttl),
                         Forwarded::NotFound => return Err(EtcdError::LeaseNotFound.into()),
@@ -284,12 +280,8 @@ impl LeaseService {
                 check(&self.state.view())?;
                 let leader = self.state.raft_status().leader;
                 for url in self.state.leader_urls() {
-                    let forwarded = peer_api::client::lease_time_to_live(
-                        self.context.network(),
-                        &url,
-                        request,
-                        self.context.settings().request_timeout,
-                    );
+                    let client = self.context.peer_client(self.context.settings().request_timeout);
+                    let forwarded = client.lease_time_to_live(&url, request);
                     let forwarded = self.state.while_led_by(leader, forwarded).await;
                     match forwarded.map_or(Forwarded::Retry, Forwarded::of) {
                         Forwarded::Response(result) => {

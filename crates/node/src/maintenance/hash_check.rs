@@ -14,7 +14,7 @@ use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use types::{ClusterId, MemberId};
 
 use super::MaintenanceService;
-use crate::peer_api::{self, Network, PeerHash};
+use crate::peer_api::{HashRequest, Network, PeerClient, PeerHash, routes};
 use crate::runtime::blocking;
 
 /// The members to raise a CORRUPT alarm for. `MemberId(0)` stands for the whole cluster.
@@ -41,10 +41,9 @@ impl HashClient<'_> {
     }
 
     async fn fetch_one(&self, member: &Member, revision: i64) -> Option<PeerHash> {
+        let client = PeerClient::new(self.network, self.timeout).of_cluster(self.cluster);
         for url in &member.peer_urls {
-            let request =
-                peer_api::client::hash_kv(self.network, url, self.cluster, revision, self.timeout);
-            match request.await {
+            match client.query_url(routes::HASH_KV, url, &HashRequest(revision)).await {
                 Ok(hash) => return Some(hash),
                 Err(error) => {
                     tracing::warn!("requested-revision" = revision, "remote-peer-endpoint" = %url,
@@ -292,7 +291,8 @@ mod tests {
     }
 
     fn reported(hashes: &[Option<u32>]) -> Vec<Reported> {
-        let peer = |hash: u32| PeerHash { revision: 9, hash, compact_revision: 5 };
+        let peer =
+            |hash: u32| PeerHash { revision: 9, hash, compact_revision: 5, hash_revision: 9 };
         (2..).map(MemberId).zip(hashes.iter().map(|hash| hash.map(peer))).collect()
     }
 
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn hashes_with_different_compact_revisions_are_skipped() {
-        let other = PeerHash { revision: 9, hash: 8, compact_revision: 4 };
+        let other = PeerHash { revision: 9, hash: 8, compact_revision: 4, hash_revision: 9 };
         assert_eq!(
             compare_compaction(ME, mine(7), &[(MemberId(2), Some(other))]),
             Compared::Partly
@@ -326,9 +326,9 @@ mod tests {
         assert_eq!(compare_all(ME, both, 9, &reported(&[Some(7), Some(8)])), [MemberId(3)]);
         assert_eq!(compare_all(ME, both, 9, &reported(&[Some(8), Some(9)])), [MemberId(2)]);
         assert_eq!(compare_all(ME, (mine(7), mine(8)), 9, &reported(&[Some(8)])), [ME]);
-        let ahead = PeerHash { revision: 10, hash: 7, compact_revision: 5 };
+        let ahead = PeerHash { revision: 10, hash: 7, compact_revision: 5, hash_revision: 9 };
         assert_eq!(compare_all(ME, both, 9, &[(MemberId(2), Some(ahead))]), [MemberId(2)]);
-        let compacted = PeerHash { revision: 9, hash: 1, compact_revision: 6 };
+        let compacted = PeerHash { revision: 9, hash: 1, compact_revision: 6, hash_revision: 9 };
         assert_eq!(compare_all(ME, both, 9, &[(MemberId(2), Some(compacted))]), [MemberId(2)]);
     }
 }

@@ -13,14 +13,13 @@ use types::{ClusterId, Index, MemberId};
 
 use crate::agreement::Provenance;
 use crate::bootstrap::recovered::auth_index;
-use crate::bootstrap::{BootContext, Booted, check_cluster, lost_marker};
+use crate::bootstrap::{BootContext, Booted, check_cluster, check_not_lost};
 use crate::database::{self, Loaded};
 use crate::environment::Env;
 use crate::error::Error;
 use crate::handle::Node;
 use crate::index_saver::IndexSaver;
 use crate::maintenance::{HashClient, InitialError};
-use crate::markers::Markers;
 use crate::options::{Checks, Options};
 use crate::peer_api::Identity;
 use crate::pipeline::apply::{ApplyCore, ApplyDriver};
@@ -74,7 +73,7 @@ async fn assemble_once(
     let booted = BootContext { env, options, snapshots: &snapshots }.boot().await?;
     check_cluster(env, options, &booted).await?;
     let (member_id, cluster_id) = (booted.member_id, booted.cluster_id);
-    let lost = lost_marker(env, options, &booted)?;
+    let records_loss = check_not_lost(env, options, &booted)?;
     tracing::info!("cluster-id" = %cluster_id, "local-member-id" = %member_id,
         "applied-index" = booted.applied.get(), "starting member");
 
@@ -92,7 +91,7 @@ async fn assemble_once(
     let view = applier.view();
     tokens.reset(view.auth.is_enabled());
     check_data(env, options, cluster_id, member_id, &view).await?;
-    let markers = Markers { disk: &**disk, paths: &options.paths };
+    let markers = options.paths.state_files(&**disk);
     let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone)?;
 
     let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
@@ -120,7 +119,7 @@ async fn assemble_once(
         .slow_beyond(options.settings.warning_apply)
         .compacting_index_by(options.limits.compacted_leaves);
     let (intervals, now) = (Intervals::new(options), clock.now());
-    let data_loss = DataLossGuard::new(lost, &options.paths, &owners);
+    let data_loss = DataLossGuard::new(records_loss, &options.paths, &owners);
     let drivers = Drivers {
         raft: RaftDriver::new(raft, intervals, data_loss, &owners, now),
         wal: WalDriver::new(wal, intervals, &owners),

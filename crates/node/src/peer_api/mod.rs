@@ -1,34 +1,36 @@
 //! The peer protocol outside of raft messages, and the traits for the network.
 //!
-//! Everything about the small endpoints (`/members`, `/version`, `/leases`, repair and so on) is
-//! here: `routes` has the paths, `client` encodes requests and decodes responses, and `server` does
-//! the reverse around a `Handler`. The `server` crate only adapts HTTP to [`PeerRequest`] and
-//! [`PeerResponse`]. Raft's own paths under `/raft` belong to the `peer` crate.
+//! `routes` is the table of the endpoints (`/members`, `/version`, `/leases`, repair and so on), and
+//! serves them through a `Handler`. `client` queries them. The `server` crate adapts HTTP to
+//! [`PeerRequest`] and [`PeerResponse`], and enforces each route's [`Access`]. Raft's own paths under
+//! `/raft` belong to the `peer` crate.
 
-pub(crate) mod client;
-mod deadlines;
+mod client;
 mod digest;
-mod handler;
+mod go_messages;
+mod messages;
 mod rank;
+mod refusal;
 mod repair;
-mod routes;
-mod server;
+pub(crate) mod routes;
+mod rule;
 mod space;
 mod transport;
+mod wire;
 
-pub(crate) use self::client::{PeerError, PeerHash, PeerVersions};
-pub(crate) use self::deadlines::{DeadlinesRequest, DeadlinesResponse, IdleLease};
+pub(crate) use self::client::{PeerClient, PeerError};
 pub(crate) use self::digest::{DigestRequest, DigestResponse, Sample, ValueChunk};
-pub(crate) use self::handler::{Handler, LeaseError, RepairError};
+pub(crate) use self::go_messages::*;
+pub(crate) use self::messages::*;
 pub(crate) use self::rank::{Fitness, Rank};
-pub(crate) use self::repair::{CopyKind, DbCopy};
-pub(crate) use self::routes::MEMBERS;
-pub use self::routes::{
-    CLUSTER_ID_HEADER, DIGEST, ROUTES, has_allow_header, is_repair_route, method,
-};
-pub(crate) use self::server::serve;
+pub(crate) use self::refusal::{LeaseError, Refusal, RepairError};
+pub(crate) use self::repair::*;
+pub(crate) use self::routes::{Handler, serve};
+pub use self::routes::{RULES, rule_for};
+pub use self::rule::{Access, Rule};
 pub(crate) use self::space::SpaceReport;
 pub use self::transport::{
-    Alone, Database, Identity, Incoming, Method, Network, PeerRequest, PeerResponse, Peers,
-    ResolveFuture, ResponseFuture,
+    Alone, CLUSTER_ID_HEADER, Database, Identity, Incoming, Method, Network, PeerRequest,
+    PeerResponse, Peers, ResolveFuture, ResponseFuture,
 };
+pub(crate) use self::wire::NoBody;

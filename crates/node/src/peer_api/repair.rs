@@ -1,11 +1,12 @@
 //! The messages of oxetcd's repair endpoints, which Go etcd does not have.
 
-use bytes::Bytes;
-use proto::raftpb::Snapshot;
-use types::MemberId;
+use bytes::{Buf, Bytes};
+use proto::raftpb::{Entry, Snapshot};
+use types::{Index, MemberId};
 
-/// The HTTP status that means: another member is fetching a copy, retry later.
-pub(super) const BUSY: u16 = 429;
+use super::refusal::Refusal;
+use super::transport::{PeerRequest, PeerResponse, TEXT};
+use super::wire::{Malformed, Request, Response, body, ok};
 
 /// Which state a database copy must have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,18 +28,28 @@ impl CopyKind {
             Self::Chosen => "chosen",
         }
     }
+}
 
-    /// Encodes the body of a copy request: the kind and the requesting member.
-    pub(super) fn encode(self, requester: MemberId) -> Bytes {
-        format!("{} {requester}", self.name()).into()
+/// Starts the transfer of a database copy.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) struct CopyRequest {
+    pub(crate) kind: CopyKind,
+    pub(crate) requester: MemberId,
+}
+
+impl Request for CopyRequest {
+    fn write(&self, request: &mut PeerRequest) {
+        request.body = Some((TEXT, format!("{} {}", self.kind.name(), self.requester).into()));
     }
 
-    pub(super) fn decode(body: &[u8]) -> Option<(Self, MemberId)> {
-        let (name, requester) = std::str::from_utf8(body).ok()?.split_once(' ')?;
-        let kind = [Self::Any, Self::Settled, Self::Chosen]
-            .into_iter()
-            .find(|kind| kind.name() == name)?;
-        Some((kind, MemberId(u64::from_str_radix(requester, 16).ok()?)))
+    fn read(_: &str, request: &PeerRequest) -> Result<Self, Refusal> {
+        let parse = |body: &[u8]| {
+            let (name, requester) = str::from_utf8(body).ok()?.split_once(' ')?;
+            let kinds = [CopyKind::Any, CopyKind::Settled, CopyKind::Chosen];
+            let kind = kinds.into_iter().find(|kind| kind.name() == name)?;
+            Some(Self { kind, requester: MemberId(u64::from_str_radix(requester, 16).ok()?) })
+        };
+        parse(&body(request)).ok_or_else(|| Refusal::new(400, "invalid body"))
     }
 }
 
@@ -53,22 +64,76 @@ pub(crate) struct DbCopy {
     pub(crate) snapshot: Snapshot,
 }
 
-impl DbCopy {
-    pub(super) fn encode(&self) -> Bytes {
+impl Response for DbCopy {
+    fn write(self) -> PeerResponse {
         let mut bytes = Vec::with_capacity(16 + self.snapshot.encoded_len());
         bytes.extend_from_slice(&self.id.to_le_bytes());
         bytes.extend_from_slice(&self.size.to_le_bytes());
         self.snapshot.encode(&mut bytes);
-        bytes.into()
+        ok(None, bytes)
     }
 
-    pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
-        if bytes.len() < 16 {
-            return None;
-        }
-        let head = bytes.split_to(16);
-        let word = |at: usize| Some(u64::from_le_bytes(*head[at..].first_chunk()?));
-        Some(Self { id: word(0)?, size: word(8)?, snapshot: Snapshot::decode(bytes).ok()? })
+    fn read(PeerResponse { mut body, .. }: PeerResponse) -> Result<Self, Malformed> {
+        let (id, size) = (body.try_get_u64_le()?, body.try_get_u64_le()?);
+        Ok(Self { id, size, snapshot: Snapshot::decode(body)? })
+    }
+}
+
+/// Requests a part of a copy. The peer chooses its size.
+pub(crate) struct ChunkRequest {
+    pub(crate) copy: u64,
+    pub(crate) offset: u64,
+}
+
+impl Request for ChunkRequest {
+    fn write(&self, request: &mut PeerRequest) {
+        request.path += &format!("{:x}/{}", self.copy, self.offset);
+    }
+
+    fn read(argument: &str, _: &PeerRequest) -> Result<Self, Refusal> {
+        let parsed = argument.split_once('/').and_then(|(copy, offset)| {
+            Some(Self { copy: u64::from_str_radix(copy, 16).ok()?, offset: offset.parse().ok()? })
+        });
+        parsed.ok_or_else(|| Refusal::new(400, "invalid path"))
+    }
+}
+
+pub(crate) struct Chunk(pub(crate) Bytes);
+
+impl Response for Chunk {
+    fn write(self) -> PeerResponse {
+        ok(None, self.0)
+    }
+
+    fn read(response: PeerResponse) -> Result<Self, Malformed> {
+        Ok(Self(response.body))
+    }
+}
+
+/// Requests a committed entry that the peer still has in memory.
+pub(crate) struct EntryRequest(pub(crate) Index);
+
+impl Request for EntryRequest {
+    fn write(&self, request: &mut PeerRequest) {
+        request.path += &self.0.to_string();
+    }
+
+    fn read(index: &str, _: &PeerRequest) -> Result<Self, Refusal> {
+        index.parse().map(Index).map(Self).map_err(|_| Refusal::new(400, "invalid path"))
+    }
+}
+
+pub(crate) struct CommittedEntry(pub(crate) Entry);
+
+impl Response for CommittedEntry {
+    fn write(self) -> PeerResponse {
+        let mut bytes = Vec::with_capacity(self.0.encoded_len());
+        self.0.encode(&mut bytes);
+        ok(None, bytes)
+    }
+
+    fn read(response: PeerResponse) -> Result<Self, Malformed> {
+        Ok(Self(Entry::decode(response.body)?))
     }
 }
 
@@ -78,20 +143,31 @@ mod tests {
 
     #[test]
     fn copy_request_round_trips() {
+        let mut request = PeerRequest {
+            url: String::new(),
+            method: crate::peer_api::Method::Post,
+            path: String::new(),
+            cluster: None,
+            token: None,
+            body: Some((TEXT, "any".into())),
+            timeout: std::time::Duration::ZERO,
+        };
+        assert!(CopyRequest::read("", &request).is_err());
         for kind in [CopyKind::Any, CopyKind::Settled, CopyKind::Chosen] {
-            let member = MemberId(0xfe01);
-            assert_eq!(CopyKind::decode(&kind.encode(member)), Some((kind, member)));
+            let sent = CopyRequest { kind, requester: MemberId(0xfe01) };
+            sent.write(&mut request);
+            assert_eq!(CopyRequest::read("", &request).unwrap(), sent);
         }
-        assert_eq!(CopyKind::decode(b"any"), None);
     }
 
     #[test]
     fn copy_response_round_trips() {
         let mut copy = DbCopy { id: 7, size: 1 << 40, snapshot: Snapshot::default() };
         copy.snapshot.metadata.index = 9;
-        assert_eq!(DbCopy::decode(copy.encode()), Some(copy.clone()));
+        let response = copy.clone().write();
+        assert_eq!(DbCopy::read(response.clone()).unwrap(), copy);
         for len in 0..16 {
-            assert_eq!(DbCopy::decode(copy.encode().slice(..len)), None, "{len} bytes");
+            assert!(DbCopy::read(ok(None, response.body.slice(..len))).is_err(), "{len} bytes");
         }
     }
 }

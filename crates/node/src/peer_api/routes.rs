@@ -1,72 +1,96 @@
-//! The paths, methods, headers and content types of the peer endpoints.
+//! The table of the peer routes (`docs/formats/peer.md`).
+//!
+//! A row has the route's name, its [`Rule`], the method of [`Handler`] that serves it, and its request
+//! and response. Unless the rule says otherwise, only other members may call a route, and only with
+//! this cluster's ID. Any protobuf message can be a request or a response.
 
-use super::transport::Method;
+use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
+use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 
-pub(crate) const MEMBERS: &str = "/members";
-pub(crate) const PROMOTE: &str = "/members/promote/";
-pub(crate) const COPIES: &str = "/members/copies";
-pub(crate) const CHUNKS: &str = "/members/copies/";
-pub(crate) const ENTRIES: &str = "/members/entries/";
-pub(crate) const HASH_KV: &str = "/members/hashkv";
-pub(crate) const SPACE: &str = "/members/space";
-pub(crate) const RANK: &str = "/members/rank";
-pub(crate) const DEADLINES: &str = "/members/deadlines";
-pub(crate) const VERSION: &str = "/version";
-pub(crate) const DOWNGRADE_ENABLED: &str = "/downgrade/enabled";
-pub(crate) const LEASES: &str = "/leases";
-pub(crate) const LEASES_INTERNAL: &str = "/leases/internal";
+use super::digest::{DigestRequest, DigestResponse};
+use super::go_messages::{Downgrade, HashRequest, MemberList, PeerHash, PeerVersions, Promotion};
+use super::messages::*;
+use super::rank::Rank;
+use super::refusal::Refusal;
+use super::repair::{Chunk, ChunkRequest, CommittedEntry, CopyRequest, DbCopy, EntryRequest};
+use super::rule::{ClusterCheck, Route, Rule, ShowsCluster};
+use super::space::SpaceReport;
+use super::transport::{PeerRequest, PeerResponse};
+use super::wire::{NoBody, Request, Response};
 
-pub(super) const JSON: &str = "application/json";
-pub(super) const TEXT: &str = "text/plain; charset=utf-8";
-pub(super) const PROTOBUF: &str = "application/protobuf";
+macro_rules! routes {
+    ($($name:ident = $rule:expr, $method:ident($request:ty) -> $response:ty;)*) => {
+        $(pub(crate) const $name: Route<$request, $response> = Route::new($rule);)*
 
-/// The route on which members compare their data, every second.
-pub const DIGEST: &str = "/members/digest";
+        /// The rules of all routes.
+        pub const RULES: &[Rule] = &[$($name.rule),*];
 
-/// The header that carries the cluster ID in requests and responses.
-pub const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
+        /// The operations behind the routes (etcd's `ServerPeer`).
+        pub(crate) trait Handler {
+            $(async fn $method(&self, request: $request) -> Result<$response, Refusal>;)*
+        }
 
-/// Every path that is served. One that ends in `/` is a prefix.
-pub const ROUTES: &[&str] = &[
-    MEMBERS,
-    PROMOTE,
-    HASH_KV,
-    VERSION,
-    DOWNGRADE_ENABLED,
-    LEASES,
-    LEASES_INTERNAL,
-    COPIES,
-    CHUNKS,
-    ENTRIES,
-    DIGEST,
-    SPACE,
-    RANK,
-    DEADLINES,
-];
-
-/// The entry of [`ROUTES`] that matches a path.
-pub(super) fn route(path: &str) -> Option<&'static str> {
-    go_format::path::find_route(ROUTES, path)
+        async fn dispatch(
+            handler: &impl Handler,
+            rule: &Rule,
+            request: &PeerRequest,
+        ) -> Result<PeerResponse, Refusal> {
+            $(if rule.path == $name.rule.path {
+                let request = Request::read(&request.path[rule.path.len()..], request)?;
+                return handler.$method(request).await.map(Response::write);
+            })*
+            Err(Refusal::no_route())
+        }
+    };
 }
 
-/// The method that a path accepts; `None` if there is no such route.
-#[must_use]
-pub fn method(path: &str) -> Option<Method> {
-    route(path).map(|route| match route {
-        LEASES | LEASES_INTERNAL | COPIES | DIGEST | DEADLINES | PROMOTE => Method::Post,
-        _ => Method::Get,
-    })
+routes! {
+    // Go etcd's routes.
+    MEMBERS = Rule::get("/members").open(), members(NoBody) -> MemberList;
+    PROMOTE = Rule::post("/members/promote/").open(), promote(Promotion) -> MemberList;
+    HASH_KV = Rule::get("/members/hashkv").open().checks(ClusterCheck::IfSent)
+        .shows(ShowsCluster::OnSuccess), hash_kv(HashRequest) -> PeerHash;
+    VERSION = Rule::get("/version").open().shows(ShowsCluster::Never),
+        versions(NoBody) -> PeerVersions;
+    DOWNGRADE_ENABLED = Rule::get("/downgrade/enabled").open(), downgrade(NoBody) -> Downgrade;
+    LEASES = Rule::post("/leases").open().shows(ShowsCluster::Never).without_allow_header(),
+        renew_lease(LeaseKeepAliveRequest) -> LeaseKeepAliveResponse;
+    LEASES_INTERNAL = Rule::post("/leases/internal").open().shows(ShowsCluster::Never)
+        .without_allow_header(), lease_time_to_live(LeaseInternalRequest) -> LeaseInternalResponse;
+
+    // oxetcd's routes. Go etcd responds with 404.
+    COPIES = Rule::post("/members/copies").strict(), begin_copy(CopyRequest) -> DbCopy;
+    CHUNKS = Rule::get("/members/copies/").strict().checks(ClusterCheck::Ignored),
+        read_chunk(ChunkRequest) -> Chunk;
+    ENTRIES = Rule::get("/members/entries/").strict(),
+        committed_entry(EntryRequest) -> CommittedEntry;
+    DEADLINES = Rule::post("/members/deadlines").strict(),
+        deadlines(DeadlinesRequest) -> DeadlinesResponse;
+    DIGEST = Rule::post("/members/digest"), digest(DigestRequest) -> DigestResponse;
+    SPACE = Rule::get("/members/space").open(), disk_space(NoBody) -> SpaceReport;
+    RANK = Rule::get("/members/rank").open(), rank(NoBody) -> Rank;
 }
 
-/// Whether a path is one of the routes that oxetcd adds for repairs, comparisons and hand-overs.
-/// They serve stored data, so the transport must admit only other members.
+/// The rule of the route that serves `path`.
 #[must_use]
-pub fn is_repair_route(path: &str) -> bool {
-    matches!(route(path), Some(COPIES | CHUNKS | ENTRIES | DIGEST | DEADLINES))
+pub fn rule_for(path: &str) -> Option<&'static Rule> {
+    RULES.iter().find(|rule| go_format::path::find_route(&[rule.path], path).is_some())
 }
 
-/// Whether a 405 response for this path has an `Allow` header. As in Go, the lease routes omit it.
-#[must_use]
-pub fn has_allow_header(path: &str) -> bool {
-    !path.starts_with(LEASES)
+/// Serves one request as a member of `cluster`. The transport has checked the caller's access.
+pub(crate) async fn serve(
+    handler: &impl Handler,
+    cluster: types::ClusterId,
+    request: PeerRequest,
+) -> PeerResponse {
+    let Some(rule) = rule_for(&request.path) else { return Refusal::no_route().into() };
+    if request.method != rule.method {
+        return Refusal::new(405, "Method Not Allowed").into();
+    }
+    let result = match rule.accepts(request.cluster, cluster) {
+        true => dispatch(handler, rule, &request).await,
+        false => Err(Refusal::new(412, "cluster ID mismatch")),
+    };
+    let cluster = rule.shows_cluster(result.is_ok()).then_some(cluster);
+    PeerResponse { cluster, ..result.unwrap_or_else(PeerResponse::from) }
 }

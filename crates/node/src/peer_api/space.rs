@@ -1,5 +1,8 @@
 //! The body of `GET /members/space`: the fields of [`SpaceReport`], separated by spaces.
 
+use super::transport::{PeerResponse, TEXT};
+use super::wire::{Malformed, Response, ok};
+
 /// A member's free disk space, as it reports it to its peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SpaceReport {
@@ -13,16 +16,17 @@ pub(crate) struct SpaceReport {
     pub(crate) claims_alarm: bool,
 }
 
-impl SpaceReport {
-    pub(super) fn encode(self) -> String {
-        format!("{} {} {} {}", self.has_room, self.entry_bytes, self.is_serving, self.claims_alarm)
+impl Response for SpaceReport {
+    fn write(self) -> PeerResponse {
+        let Self { has_room, entry_bytes, is_serving, claims_alarm } = self;
+        ok(Some(TEXT), format!("{has_room} {entry_bytes} {is_serving} {claims_alarm}"))
     }
 
-    pub(super) fn decode(body: &[u8]) -> Option<Self> {
-        let mut words = str::from_utf8(body).ok()?.split(' ');
-        Some(Self {
-            has_room: words.next()?.parse().ok()?,
-            entry_bytes: words.next()?.parse().ok()?,
+    fn read(response: PeerResponse) -> Result<Self, Malformed> {
+        let mut words = str::from_utf8(&response.body)?.split(' ');
+        Ok(Self {
+            has_room: words.next().unwrap_or_default().parse()?,
+            entry_bytes: words.next().unwrap_or_default().parse()?,
             is_serving: words.next() != Some("false"),
             claims_alarm: words.next() == Some("true"),
         })

@@ -17,6 +17,13 @@ use proto::raftpb::Message;
 use proto::version::Version;
 use types::{ClusterId, MemberId};
 
+/// The header that carries the cluster ID in requests and responses.
+pub const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
+
+pub(super) const JSON: &str = "application/json";
+pub(super) const TEXT: &str = "text/plain; charset=utf-8";
+pub(super) const PROTOBUF: &str = "application/protobuf";
+
 /// Access to other members.
 pub trait Network: Send + Sync {
     /// Sends a request to the peer at `request.url`.

@@ -29,6 +29,7 @@ use std::time::Duration;
 use apply::snapshot_data;
 use bytes::Bytes;
 use env::{Disk, Monotonic};
+use futures_util::future::join_all;
 use membership::{InitialCluster, Store as Members};
 use proto::raftpb::{ConfState, HardState, Snapshot};
 use proto::walpb;
@@ -41,7 +42,10 @@ use crate::bootstrap::{BaseSnapshot, BootContext, decode_metadata, encode_metada
 use crate::environment::Env;
 use crate::error::{Certainty, CorruptFile, Error};
 use crate::options::Options;
-use crate::peer_api::{self, CopyKind, PeerError};
+use crate::peer_api::{
+    ChunkRequest, CopyKind, CopyRequest, EntryRequest, MemberList, NoBody, PeerClient, PeerError,
+    routes,
+};
 use crate::pipeline::wal::{Append, WalTask, WalWriter, record_of};
 use crate::{database, snapshot};
 
@@ -56,6 +60,8 @@ const BUSY_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to retry unreadable files. The storage may be unreachable only briefly, and discarding
 /// a WAL discards the member's promises.
 const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a peer may take to report whether it is in service.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to retry one chunk of a copy. Shorter than the time for which the peer keeps the copy.
@@ -214,12 +220,11 @@ impl RepairClient<'_> {
     async fn repair_record(&self, damaged: &wal::Damaged, url: &str, cluster: ClusterId) -> bool {
         let env = self.boot.env;
         let (mut entries, mut index) = (Vec::new(), damaged.index());
+        let client = self.client(self.peer_timeout()).of_cluster(cluster);
         while entries.len() < ENTRIES_MAX {
-            let entry =
-                peer_api::client::entry(&*env.network, url, (cluster, index), self.peer_timeout())
-                    .await;
+            let entry = client.query_url(routes::ENTRIES, url, &EntryRequest(index)).await;
             let Ok(entry) = entry else { return false };
-            entries.push(entry);
+            entries.push(entry.0);
             match damaged.repair(&*env.disk, &entries) {
                 Ok(false) => index = index.next(),
                 repaired => return repaired.is_ok(),
@@ -257,10 +262,11 @@ impl RepairClient<'_> {
         let mut has_response = false;
         let mut since = self.began;
         loop {
-            for url in urls.clone() {
-                let Ok((cluster, members)) =
-                    peer_api::client::members(&*self.boot.env.network, &url, self.peer_timeout())
-                        .await
+            for url in self.in_service_first(&urls).await {
+                let Ok(MemberList { cluster, members }) = self
+                    .client(self.peer_timeout())
+                    .query_url(routes::MEMBERS, &url, &NoBody)
+                    .await
                 else {
                     continue;
                 };
@@ -300,6 +306,19 @@ impl RepairClient<'_> {
         }
     }
 
+    /// Orders the peers: those in service, those that do not say, and those out of service.
+    async fn in_service_first(&self, urls: &BTreeSet<String>) -> Vec<String> {
+        let client = self.client(self.scaled(REPORT_TIMEOUT));
+        let queries = urls.iter().map(|url| client.query_url(routes::SPACE, url, &NoBody));
+        let mut peers: Vec<_> = join_all(queries).await.into_iter().zip(urls).collect();
+        peers.sort_by_key(|(report, _)| match report {
+            Ok(report) if report.is_serving => 0,
+            Err(_) => 1,
+            Ok(_) => 2,
+        });
+        peers.into_iter().map(|(_, url)| url.clone()).collect()
+    }
+
     /// Fetches a copy from one peer. With an intact WAL, any state at or after `oldest` will do.
     async fn fetch(
         &self,
@@ -309,9 +328,10 @@ impl RepairClient<'_> {
         kind: CopyKind,
     ) -> Result<LocalCopy, FetchError> {
         let BootContext { env, options, snapshots } = self.boot;
-        let network = &*env.network;
         let timeout = options.settings.request_timeout + self.peer_timeout();
-        let copy = peer_api::client::copy(network, url, (cluster, me), kind, timeout).await;
+        let client = self.client(timeout).of_cluster(cluster);
+        let copy =
+            client.query_url(routes::COPIES, url, &CopyRequest { kind, requester: me }).await;
         let copy = copy.map_err(|error| match error {
             error if error.is_busy() => FetchError::Busy,
             error if error.is_not_found() => {
@@ -333,8 +353,8 @@ impl RepairClient<'_> {
         }
         let mut writer = snapshots.receive(index).map_err(failed)?;
         while writer.bytes() < copy.size {
-            let position = (cluster, copy.id, writer.bytes());
-            let chunk = self.fetch_chunk(url, position, timeout).await;
+            let position = ChunkRequest { copy: copy.id, offset: writer.bytes() };
+            let chunk = self.fetch_chunk(client, url, position).await;
             let has_begun = writer.bytes() > 0;
             let to_error = if has_begun { FetchError::Broken } else { FetchError::Other };
             let chunk = chunk.map_err(to_error)?;
@@ -350,15 +370,15 @@ impl RepairClient<'_> {
     /// Fetches one chunk of a copy, retrying if the request or response is lost.
     async fn fetch_chunk(
         &self,
+        client: PeerClient<'_>,
         url: &str,
-        position: (ClusterId, u64, u64),
-        timeout: Duration,
+        position: ChunkRequest,
     ) -> Result<Bytes, Reason> {
         let env = self.boot.env;
         let began = env.clock.now();
         loop {
-            match peer_api::client::chunk(&*env.network, url, position, timeout).await {
-                Ok(chunk) => return Ok(chunk),
+            match client.query_url(routes::CHUNKS, url, &position).await {
+                Ok(chunk) => return Ok(chunk.0),
                 Err(PeerError::NoAnswer(_))
                     if env.clock.now().since(began) < self.scaled(CHUNK_TIMEOUT) =>
                 {
@@ -405,6 +425,10 @@ impl RepairClient<'_> {
             }
         }
         snapshot::install::replace(&*env.disk, snapshots, &options.paths, copy.index)
+    }
+
+    fn client(&self, timeout: Duration) -> PeerClient<'_> {
+        PeerClient::new(&*self.boot.env.network, timeout)
     }
 
     fn peer_timeout(&self) -> Duration {

@@ -2,12 +2,12 @@
 //!
 //! A repair restarts the member and its metrics, so the counts are stored.
 
+use backend::state_file::StateFile;
 use env::Disk;
 use telemetry::Registry;
 
 use crate::data_dir::Paths;
 use crate::error::{CorruptFile, Error};
-use crate::number_file;
 use crate::options::Options;
 
 /// The label of each count, in the order of the file's lines.
@@ -17,10 +17,10 @@ type Counts = [u64; CAUSES.len()];
 
 /// Fails while the member is known to lack entries that it has acknowledged.
 pub(super) fn check_rollback(disk: &dyn Disk, options: &Options) -> Result<(), Error> {
-    let path = options.paths.rolled_back();
-    // A problem with the directory itself is reported by the start.
-    if !disk.exists(&path).unwrap_or(false) {
-        return Ok(());
+    match options.paths.state_files(disk).has(StateFile::RolledBack) {
+        Ok(true) => {}
+        Err(error) if !error.is_dir_inaccessible() => return Err(error.into()),
+        _ => return Ok(()),
     }
     // Without a WAL or without peers, there is no promise left to keep.
     if options.force_new_cluster || !wal::exists(disk, &options.paths.wal)? {
@@ -30,8 +30,7 @@ pub(super) fn check_rollback(disk: &dyn Disk, options: &Options) -> Result<(), E
 }
 
 fn clear_rollback(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
-    let path = paths.rolled_back();
-    number_file::remove(disk, &path).map_err(|source| Error::io("remove", &path, source))
+    Ok(paths.state_files(disk).remove(StateFile::RolledBack)?)
 }
 
 /// Records a completed repair.
@@ -51,9 +50,11 @@ pub(super) fn on_resync(disk: &dyn Disk, paths: &Paths) {
 }
 
 fn count(disk: &dyn Disk, paths: &Paths, line: usize) {
-    let counted = number_file::read(disk, &paths.repairs()).and_then(|mut counts: Counts| {
+    let files = paths.state_files(disk);
+    let counted = files.numbers(StateFile::Repairs).and_then(|counts| {
+        let mut counts: Counts = counts.unwrap_or_default();
         counts[line] = counts[line].saturating_add(1);
-        number_file::write(disk, &paths.repairs(), &counts)
+        files.write_numbers(StateFile::Repairs, &counts)
     });
     if let Err(error) = counted {
         tracing::warn!(%error, "failed to count the repair");
@@ -64,7 +65,13 @@ fn count(disk: &dyn Disk, paths: &Paths, line: usize) {
 pub(crate) fn register_repair_counts(disk: &dyn Disk, paths: &Paths, registry: &Registry) {
     let help = "Repairs of this data directory from other members.";
     let counters = registry.counters("oxetcd_repairs_total", help, &["cause"]);
-    let counts: Counts = number_file::read(disk, &paths.repairs()).unwrap_or_default();
+    let counts: Counts = match paths.state_files(disk).numbers(StateFile::Repairs) {
+        Ok(counts) => counts.unwrap_or_default(),
+        Err(error) => {
+            tracing::error!(%error, "the counts of repairs are unknown; remove the file to reset them");
+            return;
+        }
+    };
     for (cause, count) in CAUSES.into_iter().zip(counts) {
         counters.with(&[cause]).add(count);
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use apply::snapshot_data;
+use backend::state_file::StateFile;
 use backend::{Committer, Generation, Sizes};
 use env::Disk;
 use membership::Store as Members;
@@ -14,7 +15,6 @@ use types::{Index, MemberId, Term};
 use crate::data_dir::Paths;
 use crate::database::{self, Loaded};
 use crate::error::Error;
-use crate::markers::Markers;
 use crate::options::Options;
 use crate::store_loader::StoreLoader;
 
@@ -29,9 +29,27 @@ pub(crate) fn replace(
     index: Index,
 ) -> Result<(), Error> {
     backend::stage_checksums(disk, &snapshots.database(index)?, &paths.checksums())?;
-    Markers { disk, paths }.keep_database(index)?;
+    keep_database(disk, paths, index)?;
     snapshots.install_database(index)?;
     Ok(())
+}
+
+/// Moves a restored or diverged database aside, because its contents may be unique.
+fn keep_database(disk: &dyn Disk, paths: &Paths, successor: Index) -> Result<(), Error> {
+    let files = paths.state_files(disk);
+    if !files.has(StateFile::Unconfirmed)? && !files.has(StateFile::Diverged)? {
+        return Ok(());
+    }
+    let (database, kept) = (paths.database(), paths.kept_database(successor));
+    let rename = || {
+        // A start that crashed may have moved it already.
+        if disk.exists(&database)? && !disk.exists(&kept)? {
+            disk.rename(&database, &kept)?;
+            tracing::warn!(path = %kept.display(), "kept the database that a peer's replaces");
+        }
+        disk.sync_dir(paths.member())
+    };
+    rename().map_err(|source| Error::io("set aside", &database, source))
 }
 
 /// Installs and loads a received database, which gets the given generation.

@@ -17,7 +17,7 @@ use super::request_id::RequestIds;
 use crate::environment::Env;
 use crate::metrics::Metrics;
 use crate::options::{Limits, Options, Settings};
-use crate::peer_api::Network;
+use crate::peer_api::{Network, PeerClient};
 use crate::runtime::blocking;
 
 /// The number of wake-ups from which [`Context::wake_each`] hands them to the runtime together.
@@ -147,6 +147,11 @@ impl Context {
 
     pub(crate) fn network(&self) -> &dyn Network {
         &*self.env.network
+    }
+
+    /// Queries other members, with this timeout for each request.
+    pub(crate) fn peer_client(&self, timeout: Duration) -> PeerClient<'_> {
+        PeerClient::new(self.network(), timeout).of_cluster(self.cluster_id)
     }
 
     /// A new random number generator.

@@ -67,7 +67,7 @@ impl Restore {
         let database = Database::open(&member.database(), Duration::ZERO)?;
         let summary = database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
         let origin = Origin::Restored(self.catalog.timeline);
-        origin.store(&RealDisk, &member.0).context("write to", &member.0)?;
+        origin.store(&RealDisk, &member.0)?;
         Ok((point, summary))
     }
 

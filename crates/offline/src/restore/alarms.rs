@@ -3,18 +3,13 @@
 
 use backend::Bucket;
 use backend::schema::alarm;
-use env::{Disk, OpenMode, RealDisk};
+use backend::state_file::{self, StateFile, StateFiles};
 use proto::etcdserverpb::AlarmMember;
-use std::path::Path;
 use std::time::Duration;
 
 use crate::data_dir::MemberDir;
 use crate::database::Database;
-use crate::error::{IoContext as _, Result};
-
-/// The name of the file in `member`.
-pub const FILE_NAME: &str = "restored-alarms";
-const BYTES_MAX: usize = 64 << 10;
+use crate::error::Result;
 
 /// Lists the alarms of a staged database, if it has any.
 pub(super) fn record(member: &MemberDir) -> Result<()> {
@@ -24,16 +19,11 @@ pub(super) fn record(member: &MemberDir) -> Result<()> {
     if lines.is_empty() {
         return Ok(());
     }
-    let path = member.0.join(FILE_NAME);
-    let file = RealDisk.open(&path, OpenMode::Truncate).context("create", &path)?;
-    file.write_at(lines.concat().as_bytes(), 0).context("write", &path)?;
-    file.sync_all().context("sync", &path)
+    Ok(member.state_files().write(StateFile::RestoredAlarms, &lines.concat())?)
 }
 
-/// Reads the file. An unusable one counts as none.
-pub fn load(disk: &dyn Disk, path: &Path) -> Option<Vec<AlarmMember>> {
-    let (file, mut bytes) = (disk.open(path, OpenMode::Read).ok()?, vec![0; BYTES_MAX]);
-    let len = file.read_at(&mut bytes, 0).ok()?;
+/// Reads the file, if there is one.
+pub fn load(files: StateFiles<'_>) -> Result<Option<Vec<AlarmMember>>, state_file::Error> {
     let parse = |line: &str| {
         let (id, kind) = line.split_once(' ')?;
         Some(AlarmMember {
@@ -41,5 +31,5 @@ pub fn load(disk: &dyn Disk, path: &Path) -> Option<Vec<AlarmMember>> {
             alarm: kind.parse().ok()?,
         })
     };
-    str::from_utf8(&bytes[..len]).ok()?.lines().map(parse).collect()
+    files.parse(StateFile::RestoredAlarms, |text| text.lines().map(parse).collect())
 }

@@ -22,7 +22,7 @@ use crate::error::{IoContext as _, Result, failure};
 /// Appended to the name of a directory that is being built.
 const EXTENSION: &str = "restoring";
 /// The only file of a member that waits to join.
-const JOIN_RECORD: &str = "join";
+const JOIN_RECORD: &str = backend::state_file::StateFile::Join.name();
 
 /// Where the restored member goes.
 pub struct Destination {

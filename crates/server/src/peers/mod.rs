@@ -1,10 +1,10 @@
 //! The member's side of the peer protocol: the HTTP service, the HTTP client, and access control
-//! for the repair routes.
+//! for the routes that only members may use.
 
 mod connections;
+mod guard;
 mod local_address;
 mod network;
-mod repair_access;
 mod service;
 mod start;
 

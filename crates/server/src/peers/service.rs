@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use types::ClusterId;
 
-use super::repair_access::RepairAccess;
+use super::guard::Guard;
 use crate::trial::MEMBER_ID_HEADER;
 
 /// The limit on a request body, in bytes.
@@ -67,7 +67,7 @@ impl PeerService {
 
     /// The service for one connection.
     pub fn for_connection(&self, connection: Connection) -> PeerRouter {
-        PeerRouter { service: self.clone(), connection, access: RepairAccess::default() }
+        PeerRouter { service: self.clone(), connection, access: Guard::default() }
     }
 }
 
@@ -75,7 +75,7 @@ impl PeerService {
 pub struct PeerRouter {
     service: PeerService,
     connection: Connection,
-    access: RepairAccess,
+    access: Guard,
 }
 
 impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
@@ -126,24 +126,24 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
 async fn serve_endpoint(
     node: &Node,
     connection: &Connection,
-    access: &RepairAccess,
+    access: &Guard,
     path: String,
     request: Request<RequestBody>,
 ) -> Response<Full<Bytes>> {
     let (parts, body) = request.into_parts();
-    let Some(wanted) = peer_api::method(&path) else {
+    let Some(rule) = peer_api::rule_for(&path) else {
         return text(StatusCode::NOT_FOUND, "404 page not found");
     };
-    if peer_api::is_repair_route(&path) && !access.admits(node, connection, &path).await {
+    if !access.admits(node, connection, rule.access, &path).await {
         return text(StatusCode::FORBIDDEN, "the caller is not a member of this cluster");
     }
-    let (method, name) = match wanted {
+    let (method, name) = match rule.method {
         Method::Get => (http::Method::GET, "GET"),
         Method::Post => (http::Method::POST, "POST"),
     };
     if parts.method != method {
         let mut reply = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
-        if peer_api::has_allow_header(&path) {
+        if rule.has_allow_header {
             reply.headers_mut().insert(ALLOW, HeaderValue::from_static(name));
         }
         return reply;
@@ -162,7 +162,7 @@ async fn serve_endpoint(
         .map(|text| ClusterId(membership::ids::parse(text).unwrap_or(0)));
     let question = PeerRequest {
         url: String::new(),
-        method: wanted,
+        method: rule.method,
         path,
         cluster,
         token: header(AUTHORIZATION.as_str()).map(str::to_owned),

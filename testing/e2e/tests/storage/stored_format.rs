@@ -1,4 +1,4 @@
-//! The format number in a data directory.
+//! The format number and the other state files in a data directory.
 
 use std::fs;
 use std::process::Command;
@@ -36,6 +36,28 @@ fn start_stores_the_format_and_go_ignores_it() {
     }
     member.options.program = harness::reference().unwrap().program("etcd");
     member.options.arguments.clear();
+    assert_serves_the_key(&mut member);
+}
+
+#[test]
+fn corrupt_state_files_are_reported() {
+    let mut member = stopped_with_a_key();
+    let dir = member.options.data_dir.join("member");
+    let names = ["disk-alarm", "repairs", "restored-alarms", "resync", "resynced"];
+    names.iter().for_each(|name| fs::write(dir.join(name), b"\xff\n").unwrap());
+    let log = member.options.log.clone();
+    let is_reported = |name: &str| {
+        fs::read_to_string(&log).unwrap().contains(&format!("member/{name}: the file is corrupt"))
+    };
+    member.start();
+    for name in names {
+        harness::poll::until(&format!("{name} is reported"), || is_reported(name));
+    }
+    member.terminate();
+
+    fs::write(dir.join("format"), "four\n").unwrap();
+    assert!(member.start_and_fail(DEADLINE) != 0 && is_reported("format"));
+    fs::remove_file(dir.join("format")).unwrap();
     assert_serves_the_key(&mut member);
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn start(sim: &Sim, number: usize) {
         continues: None,
         former_members: Vec::new(),
     };
-    if let Some(origin) = origin {
+    if let Ok(Some(origin)) = origin {
         origin.configure(&mut settings);
     }
     let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));

@@ -8,13 +8,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use backend::state_file::{self, StateFile, StateFiles};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use tokio::sync::{Mutex, Notify};
 use types::{Index, MemberId, locked};
 
 use crate::maintenance::MaintenanceService;
-use crate::number_file;
 use crate::state::Standing;
 
 /// The free space that storing the alarm needs.
@@ -153,25 +153,38 @@ impl MaintenanceService {
         Some(applied.ok()?.index)
     }
 
+    fn state_files(&self) -> StateFiles<'_> {
+        self.disk.paths.state_files(self.context.disk())
+    }
+
     /// Returns `false` if the file cannot be read.
     async fn load_claim(&self) -> bool {
         let (claim, service) = (&self.disk.claim, self.clone());
         let stored = &mut *claim.stored.lock().await;
-        let read =
-            move || number_file::read(service.context.disk(), &service.disk.paths.disk_alarm());
-        let Some(Ok([index])) = self.context.blocking(read).await else { return false };
+        let read = move || service.state_files().numbers(StateFile::DiskAlarm);
+        let index = match self.context.blocking(read).await {
+            Some(Ok(numbers)) => numbers.map_or(NO_CLAIM, |[index]| index),
+            Some(Err(error)) => {
+                tracing::error!(%error, "the index of this member's disk alarm is unknown");
+                if !error.is_malformed() {
+                    return false;
+                }
+                PROPOSED
+            }
+            None => return false,
+        };
         *stored = index;
         claim.index.fetch_max(index, Relaxed);
         true
     }
 
     /// Brings the file up to date, or returns why that failed. Each round tries again.
-    async fn store_claim(&self, stored: &mut u64) -> Option<std::io::Error> {
+    async fn store_claim(&self, stored: &mut u64) -> Option<state_file::Error> {
         let index = Some(self.disk.claim.index.load(Relaxed)).filter(|index| index != stored)?;
-        let (service, path) = (self.clone(), self.disk.paths.disk_alarm());
+        let service = self.clone();
         let write = move || match index {
-            NO_CLAIM => number_file::remove(service.context.disk(), &path),
-            _ => number_file::write(service.context.disk(), &path, &[index]),
+            NO_CLAIM => service.state_files().remove(StateFile::DiskAlarm),
+            _ => service.state_files().write_numbers(StateFile::DiskAlarm, &[index]),
         };
         self.context.blocking(write).await?.map(|()| *stored = index).err()
     }

@@ -11,7 +11,7 @@ use membership::Member;
 use types::{MemberId, locked};
 
 use crate::maintenance::MaintenanceService;
-use crate::peer_api::{SpaceReport, client};
+use crate::peer_api::{NoBody, SpaceReport, routes};
 use crate::state::{DiskSpace, Standing};
 
 /// How long a peer may take to report, at the default election timeout.
@@ -105,7 +105,8 @@ impl MaintenanceService {
         let timeout = self.context.settings().scaled(REPORT_TIMEOUT);
         if self.peers.transport().active_since(member.id).is_some() {
             for url in &member.peer_urls {
-                match client::space(self.context.network(), url, timeout).await {
+                match self.context.peer_client(timeout).query_url(routes::SPACE, url, &NoBody).await
+                {
                     Ok(report) => return Report::Known(report),
                     Err(error) if error.is_not_found() => return Report::Unknown,
                     Err(_) => {}

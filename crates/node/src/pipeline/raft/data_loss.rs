@@ -1,44 +1,26 @@
 //! Stops a running member once a leader reveals that it lost all or part of its data. The check at
 //! start-up is in `bootstrap/data_loss.rs`.
 
-use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use env::{Disk, Monotonic};
+use backend::state_file::StateFile;
+use env::Monotonic;
 use types::{MemberId, Term};
 
 use crate::data_dir::Paths;
 use crate::error::Error;
-use crate::number_file;
 use crate::pipeline::{Lifecycle, Owners};
 use crate::state::{Context, PublishedState};
 
 /// The election timeouts within which a leader without a quorum steps down, even on a slow disk.
 const STEP_DOWN_ELECTIONS: u32 = 10;
 
-/// The file `member/lost`. Once a leader has shown the loss, it keeps the member from starting
-/// again on the WAL that it created meanwhile.
-#[derive(Clone)]
-pub(crate) struct LostMarker {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) path: PathBuf,
-}
-
-impl LostMarker {
-    pub(crate) fn exists(&self) -> Result<bool, Error> {
-        self.disk.exists(&self.path).map_err(|source| Error::io("look for", &self.path, source))
-    }
-
-    fn create(&self) -> io::Result<()> {
-        number_file::write(&*self.disk, &self.path, &[])
-    }
-}
-
 /// Handles the raft core's reports of data loss.
 pub(crate) struct DataLossGuard {
-    marker: Option<LostMarker>,
-    rollback_marker: PathBuf,
+    /// Whether to write [`StateFile::Lost`], which keeps the member from starting again on the WAL
+    /// that it has created meanwhile.
+    records_loss: bool,
+    paths: Paths,
     /// The term whose leader has shown a rollback, and when it first did.
     rollback: Option<(Term, Monotonic)>,
     context: Arc<Context>,
@@ -47,10 +29,10 @@ pub(crate) struct DataLossGuard {
 }
 
 impl DataLossGuard {
-    pub(crate) fn new(marker: Option<LostMarker>, paths: &Paths, owners: &Owners) -> Self {
+    pub(crate) fn new(records_loss: bool, paths: &Paths, owners: &Owners) -> Self {
         Self {
-            marker,
-            rollback_marker: paths.rolled_back(),
+            records_loss,
+            paths: paths.clone(),
             rollback: None,
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
@@ -83,10 +65,9 @@ impl DataLossGuard {
         {
             return;
         }
-        let path = &self.rollback_marker;
-        match number_file::write(self.context.disk(), path, &[]) {
+        match self.paths.state_files(self.context.disk()).write(StateFile::RolledBack, "") {
             Ok(()) => self.lifecycle.fail_for_repair(Error::RolledBack.to_string()),
-            Err(source) => self.lifecycle.fail(Error::io("create", path, source).to_string()),
+            Err(error) => self.lifecycle.fail(error.to_string()),
         }
     }
 
@@ -100,7 +81,10 @@ impl DataLossGuard {
     }
 
     fn stop(&self, reason: &Error) {
-        if let Some(Err(error)) = self.marker.as_ref().map(LostMarker::create) {
+        let files = self.paths.state_files(self.context.disk());
+        if self.records_loss
+            && let Err(error) = files.write(StateFile::Lost, "")
+        {
             tracing::error!(%error, "failed to record that this member has lost its data");
         }
         self.lifecycle.fail(reason.to_string());

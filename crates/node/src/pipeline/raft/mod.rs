@@ -14,7 +14,7 @@ mod read_index;
 mod unknown_leader;
 
 pub(crate) use self::core::RaftCore;
-pub(crate) use self::data_loss::{DataLossGuard, LostMarker};
+pub(crate) use self::data_loss::DataLossGuard;
 pub(crate) use self::driver::RaftDriver;
 pub(crate) use self::events::RaftEvent;
 pub(crate) use self::leader_change::{Failover, Handover};

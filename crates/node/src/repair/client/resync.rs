@@ -6,8 +6,10 @@
 //! Invariants: without a complete copy the member starts with its own database; a crash repeats the
 //! resync.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use backend::state_file::StateFile;
 use proto::raftpb::HardState;
 use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};
@@ -17,59 +19,68 @@ use super::{
     BUSY_TIMEOUT, COPY_TIMEOUT, FetchError, IntactWal, LocalCopy, RETRY_INTERVAL, Reason,
     RepairClient, records,
 };
-use crate::agreement::Resynced;
+use crate::agreement::{MAJORITY_LINE, Resynced};
 use crate::bootstrap::{BootContext, decode_metadata};
+use crate::database;
 use crate::environment::Env;
 use crate::error::Error;
-use crate::markers::{Marker, Markers};
 use crate::options::Options;
-use crate::peer_api::CopyKind;
+use crate::peer_api::{CopyKind, DigestRequest, routes};
 use crate::pipeline::wal::record_of;
-use crate::{database, number_file};
 
 /// Performs a pending resync, and returns its outcome.
 pub(crate) async fn resync_if_requested(
     env: &Env,
     options: &Options,
 ) -> Result<Option<Resynced>, Error> {
-    let markers = Markers { disk: &*env.disk, paths: &options.paths };
-    let Ok(urls) = markers.read(Marker::Resync) else { return Ok(None) };
+    let markers = options.paths.state_files(&*env.disk);
+    let urls = match markers.read(StateFile::Resync) {
+        Ok(Some(urls)) => urls,
+        Err(error) if !error.is_dir_inaccessible() => {
+            tracing::error!(%error, "failed to resync; starting with this member's own database");
+            markers.remove(StateFile::Resync)?;
+            return Ok(Some(Err(error.to_string())));
+        }
+        _ => return Ok(None),
+    };
     if database::is_in_use(&*env.disk, options) {
         return Ok(Some(Err("another process uses the data directory".to_owned())));
     }
     let snapshots =
         Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
     let boot = &BootContext { env, options, snapshots: &snapshots };
-    let peer_urls = urls.lines().map(str::to_owned).collect();
+    let mut peer_urls: BTreeSet<_> = urls.lines().map(str::to_owned).collect();
+    let needs_majority = peer_urls.remove(MAJORITY_LINE);
     let client = RepairClient { boot, peer_urls, began: env.clock.now() };
-    let outcome = match client.fetch_chosen().await {
+    let outcome = match client.fetch_chosen(needs_majority).await {
         Ok((log, me, copy)) => {
             let index = copy.index;
             // A member that was never confirmed has uploaded nothing.
-            if !markers.has(Marker::Restored)? {
-                let path = options.paths.resynced();
-                number_file::write(&*env.disk, &path, &[index.get()])
-                    .map_err(|source| Error::io("write", &path, source))?;
+            if !markers.has(StateFile::Unconfirmed)? {
+                markers.write_numbers(StateFile::Resynced, &[index.get()])?;
             }
-            markers.write(Marker::Restored, "")?;
+            markers.write(StateFile::Unconfirmed, "")?;
             client.install_chosen(log, me, copy)?;
-            markers.remove(Marker::Diverged)?;
+            markers.remove(StateFile::Diverged)?;
             records::on_resync(&*env.disk, &options.paths);
             tracing::warn!(index = index.get(), "resynced the database from a peer");
-            Ok(markers.kept_database(index))
+            Ok(options.paths.kept_database(index))
         }
         Err(reason) => {
             tracing::error!(reason, "failed to resync; starting with this member's own database");
             Err(reason)
         }
     };
-    markers.remove(Marker::Resync)?;
+    markers.remove(StateFile::Resync)?;
     Ok(Some(outcome))
 }
 
 impl RepairClient<'_> {
     /// Fetches a copy from one of the chosen peers, and from no other.
-    async fn fetch_chosen(&self) -> Result<(IntactWal, (ClusterId, MemberId), LocalCopy), Reason> {
+    async fn fetch_chosen(
+        &self,
+        needs_majority: bool,
+    ) -> Result<(IntactWal, (ClusterId, MemberId), LocalCopy), Reason> {
         if self.boot.options.force_new_cluster {
             return Err("the member starts with --force-new-cluster".to_owned());
         }
@@ -78,7 +89,11 @@ impl RepairClient<'_> {
         let oldest = Some(Index(log.base.metadata.index));
         loop {
             let (mut reason, mut timeout) = ("no peer was chosen".to_owned(), COPY_TIMEOUT);
-            for url in &self.peer_urls {
+            for url in &self.in_service_first(&self.peer_urls).await {
+                if needs_majority && self.is_diverged(url, me.0).await {
+                    reason = format!("{url} no longer has the majority's data");
+                    continue;
+                }
                 reason = match self.fetch(url, me, oldest, CopyKind::Chosen).await {
                     Ok(copy) => return Ok((log, me, copy)),
                     Err(FetchError::Other(why) | FetchError::Broken(why)) => {
@@ -95,6 +110,12 @@ impl RepairClient<'_> {
             }
             self.boot.env.tasks.sleep(RETRY_INTERVAL).await;
         }
+    }
+
+    async fn is_diverged(&self, url: &str, cluster: ClusterId) -> bool {
+        let request = DigestRequest { version: apply::Digest::VERSION, ..DigestRequest::default() };
+        let client = self.client(self.peer_timeout()).of_cluster(cluster);
+        client.query_url(routes::DIGEST, url, &request).await.is_ok_and(|it| it.is_diverged)
     }
 
     /// Like `install`, which records a snapshot only if the WAL lacks the copy's last entry.

@@ -42,7 +42,7 @@ pub(super) fn peer_api_requests(input: &[u8]) -> u64 {
     if input.one_in(4) {
         path.push_str(&input.text());
     }
-    let Some(method) = node::peer_api::method(&path) else { return 1 };
+    let Some(method) = node::peer_api::rule_for(&path).map(|rule| rule.method) else { return 1 };
     let other_cluster = input.one_in(3).then(|| input.one_in(2).then(|| ClusterId(input.number())));
     let token = input.one_in(6).then(|| input.text());
     let offset = input.number();

@@ -1,4 +1,4 @@
-//! The protobuf messages of `POST /members/deadlines` (`docs/formats/peer.md`).
+//! The protobuf messages of oxetcd's small queries (`docs/formats/peer.md`).
 
 use prost::Message;
 

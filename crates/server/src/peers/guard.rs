@@ -1,4 +1,4 @@
-//! Access control for the repair routes, which serve log entries and the whole database.
+//! Enforces the [`Access`] of the peer routes.
 //!
 //! A caller is admitted if its verified certificate is valid for, or its address matches, the host
 //! of another current member's peer URL. File permissions guard unix sockets, so those pass.
@@ -11,36 +11,47 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use httpd::Connection;
 use membership::Url;
-use node::{Node, peer_api};
+use node::Node;
+use node::peer_api::Access;
 
 /// The deadline for resolving the members' host names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a connection stays admitted to comparisons. They come every second, which is too often
-/// for a DNS lookup.
-const COMPARISON_VALIDITY: Duration = Duration::from_secs(60);
+/// How long a connection stays admitted under [`Access::Members`]. Polls come too often for a DNS
+/// lookup.
+const POLL_VALIDITY: Duration = Duration::from_secs(60);
 
 /// The access check of one connection.
 #[derive(Clone, Default)]
-pub struct RepairAccess {
-    /// When a comparison was last checked, and whether it was admitted.
-    comparison: Arc<Mutex<Option<(Instant, bool)>>>,
+pub struct Guard {
+    /// When a poll was last checked, and whether it was admitted.
+    poll: Arc<Mutex<Option<(Instant, bool)>>>,
 }
 
-impl RepairAccess {
-    /// Whether the connection may use the repair route at `path`. Logs a refusal, but only one of
-    /// consecutive comparisons.
-    pub async fn admits(&self, node: &Node, connection: &Connection, path: &str) -> bool {
-        let comparison = || self.comparison.lock().unwrap_or_else(PoisonError::into_inner);
-        let last = comparison().filter(|_| path == peer_api::DIGEST);
-        if matches!(last, Some((at, true)) if at.elapsed() < COMPARISON_VALIDITY) {
+impl Guard {
+    /// Whether the connection may use the route at `path`. Logs a refusal, but only one of
+    /// consecutive polls.
+    pub async fn admits(
+        &self,
+        node: &Node,
+        connection: &Connection,
+        access: Access,
+        path: &str,
+    ) -> bool {
+        if access == Access::Anyone {
+            return true;
+        }
+        let is_poll = access == Access::Members;
+        let poll = || self.poll.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = poll().filter(|_| is_poll);
+        if matches!(last, Some((at, true)) if at.elapsed() < POLL_VALIDITY) {
             return true;
         }
         let is_admitted = is_from_member(node, connection).await;
-        if path == peer_api::DIGEST {
-            *comparison() = Some((Instant::now(), is_admitted));
+        if is_poll {
+            *poll() = Some((Instant::now(), is_admitted));
         }
         // A member that is catching up does not know all its peers yet.
-        let is_expected = path == peer_api::DIGEST && node.outages().current().is_some();
+        let is_expected = is_poll && node.outages().current().is_some();
         if !is_admitted && !is_expected && !matches!(last, Some((_, false))) {
             let common_name = connection.certificate.as_ref().map(tls::Certificate::common_name);
             tracing::warn!(
