@@ -3,11 +3,12 @@
 //! The [`MemoryPlan`] sizes every [`Budget`]. Whatever connections wait for is a [`Pool`], at which
 //! they take turns. The [`Controller`] sizes the pool of proposals. A [`RequestBudget`] bounds the
 //! memory of requests, each of which has a [`Claim`] on it. [`quota`] shares the store between key
-//! prefixes.
+//! prefixes. A [`Condition`] is a wait for what no pool can count.
 
 pub mod quota;
 
 mod claim;
+mod condition;
 mod controller;
 mod metrics;
 mod plan;
@@ -16,6 +17,7 @@ mod requests;
 mod window;
 
 pub use claim::{CALL_BYTES, Claim};
+pub use condition::Condition;
 pub use controller::{Admission, Controller, Demand};
 pub use metrics::register_metrics;
 pub use plan::{Budget, MemoryPlan};

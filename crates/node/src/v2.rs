@@ -74,7 +74,8 @@ impl V2Service {
             Method::Put | Method::Post => (request.path.len() + request.value.len()) as u64,
             _ => 0,
         };
-        let _space = self.maintenance.reserve_disk_for_v2(cost).await.map_err(V2Error::Server)?;
+        let _space =
+            self.maintenance.reserve_disk_for_v2(caller, cost).await.map_err(V2Error::Server)?;
         match self.raft.propose_v2(caller, request).await.map_err(V2Error::Server)?.response {
             Response::V2(result) => Ok((*result)?),
             _ => Err(Error::new(Code::RaftInternal, "the request has no result", 0).into()),

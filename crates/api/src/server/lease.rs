@@ -18,7 +18,7 @@ pub(crate) async fn grant(
     principal: &Principal,
     mut request: pb::LeaseGrantRequest,
 ) -> Result<pb::LeaseGrantResponse, Error> {
-    let _space = server.reserve_space(LEASE_COST).await?;
+    let _space = server.reserve_space(principal, LEASE_COST).await?;
     while request.id == 0 {
         request.id = (server.node.next_id() & (u64::MAX >> 1)) as i64;
     }

@@ -5,6 +5,7 @@ use node::Reservation;
 use proto::error::Error as EtcdError;
 
 use crate::server::Server;
+use crate::server::authorize::Principal;
 use service::Error;
 
 /// The quota cost of a lease, in bytes (etcd `server/storage/quota.go`, `leaseOverhead`).
@@ -13,10 +14,14 @@ pub(crate) const LEASE_COST: u64 = 64;
 impl Server {
     /// Reserves space for a request whose cost is in bytes. If that would exceed the quota, rejects
     /// the request and raises the NOSPACE alarm.
-    pub(crate) async fn reserve_space(&self, cost: u64) -> Result<Reservation<'_>, Error> {
+    pub(crate) async fn reserve_space(
+        &self,
+        principal: &Principal,
+        cost: u64,
+    ) -> Result<Reservation<'_>, Error> {
         let maintenance = self.node.maintenance();
         if maintenance.quota().has_room(maintenance.sizes().size(), cost) {
-            return maintenance.reserve_disk(cost).await;
+            return maintenance.reserve_disk(&principal.caller, cost).await;
         }
         env::cover!("quota: no room for a proposal");
         // Boxed, because few requests get here and all would otherwise carry this state in their

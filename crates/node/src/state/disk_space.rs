@@ -11,6 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use flow::Condition;
 use proto::error::{Code, Status};
 use proto::raftpb::{Entry, EntryType};
 use tokio::sync::{Notify, watch};
@@ -82,6 +83,8 @@ pub(crate) struct DiskSpace {
     members: AtomicU64,
     ledger: Mutex<Ledger>,
     measurement_due: Notify,
+    /// Notified when a request that did not fit may fit, or must be refused.
+    room: Condition,
     standing: watch::Sender<Standing>,
 }
 
@@ -102,6 +105,7 @@ pub struct Reservation<'a> {
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         self.space.reserved.fetch_sub(self.cost, Relaxed);
+        self.space.on_progress();
     }
 }
 
@@ -127,6 +131,7 @@ impl Default for DiskSpace {
             members: AtomicU64::new(1),
             ledger: Mutex::default(),
             measurement_due: Notify::new(),
+            room: Condition::default(),
             standing: watch::Sender::default(),
         }
     }
@@ -192,15 +197,31 @@ impl DiskSpace {
 
     pub(crate) fn on_alarm_raised(&self, index: Index) {
         self.alarm_raised_at.store(index.get(), Relaxed);
+        self.room.notify();
     }
 
     /// Reserves space for a client's request, if it fits.
     pub(crate) fn try_reserve(&self, cost: u64) -> Option<Reservation<'_>> {
         let others = self.reserved.fetch_add(cost, Relaxed);
-        let reservation = Reservation { space: self, cost };
         let end = self.appended() + others * self.members.load(Relaxed) + cost;
         let is_in_window = others == 0 || others + cost <= self.window();
-        (cost == 0 || is_in_window && end <= self.client_limit.load(Relaxed)).then_some(reservation)
+        if cost == 0 || is_in_window && end <= self.client_limit.load(Relaxed) {
+            return Some(Reservation { space: self, cost });
+        }
+        // A dropped reservation would wake the request that has just failed.
+        self.reserved.fetch_sub(cost, Relaxed);
+        None
+    }
+
+    pub(crate) const fn room(&self) -> &Condition {
+        &self.room
+    }
+
+    /// A request has finished, or a commit has settled entries. Either may make room.
+    pub(crate) fn on_progress(&self) {
+        if self.room.notify() {
+            self.measure_soon();
+        }
     }
 
     pub(crate) fn window(&self) -> u64 {
@@ -209,6 +230,7 @@ impl DiskSpace {
 
     pub(crate) fn set_window(&self, bytes: u64) {
         self.window.store(bytes, Relaxed);
+        self.room.notify();
     }
 
     /// Whether `bytes` more of other members' entries fit.
@@ -296,6 +318,7 @@ impl DiskSpace {
         self.essential_limit.store(settled.saturating_add(allowance.essential), Relaxed);
         self.members.store(members, Relaxed);
         self.measure_at.store(self.appended() + measure_after, Relaxed);
+        self.room.notify();
     }
 
     pub(crate) fn measure_soon(&self) {
@@ -321,7 +344,7 @@ impl DiskSpace {
             *standing = changed.unwrap_or(*standing);
             changed.is_some()
         });
-        changed
+        changed.inspect(|_| _ = self.room.notify())
     }
 
     /// Resolves once the standing is one that `is_wanted` accepts.
@@ -365,6 +388,29 @@ mod tests {
         assert!(space.fits(300, || false) && !space.fits(2 * GRACE_BYTES, || false));
         drop(admitted);
         assert!(!space.fits(300, || false));
+    }
+
+    #[test]
+    fn waiting_request_is_woken_by_whatever_makes_room() {
+        use futures_util::FutureExt;
+        let allowance = |clients| Allowance { clients, peers: 1000, essential: 1000 };
+        for (event, clients, window) in
+            [("finish", 300, 400), ("measure", 300, 400), ("report", 400, 300)]
+        {
+            let space = DiskSpace::default();
+            space.allow(0, allowance(clients), 1, 1000);
+            space.set_window(window);
+            let first = space.try_reserve(200).unwrap();
+            let mut second = Box::pin(space.room().until(|| space.try_reserve(200)));
+            assert!(second.as_mut().now_or_never().is_none());
+            assert!(space.measurement_due().now_or_never().is_none());
+            match event {
+                "finish" => drop(first),
+                "measure" => space.allow(0, allowance(400), 1, 1000),
+                _ => space.set_window(400),
+            }
+            assert!(second.now_or_never().is_some(), "{event}");
+        }
     }
 
     #[test]

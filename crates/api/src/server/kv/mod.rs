@@ -108,7 +108,7 @@ pub(crate) async fn serve_put(
     principal: &Principal,
     request: pb::PutRequest,
 ) -> Result<Outcome<raw::PutResponse>, Error> {
-    let _space = server.reserve_space(apply::put_cost(&request)).await?;
+    let _space = server.reserve_space(principal, apply::put_cost(&request)).await?;
     check::put(&request)?;
     let _quotas = server.admit_to_quotas(principal, Op::Put(&request)).await?;
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
@@ -144,7 +144,7 @@ pub(crate) async fn serve_txn(
     request: pb::TxnRequest,
 ) -> Result<Outcome<raw::TxnResponse>, Error> {
     let cost = apply::txn_cost(&request, NestedCost::Counted);
-    let _space = server.reserve_space(cost).await?;
+    let _space = server.reserve_space(principal, cost).await?;
     check::txn(&request, server.settings.txn_ops_max)?;
     // Only puts have a cost.
     if cost == 0 && is_read_only(&request) {

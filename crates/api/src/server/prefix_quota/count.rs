@@ -35,6 +35,7 @@ impl Quotas {
     /// Keeps the use up to date. Returns only if the member has failed or its runtime stops.
     pub async fn count(self: Arc<Self>) {
         while let Ok(is_urgent) = self.step().await {
+            self.scanned.notify();
             locked(&self.gate).forget_idle(self.node.now());
             if !is_urgent {
                 tokio::time::sleep(INTERVAL).await;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flow::quota::{Charge, Gate, Limit, Quota, Refusal, Stored, Table, WAIT_MAX, charges};
-use flow::{Capacity, Pool};
+use flow::{Capacity, Condition, Pool};
 use mvcc::{ReadView, UsageCounter};
 use node::Node;
 use proto::access::Op;
@@ -23,9 +23,8 @@ use types::{KeyRange, locked, prefix_end};
 use crate::server::Server;
 use crate::server::authorize::Principal;
 
-/// This many requests can wait for the scan after a compaction, and look at this interval.
+/// This many requests can wait for the scan after a compaction.
 const SCAN_WAITERS_MAX: usize = 4;
-const SCAN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A member's quotas on key prefixes, and their use.
 pub struct Quotas {
@@ -39,6 +38,8 @@ pub struct Quotas {
     /// One permit, to read new records on a blocking thread.
     catch_ups: Arc<Pool>,
     scan_waiters: Arc<Pool>,
+    /// Notified after each step of the counter.
+    scanned: Condition,
     refused: Labelled<Counter>,
     delayed: Counter,
 }
@@ -72,6 +73,7 @@ impl Quotas {
             gate: Mutex::default(),
             catch_ups: node.memory().pool(None, Capacity::of(1)),
             scan_waiters: node.memory().pool(None, Capacity::of(SCAN_WAITERS_MAX)),
+            scanned: Condition::default(),
             refused: registry.counters("oxetcd_quota_refused_total", refused, &["limit"]),
             delayed: registry.counter("oxetcd_quota_delayed_total", delayed),
         });
@@ -121,9 +123,10 @@ impl Quotas {
     async fn wait_for_scan(self: &Arc<Self>, prefix: &[u8]) {
         self.follow_inline(&self.node.view().read);
         let Some(_permit) = self.scan_waiters.try_acquire(None, 1) else { return };
-        let deadline = self.node.now() + WAIT_MAX;
-        while self.counter.is_stale(prefix) && self.node.now() < deadline {
-            tokio::time::sleep(SCAN_POLL_INTERVAL).await;
+        tokio::select! {
+            biased;
+            () = self.scanned.until(|| (!self.counter.is_stale(prefix)).then_some(())) => {}
+            () = tokio::time::sleep(WAIT_MAX) => {}
         }
     }
 

@@ -1,17 +1,17 @@
 //! Admits the requests that add data. One that does not fit waits until earlier writes have settled
 //! or the WAL is trimmed, and fails only if that cannot help.
 
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use proto::error::{Error as EtcdError, Status};
 use proto::outage::Outage;
+use service::Caller;
 
 use crate::maintenance::MaintenanceService;
 use crate::state::{DiskSpace, Reservation, Standing};
 
-/// How often the first waiting request checks for room.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a rejected request waits for the alarm, or for the member to go out of service.
 const ALARM_WAIT: Duration = Duration::from_secs(2);
 
@@ -21,55 +21,76 @@ impl MaintenanceService {
     /// # Errors
     /// `etcdserver: mvcc: database space exceeded` if no quorum has room, `Unavailable` if this
     /// member has none, or `etcdserver: too many requests` after the request timeout.
-    pub async fn reserve_disk(&self, cost: u64) -> Result<Reservation<'_>, Status> {
+    pub async fn reserve_disk(
+        &self,
+        caller: &Caller,
+        cost: u64,
+    ) -> Result<Reservation<'_>, Status> {
         match self.space().try_reserve(cost) {
             Some(reservation) => Ok(reservation),
             // Boxed, so that the futures of other requests stay small.
-            None => Box::pin(self.wait_for_disk(cost)).await,
+            None => Box::pin(self.wait_for_disk(caller, cost)).await,
         }
     }
 
     /// The same for a v2 request. NOSPACE does not apply to those, so under the alarm this member
     /// asks whether the other voters' disks are its cause.
-    pub(crate) async fn reserve_disk_for_v2(&self, cost: u64) -> Result<Reservation<'_>, Status> {
+    pub(crate) async fn reserve_disk_for_v2(
+        &self,
+        caller: &Caller,
+        cost: u64,
+    ) -> Result<Reservation<'_>, Status> {
         if cost > 0 && self.is_alarm_active() && Box::pin(self.are_others_full()).await {
             return Err(EtcdError::NoSpace.into());
         }
-        self.reserve_disk(cost).await
+        self.reserve_disk(caller, cost).await
     }
 
-    async fn wait_for_disk(&self, cost: u64) -> Result<Reservation<'_>, Status> {
-        let start = self.context.now();
-        let _first = self.disk.waiting.lock().await;
-        loop {
-            if let Some(reservation) = self.space().try_reserve(cost) {
-                return Ok(reservation);
-            }
-            let waited = self.context.now().since(start);
-            // A trim that has failed may still complete.
-            let is_too_large =
-                waited >= ALARM_WAIT && cost > self.disk.request_max.load(Ordering::Relaxed);
-            match self.space().standing() {
-                _ if self.context.outages().has(Outage::DiskFull) => {
+    async fn wait_for_disk(&self, caller: &Caller, cost: u64) -> Result<Reservation<'_>, Status> {
+        let (start, outages) = (self.context.now(), self.context.outages());
+        let waited = || self.context.now().since(start);
+        let check = |waited| match self.space().try_reserve(cost) {
+            Some(reservation) => Some(Ok(reservation)),
+            None => self.disk_refusal(cost, waited).map(Err),
+        };
+        let room = self.space().room();
+        let mut turn = pin!(room.in_turn(caller.connection, cost as usize, || check(waited())));
+        self.space().measure_soon();
+        let timeout = self.context.settings().request_timeout;
+        for deadline in [ALARM_WAIT.min(timeout), timeout] {
+            tokio::select! {
+                biased;
+                result = &mut turn => return result,
+                _ = outages.wait_for(|_| outages.has(Outage::DiskFull)) => {
                     return Err(Outage::DiskFull.into());
                 }
-                Standing::Paused if waited >= ALARM_WAIT => return Err(DiskSpace::paused_error()),
-                Standing::Minority if is_too_large => return Err(DiskSpace::paused_error()),
-                Standing::Room if is_too_large => return Err(EtcdError::NoSpace.into()),
-                Standing::Majority if waited >= ALARM_WAIT || self.is_alarm_active() => {
-                    return Err(EtcdError::NoSpace.into());
-                }
-                _ if self.lifecycle.is_stopping() => return Err(EtcdError::Stopped.into()),
-                _ if waited >= self.context.settings().request_timeout => {
-                    return Err(EtcdError::TooManyRequests.into());
-                }
-                Standing::Deciding | Standing::Majority => {
-                    self.disk.has_demand.store(true, Ordering::Relaxed);
-                }
-                Standing::Room | Standing::Minority | Standing::Paused => {}
+                () = self.lifecycle.stopped() => return Err(EtcdError::Stopped.into()),
+                () = self.context.sleep(deadline.saturating_sub(waited())) => {}
             }
-            self.space().measure_soon();
-            self.context.sleep(POLL_INTERVAL).await;
+            if let Some(result) = check(deadline) {
+                return result;
+            }
+        }
+        Err(EtcdError::TooManyRequests.into())
+    }
+
+    /// The error for a request that does not fit, unless a longer wait may help.
+    fn disk_refusal(&self, cost: u64, waited: Duration) -> Option<Status> {
+        let is_late = waited >= ALARM_WAIT;
+        // A trim that has failed may still complete.
+        let is_too_large = is_late && cost > self.disk.request_max.load(Ordering::Relaxed);
+        match self.space().standing() {
+            _ if self.context.outages().has(Outage::DiskFull) => Some(Outage::DiskFull.into()),
+            Standing::Paused => is_late.then(DiskSpace::paused_error),
+            Standing::Minority => is_too_large.then(DiskSpace::paused_error),
+            Standing::Room => is_too_large.then(|| EtcdError::NoSpace.into()),
+            Standing::Majority if is_late || self.is_alarm_active() => {
+                Some(EtcdError::NoSpace.into())
+            }
+            Standing::Deciding | Standing::Majority => {
+                self.disk.has_demand.store(true, Ordering::Relaxed);
+                None
+            }
         }
     }
 }

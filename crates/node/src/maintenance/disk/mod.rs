@@ -64,8 +64,6 @@ pub(super) struct DiskGuard {
     measured: Notify,
     /// The largest request that can fit without an operator's help.
     request_max: AtomicU64,
-    /// Orders the requests that wait for space.
-    waiting: tokio::sync::Mutex<()>,
     /// A put has been held back since the last verdict.
     has_demand: AtomicBool,
     trims: Mutex<Trims>,
@@ -85,7 +83,6 @@ impl DiskGuard {
             volumes: Mutex::default(),
             measured: Notify::new(),
             request_max: AtomicU64::new(u64::MAX),
-            waiting: tokio::sync::Mutex::default(),
             has_demand: AtomicBool::new(false),
             trims: Mutex::new(Trims::new(options.keep.wals.is_some())),
             trim_due: Notify::new(),

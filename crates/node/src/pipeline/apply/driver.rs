@@ -101,12 +101,16 @@ impl ApplyDriver {
             }
             self.next_commit = now + self.batch_interval;
         }
+        let has_commit = self.events.iter().any(|it| matches!(it, ApplyEvent::Committed(_)));
         let waiter = |id| waiter(&self.pending, id);
         let actions = self
             .core
             .round(self.events.drain(..), waiter, self.context.clock())
             .map_err(|error| error.to_string())?;
         self.actions.perform_all(actions);
+        if has_commit {
+            self.context.disk_space().on_progress();
+        }
         if stopping && self.core.is_settled() {
             self.queues.apply().close();
             return Ok(Step::Last);

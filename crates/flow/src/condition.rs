@@ -1,0 +1,108 @@
+//! A wait for something that a pool cannot count, such as free disk space.
+//!
+//! Invariant: a waiter checks once at first, and then only after a notification.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+
+use crate::pool::{Capacity, ConnectionId, Pool};
+
+/// A condition variable for requests. The caller bounds each wait with a deadline.
+pub struct Condition {
+    changed: Notify,
+    waiters: AtomicUsize,
+    /// Admits one request at a time.
+    turns: Arc<Pool>,
+}
+
+/// Counts a waiter until it is dropped.
+struct Waiting<'a>(&'a AtomicUsize);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl Default for Condition {
+    fn default() -> Self {
+        let turns = Pool::new(Capacity::of(1));
+        Self { changed: Notify::new(), waiters: AtomicUsize::new(0), turns }
+    }
+}
+
+impl Condition {
+    /// Makes the waiters check again, and returns whether there are any. Without one, it takes no lock.
+    pub fn notify(&self) -> bool {
+        let has_waiters = self.waiters.load(Ordering::SeqCst) > 0;
+        if has_waiters {
+            self.changed.notify_waiters();
+        }
+        has_waiters
+    }
+
+    /// Waits until `check` returns a value.
+    pub async fn until<T>(&self, mut check: impl FnMut() -> Option<T>) -> T {
+        self.waiters.fetch_add(1, Ordering::SeqCst);
+        let _waiting = Waiting(&self.waiters);
+        loop {
+            let changed = self.changed.notified();
+            if let Some(value) = check() {
+                return value;
+            }
+            changed.await;
+        }
+    }
+
+    /// The same for requests that compete: only one of them checks, and connections take turns in
+    /// proportion to the cost.
+    pub async fn in_turn<T>(
+        &self,
+        connection: Option<ConnectionId>,
+        cost: usize,
+        check: impl FnMut() -> Option<T>,
+    ) -> T {
+        let _turn = self.turns.acquire(connection, cost.max(1)).await;
+        self.until(check).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    #[test]
+    fn one_waiter_checks_for_each_event_and_a_small_request_passes_a_backlog() {
+        let (condition, checks, has_room) =
+            (Condition::default(), &RefCell::new(vec![]), &Cell::new(false));
+        let mut all =
+            Box::pin(join_all([(1, 100), (1, 100), (1, 100), (2, 1)].map(|(id, cost)| {
+                condition.in_turn(Some(ConnectionId(id)), cost, move || {
+                    checks.borrow_mut().push(id);
+                    has_room.get().then_some(())
+                })
+            })));
+        let mut finishes = || (0..4).any(|_| all.as_mut().now_or_never().is_some());
+        assert!(!finishes());
+        has_room.set(true);
+        assert!(!finishes());
+        assert_eq!(checks.take(), [1]);
+        assert!(condition.notify() && finishes());
+        assert_eq!(checks.take(), [1, 2, 1, 1]);
+    }
+
+    #[test]
+    fn cancelled_waiter_gives_up_its_turn() {
+        let condition = Condition::default();
+        assert_eq!(condition.in_turn(None, 1, || None::<()>).now_or_never(), None);
+        assert!(!condition.notify());
+        assert_eq!(condition.in_turn(None, 1, || Some(7)).now_or_never(), Some(7));
+    }
+}
