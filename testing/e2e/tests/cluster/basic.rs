@@ -298,3 +298,27 @@ fn followers_notice_a_killed_leader_by_its_closed_port() {
         assert_members_agree(&endpoints);
     }
 }
+
+#[test]
+fn followers_replace_a_removed_leader_before_their_election_timeout() {
+    for size in [2, 3] {
+        let flags = ["--strict-reconfig-check=false"];
+        let mut cluster = e2e::clusters::stopped(vec![oxetcd_server(); size], &flags);
+        for position in 1..size {
+            cluster.member(position).options.arguments.push("--election-timeout=50000".to_owned());
+        }
+        cluster.start().unwrap();
+        let endpoints = cluster.endpoints();
+        let id: u64 = status(&endpoints, "/Status/header/member_id")[0].parse().unwrap();
+        let id = format!("{id:x}");
+        etcdctl(&endpoints[leader(&endpoints)], &["move-leader", &id]);
+        etcdctl(&endpoints[1], &["member", "remove", &id]);
+        // No follower's timer can expire within this time.
+        poll::within(std::time::Duration::from_secs(30), "a follower leads", || {
+            let leaders = status(&endpoints[1..], "/Status/leader");
+            status(&endpoints[1..], "/Status/header/member_id").contains(&leaders[0])
+        })
+        .unwrap();
+        etcdctl(&endpoints[1], &["put", "after", "removal"]);
+    }
+}

@@ -395,6 +395,8 @@ impl<R> RaftCore<R> {
         if index < self.raw.first_index() {
             return;
         }
+        let leader = self.raw.soft_state().lead;
+        let was_voter = self.raw.config().voters.ids().contains(&leader);
         let made = self.raw.apply_conf_change(index, change);
         let conf_state = made.expect("apply made the same change of the same configuration");
         let is_ahead = index < self.bootstrap_index;
@@ -402,6 +404,12 @@ impl<R> RaftCore<R> {
             is_ahead || conf_state == *expected,
             "raft has {conf_state:?}, apply has {expected:?}"
         );
+        if was_voter
+            && !conf_state.voters.contains(&leader.get())
+            && let Some(failover) = &mut self.failover
+        {
+            failover.on_removal(leader);
+        }
         let ids = [&conf_state.voters, &conf_state.learners];
         self.in_flight.retain(|id| ids.iter().any(|ids| ids.contains(&id.get())));
     }

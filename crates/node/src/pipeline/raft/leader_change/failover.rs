@@ -1,5 +1,5 @@
-//! Fast failover: a follower whose leader seems to have exited does not wait for the election
-//! timeout. It forgets the leader, so that it grants pre-votes, and campaigns in its turn.
+//! Fast failover: a follower whose leader was removed, or seems to have exited, does not wait for
+//! the election timeout. It forgets the leader, so that it grants pre-votes, and campaigns in its turn.
 //!
 //! The suspicion may be wrong, so this requires pre-vote. Members that still hear from the leader
 //! ignore a pre-vote, and the leader's next message ends the campaigns. The leader is therefore
@@ -23,6 +23,8 @@ pub struct Failover {
     /// For how long a follower campaigns in turns. Go members ignore it for an election timeout.
     period: Duration,
     campaigns: Option<Campaigns>,
+    /// The last member that was removed while it led.
+    removed: Option<MemberId>,
 }
 
 /// The campaigns against the leader of one term.
@@ -39,7 +41,7 @@ impl Failover {
     /// Creates the state for a member with this heartbeat interval and election timeout.
     #[must_use]
     pub fn new(tick: Duration, election: Duration) -> Self {
-        Self { stagger: tick / 2, period: 2 * election, campaigns: None }
+        Self { stagger: tick / 2, period: 2 * election, campaigns: None, removed: None }
     }
 
     /// When the next campaign is due.
@@ -55,18 +57,34 @@ impl Failover {
         peer: MemberId,
         raw: &mut RawNode<MemoryStorage>,
     ) {
+        if self.replace(now, peer, raw) {
+            env::cover!("raft: the leader's exit is noticed");
+            tracing::warn!("leader-member-id" = %peer,
+                "the leader closed its streams and refuses connections; starting an early pre-vote");
+        }
+    }
+
+    /// Handles the applied removal of the leader, which keeps running for a while.
+    pub(crate) const fn on_removal(&mut self, leader: MemberId) {
+        self.removed = Some(leader);
+    }
+
+    /// Forgets `peer` if it leads. Returns whether that has started campaigns.
+    fn replace(
+        &mut self,
+        now: Monotonic,
+        peer: MemberId,
+        raw: &mut RawNode<MemoryStorage>,
+    ) -> bool {
         let state = raw.soft_state();
         if state.role != Role::Follower || state.lead != peer {
-            return;
+            return false;
         }
         raw.forget_leader();
         let term = raw.term();
         if !raw.is_voter() || self.campaigns.as_ref().is_some_and(|it| it.term == term) {
-            return;
+            return false;
         }
-        env::cover!("raft: the leader's exit is noticed");
-        tracing::warn!("leader-member-id" = %peer,
-            "the leader closed its streams and refuses connections; starting an early pre-vote");
         let me = raw.status().id;
         let others = raw.config().voters.ids().into_iter().filter(|id| *id != peer);
         let (turn, turns) =
@@ -74,6 +92,7 @@ impl Failover {
         let next = Some(now + FIRST_TURN + self.stagger * turn);
         let (interval, end) = (self.stagger * turns, now + self.period);
         self.campaigns = Some(Campaigns { term, next, interval, end });
+        true
     }
 
     /// Yields to a candidate that this member is about to support. On slow disks, its election
@@ -91,6 +110,13 @@ impl Failover {
 
     /// Starts a pre-vote if it is this member's turn and there is still no leader.
     pub(crate) fn campaign_if_due(&mut self, now: Monotonic, raw: &mut RawNode<MemoryStorage>) {
+        // In each round, because a message that was still queued restores the leader.
+        if let Some(removed) = self.removed
+            && self.replace(now, removed, raw)
+        {
+            tracing::info!("leader-member-id" = %removed,
+                "the leader was removed from the cluster; starting an early pre-vote");
+        }
         self.campaigns.take_if(|it| it.term != raw.term() || now >= it.end);
         let Some(campaigns) = &mut self.campaigns else { return };
         if campaigns.next.is_some_and(|next| now >= next) {
