@@ -7,12 +7,16 @@ use futures_util::StreamExt;
 use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use proto::etcdserverpb::{self as pb, MemberListRequest, MemberListResponse, StatusResponse};
+use proto::outage::Outage;
 use std::error::Error;
+use std::time::Duration;
 
 use crate::context::{Context, Dialer};
 
 /// The length at which an error text is cut, in characters.
 const ERROR_CHARS_MAX: usize = 300;
+/// How long to wait for a member that is in service, once another one has responded.
+const IN_SERVICE_WAIT: Duration = Duration::from_secs(1);
 
 /// Why a member has no [`Link`].
 enum LinkError {
@@ -62,6 +66,11 @@ impl Link {
     }
 }
 
+/// Whether a status names no reason for which the member is out of service.
+pub fn is_in_service(status: &StatusResponse) -> bool {
+    status.errors.iter().all(|error| Outage::from_text(error).is_none())
+}
+
 /// Lists the members, ordered by name, and queries them all at once.
 ///
 /// # Errors
@@ -96,7 +105,8 @@ pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>,
     Ok(members)
 }
 
-/// Tries all endpoints at once, so that a stalled member does not use up the timeout.
+/// Tries all endpoints at once, so that a stalled member does not use up the timeout. Prefers a
+/// member that is in service, because the others may have an old list.
 ///
 /// # Errors
 /// If no endpoint returns the list.
@@ -109,13 +119,21 @@ pub async fn first_member_list(
         let client = client.with_timeout(context.globals.command_timeout);
         let request = MemberListRequest { linearizable: false };
         let list = client.send(Safety::Read, &request).await?;
-        Ok::<_, client::Error>((client, list))
+        let is_preferred = dialer.config.endpoints.len() == 1
+            || client.status(endpoint).await.ok().as_ref().is_none_or(is_in_service);
+        Ok::<_, client::Error>(((client, list), is_preferred))
     });
     let mut attempts: FuturesUnordered<_> = attempts.collect();
     let mut failure = client::Error::NoEndpoints;
     while let Some(attempt) = attempts.next().await {
         match attempt {
-            Ok(found) => return Ok(found),
+            Ok((found, true)) => return Ok(found),
+            Ok((found, false)) => {
+                let mut preferred =
+                    attempts.filter_map(|it| std::future::ready(it.ok().filter(|it| it.1)));
+                let better = tokio::time::timeout(IN_SERVICE_WAIT, preferred.next()).await;
+                return Ok(better.ok().flatten().map_or(found, |it| it.0));
+            }
             // A server's refusal explains more than a timeout.
             Err(_) if failure.known().is_some() => {}
             Err(error) => failure = error,

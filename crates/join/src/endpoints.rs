@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use membership::{Attributes, Member, Url};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, MemberListResponse, StatusResponse};
+use proto::outage::Outage;
 use types::MemberId;
 
 use crate::Error;
@@ -24,6 +25,13 @@ pub struct Survey {
     pub client: Option<Box<dyn Connection>>,
 }
 
+/// An endpoint that has provided the member list.
+struct Listed {
+    client: Box<dyn Connection>,
+    list: MemberListResponse,
+    is_in_service: bool,
+}
+
 /// Why one endpoint provided no member list.
 enum Failure {
     Silent(String),
@@ -37,43 +45,51 @@ impl Endpoints {
         !self.urls.iter().any(Url::is_tls) || url.parse().is_ok_and(|url: Url| url.is_tls())
     }
 
-    /// Reads the members through every `--join` endpoint at once.
+    /// Reads the members through every `--join` endpoint at once, and prefers one that is in service.
     pub async fn survey(&self) -> Result<Survey, Error> {
         let urls: Vec<String> = self.urls.iter().map(Url::to_string).collect();
         let results = join_all(urls.iter().map(|url| self.list(url))).await;
         let (mut silent, mut no_quorum, mut lists) = (Vec::new(), Vec::new(), Vec::new());
+        let mut denied = None;
         for (url, result) in urls.iter().zip(results) {
             match result {
                 Ok(list) => lists.push(list),
                 Err(Failure::Silent(cause)) => silent.push(format!("{url}: {cause}")),
                 Err(Failure::NoQuorum(cause)) => no_quorum.push(format!("{url}: {cause}")),
-                Err(Failure::Denied(error)) => return Err(error),
+                Err(Failure::Denied(error)) => denied = denied.or(Some(error)),
             }
         }
+        // A diverged member may have other users than the cluster.
+        if let Some(error) = denied.filter(|_| !lists.iter().any(|it| it.is_in_service)) {
+            return Err(error);
+        }
         let cluster = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
-        if lists.iter().map(|(_, list)| cluster(list)).collect::<BTreeSet<_>>().len() > 1 {
+        if lists.iter().map(|it| cluster(&it.list)).collect::<BTreeSet<_>>().len() > 1 {
             return Err(Error("the URLs of --join belong to different clusters".to_owned()));
         }
-        let (view, client) = match lists.into_iter().next() {
-            Some((client, list)) => (View::Members(members(list.members)), Some(client)),
+        let (view, client) = match lists.into_iter().min_by_key(|it| !it.is_in_service) {
+            Some(it) => (View::Members(members(it.list.members)), Some(it.client)),
             None if no_quorum.is_empty() => (View::Silent(silent.join("; ")), None),
             None => (View::NoQuorum(no_quorum.join("; ")), None),
         };
         Ok(Survey { view, client })
     }
 
-    async fn list(&self, url: &str) -> Result<(Box<dyn Connection>, MemberListResponse), Failure> {
-        match self.status_as(url, Login::Anonymous).await {
+    async fn list(&self, url: &str) -> Result<Listed, Failure> {
+        let status = match self.status_as(url, Login::Anonymous).await {
             Ok(status) if status.leader == 0 => return Err(Failure::NoQuorum("no leader".into())),
             Ok(status) if status.is_learner => return Err(Failure::NoQuorum("a learner".into())),
             Err(error) if denial(&error).is_none() => return Err(Failure::Silent(error.cause)),
-            _ => {}
-        }
+            status => status.ok(),
+        };
         let failure =
             |error| denial(&error).map_or(Failure::NoQuorum(error.cause), Failure::Denied);
         let client = self.host.connect(url, Login::User).await.map_err(failure)?;
         let list = client.member_list().await.map_err(failure)?;
-        Ok((client, list))
+        let status = if status.is_some() { status } else { client.status().await.ok() };
+        let is_in_service =
+            status.is_some_and(|it| it.errors.iter().all(|it| Outage::from_text(it).is_none()));
+        Ok(Listed { client, list, is_in_service })
     }
 
     /// The status of the member at `url`. Logs in only if that member demands it.

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 
 use super::endpoint::{CLUSTER, endpoints, took};
 use crate::context::{Context, Dialer};
+use crate::members::is_in_service;
 use crate::print::json::{self, Object};
 use crate::print::{Hex, Output, Reply};
 
@@ -66,7 +67,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     let first = first.map(|status| status.endpoint.clone());
     let first = first.ok_or_else(|| no_backup(context, &errors));
     if which == "now" {
-        return now(context, first?, is_json).await;
+        let endpoint = first_in_service(context, &statuses).await.map_or(first, Ok)?;
+        return now(context, endpoint, is_json).await;
     }
     let backups: Vec<_> = statuses.iter().filter_map(|status| status.backup.as_ref()).collect();
     let problem = if backups.iter().any(|backup| backup.stale || !backup.error.is_empty()) {
@@ -79,6 +81,18 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     context.print(&Statuses(statuses))?;
     first?;
     problem.map_or(Ok(()), |problem| Err(Failure::new(ERROR, problem)))
+}
+
+/// The first endpoint that has a backup and is in service.
+async fn first_in_service(context: &Context, statuses: &[Status]) -> Option<String> {
+    for Status { endpoint, .. } in statuses.iter().filter(|status| status.backup.is_some()) {
+        let dialer = context.dialer(vec![endpoint.clone()]).ok()?;
+        let status = context.timed(async { dialer.client().await?.status(endpoint).await }).await;
+        if status.as_ref().is_ok_and(is_in_service) {
+            return Some(endpoint.clone());
+        }
+    }
+    None
 }
 
 /// Why no endpoint reported a backup. An endpoint with an error may have one.

@@ -54,7 +54,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             }
         }
     }
-    survivors.sort_by_key(|survivor| std::cmp::Reverse((survivor.term, survivor.index)));
+    survivors.sort_by_key(|survivor| (survivor.doubt, std::cmp::Reverse(survivor.last())));
     let Some(best) = survivors.first() else {
         return Err(failure("no directory has a member's data; restore a backup instead"));
     };
@@ -63,7 +63,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(failure(format!("{one} and {other} belong to different clusters")));
     }
     let missing = missing_voters(&survivors);
-    let procedure = commands::procedure(&survivors, !missing.is_empty())?;
+    let procedure = commands::procedure(&survivors, !missing.is_empty() || best.doubt.is_some())?;
     let (table, verdict) = (table(&survivors), verdict(&survivors, &missing));
     write_out(format!("{table}{empty}\n{verdict}\n{procedure}").as_bytes())
 }
@@ -79,10 +79,11 @@ fn table(survivors: &[Survivor]) -> String {
     Table { head, rows: survivors.iter().map(row).collect() }.render()
 }
 
-/// The voters whose directories were not read, if they could have committed an entry on their own.
-/// The best survivor is first.
+/// The voters that may have entries which the best survivor lacks, if they could have committed one
+/// on their own. The best survivor is first.
 fn missing_voters(survivors: &[Survivor]) -> BTreeSet<u64> {
-    let is_read = |id: &u64| survivors.iter().any(|survivor| survivor.id.get() == *id);
+    let covered = || survivors.iter().filter(|it| it.last() <= survivors[0].last());
+    let is_read = |id: &u64| covered().any(|survivor| survivor.id.get() == *id);
     let mut missing = BTreeSet::new();
     for voters in &survivors[0].voters {
         let unread: Vec<u64> = voters.iter().copied().filter(|id| !is_read(id)).collect();
@@ -96,7 +97,24 @@ fn missing_voters(survivors: &[Survivor]) -> BTreeSet<u64> {
 fn verdict(survivors: &[Survivor], missing: &BTreeSet<u64>) -> String {
     let best = &survivors[0];
     let mut text = format!("The best survivor is {}.\n", best.name_of(best.id.get()));
-    if missing.is_empty() {
+    for other in survivors.iter().filter(|other| other.doubt > best.doubt) {
+        let Some(doubt) = other.doubt else { continue };
+        let _ = writeln!(
+            text,
+            "{} is ranked last, because it {}.\n\
+             To keep its data instead, run this command on its directory alone.",
+            best.name_of(other.id.get()),
+            doubt.text()
+        );
+    }
+    if let Some(doubt) = best.doubt {
+        let _ = writeln!(
+            text,
+            "Acknowledged writes may be lost, because it {}.\n\
+             Prefer the directory of a member that was in service, or a backup.",
+            doubt.text()
+        );
+    } else if missing.is_empty() {
         text.push_str(
             "No acknowledged write is lost: every quorum includes one of these members.\n",
         );
@@ -106,7 +124,7 @@ fn verdict(survivors: &[Survivor], missing: &BTreeSet<u64>) -> String {
             text,
             "Acknowledged writes may be lost: those that reached only {}.\n\
              If any of these has its data, run this command on it too, and follow the plan with the\n\
-             highest last term, and then the highest last index.",
+             highest last term, and then the highest last index, unless it is diverged or unconfirmed.",
             names.join(", ")
         );
     }

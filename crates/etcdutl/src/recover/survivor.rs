@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use apply::{Replayed, snapshot_data};
+use backend::state_file::StateFile;
 use env::RealDisk;
 use go_format::quote;
 use membership::Cluster;
@@ -19,6 +20,24 @@ use types::{ClusterId, MemberId};
 
 /// The highest `--max-learners` that is recognized.
 const LEARNERS_TRIED_MAX: usize = 8;
+
+/// Why a member's data may not be the cluster's, from the weaker reason to the stronger.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Doubt {
+    Unconfirmed,
+    Diverged,
+}
+
+impl Doubt {
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Unconfirmed => {
+                "is unconfirmed: no quorum has confirmed its restored or resynced data"
+            }
+            Self::Diverged => "is diverged: a majority of the voters had other data",
+        }
+    }
+}
 
 /// A member that has data.
 pub struct Survivor {
@@ -38,6 +57,7 @@ pub struct Survivor {
     /// The voters at `commit` and at `index`. Either set can have committed later entries.
     pub voters: [Vec<u64>; 2],
     pub has_v2_data: bool,
+    pub doubt: Option<Doubt>,
 }
 
 impl Survivor {
@@ -46,8 +66,9 @@ impl Survivor {
         std::fs::read_dir(dir).context("open", dir)?;
         let member = MemberDir(dir.join("member")).checked()?;
         let has_wal = wal::exists(&RealDisk, &member.wal())?;
+        let files = member.state_files();
         // A member that was found to have lost its data has forgotten what it acknowledged.
-        if member.0.join("lost").exists() || !has_wal && !member.database().exists() {
+        if files.has(StateFile::Lost)? || !has_wal && !member.database().exists() {
             return Ok(None);
         }
         let database = open_with_checksums(&member.database(), timeout)?;
@@ -75,6 +96,8 @@ impl Survivor {
         for entry in &log.wal.entries {
             has_v2_data |= Subject::of(entry)? == Subject::V2Write;
         }
+        let unconfirmed = files.has(StateFile::Unconfirmed)?.then_some(Doubt::Unconfirmed);
+        let diverged = files.has(StateFile::Diverged)?.then_some(Doubt::Diverged);
         Ok(Some(Self {
             dir: dir.to_owned(),
             cluster_id: ClusterId(metadata.cluster_id.unwrap_or_default()),
@@ -87,7 +110,13 @@ impl Survivor {
             cluster: committed.cluster,
             voters: [committed.conf_state.voters, latest.conf_state.voters],
             has_v2_data,
+            doubt: diverged.or(unconfirmed),
         }))
+    }
+
+    /// Orders logs as raft's elections do.
+    pub const fn last(&self) -> (u64, u64) {
+        (self.term, self.index)
     }
 
     /// The quoted name of a member, or its ID if this survivor knows no name.

@@ -98,6 +98,13 @@ fn leader_last(members: &[Member]) -> Vec<(&Member, &Link)> {
     reachable
 }
 
+/// The same, but the members that are out of service follow the leader.
+fn in_service_first(members: &[Member]) -> Vec<(&Member, &Link)> {
+    let mut reachable = leader_last(members);
+    reachable.sort_by_key(|(_, link)| !members::is_in_service(&link.status));
+    reachable
+}
+
 /// Measures one database: on the server if a member can, else by reading the keys.
 async fn contents(
     context: &Context,
@@ -109,7 +116,7 @@ async fn contents(
         Ok(contents) => return Ok(contents),
         Err(error) => error,
     };
-    let voter = leader_last(members).into_iter().find(|(member, _)| !member.info.is_learner);
+    let voter = in_service_first(members).into_iter().find(|(member, _)| !member.info.is_learner);
     let Some((member, link)) = voter.filter(|_| refusal.is_unimplemented()) else {
         return Err(describe_refusal(&refusal));
     };
@@ -128,7 +135,7 @@ async fn measure(
     request: &SpaceRequest,
 ) -> Result<Contents, client::Error> {
     let mut refusal = client::Error::NoEndpoints;
-    for (member, link) in leader_last(members) {
+    for (member, link) in in_service_first(members) {
         let client = link.client.with_timeout(std::time::Duration::MAX);
         match context.timed_if_given(client.space(&link.endpoint, request.clone())).await {
             Ok(space) => {

@@ -100,8 +100,9 @@ fn failed(step: &str, error: client::Error) -> Failure {
 impl<'a> Reclaim<'a> {
     async fn all_steps(&mut self, members: &'a [Member]) -> Result<(), Failure> {
         let reachable = leader_last(members);
-        let mut voters = reachable.iter().rev().filter(|(member, _)| !member.info.is_learner);
-        let Some((_, main)) = voters.find(|(_, link)| link.status.leader != 0) else {
+        let voters = reachable.iter().rev().filter(|(member, _)| !member.info.is_learner);
+        let led = voters.map(|(_, link)| link).filter(|link| link.status.leader != 0);
+        let Some(main) = led.min_by_key(|link| !members::is_in_service(&link.status)) else {
             return Err(Failure::new(ERROR, "no reachable voter has a leader; run etcdctl doctor"));
         };
         let was_active = main.status.errors.iter().any(|error| error.contains("alarm:NOSPACE"));

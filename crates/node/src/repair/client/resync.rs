@@ -89,9 +89,11 @@ impl RepairClient<'_> {
         let oldest = Some(Index(log.base.metadata.index));
         loop {
             let (mut reason, mut timeout) = ("no peer was chosen".to_owned(), COPY_TIMEOUT);
+            let mut diverged = 0;
             for url in &self.in_service_first(&self.peer_urls).await {
                 if needs_majority && self.is_diverged(url, me.0).await {
                     reason = format!("{url} no longer has the majority's data");
+                    diverged += 1;
                     continue;
                 }
                 reason = match self.fetch(url, me, oldest, CopyKind::Chosen).await {
@@ -105,7 +107,9 @@ impl RepairClient<'_> {
                     }
                 };
             }
-            if self.boot.env.clock.now().since(self.began) >= self.scaled(timeout) {
+            if diverged == self.peer_urls.len()
+                || self.boot.env.clock.now().since(self.began) >= self.scaled(timeout)
+            {
                 return Err(reason);
             }
             self.boot.env.tasks.sleep(RETRY_INTERVAL).await;

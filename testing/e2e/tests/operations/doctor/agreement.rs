@@ -13,7 +13,7 @@ use super::{
 const ROOT: &str = "--user=root:secret";
 
 /// Runs commands on a new sole member, and saves a snapshot after each.
-fn snapshots<const N: usize>(cluster: &Cluster, commands: [&str; N]) -> [PathBuf; N] {
+pub(super) fn snapshots<const N: usize>(cluster: &Cluster, commands: [&str; N]) -> [PathBuf; N] {
     let source = Member::started("source", oxetcd(), &["--max-cluster-version=3.5"]);
     commands.map(|command| {
         let file = cluster.folder().join(command.replace(' ', "-"));
@@ -34,7 +34,7 @@ fn restore(cluster: &Cluster, position: usize, snapshot: &Path) {
     assert!(output.status.success(), "{output:?}");
 }
 
-fn start_from(cluster: &mut Cluster, snapshots: [&PathBuf; 3]) {
+pub(super) fn start_from(cluster: &mut Cluster, snapshots: [&PathBuf; 3]) {
     (0..3).for_each(|position| restore(cluster, position, snapshots[position]));
     (0..3).for_each(|position| cluster.member(position).spawn().unwrap());
 }

@@ -4,6 +4,7 @@ mod agreement;
 mod audit;
 mod backup;
 mod certificates;
+mod choices;
 mod dangers;
 mod disk_guard;
 mod findings;
