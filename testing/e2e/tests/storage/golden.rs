@@ -265,6 +265,8 @@ fn opens_members_of_earlier_oxetcd_releases() {
         "oxetcd-81c739f/single-sigkill",
         "oxetcd-f47fd99/single-sigterm",
         "oxetcd-f47fd99/single-sigkill",
+        "oxetcd-fd3ab9a/single-sigterm",
+        "oxetcd-fd3ab9a/single-sigkill",
     ] {
         oxetcd::open_single_member(Archive { path, made_by: "3.7" });
     }
@@ -280,6 +282,8 @@ fn opens_clusters_of_earlier_oxetcd_releases() {
         "oxetcd-81c739f/cluster3-sigkill",
         "oxetcd-f47fd99/cluster3-sigterm",
         "oxetcd-f47fd99/cluster3-sigkill",
+        "oxetcd-fd3ab9a/cluster3-sigterm",
+        "oxetcd-fd3ab9a/cluster3-sigkill",
     ] {
         oxetcd::open_cluster(Archive { path, made_by: "3.7" });
     }
@@ -292,6 +296,10 @@ fn restores_backups_of_earlier_oxetcd_releases() {
         "oxetcd-f47fd99/single-sigkill",
         "oxetcd-f47fd99/cluster3-sigterm",
         "oxetcd-f47fd99/cluster3-sigkill",
+        "oxetcd-fd3ab9a/single-sigterm",
+        "oxetcd-fd3ab9a/single-sigkill",
+        "oxetcd-fd3ab9a/cluster3-sigterm",
+        "oxetcd-fd3ab9a/cluster3-sigkill",
     ] {
         oxetcd::restore_backup(Archive { path, made_by: "3.7" });
     }
