@@ -9,7 +9,7 @@ use membership::Url;
 use offline::data_dir::MemberDir;
 use offline::database::{Database, Summary};
 use offline::digest;
-use offline::error::{IoContext as _, Result, failure};
+use offline::error::{Result, failure};
 use offline::origin::Origin;
 use offline::progress::catch_interrupts;
 use offline::restore::{self, Destination, NewCluster, Staging, wal_tail};

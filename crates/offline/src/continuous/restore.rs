@@ -11,7 +11,7 @@ use super::replay::{self, Replayed};
 use super::source::{Source, Unusable};
 use crate::data_dir::MemberDir;
 use crate::database::{Database, Summary};
-use crate::error::{IoContext as _, Result};
+use crate::error::Result;
 use crate::origin::Origin;
 use crate::progress::Progress;
 
