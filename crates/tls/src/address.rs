@@ -2,7 +2,10 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::pin::Pin;
 
+use hickory_resolver::TokioResolver;
+use hickory_resolver::proto::rr::{Name, RData};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -14,7 +17,7 @@ const LOOKUPS_MAX: usize = 64;
 static LOOKUPS: Semaphore = Semaphore::const_new(LOOKUPS_MAX);
 
 /// Passes if the certificate has no DNS or IP names, lists `address`, lists a name that resolves
-/// to it, or lists its reverse name.
+/// to it, or lists one of its reverse names.
 pub async fn check(certificate: &Certificate, address: IpAddr) -> Result<(), String> {
     let address = address.to_canonical();
     let names = certificate.dns_names();
@@ -32,11 +35,7 @@ pub async fn check(certificate: &Certificate, address: IpAddr) -> Result<(), Str
             Ok(dns_lookup::lookup_host(&name)?.any(|found| found.to_canonical() == address))
         }));
     }
-    let patterns = names.to_vec();
-    lookups.spawn(resolve(move || {
-        let reverse = dns_lookup::lookup_addr(&address)?;
-        Ok(patterns.iter().any(|pattern| matches_reverse_name(pattern, &reverse)))
-    }));
+    lookups.spawn(has_reverse_name(address, names.to_vec()));
     let mut detail = String::new();
     while let Some(result) = lookups.join_next().await {
         match result.unwrap_or_else(|error| Err(error.into())) {
@@ -48,7 +47,32 @@ pub async fn check(certificate: &Certificate, address: IpAddr) -> Result<(), Str
     Err(format!("tls: \"{address}\" does not match any of DNSNames {names:?}{detail}"))
 }
 
-async fn resolve(lookup: impl FnOnce() -> io::Result<bool> + Send + 'static) -> io::Result<bool> {
+/// Whether any reverse name of `address` matches a pattern. The C library knows every configured name
+/// service, but returns only the first name. The others come from `/etc/hosts` or DNS, as in Go.
+///
+/// Boxed, so that the resolver is compiled once and not in every crate that awaits a handshake.
+fn has_reverse_name(
+    address: IpAddr,
+    patterns: Vec<String>,
+) -> Pin<Box<dyn Future<Output = io::Result<bool>> + Send>> {
+    Box::pin(async move {
+        let is_listed = |name: &str| patterns.iter().any(|it| matches_reverse_name(it, name));
+        if is_listed(&resolve(move || Ok(dns_lookup::lookup_addr(&address)?)).await?) {
+            return Ok(true);
+        }
+        let _permit = LOOKUPS.acquire().await.map_err(io::Error::other)?;
+        // A new resolver has no cache: a pod's names change when it becomes ready.
+        let resolver = TokioResolver::builder_tokio().and_then(|builder| builder.build());
+        let resolver = resolver.map_err(io::Error::other)?;
+        let found = resolver.reverse_lookup(Name::from(address)).await.map_err(io::Error::other)?;
+        let mut records = found.answers().iter();
+        Ok(records.any(|it| matches!(&it.data, RData::PTR(name) if is_listed(&name.0.to_ascii()))))
+    })
+}
+
+async fn resolve<T: Send + 'static>(
+    lookup: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
     let permit = LOOKUPS.acquire().await.map_err(io::Error::other)?;
     let task = tokio::task::spawn_blocking(move || {
         let _permit = permit;

@@ -1,6 +1,6 @@
 //! A DNS server for the domain `cluster.test`, and a network in which programs reach only that one.
 
-use std::net::UdpSocket;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -9,10 +9,11 @@ use harness::{Folder, Namespaces};
 pub const DOMAIN: &str = "cluster.test";
 
 const TYPE_A: u16 = 1;
+const TYPE_PTR: u16 = 12;
 const TYPE_SRV: u16 = 33;
 const HEADER_BYTES: usize = 12;
 
-/// The name, target and port of an SRV record.
+/// The name, target and port of an SRV record. A PTR record ignores the port.
 type Record = (String, String, u16);
 
 /// Serves the published SRV records, and 127.0.0.1 for each of their targets.
@@ -48,6 +49,12 @@ impl DnsServer {
         self.records.lock().unwrap().push(record);
     }
 
+    /// Adds a reverse name of `address`.
+    pub fn publish_reverse(&self, address: Ipv4Addr, name: &str) {
+        let reversed = Ipv4Addr::from_bits(address.to_bits().swap_bytes());
+        self.records.lock().unwrap().push((format!("{reversed}.in-addr.arpa"), name.to_owned(), 0));
+    }
+
     /// A script that runs `program` in a mount namespace whose resolver files name this server.
     pub fn wrap(&self, program: &Path) -> PathBuf {
         let folder = self.folder.path();
@@ -76,6 +83,7 @@ fn respond(query: &[u8], records: &[Record]) -> Vec<u8> {
     let answers: Vec<Vec<u8>> = match kind {
         TYPE_A if is_host => vec![vec![127, 0, 0, 1]],
         TYPE_SRV => records.iter().filter(|record| record.0 == name).map(srv_data).collect(),
+        TYPE_PTR => records.iter().filter(|it| it.0 == name).map(|it| name_data(&it.1)).collect(),
         _ => Vec::new(),
     };
     let name_error = if is_host || !answers.is_empty() { 0 } else { 3 };
@@ -91,8 +99,12 @@ fn respond(query: &[u8], records: &[Record]) -> Vec<u8> {
 
 fn srv_data((_, target, port): &Record) -> Vec<u8> {
     let (priority, weight) = (0, 10);
-    let mut data = [priority, weight, *port].map(u16::to_be_bytes).concat();
-    for label in target.split('.').chain([""]) {
+    [[priority, weight, *port].map(u16::to_be_bytes).concat(), name_data(target)].concat()
+}
+
+fn name_data(name: &str) -> Vec<u8> {
+    let mut data = Vec::new();
+    for label in name.split('.').chain([""]) {
         data.push(label.len() as u8);
         data.extend(label.as_bytes());
     }
