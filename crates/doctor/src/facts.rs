@@ -80,6 +80,10 @@ pub enum Cause {
     Untrusted,
     /// It refuses every request, as during a repair.
     OutOfService(Outage),
+    /// It served one of the caller's requests, and failed another.
+    Slow,
+    /// Its URLs are meant for its own machine: they are local, and other members advertise them too.
+    LocalUrls,
     /// The connection fails, or the cause is unknown.
     Other,
 }

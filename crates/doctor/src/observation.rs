@@ -226,6 +226,11 @@ fn positive(number: i64) -> Option<u64> {
     u64::try_from(number).ok().filter(|number| *number > 0)
 }
 
+/// Whether only its own machine can reach a URL.
+pub(crate) fn is_local(url: &str) -> bool {
+    advertised(listener::Kind::Client, url).loopback
+}
+
 /// The listener that an advertised URL implies.
 fn advertised(kind: listener::Kind, url: &str) -> Listener {
     let (scheme, address) = url.split_once("://").unwrap_or_default();

@@ -33,6 +33,8 @@ pub struct Member {
     pub info: pb::Member,
     /// The error is a printable reason why the member cannot be reached.
     pub link: Result<Link, String>,
+    /// It returned the member list, so it runs even if it has no link.
+    pub served_list: bool,
 }
 
 /// A way to reach one member.
@@ -85,9 +87,9 @@ pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>,
         let message = "the endpoint is a gRPC proxy; name a member in --endpoints";
         return Err(Failure::new(BAD_CONNECTION, message));
     }
-    let (client, cluster_id) = (&client, list.header.unwrap_or_default().cluster_id);
+    let (client, header) = (&client, list.header.unwrap_or_default());
     let members = list.members.into_iter().map(|info| async move {
-        let link = match link(client, dialer, cluster_id, &info).await {
+        let link = match link(client, dialer, header.cluster_id, &info).await {
             Ok(link) => Ok(link),
             Err(LinkError::Unreachable(reason)) => Err(reason),
             // Members can differ in whether auth is on, and in the tokens that they accept.
@@ -98,7 +100,7 @@ pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>,
                 return Err(Failure::new(BAD_CONNECTION, "authentication is enabled; pass --user"));
             }
         };
-        Ok(Member { info, link })
+        Ok(Member { served_list: info.id == header.member_id, info, link })
     });
     let mut members = try_join_all(members).await?;
     members.sort_by_key(Member::label);
@@ -167,10 +169,11 @@ async fn link(
         }
         Ok(Link { endpoint: endpoint.clone(), client: client.clone(), status })
     };
-    if member.client_urls.is_empty() {
-        return Err(LinkError::Unreachable("added, but never started".to_owned()));
-    }
     let mut reasons = Vec::new();
+    // Without a quorum, a member that runs cannot publish its URLs, but may be one of the endpoints.
+    if member.client_urls.is_empty() {
+        reasons.push("added, but never started".to_owned());
+    }
     for result in join_all(member.client_urls.iter().map(&attempt)).await {
         match result {
             Err(LinkError::Unreachable(reason)) => reasons.push(reason),

@@ -12,6 +12,7 @@ use proto::etcdserverpb::StatusResponse;
 use proto::outage::Outage;
 use proto::oxetcd::v1::ReportResponse;
 
+use crate::observation::is_local;
 use crate::{Cause, Facts, Member, NoCheck, Observation, Presented, State, View};
 
 /// The responses of one member, for a caller that shows more than the findings.
@@ -32,7 +33,8 @@ struct Seen {
 /// Queries all members at once, for everything but the [hashes](compare_hashes). The results are in
 /// the order of `probes`. `now_unix` is in seconds since 1970.
 pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Responses>) {
-    let seen = join_all(Vec::from_iter(probes.iter().map(|it| observe(it, now_unix)))).await;
+    let seen =
+        join_all(Vec::from_iter(probes.iter().map(|it| observe(it, probes, now_unix)))).await;
     let found = || probes.iter().filter_map(|probe| probe.found().ok());
     // A learner refuses most commands, and a member with errors may be out of service.
     let best = found().max_by_key(|(_, it)| (!it.is_learner, it.leader != 0, it.errors.is_empty()));
@@ -58,8 +60,21 @@ pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Respo
     (facts, all)
 }
 
-async fn observe<P: Probe>(probe: &P, now_unix: i64) -> Seen {
+/// Whether the member advertises only local URLs that another member advertises too, as in k0s. From
+/// the caller's machine, they lead to at most one of them.
+fn has_local_urls<P: Probe>(probe: &P, all: &[P]) -> bool {
+    let owners = |url| all.iter().filter(|it| it.info().client_urls.contains(url)).count();
+    let urls = &probe.info().client_urls;
+    !urls.is_empty() && urls.iter().all(|url| is_local(url) && owners(url) > 1)
+}
+
+async fn observe<P: Probe>(probe: &P, all: &[P], now_unix: i64) -> Seen {
     if let Err(reason) = probe.found() {
+        if P::IS_CLIENT && !probe.has_responded() && has_local_urls(probe, all) {
+            let responses = Responses { status: Err(reason.clone()), report: None };
+            let state = State::Unreachable(Cause::LocalUrls, reason);
+            return Seen { responses, state, presented: Vec::new() };
+        }
         return unreachable(probe, reason).await;
     }
     let (report, check) = match join(probe.report(), probe.self_check()).await {
@@ -105,7 +120,7 @@ async fn unreachable<P: Probe>(probe: &P, mut reason: String) -> Seen {
     }
     let (mut cause, mut presented) = (Cause::Other, Vec::new());
     for (shown, found) in probe.handshakes().await {
-        if found == Cause::Hangs {
+        if found == Cause::Hangs && !probe.has_responded() {
             reason = format!("{} accepts connections, but hangs", display::name(&shown.endpoint));
         }
         if found != Cause::Other {
@@ -115,6 +130,9 @@ async fn unreachable<P: Probe>(probe: &P, mut reason: String) -> Seen {
     }
     if presented.iter().any(Presented::has_expired) {
         cause = Cause::Untrusted;
+    }
+    if cause != Cause::Untrusted && probe.has_responded() {
+        cause = Cause::Slow;
     }
     let state = if P::IS_CLIENT { State::Unreachable(cause, reason) } else { State::NotQueried };
     Seen { responses, state, presented }

@@ -55,6 +55,11 @@ pub trait Probe: Sync {
     /// If no URL responded.
     fn found(&self) -> Result<(&str, &StatusResponse), String>;
 
+    /// Whether the member has served any request of this examination.
+    fn has_responded(&self) -> bool {
+        self.found().is_ok()
+    }
+
     /// `Maintenance.Status`.
     fn status(&self) -> impl Future<Output = Result<StatusResponse, Refusal>> + Send;
 

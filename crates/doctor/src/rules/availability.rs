@@ -27,26 +27,42 @@ fn is_silent(facts: &Facts, id: u64) -> bool {
     !is_far && checks().next().is_some() && checks().all(|it| it.silent_peers.contains(&id))
 }
 
+fn knows_peers(facts: &Facts) -> bool {
+    facts.observed().any(|(_, it)| it.has_report || it.history.is_some())
+}
+
 /// Why a member takes no part in raft; `None` if it does, as far as is known.
 fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
     let views = || facts.views_of(member.info.id);
-    let is_silent = is_silent(facts, member.info.id);
+    // A slow member misses the short timeouts of queries and probes, but responds to a dial.
+    let mut dials = facts.trials().flat_map(|(_, trial)| &trial.dials);
+    let is_dialed = dials.any(|it| it.member_id == member.info.id && it.error.is_empty());
+    let is_silent = !is_dialed && is_silent(facts, member.info.id);
     // The connections of a stalled member stay open for a while, but its probes fail.
-    let works = !is_silent && views().any(|it| it.connected && it.round_trip_us.is_some());
+    let works =
+        !is_silent && views().any(|it| it.connected && (is_dialed || it.round_trip_us.is_some()));
     let is_connected = views().any(|peer| peer.connected);
     let (down, why) = match &member.state {
-        State::Unreachable(Cause::OutOfService(_), _) => return None,
+        State::Unreachable(Cause::OutOfService(_) | Cause::Slow, _) => return None,
+        // Without the metrics of a Go member, nothing is known about its peers.
+        State::Unreachable(Cause::LocalUrls, _) if !knows_peers(facts) => return None,
         State::Unreachable(..) if works => return None,
         State::Unreachable(Cause::Hangs, why) => (Down::Hangs, &**why),
         State::Unreachable(Cause::Untrusted, _) if is_connected => return None,
         State::Unreachable(Cause::Untrusted, _) => (Down::CutOff, "runs, but has no peer"),
         State::Unreachable(Cause::Other, why) => (Down::Stopped, &**why),
-        State::NotQueried if is_silent => (Down::Hangs, "hangs, or its machine cannot be reached"),
-        State::NotQueried if !is_connected => (Down::Stopped, "not connected"),
+        State::NotQueried | State::Unreachable(Cause::LocalUrls, _) if is_silent => {
+            (Down::Hangs, "hangs, or its machine cannot be reached")
+        }
+        State::NotQueried | State::Unreachable(Cause::LocalUrls, _) if !is_connected => {
+            (Down::Stopped, "not connected")
+        }
         State::Observed(it) if it.status.leader == 0 && has_leader(facts) => {
             (Down::CutOff, "responds, but is cut off from the leader")
         }
-        State::NotQueried | State::Observed(_) => return None,
+        State::NotQueried | State::Unreachable(Cause::LocalUrls, _) | State::Observed(_) => {
+            return None;
+        }
     };
     Some((down, why.to_owned()))
 }
@@ -188,6 +204,8 @@ pub fn member_down(facts: &Facts) -> Finding {
         name: "member-down",
         severity: Severity::critical_if(!has_quorum),
         summary: match (down.len(), all(Down::Hangs)) {
+            (1, _) if all(Down::CutOff) => "A member runs, but is cut off.".to_owned(),
+            (count, _) if all(Down::CutOff) => format!("{count} members run, but are cut off."),
             (1, true) => "A member hangs.".to_owned(),
             (1, false) => "A member is down.".to_owned(),
             (count, true) => format!("{count} members hang."),
@@ -213,7 +231,8 @@ pub fn member_down(facts: &Facts) -> Finding {
 pub fn member_unreachable(facts: &Facts) -> Finding {
     let (mut evidence, mut commands) = (Vec::new(), Vec::new());
     for member in facts.members.iter().filter(|member| why_down(facts, member).is_none()) {
-        if let State::Unreachable(Cause::Hangs | Cause::Other, reason) = &member.state {
+        if let State::Unreachable(Cause::Hangs | Cause::Slow | Cause::Other, reason) = &member.state
+        {
             evidence.push(format!("{}: {reason}", member.label()));
             commands.push(member.on_host("ss -ltnp"));
         }
@@ -221,11 +240,10 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
     Finding {
         name: "member-unreachable",
         severity: Severity::Warning,
-        summary: "A member is connected to its peers, but its client URLs do not respond."
-            .to_owned(),
+        summary: "A member runs, but its client URLs fail or are slow.".to_owned(),
         evidence,
         advice: "See where it listens. Set --advertise-client-urls to a URL that clients can reach, \
-                 or add a working one to --endpoints.",
+                 or add a working one to --endpoints. For a slow member, raise --command-timeout.",
         command: shell::lines(commands),
         last_resort: None,
     }

@@ -1,10 +1,10 @@
 //! Whether an examination without findings may be called healthy.
 //!
-//! A check is impossible if the member's release lacks it. Any other missing check makes the
-//! examination incomplete, except that a sole member promises no availability.
+//! A check is impossible if the member's release lacks it, or it serves only its own machine. Any other
+//! missing check makes the examination incomplete, except that a sole member promises no availability.
 
 use crate::collect::RefusalKind;
-use crate::{Facts, Member, State, Unchecked};
+use crate::{Cause, Facts, Member, State, Unchecked};
 
 impl Facts {
     /// Whether a check was refused because the caller lacks the root role.
@@ -18,6 +18,7 @@ impl Facts {
 pub fn is_incomplete(facts: &Facts) -> bool {
     let has_gap = |member: &Member| match &member.state {
         State::Observed(it) => it.refused.is_some_and(|kind| kind != RefusalKind::Unimplemented),
+        State::Unreachable(Cause::LocalUrls, _) => false,
         State::NotQueried | State::Unreachable(..) => true,
     };
     facts.lacks_root()

@@ -24,7 +24,7 @@ pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, per
 
 use std::cmp::Reverse;
 
-use crate::{Facts, Finding, Report, State, Unchecked};
+use crate::{Cause, Facts, Finding, Report, State, Unchecked};
 
 /// Among findings of one severity, causes come before their effects.
 const RULES: &[fn(&Facts) -> Finding] = &[
@@ -103,6 +103,10 @@ fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
         let label = member.label();
         match &member.state {
             State::NotQueried => not_queried.push(label),
+            State::Unreachable(Cause::LocalUrls, _) => {
+                let reason = "its client URLs are local; run doctor on its machine too".to_owned();
+                unchecked.push(Unchecked { what: subjects(&label), reason });
+            }
             State::Unreachable(..) => {
                 let reason = "the member did not respond".to_owned();
                 unchecked.push(Unchecked { what: subjects(&label), reason });

@@ -307,6 +307,19 @@ fn self_check_has_limits() {
 }
 
 #[test]
+fn slow_member_that_responds_to_a_dial_is_not_down() {
+    let dialed = |error: &str| {
+        checked(|_, check| {
+            check.silent_peers = vec![2];
+            let dial =
+                proto::oxetcd::v1::Dial { member_id: 2, url: "u".into(), error: error.into() };
+            check.trial.get_or_insert_default().dials.push(dial);
+        })
+    };
+    assert_eq!(["", "timed out"].map(dialed), ["", "member-down no-failure-tolerated"]);
+}
+
+#[test]
 fn backup_is_a_finding_only_if_it_fails_or_is_stale() {
     let backup = |error: &str, stale| {
         checked(|_, check| {

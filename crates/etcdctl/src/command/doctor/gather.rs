@@ -21,7 +21,10 @@ pub async fn facts(
     members: &[Member],
     views: Vec<Result<View, (String, String)>>,
 ) -> Facts {
-    let probes = Vec::from_iter(members.iter().map(|member| Remote { context, member }));
+    let probes = Vec::from_iter(members.iter().map(|member| {
+        let mut headers = views.iter().flatten().filter_map(|view| view.status.header);
+        Remote { context, member, served_view: headers.any(|it| it.member_id == member.info.id) }
+    }));
     let (mut facts, _) = collect::collect(&probes, now_unix()).await;
     if facts.auth_enabled.is_err() {
         facts.auth_enabled = auth_status(members).await;
@@ -76,6 +79,8 @@ async fn auth_status(members: &[Member]) -> Result<bool, String> {
 struct Remote<'a> {
     context: &'a Context,
     member: &'a Member,
+    /// It responded at one of `--endpoints`.
+    served_view: bool,
 }
 
 impl Remote<'_> {
@@ -93,6 +98,10 @@ impl Probe for Remote<'_> {
 
     fn found(&self) -> Result<(&str, &StatusResponse), String> {
         self.link().map(|link| (&*link.endpoint, &link.status))
+    }
+
+    fn has_responded(&self) -> bool {
+        self.member.link.is_ok() || self.member.served_list || self.served_view
     }
 
     async fn status(&self) -> Result<StatusResponse, Refusal> {

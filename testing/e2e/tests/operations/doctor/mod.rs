@@ -16,6 +16,7 @@ mod moved;
 mod outages;
 mod promise;
 mod quotas;
+mod running;
 mod space;
 
 use super::{go, oxetcd};
