@@ -97,6 +97,12 @@ impl<H: History> Hub<H> {
         (self.watchers.len(), lagging)
     }
 
+    /// The number of watchers. Unlike [`counts`](Self::counts), this visits no stream.
+    #[must_use]
+    pub fn watchers(&self) -> usize {
+        self.watchers.len()
+    }
+
     /// The number of open streams.
     #[must_use]
     pub fn streams(&self) -> usize {

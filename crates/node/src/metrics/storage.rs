@@ -7,12 +7,18 @@ use telemetry::{Gauge, Histogram, Registry, exponential_buckets};
 
 use super::Distribution;
 
+/// How often Go etcd commits while there are writes.
+const GO_COMMIT_INTERVAL: Duration = Duration::from_millis(100);
+/// The most samples for one commit. Each must stay above 1% of them, to show in the 99th percentile.
+const COMMIT_SAMPLES_MAX: u64 = 50;
+
 /// The disk metrics.
 pub struct Storage {
     wal_syncs: Histogram,
     wal_writes: Histogram,
     wal_bytes: Gauge,
     commits: Histogram,
+    commit_shares: Histogram,
     prepares: Histogram,
     finishes: Histogram,
     defragmentations: Histogram,
@@ -40,8 +46,12 @@ impl Storage {
             wal_bytes: registry
                 .gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log."),
             commits: histogram(
+                "oxetcd_backend_commit_duration_seconds",
+                "How long whole commits of the database took.",
+            ),
+            commit_shares: histogram(
                 "etcd_disk_backend_commit_duration_seconds",
-                "How long commits of the database took.",
+                "How long commits of the database took, for each 100 ms of writes.",
             ),
             prepares: histogram(
                 "etcd_debugging_disk_backend_commit_spill_duration_seconds",
@@ -106,11 +116,21 @@ impl Storage {
         self.snapshot_saves.observe_duration(saved.total);
     }
 
-    /// Records a commit's two phases: the data pages, then the meta page.
-    pub(crate) fn committed(&self, prepare: Duration, finish: Duration) {
+    /// Records a commit's two phases: the data pages, then the meta page. It has `entries` that were
+    /// applied within `period`.
+    pub(crate) fn committed(
+        &self,
+        prepare: Duration,
+        finish: Duration,
+        entries: u64,
+        period: Duration,
+    ) {
         self.prepares.observe_duration(prepare);
         self.finishes.observe_duration(finish);
         self.commits.observe_duration(prepare + finish);
+        for share in commit_shares(prepare, finish, entries, period) {
+            self.commit_shares.observe_duration(share);
+        }
     }
 
     /// Counts a defragmentation as in flight until the returned guard is dropped.
@@ -123,6 +143,24 @@ impl Storage {
     pub fn snapshot_sent(&self, took: Duration) {
         self.snapshots_sent.observe_duration(took);
     }
+}
+
+/// Divides a commit's duration among the commits that Go etcd would have made of its entries, for which
+/// the thresholds of alerts are chosen.
+///
+/// Even the smallest commit needs two syncs, and `finish` is the time of one. The first share is at
+/// least that, so that a disk with slow syncs shows as it does in Go.
+fn commit_shares(
+    prepare: Duration,
+    finish: Duration,
+    entries: u64,
+    period: Duration,
+) -> impl Iterator<Item = Duration> {
+    let intervals = (period.as_millis() / GO_COMMIT_INTERVAL.as_millis()) as u64;
+    let count = intervals.min(entries).clamp(1, COMMIT_SAMPLES_MAX) as u32;
+    let total = prepare + finish;
+    let first = (2 * finish).clamp(total / count, total);
+    std::iter::once(first).chain((1..count).map(move |_| (total - first) / (count - 1)))
 }
 
 /// Registers families that stay empty, for dashboards that expect them.
@@ -161,5 +199,29 @@ impl Defragmentation<'_> {
 impl Drop for Defragmentation<'_> {
     fn drop(&mut self) {
         self.0.defragmenting.dec();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commit_alert_fires_for_a_slow_disk_and_not_for_a_large_batch() {
+        let millis = Duration::from_millis;
+        for (prepare, finish, entries, period, fires) in [
+            (600, 60, 500, 5000, false),
+            (300, 150, 500, 5000, true),
+            (300, 150, 500, 3_600_000, true),
+            (600, 10, 500, 100, true),
+            (600, 10, 1, 5000, true),
+            (15_000, 10, 500, 5000, true),
+        ] {
+            let shares = commit_shares(millis(prepare), millis(finish), entries, millis(period));
+            let shares = Vec::from_iter(shares);
+            let slow = shares.iter().filter(|share| **share > millis(250)).count();
+            assert_eq!(100 * slow > shares.len(), fires, "{shares:?}");
+            assert!(millis(prepare + finish) - shares.iter().sum::<Duration>() < millis(1));
+        }
     }
 }

@@ -231,9 +231,12 @@ impl Watches {
     }
 
     /// Sets the numbers of streams, watchers and lagging watchers.
-    pub(crate) fn counts(&self, streams: usize, watchers: usize, lagging: usize) {
+    pub(crate) fn counts(&self, streams: usize, watchers: usize) {
         self.streams.set(streams as f64);
         self.watchers.set(watchers as f64);
+    }
+
+    pub(crate) fn lagging(&self, lagging: usize) {
         self.slow.set(lagging as f64);
     }
 

@@ -22,8 +22,10 @@ pub(crate) struct CommitDriver {
     tasks: VecDeque<CommitTask>,
     drained: Vec<CommitTask>,
     start: Monotonic,
-    /// When the first half of the current commit finished.
-    prepared: Option<Monotonic>,
+    /// When the first half of the current commit finished, and its index.
+    prepared: Option<(Monotonic, Index)>,
+    /// When the previous commit began, and its index.
+    previous: Option<(Monotonic, Index)>,
     context: Arc<Context>,
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
@@ -38,6 +40,7 @@ impl CommitDriver {
             drained,
             start: Monotonic::default(),
             prepared: None,
+            previous: None,
             context: Arc::clone(&owners.context),
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
@@ -65,7 +68,7 @@ impl CommitDriver {
 
     /// Requests the WAL sync that the second half waits for.
     pub(crate) fn request_wal_sync(&mut self, index: Index) {
-        self.prepared = Some(self.context.now());
+        self.prepared = Some((self.context.now(), index));
         self.queues.wal().push(WalTask::Sync(index));
     }
 
@@ -77,9 +80,14 @@ impl CommitDriver {
             return Ok(Finished::Nothing);
         }
         let finished = self.core.finish().map_err(|error| error.to_string())?;
-        if let Some(prepared) = self.prepared {
+        if let Some((prepared, index)) = self.prepared {
             let after = self.context.now().since(now);
-            self.context.metrics().storage.committed(prepared.since(self.start), after);
+            let (then, before) =
+                self.previous.replace((self.start, index)).unwrap_or((self.start, index));
+            let (entries, period) =
+                (index.get().saturating_sub(before.get()), self.start.since(then));
+            let storage = &self.context.metrics().storage;
+            storage.committed(prepared.since(self.start), after, entries, period);
         }
         Ok(finished)
     }

@@ -17,7 +17,7 @@ use crate::pipeline::{Owners, Queues};
 use crate::state::{Context, needs_held_pages};
 use crate::sync::WakeOn;
 
-/// The delay before the stream and watcher gauges are updated. Counting visits every stream.
+/// The delay before the gauge of lagging watchers is updated. Counting visits every stream.
 const GAUGES_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A watcher that lags by more is replaying history, or its client has paused. Writes do not slow down
@@ -109,12 +109,17 @@ impl WatchDriver {
         if (was_lagging || !self.events.is_empty()) && self.gauges_due.is_none() {
             self.gauges_due = Some(self.context.now() + GAUGES_INTERVAL);
         }
+        // A client that has its response finds its watcher counted.
+        let deliver = |hub: &Hub<ReadView>, actions| {
+            self.context.metrics().watches.counts(hub.streams(), hub.watchers());
+            self.streams.deliver(actions);
+        };
         let mut responses = 0;
         for event in self.events.drain(..) {
             let (permits, is_view) = (permits_of(&event), matches!(event, Event::View(_)));
             let actions = self.hub.handle(event)?;
             responses += if is_view { actions.len() } else { 0 };
-            self.streams.deliver(actions);
+            deliver(&self.hub, actions);
             if let Some((stream, permits)) = permits {
                 self.streams.release_permits(stream, permits);
             }
@@ -127,7 +132,7 @@ impl WatchDriver {
             if self.hub.queued_bytes() / 2 >= self.context.limits().watch.total_bytes {
                 actions.iter_mut().for_each(|Action::Send(_, it)| share_events(&mut it.events));
             }
-            self.streams.deliver(actions);
+            deliver(&self.hub, actions);
         }
         if needs_held_pages(&self.context, &self.sizes) {
             self.hub.drop_earlier_views();
@@ -149,8 +154,7 @@ impl WatchDriver {
     fn update_gauges_if_due(&mut self) {
         if self.gauges_due.is_some_and(|due| due <= self.context.now()) {
             self.gauges_due = None;
-            let (watchers, lagging) = self.hub.counts();
-            self.context.metrics().watches.counts(self.hub.streams(), watchers, lagging);
+            self.context.metrics().watches.lagging(self.hub.counts().1);
         }
     }
 }
