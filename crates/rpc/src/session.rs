@@ -122,9 +122,13 @@ fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Opti
     let common_name = remote.user(head.is_forwarded);
     let (token, requires_leader) = (head.token(), head.requires_leader());
     let known = (latest.token.as_deref(), latest.requires_leader, latest.common_name.as_ref());
-    (known != (token, requires_leader, common_name)).then(|| Caller {
+    let client_api = head.client_api.unwrap_or_default();
+    let is_changed =
+        known != (token, requires_leader, common_name) || client_api != latest.client_api;
+    is_changed.then(|| Caller {
         token: token.map(str::to_owned),
         requires_leader,
+        client_api,
         common_name: common_name.cloned(),
         connection: latest.connection,
         source: None,

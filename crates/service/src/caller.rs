@@ -145,6 +145,33 @@ pub struct StreamLogin {
     pub password_hash: Vec<u8>,
 }
 
+/// The version of the API that a client was written for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ClientApi {
+    /// The client does not say. Only etcd's own clients do.
+    #[default]
+    Unknown,
+    /// The request came through the v2 API.
+    V2,
+    /// 3.0 to 3.5.
+    UpTo3_5,
+    /// 3.6 or later.
+    Since3_6,
+}
+
+impl ClientApi {
+    /// Classifies the value of the `client-api-version` metadata, such as `3.5`.
+    #[must_use]
+    pub fn parse(version: &str) -> Self {
+        let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+        match numbers.next().zip(numbers.next()) {
+            Some(version) if version <= (3, 5) => Self::UpTo3_5,
+            Some(_) => Self::Since3_6,
+            None => Self::Unknown,
+        }
+    }
+}
+
 /// The credentials and metadata that accompany a request message.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Caller {
@@ -153,6 +180,8 @@ pub struct Caller {
     /// The `hasleader` metadata is `true`: the request must fail instead of waiting while there is
     /// no leader.
     pub requires_leader: bool,
+    /// Decides how a learner refuses the request.
+    pub client_api: ClientApi,
     /// The common name of the client's verified certificate, which is the user if there is no
     /// token. Never set for the JSON gateway.
     pub common_name: Option<Arc<str>>,

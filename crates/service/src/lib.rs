@@ -21,7 +21,7 @@ pub mod table;
 pub mod unsent;
 
 pub use crate::service::{Service, WatchStream};
-pub use caller::{Caller, Remote, StreamLogin, is_proxy_header};
+pub use caller::{Caller, ClientApi, Remote, StreamLogin, is_proxy_header};
 pub use chunked::{Chunked, Reply, Share};
 pub use flow::ConnectionId;
 pub use health::{Health, Read, Versions};

@@ -11,7 +11,7 @@ use node::Node;
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use serde::{Deserialize, Serialize};
-use service::{Caller, Remote, Service};
+use service::{Caller, ClientApi, Remote, Service};
 use types::MemberId;
 
 use crate::body::{self, RequestBody};
@@ -74,7 +74,7 @@ impl<S: Service> Members<S> {
         body: impl RequestBody,
         remote: &Remote,
     ) -> Result<Reply, Failure> {
-        let anonymous = Caller::within(remote);
+        let anonymous = Caller { client_api: ClientApi::V2, ..Caller::within(remote) };
         match head.method {
             Method::GET => return self.get(rest),
             Method::POST => return self.add(&anonymous, peer_urls(head, body).await?).await,

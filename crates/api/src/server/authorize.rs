@@ -9,10 +9,11 @@ use std::sync::Arc;
 
 use ::auth::Identity;
 use apply::View;
-use proto::error::Error as EtcdError;
+use proto::error::{Code, Error as EtcdError};
+use proto::version::V3_6;
 
 use crate::server::{Server, stream_login};
-use service::{Caller, Error, Rule};
+use service::{Caller, ClientApi, Error, Rule};
 
 /// A caller that has met the RPC's rule.
 #[derive(Clone, Debug)]
@@ -151,13 +152,26 @@ impl Server {
     /// Checks whether this member serves the call at all: learner status and the leader
     /// requirement.
     pub(crate) fn check_member(&self, caller: &Caller, rule: Rule) -> Result<(), Error> {
-        if !rule.allows_learner() && self.node.is_learner() {
-            return Err(EtcdError::NotSupportedForLearner.into());
+        // As in Go, a learner forwards the v2 API's membership changes.
+        if !rule.allows_learner() && self.node.is_learner() && caller.client_api != ClientApi::V2 {
+            return Err(self.learner_refusal(caller.client_api));
         }
         if caller.requires_leader && !self.node.expects_leader() {
             return Err(EtcdError::NoLeader.into());
         }
         Ok(())
+    }
+
+    /// etcd 3.6 changed this error's code, and Go's client tries another endpoint only on the code of
+    /// its own release. Other clients get the code of the Go members that the cluster version allows.
+    fn learner_refusal(&self, client: ClientApi) -> Error {
+        let is_old = match client {
+            ClientApi::V2 | ClientApi::UpTo3_5 => true,
+            ClientApi::Since3_6 => false,
+            ClientApi::Unknown => self.node.view().cluster.version().is_some_and(|it| it < V3_6),
+        };
+        let error = EtcdError::NotSupportedForLearner;
+        Error::new(if is_old { Code::Unavailable } else { error.code() }, error.text())
     }
 
     /// Resolves with the error that aborts this caller's streams.

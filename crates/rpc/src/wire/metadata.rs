@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http2::Meaning;
 use proto::error::{Error as EtcdError, Status};
-use service::Method;
+use service::{ClientApi, Method};
 
 use super::go_compat;
 use crate::methods;
@@ -34,7 +34,7 @@ enum Parsed {
     Forwarded,
     /// The user agent is grpc-go.
     GoClient,
-    ClientVersion(Arc<str>),
+    ClientVersion(Arc<str>, ClientApi),
     /// A value for which a gRPC call is refused.
     Invalid(Box<Status>),
     Other,
@@ -65,9 +65,10 @@ fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
         // Envoy adds this even as a client's sidecar, which holds that client's own certificate.
         b"x-forwarded-proto" => Parsed::Other,
         _ if service::is_proxy_header(name) => Parsed::Forwarded,
-        b"client-api-version" => Parsed::ClientVersion(
-            str::from_utf8(value).map_err(|_| EtcdError::InvalidClientApiVersion)?.into(),
-        ),
+        b"client-api-version" => {
+            let version = str::from_utf8(value).map_err(|_| EtcdError::InvalidClientApiVersion)?;
+            Parsed::ClientVersion(version.into(), ClientApi::parse(version))
+        }
         _ if name.ends_with(b"-bin") => {
             go_compat::check_binary(name, value)?;
             Parsed::Other
@@ -83,6 +84,7 @@ pub(crate) struct CallHead<'a> {
     pub(crate) method: Option<Method>,
     pub(crate) timeout: Option<Duration>,
     pub(crate) client_version: Option<&'a Arc<str>>,
+    pub(crate) client_api: Option<ClientApi>,
     pub(crate) is_forwarded: bool,
     pub(crate) is_go_client: bool,
     /// The status for the first invalid value.
@@ -109,7 +111,10 @@ impl<'a> CallHead<'a> {
                 Parsed::HasLeader(value) => _ = head.requires_leader.get_or_insert(*value),
                 Parsed::Forwarded => head.is_forwarded = true,
                 Parsed::GoClient => head.is_go_client = true,
-                Parsed::ClientVersion(version) => _ = head.client_version.get_or_insert(version),
+                Parsed::ClientVersion(version, api) => {
+                    head.client_version.get_or_insert(version);
+                    head.client_api.get_or_insert(*api);
+                }
                 Parsed::Invalid(refusal) => _ = head.refusal.get_or_insert(refusal),
                 Parsed::Other => {}
             }
