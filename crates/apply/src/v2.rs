@@ -34,6 +34,16 @@ impl V2 {
         cluster.is_none_or(|cluster| cluster.without_patch() <= V3_5)
     }
 
+    /// Whether this change of the cluster version ends the time in which members wrote v2 requests. Go
+    /// 3.7 panics on one after the last snapshot. A new cluster passes through the minimum version
+    /// without any.
+    #[must_use]
+    pub fn is_left(from: Option<Version>, to: Version) -> bool {
+        from > Some(proto::version::MIN_CLUSTER)
+            && Self::is_supported(from)
+            && !Self::is_supported(Some(to))
+    }
+
     /// Locks the store. Applying a v2 request or taking a snapshot waits meanwhile.
     pub fn lock(&self) -> MutexGuard<'_, Store> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

@@ -79,6 +79,17 @@ pub fn open_verified(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<V
     View::read(&Arc::new(pages), meta)
 }
 
+/// Whether the checksum file at `checksums` names a commit that the database lacks.
+///
+/// # Errors
+/// If either file cannot be read.
+pub fn checksums_are_newer(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<bool> {
+    let open = |path| disk.open(path, OpenMode::Read).map_err(|it| Error::io(path, "open", it));
+    let meta = RawFile::of(&*open(path)?, path)?.meta;
+    let (_, state) = PageChecksums::load(&*open(checksums)?, checksums, &meta)?;
+    Ok(matches!(state, ChecksumState::RolledBack(_)))
+}
+
 fn lock(file: &dyn File, path: &Path, lock: Lock) -> Result<()> {
     match file.try_lock(lock) {
         Ok(true) => Ok(()),

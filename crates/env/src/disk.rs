@@ -8,6 +8,8 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::WallTime;
+
 /// How to open a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
@@ -43,6 +45,17 @@ pub struct Metadata {
     pub is_dir: bool,
     /// The permission bits (`0o777` part).
     pub mode: u32,
+}
+
+/// The attributes in which a file can differ from its copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Inode {
+    /// Unique within a file system, but reused after a removal.
+    pub number: u64,
+    /// `None` if the file system does not store it.
+    pub created: Option<WallTime>,
+    /// The time of the last write.
+    pub modified: Option<WallTime>,
 }
 
 /// A mounted file system.
@@ -160,6 +173,23 @@ pub trait Disk: Send + Sync + 'static {
     /// Any OS error; `InvalidInput` if the path is not a link.
     fn read_link(&self, _path: &Path) -> io::Result<PathBuf> {
         Err(io::ErrorKind::InvalidInput.into())
+    }
+
+    /// The inode of a path. The default is a disk without inodes.
+    ///
+    /// # Errors
+    /// Any OS error; `Unsupported` without inodes.
+    fn inode(&self, _path: &Path) -> io::Result<Inode> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// The content of a pipe, such as a shell's `<(command)`; `None` for any other path. A pipe can be
+    /// read only once, so later calls in the process return the same bytes.
+    ///
+    /// # Errors
+    /// Any OS error; `FileTooLarge` beyond `bytes_max`.
+    fn read_pipe(&self, _path: &Path, _bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+        Ok(None)
     }
 
     /// Whether the path exists.

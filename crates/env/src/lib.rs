@@ -19,7 +19,7 @@ mod rng;
 mod tasks;
 
 pub use clock::{Clock, Monotonic, RealClock, WallTime};
-pub use disk::{DirEntry, Disk, File, Lock, Metadata, OpenMode, Volume};
+pub use disk::{DirEntry, Disk, File, Inode, Lock, Metadata, OpenMode, Volume};
 pub use real_disk::RealDisk;
 pub use rng::{RealRng, Rng, SeededRng};
 pub use tasks::{Elapsed, Task, Tasks, Timeout, Work, timeout};

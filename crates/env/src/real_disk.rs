@@ -1,15 +1,18 @@
 //! [`Disk`] implemented on the operating system's file system.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read};
 use std::num::NonZeroU64;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::SystemTime;
 
 use rustix::fs::FlockOperation;
 
-use crate::disk::{DirEntry, Disk, File, Lock, Metadata, OpenMode, Volume};
+use crate::WallTime;
+use crate::disk::{DirEntry, Disk, File, Inode, Lock, Metadata, OpenMode, Volume};
 use crate::os::{self, GradualFree};
 
 /// The maximum number of buffers per system call (`IOV_MAX` is 1024 on Linux and macOS).
@@ -73,6 +76,39 @@ impl Disk for RealDisk {
 
     fn read_link(&self, path: &Path) -> io::Result<PathBuf> {
         fs::read_link(path)
+    }
+
+    fn inode(&self, path: &Path) -> io::Result<Inode> {
+        let stat = fs::metadata(path)?;
+        let wall = |time: io::Result<SystemTime>| {
+            let since = time.ok()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
+            since.as_nanos().try_into().ok().map(WallTime)
+        };
+        Ok(Inode {
+            number: stat.ino(),
+            created: wall(stat.created()),
+            modified: wall(stat.modified()),
+        })
+    }
+
+    fn read_pipe(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+        /// By path and inode, because a path such as `/dev/fd/63` can be reused.
+        static CONTENTS: Mutex<BTreeMap<(PathBuf, u64), Vec<u8>>> = Mutex::new(BTreeMap::new());
+        let key = match fs::metadata(path) {
+            Ok(stat) if stat.file_type().is_fifo() => (path.to_owned(), stat.ino()),
+            _ => return Ok(None),
+        };
+        let mut contents = CONTENTS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(bytes) = contents.get(&key) {
+            return Ok(Some(bytes.clone()));
+        }
+        let mut bytes = Vec::new();
+        fs::File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
+        if bytes.len() as u64 > bytes_max {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        contents.insert(key, bytes.clone());
+        Ok(Some(bytes))
     }
 
     fn available(&self, path: &Path) -> io::Result<u64> {

@@ -1,5 +1,6 @@
 //! The layout of a data directory, and the steps before and after its database is modified.
 
+use backend::state_file::StateFile;
 use backend::state_file::StateFiles;
 use env::RealDisk;
 use std::fs::{self, File, Metadata};
@@ -65,7 +66,14 @@ impl MemberDir {
     }
 
     fn has_valid_checksums(&self, wal: &Path) -> Result<bool> {
-        Ok(self.checksums().exists() && !wal::is_written_by_another(&RealDisk, wal)?)
+        if !self.checksums().exists() || wal::is_written_by_another(&RealDisk, wal)? {
+            return Ok(false);
+        }
+        // A copy of a running member may have the checksums of a later commit.
+        let are_newer =
+            || bolt::checksums_are_newer(&RealDisk, &self.database(), &self.checksums());
+        let is_copy = wal::copies::is_copy(&RealDisk, wal, &self.0.join(StateFile::Format.name()));
+        Ok(!(is_copy && are_newer().unwrap_or(false)))
     }
 
     /// Copies the page checksums to `target`, where they verify a copy of the database. Returns
@@ -86,7 +94,7 @@ impl MemberDir {
         database.verify(Progress::new(database.state.size()), |_, _| {})?;
         let checksums = self.checksums();
         // Go etcd may have replaced the database with one that has the same meta pages.
-        if wal::is_written_by_another(&RealDisk, &self.wal())? {
+        if checksums.exists() && !self.has_valid_checksums(&self.wal())? {
             backend::discard_checksums(&RealDisk, &checksums)?;
         }
         Ok(checksums.try_exists().context("stat", &checksums)?.then_some(checksums))

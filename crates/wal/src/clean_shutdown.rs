@@ -44,7 +44,7 @@ pub fn is_written_by_another(disk: &dyn Disk, dir: &Path) -> Result<bool> {
 
 /// The newest durable offset in a file. An unreadable file counts as empty, which does the WAL no
 /// harm.
-fn read_newest(disk: &dyn Disk, path: &Path) -> Option<DurableOffset> {
+pub(crate) fn read_newest(disk: &dyn Disk, path: &Path) -> Option<DurableOffset> {
     durable_offsets::read(&*disk.open(path, OpenMode::Read).ok()?, path).ok()?.first().copied()
 }
 

@@ -42,6 +42,7 @@ mod batch;
 mod check;
 mod clean_shutdown;
 mod committed;
+pub mod copies;
 mod create;
 mod deprecated;
 mod durable_offsets;

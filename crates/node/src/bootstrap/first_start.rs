@@ -69,7 +69,7 @@ impl BootContext<'_> {
             applied: Index(0),
             applied_term: Term(0),
             last_snapshot: Index(0),
-            is_lowered: false,
+            is_snapshot_due: false,
             backend,
             committer,
             store_loader: StoreLoader::default(),

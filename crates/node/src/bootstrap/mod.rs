@@ -12,6 +12,7 @@
 //! Then `checks` rejects a cluster that this member cannot run in.
 
 mod checks;
+pub(crate) mod copied;
 mod data_loss;
 mod first_start;
 mod force_new_cluster;
@@ -60,9 +61,9 @@ pub(crate) struct Booted {
     /// The term of the entry at `applied`.
     pub(crate) applied_term: Term,
     pub(crate) last_snapshot: Index,
-    /// The cluster version was lowered after `last_snapshot`, and the snapshot that must follow is
+    /// The cluster version changed after `last_snapshot`, and the snapshot that must follow is
     /// missing.
-    pub(crate) is_lowered: bool,
+    pub(crate) is_snapshot_due: bool,
     pub(crate) backend: Backend,
     pub(crate) committer: Committer,
     pub(crate) store_loader: StoreLoader,
@@ -118,6 +119,7 @@ impl BootContext<'_> {
             data_dir::check_log(disk, paths)?;
             database::discard_outdated_checksums(disk, self.options)?;
         }
+        let is_live_copy = has_wal && copied::discard_newer_files(disk, self.options)?;
         let has_database = disk
             .exists(&paths.database())
             .map_err(|source| Error::io("look for", &paths.database(), source))?;
@@ -128,6 +130,9 @@ impl BootContext<'_> {
             return self.first_start(backend, committer).await;
         }
         let booted = self.restart(backend, committer, has_database).await?;
+        if is_live_copy {
+            copied::warn_of_missing_writes(booted.storage.last_index());
+        }
         if booted.is_blank(self.options.cluster_state) {
             self.repeat_first_start(booted).await
         } else {

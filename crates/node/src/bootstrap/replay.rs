@@ -94,6 +94,34 @@ pub(crate) fn has_higher_version(
     Ok(highest > present)
 }
 
+/// Whether the cluster version [left v2 behind](V2::is_left) between the snapshot data and `present`.
+/// `range` has the entries in between, which are read only up to the first decided version.
+///
+/// # Errors
+/// If the WAL cannot be read.
+pub(crate) fn has_left_v2(
+    present: Option<Version>,
+    data: &[u8],
+    wal: &Wal,
+    mut range: Range<Index>,
+) -> Result<bool, Error> {
+    let Some(present) = present.filter(|_| !V2::is_supported(present) && !range.is_empty()) else {
+        return Ok(false);
+    };
+    let cluster = snapshot_data::decode(data).unwrap_or_default();
+    let mut state = Replayed::new(cluster, ConfState::default());
+    let mut entries = Vec::new().into_iter();
+    while state.cluster.version() <= Some(version::MIN_CLUSTER) {
+        match entries.next() {
+            // The entry is already applied, so it is skipped rather than treated as corrupt.
+            Some(entry) => _ = state.entry(&entry, membership::LEARNERS_MAX),
+            None if range.is_empty() => break,
+            None => entries = read(wal, &mut range)?.into_iter(),
+        }
+    }
+    Ok(V2::is_left(state.cluster.version(), present))
+}
+
 /// Visits the entries in `range`, all of which must be in the WAL.
 pub(super) fn each(
     wal: &Wal,

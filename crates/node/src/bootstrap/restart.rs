@@ -120,7 +120,8 @@ impl BootContext<'_> {
         let applied_term = storage.term(applied).map_err(|error| Error::Raft(error.to_string()))?;
         let after = Index(base.metadata.index).next()..applied.next();
         let version = members.cluster().version();
-        let is_lowered = replay::has_higher_version(version, &base.data, &wal, after)?;
+        let is_snapshot_due = replay::has_higher_version(version, &base.data, &wal, after.clone())?
+            || replay::has_left_v2(version, &base.data, &wal, after)?;
         Ok(Booted {
             cluster_id,
             member_id,
@@ -129,7 +130,7 @@ impl BootContext<'_> {
             applied,
             applied_term,
             last_snapshot: Index(base.metadata.index),
-            is_lowered,
+            is_snapshot_due,
             backend,
             committer,
             store_loader,

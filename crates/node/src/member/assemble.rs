@@ -114,7 +114,7 @@ async fn assemble_once(
     };
     let wal = WalWriter::new(Arc::clone(disk), booted.wal, snapshots, options.keep);
     let apply = ApplyCore::new(applier, compaction, options.snapshot_count, booted.last_snapshot)
-        .with_snapshot_due(booted.is_lowered)
+        .with_snapshot_due(booted.is_snapshot_due)
         .batching_for(options.batch_age, options.settings.quota)
         .slow_beyond(options.settings.warning_apply)
         .compacting_index_by(options.limits.compacted_leaves);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use env::{Clock, Disk};
 use telemetry::Registry;
 
+use crate::bootstrap::copied;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::handle::Node;
@@ -70,8 +71,11 @@ pub async fn open(
     options: &Options,
 ) -> Result<Member, Error> {
     let env = Env::new(disk, clock, Arc::clone(network));
-    let Assembled { node, owners, drivers } = Box::pin(assemble(&env, registry, options)).await?;
+    let assembled = Box::pin(assemble(&env, registry, options)).await;
+    let Assembled { node, owners, drivers } =
+        assembled.inspect_err(|error| copied::log_way_out(&*env.disk, options, error))?;
     crate::data_dir::record_format(&*env.disk, &options.paths);
+    copied::stamp(&*env.disk, &options.paths);
     let threads = Threads::start(drivers, &owners)
         .map_err(|source| Error::io("start the threads of", &options.paths.data, source))?;
     start_background_tasks(&node, &owners, options);

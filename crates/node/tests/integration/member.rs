@@ -445,6 +445,21 @@ async fn missing_downgrade_snapshot_is_taken_at_restart() {
     support::stop(member);
 }
 
+/// Go 3.7 panics on a v2 request after the last snapshot.
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_upgrade_snapshot_is_taken_at_restart() {
+    let folder = Folder::new("raised");
+    support::stop(start_at(&folder.0, version::V3_5).await);
+    assert!(snapshots(&folder.0).is_empty());
+    edit(&folder.0, |backend| {
+        backend.put(Bucket::Cluster, schema::cluster::VERSION, "3.7.0");
+        backend.put(Bucket::Meta, schema::storage_version::KEY, "3.7.0");
+    });
+    let member = start_idle(&folder.0, 100_000);
+    until_async("a snapshot", async || !snapshots(&folder.0).is_empty()).await;
+    support::stop(member);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_that_keeps_a_lease_without_a_row_is_applied() {
     let folder = Folder::new("no-lease-row");

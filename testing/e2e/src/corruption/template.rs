@@ -68,7 +68,11 @@ impl Template {
     /// A member on a copy of the directory, with the original member's name.
     pub fn member(&self, program: PathBuf) -> Member {
         let member = Member::new("template", program, &["--snapshot-count=25"]);
-        copy(&self.data(), &member.options.data_dir);
+        let data = &member.options.data_dir;
+        copy(&self.data(), data);
+        // The corruptions stand for faults of the member's own disk.
+        wal::copies::stamp(&env::RealDisk, &data.join("member/wal"), &data.join("member/format"))
+            .unwrap();
         member
     }
 }

@@ -1,5 +1,6 @@
 //! Data directories under a real server: layouts, versions, corruption, disk failures, SIGKILL.
 
+mod copies;
 mod corruption;
 mod disk_faults;
 mod foreign_directories;

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use apply::{Applied, Applier, Effect, Error, Waiter};
+use apply::{Applied, Applier, Effect, Error, V2, Waiter};
 use backend::{Done, SnapshotRequestId};
 use bytes::Bytes;
 use env::Clock;
@@ -63,10 +63,10 @@ pub struct ApplyCore<T> {
     snapshot_from: Index,
     /// A raft snapshot is waiting for its commit.
     snapshotting: bool,
-    /// The index of the entry that lowered the cluster version, until a snapshot that includes it
-    /// is durable. That snapshot is due immediately: a server of the lower version must not replay
-    /// earlier entries.
-    lowered: Option<Index>,
+    /// The index of the entry that lowered the cluster version or raised it beyond 3.5, until a
+    /// snapshot that includes it is durable. That snapshot is due immediately: Go etcd of the new
+    /// version must not read earlier entries.
+    version_at: Option<Index>,
     /// How many index leaves a compaction rewrites between two batches of entries.
     compacted_leaves: usize,
     /// Applying an entry for longer than this counts as slow.
@@ -115,7 +115,7 @@ impl<T> ApplyCore<T> {
             last_snapshot,
             snapshot_from: Index(0),
             snapshotting: false,
-            lowered: None,
+            version_at: None,
             compacted_leaves: Limits::default().compacted_leaves,
             slow: Duration::MAX,
             storage_version: None,
@@ -141,10 +141,10 @@ impl<T> ApplyCore<T> {
         self
     }
 
-    /// Starts with a snapshot if the one required by a lowered cluster version is still missing.
+    /// Starts with a snapshot if the one required by a changed cluster version is still missing.
     #[must_use]
     pub fn with_snapshot_due(mut self, is_due: bool) -> Self {
-        self.lowered = is_due.then_some(self.applier.index());
+        self.version_at = is_due.then_some(self.applier.index());
         self
     }
 
@@ -233,7 +233,7 @@ impl<T> ApplyCore<T> {
                 ApplyEvent::SendSnapshot(message) => self.want(Purpose::Send(message)),
                 ApplyEvent::StorageVersion(version) => self.migrate(version)?,
                 ApplyEvent::SnapshotFrom(index) => self.snapshot_from = index,
-                ApplyEvent::SnapshotSaved(index) => _ = self.lowered.take_if(|at| *at <= index),
+                ApplyEvent::SnapshotSaved(index) => _ = self.version_at.take_if(|at| *at <= index),
             }
         }
         self.migrate_late()?;
@@ -331,7 +331,7 @@ impl<T> ApplyCore<T> {
         self.compactions = compaction.into_iter().collect();
         self.compacting = false;
         self.snapshotting = false;
-        self.lowered = None;
+        self.version_at = None;
         self.frozen_data = None;
         for purpose in std::mem::take(&mut self.purposes).into_values() {
             match purpose {
@@ -353,8 +353,8 @@ impl<T> ApplyCore<T> {
             match effect {
                 Effect::Compact(order) => self.compactions.push_back(order),
                 Effect::ClusterVersion { from, to } => {
-                    if from.is_some_and(|from| to < from) {
-                        self.lowered = Some(applied.index);
+                    if from.is_some_and(|from| to < from) || V2::is_left(from, to) {
+                        self.version_at = Some(applied.index);
                     }
                     applied.effects.push(Effect::ClusterVersion { from, to });
                 }
@@ -414,9 +414,9 @@ impl<T> ApplyCore<T> {
     /// Whether a snapshot must be started once the entries up to `applied` are applied.
     fn is_snapshot_due(&self, applied: Index) -> bool {
         let since = applied.get().saturating_sub(self.last_snapshot.get());
-        let is_lowered = self.lowered.is_some_and(|lowered| lowered > self.last_snapshot);
+        let is_new_version = self.version_at.is_some_and(|at| at > self.last_snapshot);
         let is_requested = (self.last_snapshot.next()..=applied).contains(&self.snapshot_from);
-        !self.snapshotting && (since > self.snapshot_count || is_lowered || is_requested)
+        !self.snapshotting && (since > self.snapshot_count || is_new_version || is_requested)
     }
 
     fn snapshot_if_due(&mut self) {
@@ -459,10 +459,10 @@ impl<T> ApplyCore<T> {
     }
 
     /// Migrates the schema to `version`. The migration is deferred if the current version cannot be
-    /// detected because nothing is committed yet. A downgrade also waits for its snapshot, since
-    /// the lower storage version signals that an older server may be started.
+    /// detected because nothing is committed yet. It also waits for the snapshot of a version
+    /// change, since the storage version signals that a server of that version may be started.
     fn migrate(&mut self, version: Version) -> Result<(), Error> {
-        if self.lowered.is_some() {
+        if self.version_at.is_some() {
             self.storage_version = Some(version);
             return Ok(());
         }

@@ -1,0 +1,147 @@
+//! Directories that were copied file by file while their member ran.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use e2e::clusters::{started, wait_for_leader};
+use e2e::corruption::cases::flip;
+use e2e::corruption::template::{DATABASE, SEGMENT, copy};
+use e2e::gateway_client::{Server, call, metric, put, start};
+use e2e::{Member, runtime, server_under_test};
+use harness::poll::DEADLINE;
+use serde_json::json;
+
+const END: &str = "member/wal/end.tmp";
+const SUMS: &str = "member/db.sums";
+const WARNING: &str = "any writes that it acknowledged after this index are missing";
+
+fn put_and_commit(server: &impl Server, key: &str) {
+    put(server, key, &format!("value of {key}"));
+    call(server, "/v3/maintenance/hash", &json!({}));
+}
+
+/// Copies a directory with one key. The files in `late` are copied after a second put.
+fn copy_live(server: &impl Server, data: &Path, late: &[&str]) -> PathBuf {
+    let target = data.with_extension("copy");
+    put_and_commit(server, "early");
+    // The segment that is being prepared may vanish meanwhile.
+    for dir in ["member", "member/snap", "member/wal"] {
+        fs::create_dir_all(target.join(dir)).unwrap();
+    }
+    let copy_file = |name: &&str| copy(&data.join(name), &target.join(name));
+    [SUMS, "member/format", DATABASE, SEGMENT, END].iter().for_each(copy_file);
+    put_and_commit(server, "late");
+    late.iter().for_each(copy_file);
+    target
+}
+
+/// A stopped sole member, and a [live copy](copy_live) of its directory.
+fn sole_member(late: &[&str]) -> (Member, PathBuf) {
+    let mut member = start("copied", &["--backend-batch-interval=1h"]);
+    let target = copy_live(&member, &member.options.data_dir, late);
+    member.terminate();
+    (member, target)
+}
+
+fn keys(server: &impl Server) -> f64 {
+    call(server, "/v3/kv/range", &json!({ "key": "AA==" }));
+    metric(server, "etcd_debugging_mvcc_keys_total ")
+}
+
+/// Starts a member that must refuse its directory, and returns the command that it logs.
+fn way_out(member: &mut Member) -> Option<String> {
+    assert_eq!(member.start_and_fail(DEADLINE), 1);
+    let log = harness::read_log(&member.options.log);
+    log.iter().rev().find_map(|line| Some(line.fields["command"].as_str()?.to_owned()))
+}
+
+fn shell(line: &str) {
+    assert!(Command::new("sh").args(["-c", line]).status().unwrap().success(), "{line}");
+}
+
+#[test]
+fn sole_members_copy_starts_with_side_files_of_another_moment() {
+    let cases: [(&[&str], f64); 4] =
+        [(&[END], 1.0), (&[SUMS, END], 1.0), (&[SUMS, SEGMENT], 2.0), (&[DATABASE, SEGMENT], 2.0)];
+    for (late, expected) in cases {
+        let (mut member, target) = sole_member(late);
+        let etcdutl = harness::oxetcd().unwrap().join("etcdutl");
+        shell(&format!("{etcdutl:?} hashkv {:?} >/dev/null 2>&1", target.join(DATABASE)));
+        member.options.data_dir = target;
+        member.start();
+        assert_eq!(keys(&member), expected, "{late:?}");
+        assert!(expected == 2.0 || member.server().log().contains(WARNING), "{late:?}");
+    }
+}
+
+/// The files keep their inodes.
+#[test]
+fn copy_that_is_written_over_the_original_starts() {
+    let (mut member, target) = sole_member(&[END]);
+    shell(&format!("cp -rT {target:?} {:?}", member.options.data_dir));
+    member.start();
+    assert!(keys(&member) == 1.0 && member.server().log().contains(WARNING));
+}
+
+#[test]
+fn lost_writes_are_found_once_the_member_has_run_on_the_copy() {
+    let (mut member, data) = sole_member(&[]);
+    member.options.data_dir = data.with_file_name("second");
+    fs::rename(data, &member.options.data_dir).unwrap();
+    member.start();
+    let earlier = copy_live(&member, &member.options.data_dir, &[]);
+    member.kill();
+    // Neither a new path nor new permissions make a copy.
+    let data = member.folder().join("member's disk");
+    fs::rename(&member.options.data_dir, &data).unwrap();
+    shell(&format!("chmod -R g+r {data:?}"));
+    [DATABASE, SEGMENT].iter().for_each(|name| copy(&earlier.join(name), &data.join(name)));
+    member.options.data_dir = data;
+    shell(&way_out(&mut member).expect("the log has a command"));
+    member.start();
+    assert_eq!(keys(&member), 1.0);
+}
+
+#[test]
+fn copy_with_a_database_ahead_of_its_wal_is_refused_and_can_be_restored() {
+    let (mut member, target) = sole_member(&[SUMS, DATABASE, END]);
+    member.options.data_dir = target;
+    let command = way_out(&mut member).expect("the log has a command");
+    member.options.data_dir = member.folder().join("restored");
+    let (programs, data) = (harness::oxetcd().unwrap(), &member.options.data_dir);
+    shell(&format!("{programs:?}/{command} --data-dir={data:?} 2>/dev/null"));
+    member.start();
+    assert_eq!(keys(&member), 2.0);
+}
+
+#[test]
+fn corrupt_copy_is_refused() {
+    for name in [DATABASE, SEGMENT] {
+        let (mut member, target) = sole_member(&[END]);
+        let bytes = fs::read(target.join(name)).unwrap();
+        let at = bytes.windows(14).position(|it| it == b"value of early").unwrap();
+        flip(&target.join(name), at, 1);
+        member.options.data_dir = target;
+        assert_eq!(way_out(&mut member), None, "{name}");
+    }
+}
+
+#[test]
+#[ignore = "full tier: waits for elections"]
+fn copy_of_a_member_with_peers_is_repaired_unless_it_forces_a_new_cluster() {
+    let mut cluster = started(vec![server_under_test(); 3], &[]);
+    let follower = (runtime().block_on(wait_for_leader(&cluster)) + 1) % 3;
+    let member = cluster.member(follower);
+    let target = copy_live(&member.endpoint(), &member.options.data_dir, &[END]);
+    let mut forced = Member::new(member.name(), server_under_test(), &["--force-new-cluster"]);
+    copy(&target, &forced.options.data_dir);
+    member.kill().unwrap();
+    member.options.data_dir = target;
+    member.start().unwrap();
+    assert_eq!(keys(&member.endpoint()), 2.0);
+    assert!(member.server().unwrap().log().contains("repaired corrupt data"));
+    (0..3).for_each(|position| cluster.member(position).kill().unwrap());
+    forced.start();
+    assert_eq!(keys(&forced), 1.0);
+}
