@@ -1,6 +1,9 @@
 //! The `completion` command: shell scripts that complete a program's commands and flags.
 //!
-//! The scripts are static. Unlike cobra's, they do not call the program while completing.
+//! The scripts are static. Unlike cobra's, they do not call the program while completing. Scripts
+//! that were saved from Go's programs do, and [`handle_callback`] serves them.
+
+use std::ffi::OsString;
 
 use clap::{Arg, ArgAction, Command};
 use clap_complete::Shell;
@@ -54,6 +57,32 @@ pub fn run(root: &Spec, arguments: &Arguments) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(*shell, &mut command(root), root.name, &mut script);
     write_out(&script)
+}
+
+/// Prints the candidates for the last word, if `words` are a call from one of cobra's scripts.
+pub fn handle_callback(root: &Spec, words: &[OsString]) -> Option<Result<(), Failure>> {
+    let [name, before @ .., last] = words else { return None };
+    if name != "__complete" && name != "__completeNoDesc" {
+        return None;
+    }
+    let (mut spec, mut flags) = (root, Vec::from_iter(&root.inherited));
+    for word in before {
+        if let Some(command) = spec.commands.iter().find(|command| word == command.name) {
+            spec = command;
+            flags.extend(&command.inherited);
+        }
+    }
+    let prefix = last.to_string_lossy();
+    let mut lines: Vec<String> = if prefix.starts_with('-') {
+        let flags = flags.into_iter().chain(&spec.flags).chain([&HELP]);
+        flags.map(|flag| format!("--{}\n", flag.name)).collect()
+    } else {
+        spec.commands.iter().map(|command| format!("{}\n", command.name)).collect()
+    };
+    lines.retain(|line| line.starts_with(&*prefix));
+    // Cobra's directive: 0 lets the shell offer file names, and 4 does not.
+    let directive = if lines.is_empty() { 0 } else { 4 };
+    Some(write_out(format!("{}:{directive}\n", lines.concat()).as_bytes()))
 }
 
 /// The command as a shell should offer it. The parser's own `Command` has no descriptions, and

@@ -48,6 +48,9 @@ fn root() -> Spec {
 pub fn run(words: Vec<OsString>) -> Result<()> {
     cli::signals::exit_as_pid_1()?;
     let root = root();
+    if let Some(outcome) = cli::completion::handle_callback(&root, &words) {
+        return outcome;
+    }
     let parsed = cli::parse(&root, words)?;
     let first = parsed.arguments.positional.first();
     if parsed.path == ["snapshot"] && first.is_some_and(|word| word == "save") {

@@ -6,6 +6,7 @@ use offline::data_dir::open_with_checksums;
 use offline::database::Database;
 use offline::error::Result;
 use offline::progress::Progress;
+use offline::restore::wal_tail;
 
 use crate::flags::{TIMEOUT, path_of};
 use crate::report::{self, Report};
@@ -34,6 +35,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 fn hash(database: &Database, revision: i64) -> Result<Report> {
     let progress = Progress::new(database.state.size());
     database.verify(progress, |_, _| {})?;
+    wal_tail::warn_if_ahead(database);
     let store = Store::restore(&database.state)?.store;
     let view = store.view_of(database.state.clone().into());
     let KvHash { hash, revision, compact_revision } = view.hash(revision)?;

@@ -10,6 +10,7 @@ use offline::data_dir::MemberDir;
 use offline::database::{Database, Summary};
 use offline::digest;
 use offline::error::{Result, failure};
+use offline::lock;
 use offline::origin::Origin;
 use offline::progress::catch_interrupts;
 use offline::restore::{self, Destination, NewCluster, Staging, wal_tail};
@@ -118,8 +119,12 @@ impl Job<'_> {
                 directory.display()
             )));
         }
-        let source = Database::open(path, self.arguments.get(TIMEOUT))?;
         let checks_digest = !self.arguments.get(SKIP_HASH_CHECK);
+        let is_in_use = !checks_digest && lock::is_in_use(path);
+        let source = match is_in_use {
+            true => self.open_copy(path)?,
+            false => Database::open(path, self.arguments.get(TIMEOUT))?,
+        };
         if checks_digest && !digest::is_present(source.len) {
             return Err(failure(format!(
                 "snapshot missing hash but --skip-hash-check=false: {} is truncated, or is a copy \
@@ -136,7 +141,10 @@ impl Job<'_> {
         let staging = self.stage(&path.display())?;
         let mut summary = restore::copy_verified(&source, &staging.member, checks_digest)?;
         if let Some(member) = &member {
-            restore::verify_pages(member, &staging.member)?;
+            // A running member's checksums may be those of a later commit.
+            if !is_in_use {
+                restore::verify_pages(member, &staging.member)?;
+            }
             let recovered = wal_tail::recover(
                 member,
                 &source,
@@ -151,6 +159,15 @@ impl Job<'_> {
         let staged = &staging.member.0;
         Origin::of_database(&source.state).store(&RealDisk, staged)?;
         self.publish(staging, summary, &path.display())
+    }
+
+    /// Opens a temporary copy of a running member's database.
+    fn open_copy(&self, path: &Path) -> Result<Database> {
+        tracing::warn!(path = %path.display(), "the database is in use; later writes are not restored");
+        catch_interrupts()?;
+        let (staging, timeout) = (Staging::temporary("restore")?, self.arguments.get(TIMEOUT));
+        lock::copy_between_commits(path, &staging.member.database(), timeout)?;
+        Database::open(&staging.member.database(), timeout)
     }
 
     fn restore_url(&self, url: &[u8]) -> Result<()> {

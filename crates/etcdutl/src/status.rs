@@ -8,6 +8,7 @@ use offline::data_dir::open_with_checksums;
 use offline::database::{Database, Summary};
 use offline::error::Result;
 use offline::progress::Progress;
+use offline::restore::wal_tail;
 
 use crate::flags::{TIMEOUT, path_of};
 use crate::live_keys::{FINGERPRINTS_MAX, LiveKeys};
@@ -44,6 +45,7 @@ fn status(database: &Database) -> Result<Report> {
         let progress = Progress::new(size);
         database.scan(progress, |record, key| keys.apply(key, record.tombstone)).map(drop)
     })?;
+    wal_tail::warn_if_ahead(database);
     let version = database.state.get(Bucket::Meta, storage_version::KEY)?;
     let version = version.and_then(|row| storage_version::decode(&row));
     let version = version.map(|version| version.to_string()).unwrap_or_default();

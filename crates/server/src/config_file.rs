@@ -14,6 +14,10 @@ pub const CONFIG_FILE_BYTES_MAX: u64 = 1 << 20;
 pub fn read_config_file(disk: &dyn Disk, path: &str) -> Result<Vec<u8>, String> {
     let describe =
         |what: &str, error: &std::io::Error| format!("{what} {path}: {}", go_error_text(error));
+    let piped = disk.read_pipe(path.as_ref(), CONFIG_FILE_BYTES_MAX);
+    if let Some(content) = piped.map_err(|error| describe("read", &error))? {
+        return Ok(content);
+    }
     let file =
         disk.open(path.as_ref(), OpenMode::Read).map_err(|error| describe("open", &error))?;
     let length = file.len().map_err(|error| describe("stat", &error))?.min(CONFIG_FILE_BYTES_MAX);

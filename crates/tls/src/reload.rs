@@ -118,6 +118,9 @@ fn read_all<'a, const N: usize>(
 }
 
 pub fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
+    if let Some(bytes) = disk.read_pipe(path, FILE_BYTES_MAX).map_err(Error::io("read", path))? {
+        return Ok(bytes);
+    }
     let file = disk.open(path, OpenMode::Read).map_err(Error::io("open", path))?;
     let read_whole = || {
         let len = file.len()?;

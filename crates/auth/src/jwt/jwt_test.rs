@@ -66,7 +66,7 @@ fn claims_are_checked() {
         (r#"{"exp":100.9,"revision":3,"username":"a"}"#, Err(Expired)),
         (r#"{"exp":0,"revision":3,"username":"a"}"#, Err(Expired)),
         (r#"{"exp":999,"revision":3,"username":"a","nbf":101}"#, Err(NotValidYet)),
-        (r#"{"exp":999,"revision":3,"username":"a","iat":161}"#, Err(NotValidYet)),
+        (r#"{"exp":999,"revision":3,"username":"a","iat":900}"#, Ok(3)),
         (r#"{"revision":3,"username":"a"}"#, Err(Claim("exp"))),
         (r#"{"exp":"999","revision":3,"username":"a"}"#, Err(Claim("exp"))),
         (r#"{"exp":999,"username":"a"}"#, Err(Claim("revision"))),

@@ -47,6 +47,9 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
 }
 
 fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+    if let Some(contents) = disk.read_pipe(path, FILE_BYTES_MAX as u64)? {
+        return Ok(contents);
+    }
     let file = disk.open(path, OpenMode::Read)?;
     let (mut contents, mut chunk) = (Vec::new(), [0; 4096]);
     while contents.len() <= FILE_BYTES_MAX {

@@ -24,8 +24,6 @@ use crate::{Identity, SpecError};
 
 /// The size limit of a token, checked before anything is decoded.
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
-/// How far in the future a token's `iat` claim may be, to allow for clock skew.
-const ISSUED_AT_SKEW_SECONDS_MAX: f64 = 60.0;
 
 /// Signs and verifies tokens.
 pub struct Jwt {
@@ -54,7 +52,7 @@ pub enum VerifyError {
     /// The time in `exp` has been reached.
     #[error("the token has expired")]
     Expired,
-    /// `nbf` or `iat` is in the future.
+    /// `nbf` is in the future.
     #[error("the token is not valid yet")]
     NotValidYet,
 }
@@ -161,10 +159,7 @@ fn check_validity(claims: &Map<String, Value>, now: WallTime) -> Result<(), Veri
     if now >= number(claims, "exp")?.ok_or(VerifyError::Claim("exp"))?.floor() {
         return Err(VerifyError::Expired);
     }
-    let starts_later = number(claims, "nbf")?.is_some_and(|start| start.floor() > now);
-    let issued_later =
-        number(claims, "iat")?.is_some_and(|issued| issued > now + ISSUED_AT_SKEW_SECONDS_MAX);
-    if starts_later || issued_later {
+    if number(claims, "nbf")?.is_some_and(|start| start.floor() > now) {
         return Err(VerifyError::NotValidYet);
     }
     Ok(())

@@ -100,6 +100,9 @@ pub fn root() -> Spec {
 pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     cli::signals::exit_as_pid_1()?;
     let root = root();
+    if let Some(outcome) = completion::handle_callback(&root, &words) {
+        return outcome;
+    }
     let parsed = parse(&root, words.clone())?;
     if let Some(outcome) = handle_help(&root, &parsed) {
         return outcome;

@@ -51,7 +51,7 @@ pub fn spec() -> Spec {
 pub fn run(arguments: &Arguments) -> Result<()> {
     let source = member_dir(arguments)?;
     let source_wal = path_flag(arguments, WAL_DIR).unwrap_or_else(|| source.wal());
-    let destination = Destination::new(
+    let destination = Destination::beside_other_files(
         (BACKUP_DIR.name(), path_of(&arguments.get(BACKUP_DIR))),
         (BACKUP_WAL_DIR.name(), path_flag(arguments, BACKUP_WAL_DIR)),
     )?;

@@ -3,17 +3,16 @@
 
 use cli::{Arguments, Spec, flags, write_out};
 use offline::data_dir::MemberDir;
-use offline::database::Database;
 use offline::error::{Result, failure};
 use offline::raft_log::{RaftLog, Subject};
 
-use crate::flags::{DATA_DIR, TIMEOUT, WAL_DIR, member_dir, path_flag};
+use crate::flags::{DATA_DIR, WAL_DIR, member_dir, path_flag};
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "v2store",
-        summary: "Checks that a stopped member has no v2 data",
+        summary: "Checks that a member has no v2 data",
         flags: flags![DATA_DIR, WAL_DIR],
         ..Spec::default()
     }
@@ -23,9 +22,6 @@ pub fn spec() -> Spec {
 pub fn run(arguments: &Arguments) -> Result<()> {
     let member = member_dir(arguments)?;
     let wal = path_flag(arguments, WAL_DIR).unwrap_or_else(|| member.wal());
-    let (database, timeout) = (member.database(), arguments.get(TIMEOUT));
-    // Only its lock is needed.
-    let _database = database.exists().then(|| Database::open(&database, timeout)).transpose()?;
     let log = RaftLog::read(&member.snap(), &wal)?;
     let is_in_wal = has_entry(&log, &[Subject::V2Write, Subject::V2Other])?;
     match (log.store.has_custom_content(), is_in_wal) {

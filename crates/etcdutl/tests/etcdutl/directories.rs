@@ -171,14 +171,7 @@ fn directory_in_use_is_refused_or_waited_for() {
             &["migrate", "--data-dir", text(&data), "--target-version=3.6"],
             &["hashkv", text(&database)],
             &["snapshot", "status", text(&database)],
-            &[
-                "snapshot",
-                "restore",
-                text(&database),
-                "--skip-hash-check",
-                "--data-dir",
-                text(&new),
-            ],
+            &["snapshot", "restore", text(&database), "--data-dir", text(&new)],
         ];
         for line in lines {
             let refused = etcdutl(&[line, &["--timeout=10ms"]].concat());

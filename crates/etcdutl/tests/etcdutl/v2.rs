@@ -104,7 +104,7 @@ fn backup_of_a_running_member_has_its_last_v2_write() {
     let target = cluster.folder().join("refused");
     let line = ["backup", "--timeout=100ms", "--backup-dir", text(&target)];
     assert_failed(&on(&dir, &line), 1, &["still locked"]);
-    assert_failed(&on(&dir, &["check", "v2store", "--timeout=100ms"]), 1, &["still locked"]);
+    assert_failed(&on(&dir, &["check", "v2store"]), 1, &["v2 content in WAL records"]);
     assert!(!target.exists() && !has_snapshot(&dir));
     assert_boots(&dir, &["--with-v3=false"], Etcd::Oxetcd35, (&["last"], 0));
     stop(&mut cluster);

@@ -36,15 +36,27 @@ pub struct Destination {
 
 impl Destination {
     /// Checks that nothing is in the way. Each path comes with the name of its flag, for errors.
-    pub fn new(
+    pub fn new(data: (&str, PathBuf), wal: (&str, Option<PathBuf>)) -> Result<Self> {
+        Self::checked(data, wal, is_unused)
+    }
+
+    /// Like [`new`](Self::new), but the data directory may hold anything except a member.
+    pub fn beside_other_files(data: (&str, PathBuf), wal: (&str, Option<PathBuf>)) -> Result<Self> {
+        Self::checked(data, wal, |dir| {
+            Ok(fs::read_dir(dir)?.all(|entry| entry.is_ok_and(|it| it.file_name() != "member")))
+        })
+    }
+
+    fn checked(
         (data_flag, data): (&str, PathBuf),
         (wal_flag, wal): (&str, Option<PathBuf>),
+        is_usable: fn(&Path) -> io::Result<bool>,
     ) -> Result<Self> {
         let member = MemberDir(data.join("member"));
         let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
         let is_free = is_waiting(&member.0)
-            || is_unused(&data).unwrap_or_else(|error| {
+            || is_usable(&data).unwrap_or_else(|error| {
                 error.kind() == ErrorKind::NotFound && !data.as_os_str().is_empty()
             });
         if !is_free {

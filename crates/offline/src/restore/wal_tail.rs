@@ -64,6 +64,25 @@ pub fn recover(
     changed.verify_contents(Progress::hidden(), |_, _| {}).map(Some)
 }
 
+/// Warns if `database` is a member's own, and lacks writes that are in the WAL beside it.
+pub fn warn_if_ahead(database: &Database) {
+    let Some(member) = MemberDir::of_database(&database.path) else { return };
+    let index = database.state.position().index;
+    match entries_after(&member, index) {
+        Ok(entries) if entries.iter().all(|entry| entry.data.is_empty()) => {}
+        Ok(entries) => tracing::warn!(
+            "first-missing-index" = index.next().get(),
+            "last-missing-index" = entries.last().map(|entry| entry.index),
+            "the WAL is ahead of the database, so this result lacks the last writes; to include \
+             them, start the member and stop it with SIGTERM"
+        ),
+        Err(problem) => tracing::warn!(
+            error = problem.message(),
+            "cannot read the WAL; if the member crashed, this result lacks its last writes"
+        ),
+    }
+}
+
 /// The entries after `applied`, with those about the old members or the v2 store emptied.
 pub fn entries_after(member: &MemberDir, applied: Index) -> Result<Vec<Entry>> {
     let log = RaftLog::read(&member.snap(), &member.wal())?;

@@ -8,6 +8,7 @@ mod doctor;
 mod inspect;
 mod live_top;
 mod memory;
+mod procedures;
 pub mod restore;
 
 use std::path::PathBuf;
