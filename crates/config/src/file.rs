@@ -24,6 +24,7 @@ const KEY_PATHS: &[(&str, &str)] = &[
     ("client-transport-security.client-cert-auth", "client-cert-auth"),
     ("client-transport-security.client-cert-file", "client-cert-file"),
     ("client-transport-security.client-key-file", "client-key-file"),
+    ("client-transport-security.crl-file", "client-crl-file"),
     ("client-transport-security.key-file", "key-file"),
     ("client-transport-security.trusted-ca-file", "trusted-ca-file"),
     ("discovery-config.client.auth.password", "discovery-password"),
@@ -48,6 +49,7 @@ const KEY_PATHS: &[(&str, &str)] = &[
     ("peer-transport-security.client-cert-auth", "peer-client-cert-auth"),
     ("peer-transport-security.client-cert-file", "peer-client-cert-file"),
     ("peer-transport-security.client-key-file", "peer-client-key-file"),
+    ("peer-transport-security.crl-file", "peer-crl-file"),
     ("peer-transport-security.key-file", "peer-key-file"),
     ("peer-transport-security.skip-client-san-verification", "peer-skip-client-san-verification"),
     ("peer-transport-security.trusted-ca-file", "peer-trusted-ca-file"),
@@ -56,12 +58,10 @@ const KEY_PATHS: &[(&str, &str)] = &[
 ];
 
 /// Flags that have no key at all.
-const NO_KEYS: [&str; 8] = [
-    "client-crl-file",
+const NO_KEYS: [&str; 6] = [
     "config-file",
     "experimental-peer-skip-client-san-verification",
     "experimental-snapshot-catchup-entries",
-    "peer-crl-file",
     "raft-read-timeout",
     "raft-write-timeout",
     "version",

@@ -165,7 +165,8 @@ fn unknown_key_is_ignored_with_its_line_and_a_suggestion() {
          client-transport-securty:\n  cert-file: a\n\
          ETCD_WAL_DIR: /wal\n\
          client-crl-file: a\n\
-         comment: none\n",
+         comment: none\n\
+         raft-read-timeout: 5s\n",
     );
     assert_eq!(config.data_dir.to_str(), Some("m1.etcd"));
     assert!(!config.client_tls.options.client_cert_auth);
@@ -186,8 +187,9 @@ fn unknown_key_is_ignored_with_its_line_and_a_suggestion() {
         "7 peer-transport-security.peer-key-file: did you mean peer-transport-security.key-file?",
         "8 client-transport-securty: did you mean client-transport-security?",
         "10 ETCD_WAL_DIR: did you mean wal-dir?",
-        "11 client-crl-file: --client-crl-file has no key and cannot be set in a configuration file",
+        "11 client-crl-file: did you mean client-transport-security.crl-file?",
         "12 comment: -",
+        "13 raft-read-timeout: --raft-read-timeout has no key and cannot be set in a configuration file",
     ];
     assert_eq!(warnings, expected);
 }

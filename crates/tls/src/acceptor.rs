@@ -14,7 +14,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use crate::error::describe_io;
 use crate::pending::Pending;
 use crate::verifier::Verifier;
-use crate::{Certificate, Context, Error, HANDSHAKE_TIMEOUT, ServerStream, address};
+use crate::{Certificate, Context, Error, HANDSHAKE_TIMEOUT, Revocable, ServerStream, address};
 
 /// How long a refused connection is drained. Closing a socket with unread data resets the
 /// connection, and the client would report the reset instead of the alert.
@@ -54,7 +54,7 @@ struct Attempt<S> {
     server_name: String,
     verifier: Option<Arc<Verifier>>,
     /// The connection of a refused client, to be drained.
-    refused: Option<S>,
+    refused: Option<Revocable<S>>,
 }
 
 enum Failure {
@@ -148,6 +148,7 @@ impl Acceptor {
         stream: S,
         attempt: &mut Attempt<S>,
     ) -> Result<(ServerStream<S>, Option<Certificate>), Failure> {
+        let stream = Revocable::new(stream);
         // Files are read only once a ClientHello has arrived.
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         attempt.server_name = hello.client_hello().server_name().unwrap_or_default().to_owned();
@@ -166,6 +167,10 @@ impl Acceptor {
             let _ = stream.shutdown().await;
             attempt.refused = Some(stream.into_inner().0);
             return Err(Failure::Refused(reason));
+        }
+        if let Some(verifier) = &attempt.verifier {
+            let (presented, roots) = (verifier.presented(), verifier.roots());
+            self.context.close_on_revocation(stream.get_mut().0, attempt.remote, presented, roots);
         }
         let leaf = attempt.presented().first();
         if let Some(leaf) = leaf.filter(|_| self.kind != ListenerKind::Peer) {

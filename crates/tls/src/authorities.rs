@@ -14,7 +14,7 @@ pub struct Authorities {
     pub trusted: Vec<String>,
     /// The issuers of the context's own certificates.
     pub issuers: Vec<String>,
-    /// The issuer, common name and address of each client that has an open connection.
+    /// The issuer, name and address of each client that has an open connection.
     pub clients: BTreeSet<(String, String, Option<IpAddr>)>,
 }
 
@@ -51,7 +51,17 @@ impl Context {
         Authorities {
             trusted: roots.iter().map(Certificate::subject).collect(),
             issuers: identities.filter_map(|it| Some(it.certificates.last()?.issuer())).collect(),
-            clients: clients.map(|(it, ip)| (it.issuer(), it.common_name().into(), ip)).collect(),
+            clients: clients.map(|(it, ip)| (it.issuer(), client_name(&it), ip)).collect(),
         }
+    }
+}
+
+/// The common name. A JSON client's certificate has none, and is named by its subject. The result is
+/// empty for a certificate that names only hosts, as a member's does.
+fn client_name(certificate: &Certificate) -> String {
+    let has_hosts = !certificate.dns_names().is_empty() || !certificate.ip_addresses().is_empty();
+    match certificate.common_name() {
+        "" if !has_hosts => certificate.subject(),
+        name => name.to_owned(),
     }
 }

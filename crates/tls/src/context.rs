@@ -10,6 +10,7 @@ use rustls::sign::CertifiedKey;
 use crate::authorities::Clients;
 use crate::auto::Renewal;
 use crate::reload::{Content, Reloading};
+use crate::revocation::Connections;
 use crate::suites::Protocols;
 use crate::x509::{Certificate, RevocationList, format_serial};
 use crate::{Error, Options, expiry, pem_file};
@@ -24,6 +25,7 @@ pub struct Context {
     pub(crate) roots: Option<Reloading<Vec<Certificate>, 1>>,
     pub(crate) crl: Option<Reloading<RevocationList, 1>>,
     pub(crate) clients: Clients,
+    pub(crate) connections: Connections,
     /// Loaded at first use and never reloaded, as in Go.
     system_roots: OnceLock<Arc<Vec<Certificate>>>,
     /// Set for auto-TLS.
@@ -80,6 +82,7 @@ impl Context {
             roots: roots.transpose()?,
             crl: crl.transpose()?,
             clients: Clients::default(),
+            connections: Connections::new(),
             system_roots: OnceLock::new(),
             renewal: OnceLock::new(),
             disk,
@@ -146,13 +149,10 @@ impl Context {
         }
     }
 
-    /// Fails if any of `presented` is revoked, or if the list cannot be read now.
+    /// Fails if any of `presented` is in the last valid list.
     pub(crate) fn check_revocation(&self, presented: &[Certificate]) -> Result<(), String> {
         let Some(crl) = &self.crl else { return Ok(()) };
-        let list = match crl.reload(&*self.disk) {
-            (list, None) => list,
-            (_, Some(failure)) => return Err(failure),
-        };
+        let (list, _) = crl.reload(&*self.disk);
         match presented.iter().find(|certificate| list.contains(certificate)) {
             Some(revoked) => Err(format!(
                 "transport: certificate serial {} revoked",

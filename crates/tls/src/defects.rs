@@ -33,7 +33,7 @@ impl Context {
             trusted = is_mutual.then_some(roots);
         }
         if let Some(file) = &self.crl {
-            add(file.path(), file.reload(&*self.disk).1, true);
+            add(file.path(), file.reload(&*self.disk).1, false);
         }
         let served = self.identity.iter().map(|file| (file, Purpose::Server));
         let dialing = self.client_identity.iter().map(|file| (file, Purpose::Client));

@@ -5,10 +5,9 @@
 //!
 //! Does not know: sockets, HTTP, flags, members or users.
 //!
-//! Invariants: every handshake uses the files as they are on disk, or else the last good ones;
-//! an unreadable revocation list refuses. No session is resumed, so every connection passes every
-//! check. A [`Certificate`] leaves this crate only after it was verified. No error or log line
-//! holds key material.
+//! Invariants: every handshake uses the files as they are on disk, or else the last good ones.
+//! No session is resumed, so every connection passes every check. A [`Certificate`] leaves this
+//! crate only after it was verified. No error or log line holds key material.
 
 mod acceptor;
 mod address;
@@ -25,6 +24,7 @@ mod options;
 mod pem_file;
 mod pending;
 mod reload;
+mod revocation;
 mod suites;
 mod verifier;
 mod web;
@@ -41,11 +41,14 @@ pub use defects::Defect;
 pub use error::{Error, describe};
 pub use expiry::{Expiry, register_metrics};
 pub use options::{Options, Version};
+pub use revocation::{Revocable, Revocations, serial_number};
 pub use suites::is_cipher_suite;
 pub use tokio_rustls::client::TlsStream as ClientStream;
-pub use tokio_rustls::server::TlsStream as ServerStream;
 pub use web::WebTrust;
 pub use x509::Certificate;
+
+/// An accepted connection.
+pub type ServerStream<S> = tokio_rustls::server::TlsStream<Revocable<S>>;
 
 /// The deadline of a handshake, including the checks that follow it.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -61,6 +61,11 @@ impl Verifier {
         self.presented.get().map_or(&[], Vec::as_slice)
     }
 
+    /// The CAs that this handshake trusts.
+    pub fn roots(&self) -> &[Certificate] {
+        self.roots.as_deref().map_or(&[], Vec::as_slice)
+    }
+
     /// Why this verifier failed the handshake, if it did.
     pub fn refusal(&self) -> Option<String> {
         self.refusal.get().cloned()

@@ -134,6 +134,10 @@ impl Certificate {
         self.0.issuer.to_string()
     }
 
+    pub(crate) fn raw_issuer(&self) -> &[u8] {
+        &self.0.issuer.raw
+    }
+
     pub(crate) fn serial(&self) -> &[u8] {
         &self.0.serial
     }

@@ -5,13 +5,20 @@
 
 use std::collections::BTreeSet;
 
-use super::der::{INTEGER, Reader, SEQUENCE, constructed};
+use super::der::{INTEGER, OCTET_STRING, Reader, SEQUENCE, constructed};
 use super::{Certificate, Malformed};
+
+/// 2.5.29.20.
+const CRL_NUMBER: &[u8] = &[0x55, 29, 20];
 
 /// The union of one or more lists.
 #[derive(Default)]
 pub struct RevocationList {
     pub(crate) serials: BTreeSet<Vec<u8>>,
+    /// The highest CRL number; 0 if no list has one below 2^63.
+    pub number: u64,
+    /// The latest time of issue, in seconds since 1970.
+    pub this_update: i64,
     /// The earliest time at which a newer list was due, in seconds since 1970.
     pub next_update: Option<i64>,
 }
@@ -40,13 +47,26 @@ impl RevocationList {
         if tbs.next_is(INTEGER) {
             tbs.unsigned(INTEGER).filter(|&version| version <= 1)?;
         }
-        let (_algorithm, _issuer, _this_update) = (tbs.sequence()?, tbs.sequence()?, tbs.time()?);
+        let (_algorithm, _issuer, this_update) = (tbs.sequence()?, tbs.sequence()?, tbs.time()?);
+        self.this_update = self.this_update.max(this_update);
         if tbs.next_is_time() {
             let due = tbs.time()?;
             self.next_update = Some(self.next_update.map_or(due, |known| known.min(due)));
         }
         self.serials.extend(tbs.optional(SEQUENCE)?.all(|entries| entries.sequence()?.serial())?);
-        tbs.optional(constructed(0))?;
+        self.number = self.number.max(number(tbs.optional(constructed(0))?).unwrap_or(0));
         tbs.is_empty().then_some(())
+    }
+}
+
+/// Finds the CRL number in the field `crlExtensions`.
+fn number(mut field: Reader<'_>) -> Option<u64> {
+    let mut extensions = field.sequence()?;
+    loop {
+        let mut extension = extensions.sequence()?;
+        if extension.oid()? == CRL_NUMBER {
+            let _is_critical = extension.flag()?;
+            return Reader(extension.content(OCTET_STRING)?).unsigned(INTEGER);
+        }
     }
 }

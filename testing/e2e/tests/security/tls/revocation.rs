@@ -89,21 +89,19 @@ async fn every_presented_certificate_is_compared() {
 }
 
 #[tokio::test]
-async fn unreadable_list_refuses_until_it_is_restored() {
+async fn unreadable_list_leaves_the_last_good_one_in_force() {
     let pki = Pki::new();
-    let crl = pki.ca.revoke("list", &[]).unwrap();
-    let (acceptor, client) = (acceptor(&enforcing(&pki, &crl)), pki.options("client"));
+    let crl = pki.ca.revoke("list", &[&pki.client]).unwrap();
+    let acceptor = acceptor(&enforcing(&pki, &crl));
     let good = std::fs::read(&crl).unwrap();
     for broken in [&good[..good.len() - 1], b""] {
         pki.write("list.crl", broken);
-        connect(&acceptor, &client).await.assert_server_error("x509: malformed crl");
+        assert_only_client_is_revoked(&pki, &acceptor).await;
     }
-    pki.write("list.crl", &good);
-    connect(&acceptor, &client).await.assert_accepted();
     std::fs::remove_file(&crl).unwrap();
-    connect(&acceptor, &client).await.assert_server_error("list.crl: no such file or directory");
-    pki.write("list.crl", &good);
-    connect(&acceptor, &client).await.assert_accepted();
+    assert_only_client_is_revoked(&pki, &acceptor).await;
+    pki.ca.revoke("list", &[]).unwrap();
+    connect(&acceptor, &pki.options("client")).await.assert_accepted();
 }
 
 #[tokio::test]
