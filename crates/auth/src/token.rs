@@ -38,6 +38,11 @@ pub enum SpecError {
     Method(String),
     #[error("auth: invalid auth options: ttl {0:?} is not a duration such as 5m")]
     Ttl(String),
+    #[error(
+        "auth: invalid auth options: trusted-keys {} must hold the public key of priv-key, and at most {max} keys",
+        path.display()
+    )]
+    TrustedKeys { path: PathBuf, max: usize },
     #[error("auth: invalid auth options: read JWT key {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
     #[error("auth: invalid JWT key {}: {source}", path.display())]

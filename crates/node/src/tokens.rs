@@ -13,7 +13,7 @@ use crate::pipeline::{Lifecycle, Owners};
 use crate::raft_client::{APPLY_TIMEOUT, RaftClient};
 use crate::state::{Context, PublishedState, TokenTable};
 
-/// How often expired tokens are removed.
+/// How often expired tokens are removed, and JWT keys reloaded.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Issues and verifies auth tokens.
@@ -40,13 +40,25 @@ impl TokenService {
         }
     }
 
-    /// Removes expired simple tokens periodically.
+    /// Removes expired simple tokens periodically, and follows the files of the JWT keys.
     pub(crate) async fn expire_tokens(self) {
         loop {
             self.context.tick(TOKEN_INTERVAL).await;
             let now = self.context.now();
             self.tokens.lock().sweep(now);
+            if self.jwt.as_ref().is_some_and(|jwt| jwt.follows_files()) {
+                let service = self.clone();
+                self.context.blocking(move || service.reload_keys()).await;
+            }
         }
+    }
+
+    /// Reloads the JWT keys and returns [their fingerprints](Jwt::trusted_keys). Blocks on the file
+    /// system.
+    pub fn reload_keys(&self) -> Vec<String> {
+        let Some(jwt) = &self.jwt else { return Vec::new() };
+        jwt.reload(self.context.disk());
+        jwt.trusted_keys()
     }
 
     /// Resolves a token to its user. Waits for a login that is not applied locally yet.

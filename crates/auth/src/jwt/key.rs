@@ -216,17 +216,22 @@ impl Key {
         self.method
     }
 
-    /// The method and a fingerprint. That of a secret is derived from one signature,
-    /// so it reveals less than a token does.
+    /// The method and the fingerprint.
     pub(super) fn describe(&self) -> String {
+        let is_public = matches!(self.material, Material::Pair(_, None));
+        let kind = if is_public { "verify-only key" } else { "key" };
+        format!("{} with {kind} {}", self.method.name, self.fingerprint())
+    }
+
+    /// The fingerprint of a secret is derived from one signature, so it reveals less than a token.
+    pub(super) fn fingerprint(&self) -> String {
         let hash = |bytes: &[u8]| digest::digest(&digest::SHA256, bytes);
-        let (kind, hash) = match &self.material {
-            Material::Secret(secret) => ("key", hash(hmac::sign(secret, b"fingerprint").as_ref())),
-            Material::Pair(_, Some(private)) => ("key", hash(private.public_key())),
-            Material::Pair(public, None) => ("verify-only key", hash(public.as_ref())),
+        let hash = match &self.material {
+            Material::Secret(secret) => hash(hmac::sign(secret, b"fingerprint").as_ref()),
+            Material::Pair(_, Some(private)) => hash(private.public_key()),
+            Material::Pair(public, None) => hash(public.as_ref()),
         };
-        let start = hash.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes);
-        format!("{} with {kind} {start:08x}", self.method.name)
+        format!("{:08x}", hash.as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes))
     }
 
     /// True if `public` verifies what this key signs.

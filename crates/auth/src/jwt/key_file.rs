@@ -46,7 +46,7 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
     }
 }
 
-fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     if let Some(contents) = disk.read_pipe(path, FILE_BYTES_MAX as u64)? {
         return Ok(contents);
     }

@@ -1,13 +1,14 @@
 //! JSON Web Tokens (`--auth-token=jwt,...`), interchangeable with those of Go etcd.
 //!
 //! A token names a user, the auth revision at login and an expiry time. Members keep no state per
-//! token, so [`Jwt`] is immutable and is used without a lock. Time is an argument.
+//! token, so threads share one [`Jwt`]. Time is an argument.
 //!
 //! Invariants: only the configured signing method is accepted; no JSON is parsed before the
 //! signature is verified; no error contains a token or key material.
 
 mod key;
 mod key_file;
+mod key_set;
 mod options;
 
 use std::time::Duration;
@@ -20,6 +21,7 @@ use serde_json::{Map, Value, json};
 pub use key::{Key, KeyError, Method};
 pub use options::Options;
 
+use self::key_set::KeySet;
 use crate::{Identity, SpecError};
 
 /// The size limit of a token, checked before anything is decoded.
@@ -27,7 +29,8 @@ pub const TOKEN_BYTES_MAX: usize = 8 << 10;
 
 /// Signs and verifies tokens.
 pub struct Jwt {
-    key: Key,
+    keys: KeySet,
+    method: Method,
     ttl: Duration,
 }
 
@@ -77,17 +80,35 @@ impl Jwt {
     /// # Errors
     /// [`SpecError`], with the name of the file at fault.
     pub fn load(options: &Options, disk: &dyn Disk) -> Result<Self, SpecError> {
-        Ok(Self::new(key_file::load(options, disk)?, options.ttl))
+        Ok(Self { keys: KeySet::load(options, disk)?, method: options.method, ttl: options.ttl })
     }
 
     /// Uses `key` for tokens that expire `ttl` after they are signed.
     #[must_use]
-    pub const fn new(key: Key, ttl: Duration) -> Self {
-        Self { key, ttl }
+    pub fn new(key: Key, ttl: Duration) -> Self {
+        Self { method: key.method(), keys: KeySet::fixed(key), ttl }
+    }
+
+    /// Whether [`reload`](Self::reload) has any effect, which takes the option `trusted-keys`.
+    #[must_use]
+    pub const fn follows_files(&self) -> bool {
+        self.keys.follows_files()
+    }
+
+    /// Reads the key files again. An unusable file is logged, and the last good keys stay in use.
+    pub fn reload(&self, disk: &dyn Disk) {
+        self.keys.reload(disk);
+    }
+
+    /// The fingerprints of the keys in `trusted-keys`, with the signing key's first.
+    #[must_use]
+    pub fn trusted_keys(&self) -> Vec<String> {
+        self.keys.current().trusted.iter().map(Key::fingerprint).collect()
     }
 
     pub(crate) fn describe(&self) -> String {
-        format!("jwt, {}, ttl {}", self.key.describe(), go_format::GoDuration::from(self.ttl))
+        let key = self.keys.current().own.describe();
+        format!("jwt, {key}, ttl {}", go_format::GoDuration::from(self.ttl))
     }
 
     /// Issues a token. With a large RSA key this takes milliseconds of CPU time.
@@ -96,7 +117,7 @@ impl Jwt {
     /// [`SignError`].
     pub fn sign(&self, now: WallTime, identity: &Identity) -> Result<String, SignError> {
         let expiry = Duration::from_nanos(now.0).saturating_add(self.ttl).as_secs();
-        let header = json!({"alg": self.key.method().name(), "typ": "JWT"});
+        let header = json!({"alg": self.method.name(), "typ": "JWT"});
         let claims =
             json!({"exp": expiry, "revision": identity.revision, "username": identity.user});
         let token = self.sign_raw(header.to_string().as_bytes(), claims.to_string().as_bytes())?;
@@ -112,7 +133,7 @@ impl Jwt {
     /// [`SignError`].
     pub fn sign_raw(&self, header: &[u8], claims: &[u8]) -> Result<String, SignError> {
         let signed = format!("{}.{}", BASE64.encode(header), BASE64.encode(claims));
-        let signature = self.key.sign(signed.as_bytes())?;
+        let signature = self.keys.current().own.sign(signed.as_bytes())?;
         Ok(format!("{signed}.{}", BASE64.encode(signature)))
     }
 
@@ -127,10 +148,10 @@ impl Jwt {
         let (signed, signature) = token.rsplit_once('.').ok_or(VerifyError::Malformed)?;
         let (header, claims) = signed.split_once('.').ok_or(VerifyError::Malformed)?;
         let signature = BASE64.decode(signature).map_err(|_| VerifyError::Malformed)?;
-        if !self.key.verify(signed.as_bytes(), &signature) {
+        if !self.keys.current().verify(signed.as_bytes(), &signature) {
             return Err(VerifyError::Signature);
         }
-        if object(header)?.get("alg").and_then(Value::as_str) != Some(self.key.method().name()) {
+        if object(header)?.get("alg").and_then(Value::as_str) != Some(self.method.name()) {
             return Err(VerifyError::Method);
         }
         let claims = object(claims)?;

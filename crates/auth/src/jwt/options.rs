@@ -19,6 +19,8 @@ pub struct Options {
     pub public_key_file: Option<PathBuf>,
     /// `priv-key`: a private key, or the secret of an HMAC method.
     pub private_key_file: Option<PathBuf>,
+    /// `trusted-keys`: the public keys whose tokens are accepted. With it, the files are reloaded.
+    pub trusted_keys_file: Option<PathBuf>,
     /// `ttl`: the lifetime of the tokens that this member issues.
     pub ttl: Duration,
 }
@@ -35,10 +37,11 @@ impl Options {
         };
         let public_key_file = take("pub-key").map(PathBuf::from);
         let private_key_file = take("priv-key").map(PathBuf::from);
+        let trusted_keys_file = take("trusted-keys").map(PathBuf::from);
         if !options.is_empty() {
             tracing::warn!(keys = ?options.keys(), "unknown JWT options");
         }
-        Ok(Self { method, public_key_file, private_key_file, ttl })
+        Ok(Self { method, public_key_file, private_key_file, trusted_keys_file, ttl })
     }
 }
 

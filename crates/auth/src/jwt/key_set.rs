@@ -1,0 +1,115 @@
+//! The keys of a member, which follow their files if the option `trusted-keys` is set.
+//!
+//! Invariant: the trusted keys include the signing key. Files that break this rule, as half-copied
+//! ones do, leave the last good keys in use.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use env::Disk;
+
+use crate::SpecError;
+use crate::jwt::{Key, KeyError, Options, key_file};
+
+/// The most trusted keys. An invalid token costs one signature check for each.
+const TRUSTED_KEYS_MAX: usize = 8;
+
+/// The keys at one moment.
+pub(super) struct Keys {
+    pub own: Key,
+    /// The keys of `trusted-keys`, starting with the public half of `own`.
+    pub trusted: Vec<Key>,
+}
+
+impl Keys {
+    fn load(options: &Options, disk: &dyn Disk) -> Result<Self, SpecError> {
+        let own = key_file::load(options, disk)?;
+        let trusted = options.trusted_keys_file.as_ref().map(|path| load_trusted(&own, path, disk));
+        Ok(Self { trusted: trusted.transpose()?.unwrap_or_default(), own })
+    }
+
+    pub fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
+        let mut keys = [&self.own].into_iter().chain(self.trusted.iter().skip(1));
+        keys.any(|key| key.verify(message, signature))
+    }
+}
+
+fn load_trusted(own: &Key, path: &Path, disk: &dyn Disk) -> Result<Vec<Key>, SpecError> {
+    let unusable = |source| SpecError::Key { path: path.to_owned(), source };
+    let file = key_file::read(disk, path)
+        .map_err(|source| SpecError::Unreadable { path: path.to_owned(), source })?;
+    let blocks = pem::parse_many(file).map_err(|_| unusable(KeyError::NotPem))?;
+    let keys = blocks.iter().map(|block| Key::public(own.method(), pem::encode(block).as_bytes()));
+    let mut keys = keys.collect::<Result<Vec<_>, _>>().map_err(unusable)?;
+    match keys.iter().position(|key| own.matches(key)) {
+        Some(position) if keys.len() <= TRUSTED_KEYS_MAX => keys.swap(0, position),
+        _ => return Err(SpecError::TrustedKeys { path: path.to_owned(), max: TRUSTED_KEYS_MAX }),
+    }
+    Ok(keys)
+}
+
+/// The current keys, and their source.
+pub(super) struct KeySet {
+    current: RwLock<Arc<Keys>>,
+    /// `None` if the keys never change.
+    source: Option<Mutex<Source>>,
+}
+
+struct Source {
+    options: Options,
+    /// The content of the files before the last successful load.
+    loaded: Vec<Vec<u8>>,
+    /// The last error, which is logged only once.
+    failure: String,
+}
+
+fn contents(options: &Options, disk: &dyn Disk) -> Vec<Vec<u8>> {
+    let paths = options.private_key_file.iter().chain(&options.trusted_keys_file);
+    // The load that follows reports an unreadable file.
+    paths.map(|path| key_file::read(disk, path).unwrap_or_default()).collect()
+}
+
+impl KeySet {
+    pub fn fixed(own: Key) -> Self {
+        Self { current: RwLock::new(Arc::new(Keys { own, trusted: Vec::new() })), source: None }
+    }
+
+    pub fn load(options: &Options, disk: &dyn Disk) -> Result<Self, SpecError> {
+        let source = options.trusted_keys_file.is_some().then(|| {
+            let loaded = contents(options, disk);
+            Mutex::new(Source { options: options.clone(), loaded, failure: String::new() })
+        });
+        Ok(Self { current: RwLock::new(Arc::new(Keys::load(options, disk)?)), source })
+    }
+
+    pub fn current(&self) -> Arc<Keys> {
+        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub const fn follows_files(&self) -> bool {
+        self.source.is_some()
+    }
+
+    pub fn reload(&self, disk: &dyn Disk) {
+        let Some(source) = &self.source else { return };
+        // Reading under the lock keeps older content from overwriting newer content.
+        let mut source = source.lock().unwrap_or_else(PoisonError::into_inner);
+        let contents = contents(&source.options, disk);
+        if contents == source.loaded {
+            return;
+        }
+        match Keys::load(&source.options, disk).map_err(|error| error.to_string()) {
+            Ok(keys) => {
+                let (signer, trusted) = (keys.own.describe(), keys.trusted.len());
+                tracing::info!(signer, trusted, "reloaded JWT keys");
+                *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
+                (source.loaded, source.failure) = (contents, String::new());
+            }
+            Err(error) if error == source.failure => {}
+            Err(error) => {
+                tracing::warn!(error, "failed to reload JWT keys; the last good keys stay in use");
+                source.failure = error;
+            }
+        }
+    }
+}
