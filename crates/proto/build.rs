@@ -32,6 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(["."])
         .type_attribute(".oxetcd.v1.Agreement", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.DataGroup", "#[non_exhaustive]")
+        .type_attribute(".oxetcd.v1.Revocations", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.Trial", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.SelfCheckResponse", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.Backup", "#[non_exhaustive]")

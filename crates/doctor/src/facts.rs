@@ -35,6 +35,10 @@ pub struct Facts {
     pub connection_flags: String,
     /// The step of a CA rotation that should be complete.
     pub rotation_step: Option<crate::RotationStep>,
+    /// The number of the revocation list that every member should have.
+    pub revocation_list: Option<u64>,
+    /// The users that a rotation locks out, so that it does not wait for their clients.
+    pub revoked_users: Vec<String>,
 }
 
 /// The cluster as one endpoint describes it.
@@ -141,6 +145,8 @@ impl Facts {
             endpoint: None,
             connection_flags: String::new(),
             rotation_step: None,
+            revocation_list: None,
+            revoked_users: Vec::new(),
         }
     }
 

@@ -143,6 +143,9 @@ impl api::Deployment for Deployment {
         if let Some(trials) = &self.trials {
             let trial = check.trial.get_or_insert_default();
             trials.check(trial);
+            let mut lists = self.contexts.iter().map(|context| crate::trial::revocations(context));
+            trial.peer_revocations = lists.next_back();
+            trial.client_revocations = lists.next();
             let mut sides = self.contexts.iter().map(|context| crate::trial::authorities(context));
             trial.peer_authorities = sides.next_back();
             trial.client_authorities = sides.next();

@@ -12,6 +12,7 @@ mod latency;
 mod links;
 mod quotas;
 mod restart;
+mod revocation;
 mod rotation;
 mod security;
 mod space;
@@ -33,6 +34,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     security::certificate_expiring,
     security::certificate_rejected,
     security::tls_file_unusable,
+    revocation::revocation_list_outdated,
     rotation::ca_rotation_incomplete,
     host::disk_failing,
     host::disk_nearly_full,

@@ -56,6 +56,10 @@ pub fn settings_differ(facts: &Facts) -> Finding {
         }
     }
     settings.retain(|name, values| values.len() > 1 && *name != crate::LEADER_PRIORITY);
+    // The rotation's own finding covers the keys, and needs no restart.
+    if super::rotation::is_rotating_token_key(facts) {
+        settings.remove("auth-token");
+    }
     let evidence = settings.iter().map(|(name, values)| {
         let sides = values.iter().map(|(value, members)| {
             let value = if value.is_empty() { "unset" } else { value };

@@ -2,10 +2,12 @@
 //!
 //! The names of its CAs, `oxetcd <side> CA <generation> <id>`, show which is the newest.
 
+use std::collections::BTreeSet;
+
 use display::name;
 use proto::oxetcd::v1::{Authorities, Trial};
 
-use crate::{Facts, Finding, Member, Report, Severity};
+use crate::{Facts, Finding, Member, Report, Severity, quote};
 
 /// The steps of a CA rotation, in order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -83,7 +85,7 @@ impl<'a> Side<'a> {
     }
 
     /// What the `expected` step, or a later one that has begun, has not reached yet.
-    fn lagging(&self, expected: Option<RotationStep>) -> Vec<String> {
+    fn lagging(&self, expected: Option<RotationStep>, revoked: &[String]) -> Vec<String> {
         let (step, side, mut lines) = (expected.max(self.furthest_step()), self.label, Vec::new());
         let has_old =
             |due, cas: &[String]| step >= Some(due) && cas.iter().any(|ca| self.is_old(ca));
@@ -96,9 +98,11 @@ impl<'a> Side<'a> {
             } else if has_old(RotationStep::Retire, &own.trusted) {
                 add(format!("still trusts the old {side} CA"));
             }
-            // A certificate without a common name is a member's, whose console queries the others.
+            // A client without a name is a member, whose console queries the others.
             for client in own.clients.iter().filter(|client| !client.common_name.is_empty()) {
-                if step >= Some(RotationStep::Users) && self.is_old(&client.issuer) {
+                let is_revoked = revoked.contains(&client.common_name);
+                let due = if is_revoked { RotationStep::Retire } else { RotationStep::Users };
+                if step >= Some(due) && self.is_old(&client.issuer) {
                     let (user, ip) = (name(&client.common_name), name(&client.ip));
                     add(format!("{user} at {ip} is connected with a certificate from the old CA"));
                 }
@@ -108,15 +112,45 @@ impl<'a> Side<'a> {
     }
 }
 
+/// Whether a member accepts the tokens of more than one JWT key.
+pub fn is_rotating_token_key(facts: &Facts) -> bool {
+    facts.trials().any(|(_, trial)| trial.token_keys.len() > 1)
+}
+
+/// The JWT keys of each member, if they differ during a rotation or an old one outlasts it.
+fn lagging_token_keys(facts: &Facts) -> Vec<String> {
+    let distinct = BTreeSet::from_iter(facts.trials().map(|(_, trial)| &trial.token_keys));
+    let is_settled = distinct.len() == 1 && facts.rotation_step != Some(RotationStep::Retire);
+    if is_settled || !is_rotating_token_key(facts) {
+        return Vec::new();
+    }
+    let lines = facts.trials().map(|(member, trial)| {
+        let state = match &trial.token_keys[..] {
+            [] => "cannot accept a second JWT key; it needs an upgrade, or trusted-keys".to_owned(),
+            [own] => format!("accepts only the JWT key {}", name(own)),
+            [own, others @ ..] => {
+                let others = others.join(", ");
+                format!("signs with the JWT key {}, and also accepts {}", name(own), name(&others))
+            }
+        };
+        format!("{}: {state}", member.label())
+    });
+    lines.collect()
+}
+
 /// The finding that makes the next step unsafe.
 pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
     let client = Side::new(facts, "client", |trial| trial.client_authorities.as_ref());
     let peer = Side::new(facts, "peer", |trial| trial.peer_authorities.as_ref());
     let (sides, expected) = (Vec::from_iter(client.into_iter().chain(peer)), facts.rotation_step);
-    let mut evidence = Vec::from_iter(sides.iter().flat_map(|side| side.lagging(expected)));
+    let lagging = sides.iter().flat_map(|side| side.lagging(expected, &facts.revoked_users));
+    let mut evidence = Vec::from_iter(lagging.chain(lagging_token_keys(facts)));
     let mut command = "doctor".to_owned();
     if let Some(step) = expected {
         command += &format!(" --after-rotation-step={}", RotationStep::NAMES[step as usize]);
+        if !facts.revoked_users.is_empty() {
+            command += &format!(" --revoked-users={}", quote(&facts.revoked_users.join(",")));
+        }
         let is_silent = |it: &&Member| it.trial().is_none_or(|it| it.peer_authorities.is_none());
         let silent = facts.members.iter().filter(is_silent);
         evidence.extend(silent.map(|it| format!("{}: did not report its CAs", it.label())));
@@ -143,7 +177,12 @@ pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
 /// Whether a report on [`Facts::rotation_step`] allows the next step. Unrelated warnings do.
 #[must_use]
 pub fn is_safe_to_rotate(report: &Report) -> bool {
-    let related = ["ca-rotation-incomplete", "peer-link-broken", "tls-file-unusable"];
+    let related = [
+        "ca-rotation-incomplete",
+        "peer-link-broken",
+        "revocation-list-outdated",
+        "tls-file-unusable",
+    ];
     report.worst() < Some(Severity::Critical)
         && !report.findings.iter().any(|finding| related.contains(&finding.name))
 }

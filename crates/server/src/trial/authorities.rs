@@ -1,6 +1,6 @@
-//! The CAs of one side of a member, from which `etcdctl doctor` follows a rotation.
+//! The CAs and the revocation list of one side of a member, which `etcdctl doctor` compares.
 
-use proto::oxetcd::v1::{Authorities, CertifiedClient};
+use proto::oxetcd::v1::{Authorities, CertifiedClient, Revocations};
 
 /// The most clients that are reported for one issuer.
 const CLIENTS_MAX: usize = 100;
@@ -15,4 +15,11 @@ pub fn authorities(context: &tls::Context) -> Authorities {
     let by_issuer = clients.chunk_by(|one, other| one.issuer == other.issuer);
     let clients = by_issuer.flat_map(|group| group.iter().take(CLIENTS_MAX)).cloned().collect();
     Authorities { trusted, issuers, clients }
+}
+
+/// Blocks on the file system.
+pub fn revocations(context: &tls::Context) -> Revocations {
+    let (list, mut message) = (context.revocations(), Revocations::default());
+    (message.number, message.issued_unix, message.digest) = (list.number, list.issued, list.digest);
+    message
 }

@@ -3,8 +3,8 @@
 //! Open connections and loaded files hide most faults until a restart. So the member dials its peers
 //! anew, and reads its files again.
 //!
-//! Invariants: a trial changes no file and no state of the member; it dials only registered peer
-//! URLs; its result holds no secret.
+//! Invariants: a trial changes no file, and only reloads what the member reloads anyway;
+//! it dials only registered peer URLs; its result holds no secret.
 
 mod authorities;
 mod dials;
@@ -12,7 +12,7 @@ mod moved;
 mod settings;
 mod start;
 
-pub use authorities::authorities;
+pub use authorities::{authorities, revocations};
 pub use dials::MEMBER_ID_HEADER;
 
 use std::sync::Arc;
@@ -52,6 +52,7 @@ impl Trials {
 
     /// Adds everything but the dials. Blocks on the file system.
     pub fn check(&self, trial: &mut Trial) {
+        trial.token_keys = self.node.tokens().reload_keys();
         let tokens = self.node.tokens().describe();
         trial.settings = settings::shared(&self.config, &tokens);
         let priority = self.config.leader_priority.to_string();

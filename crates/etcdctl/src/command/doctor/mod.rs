@@ -27,6 +27,12 @@ const AFTER_ROTATION_STEP: Flag<String> = Flag::new(
 .choices(RotationStep::NAMES);
 const BEFORE_MIGRATION: Flag<bool> =
     Flag::new("before-migration", "also list what swapping the Go members for oxetcd involves");
+const REVOCATION_LIST: Flag<u64> = Flag::new(
+    "revocation-list",
+    "also check that every member has the revocation list with this number, or a later one",
+);
+const REVOKED_USERS: Flag<Vec<String>> =
+    Flag::new("revoked-users", "users whose clients a CA rotation does not wait for");
 
 /// The width at which advice is wrapped, in characters.
 const ADVICE_WIDTH: usize = 88;
@@ -49,7 +55,7 @@ Exit codes:
   11  a critical finding
   12  no finding, but a check failed or needs the root role
   2   no member could be reached, or logging in failed",
-        flags: flags![AFTER_ROTATION_STEP, BEFORE_MIGRATION],
+        flags: flags![AFTER_ROTATION_STEP, BEFORE_MIGRATION, REVOCATION_LIST, REVOKED_USERS],
         ..Spec::default()
     }
 }
@@ -76,7 +82,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let report = match members {
         Ok(members) => {
             let facts = gather::facts(context, dialer, &members, views).await;
-            let facts = Facts { rotation_step, ..facts };
+            let revocation_list = Some(context.arguments.get(REVOCATION_LIST)).filter(|it| *it > 0);
+            let revoked_users = context.arguments.get(REVOKED_USERS);
+            let facts = Facts { rotation_step, revocation_list, revoked_users, ..facts };
             let mut report = doctor::examine(&facts);
             if context.arguments.get(BEFORE_MIGRATION) {
                 steps = advise(&facts, &gather::pages(context, &members).await, &mut report);

@@ -1,0 +1,52 @@
+//! Whether every member enforces the newest certificate revocation list.
+
+use proto::oxetcd::v1::{Revocations, Trial};
+
+use crate::{Facts, Finding, Severity};
+
+/// The members that lack the expected list of one side, or the newest that any member has.
+fn lagging(facts: &Facts, side: &str, select: fn(&Trial) -> Option<&Revocations>) -> Vec<String> {
+    let lists = facts.trials().filter_map(|(member, trial)| Some((member, select(trial)?)));
+    let lists = Vec::from_iter(lists);
+    let newest = lists.iter().max_by_key(|(_, list)| (list.number, list.issued_unix));
+    let Some((holder, newest)) = newest else { return Vec::new() };
+    let expected = facts.revocation_list.unwrap_or(0);
+    let lines = lists.iter().filter_map(|(member, list)| {
+        if list.number >= expected && list.digest == newest.digest {
+            return None;
+        }
+        let state = if **list == Revocations::default() {
+            format!("runs without a {side} crl-file")
+        } else if list.number < expected {
+            format!("has {side} list {}, not {expected}", list.number)
+        } else {
+            format!("has an older {side} list than {}", holder.label())
+        };
+        Some(format!("{}: {state}", member.label()))
+    });
+    lines.collect()
+}
+
+pub fn revocation_list_outdated(facts: &Facts) -> Finding {
+    let mut evidence = lagging(facts, "client", |trial| trial.client_revocations.as_ref());
+    evidence.extend(lagging(facts, "peer", |trial| trial.peer_revocations.as_ref()));
+    let mut command = "doctor".to_owned();
+    if let Some(number) = facts.revocation_list {
+        command += &format!(" --revocation-list={number}");
+        let members = facts.members.iter();
+        let silent = members.filter(|it| it.trial().is_none_or(|it| it.peer_revocations.is_none()));
+        evidence.extend(silent.map(|it| format!("{}: did not report its lists", it.label())));
+    }
+    Finding {
+        name: "revocation-list-outdated",
+        severity: Severity::Warning,
+        summary: "A member lacks the newest revocation list, and may accept revoked certificates."
+            .to_owned(),
+        evidence,
+        advice: "Copy the newest list to each listed member; etcdutl cert keeps it in the member's \
+                 tls folder. A member that runs without a crl-file needs that setting and a \
+                 restart. Then check again, as root.",
+        command: facts.etcdctl(&command),
+        last_resort: None,
+    }
+}
