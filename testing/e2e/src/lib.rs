@@ -44,6 +44,7 @@ pub mod kubeadm;
 mod limits;
 mod member;
 pub mod mixed;
+pub mod operator;
 mod parallel;
 mod script;
 pub mod sequences;

@@ -1,12 +1,14 @@
 //! A CA, and the certificates that it signs. Every certificate has a new P-256 key.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
 use offline::error::{Result, failure};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
+    RevokedCertParams, SerialNumber,
 };
 use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
@@ -34,6 +36,8 @@ pub struct Authority {
 /// What a certificate identifies.
 pub enum Subject<'a> {
     User(&'a str),
+    /// A user that logs in with a password. The JSON gateway refuses a common name, so it has none.
+    PasswordUser(&'a str),
     /// A member's name and hosts. The certificate has no common name, and so is no user's.
     Member(&'a str, &'a [String]),
 }
@@ -45,6 +49,11 @@ pub fn new_key() -> Result<KeyPair> {
 
 fn fingerprint(key: &KeyPair) -> String {
     key.public_key_raw().iter().skip(1).take(6).map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn parse_serial(hex: &str) -> Option<SerialNumber> {
+    let byte = |start: usize| u8::from_str_radix(hex.get(start..start + 2)?, 16).ok();
+    (0..hex.len()).step_by(2).map(byte).collect::<Option<Vec<u8>>>().map(SerialNumber::from)
 }
 
 fn params(hosts: &[String], name: (DnType, &str), days: u64) -> Result<CertificateParams> {
@@ -91,6 +100,43 @@ impl Authority {
         }
     }
 
+    fn issuer(&self, dir: &Path) -> Result<Issuer<'static, KeyPair>> {
+        let path = dir.join(self.file("key"));
+        let own = KeyPair::from_pem(&files::read(&path)?).ok();
+        let own = own.filter(|key| fingerprint(key) == self.id);
+        let own = own.ok_or_else(|| failure(format!("{} is not this CA's key", path.display())))?;
+        Ok(Issuer::new(self.params()?, own))
+    }
+
+    /// Returns a revocation list as PEM. `revoked` has the time of each serial number's revocation.
+    pub fn sign_list(
+        &self,
+        dir: &Path,
+        number: u64,
+        revoked: &BTreeMap<String, i64>,
+    ) -> Result<String> {
+        let entry = |(serial, time): (&String, &i64)| {
+            let invalid = || failure(format!("the revocation of {serial:?} is malformed"));
+            Ok(RevokedCertParams {
+                serial_number: parse_serial(serial).ok_or_else(invalid)?,
+                revocation_time: OffsetDateTime::from_unix_timestamp(*time)
+                    .map_err(|_| invalid())?,
+                reason_code: None,
+                invalidity_date: None,
+            })
+        };
+        let now = OffsetDateTime::now_utc();
+        let params = CertificateRevocationListParams {
+            this_update: now - BACKDATING,
+            next_update: now + Duration::from_secs(CA_DAYS * DAY_SECONDS),
+            crl_number: number.into(),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.iter().map(entry).collect::<Result<_>>()?,
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        Ok(params.signed_by(&self.issuer(dir)?)?.pem()?)
+    }
+
     /// Returns the names and contents of `<stem>.crt` and `<stem>.key`.
     pub fn issue(
         &self,
@@ -108,12 +154,11 @@ impl Authority {
                 self.side
             )));
         }
-        let path = dir.join(self.file("key"));
-        let own = KeyPair::from_pem(&files::read(&path)?).ok();
-        let own = own.filter(|key| fingerprint(key) == self.id);
-        let own = own.ok_or_else(|| failure(format!("{} is not this CA's key", path.display())))?;
         let mut params = match *subject {
             Subject::User(name) => params(&[], (DnType::CommonName, name), days)?,
+            Subject::PasswordUser(name) => {
+                params(&[], (DnType::OrganizationalUnitName, name), days)?
+            }
             Subject::Member(name, hosts) => {
                 let mut params = params(hosts, (DnType::OrganizationalUnitName, name), days)?;
                 params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
@@ -125,7 +170,7 @@ impl Authority {
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         let key = new_key()?;
-        let certificate = params.signed_by(&key, &Issuer::new(self.params()?, own))?.pem();
+        let certificate = params.signed_by(&key, &self.issuer(dir)?)?.pem();
         Ok([(format!("{stem}.crt"), certificate), (format!("{stem}.key"), key.serialize_pem())])
     }
 }

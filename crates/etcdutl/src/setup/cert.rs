@@ -1,19 +1,24 @@
-//! `cert`: issues and renews certificates in the directory that `init` wrote.
+//! `cert`: issues, renews and revokes certificates in the directory that `init` wrote.
 
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags, write_out};
+use env::{RealRng, Rng as _};
 use offline::error::{Result, failure};
 
-use super::folders::{CA_DIR, Folders, word};
-use super::inventory::Inventory;
-use super::member::{Member, check_name};
-use super::{files, rotation};
+use super::folders::{Folders, PASSWORD, word};
+use super::init::SERVER_NAMES;
+use super::member::{Member, check_name, parse_server_names};
+use super::{files, revocation, rotation, shared_settings, upgrade};
 use crate::flags::path_of;
 
 const DIR: Flag<Bytes> = Flag::new("dir", "the directory that init wrote").default(".");
 const DAYS: Flag<u64> =
     Flag::new("days", "validity of these and later certificates in days; unchanged by default");
+const WITH_PASSWORD: Flag<bool> = Flag::new(
+    "with-password",
+    "the user logs in with a generated password, as JSON clients such as Patroni must",
+);
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
@@ -21,66 +26,109 @@ pub fn spec() -> Spec {
     Spec {
         inherited: flags![DIR],
         commands: vec![
-            command("member", "<name>=<host>[:<port>]", "Writes the folder of a further member"),
             Spec {
-                flags: flags![DAYS],
+                flags: flags![SERVER_NAMES],
+                ..command(
+                    "member",
+                    "<name>=<host>[:<port>]",
+                    "Writes the folder of a further member",
+                )
+            },
+            Spec {
+                flags: flags![DAYS, SERVER_NAMES],
                 ..command("renew", "", "Replaces the certificates of all members and users")
             },
+            command("revoke", "<name>", "Revokes all certificates of a user or a removed member"),
             rotation::spec(),
-            command("user", "<name>", "Issues a client certificate for a user"),
+            command("upgrade", "", "Adds revocation and JWT key rotation to older folders"),
+            Spec {
+                flags: flags![WITH_PASSWORD],
+                ..command("user", "<name>", "Issues a client certificate for a user")
+            },
         ],
-        ..command("cert", "", "Issues and renews certificates, and rotates CAs")
+        ..command("cert", "", "Issues, renews and revokes certificates, and rotates CAs")
     }
 }
 
 /// Runs the subcommand `which`.
 pub fn run(arguments: &Arguments, which: &str) -> Result<()> {
-    let (expected, count) = (usize::from(which != "renew"), arguments.positional.len());
+    let expected = usize::from(!matches!(which, "renew" | "upgrade"));
+    let count = arguments.positional.len();
     if count != expected {
         let message = format!("cert {which} accepts {expected} arg(s), received {count}");
         return Err(Failure::arguments(message));
     }
     let dir = path_of(&arguments.get(DIR));
     let _lock = files::lock(&dir)?;
-    let folders = &mut Folders { inventory: Inventory::load(&dir.join(CA_DIR))?, dir };
+    let folders = &mut Folders::open(dir)?;
     let text = match which {
-        "member" => add_member(folders, &arguments.argument(0)),
-        "user" => add_user(folders, &arguments.argument(0)),
+        "member" => add_member(folders, arguments),
+        "user" => add_user(folders, &arguments.argument(0), arguments.get(WITH_PASSWORD)),
+        "revoke" => revocation::run(folders, &arguments.argument(0)),
+        "upgrade" => upgrade::run(folders),
         "rotate" => rotation::run(folders, arguments),
         _ => renew(folders, arguments),
     };
     write_out(text?.as_bytes())
 }
 
-fn add_member(folders: &mut Folders, text: &str) -> Result<String> {
-    let member = Member::parse(text, &folders.inventory.members)?;
-    let dir = folders.dir.join(&member.name);
-    folders.inventory.members.push(member.clone());
-    files::fill_new(&dir, || folders.create_member(&member, "").and_then(|()| folders.save()))?;
+fn add_member(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
+    let member = Member::parse(&arguments.argument(0), &folders.inventory.members)?;
+    let names = parse_server_names(&arguments.get(SERVER_NAMES))?;
+    let (dir, mut notes) = (folders.dir.join(&member.name), String::new());
+    files::fill_new(&dir, || {
+        let shared =
+            shared_settings::carry_over(&folders.dir, &folders.inventory.members, &member)?;
+        notes = shared.notes;
+        folders.inventory.members.push(member.clone());
+        folders.inventory.own_server_names.insert(member.name.clone(), names);
+        folders.create_member(&member, "", &shared.text)?;
+        folders.save()
+    })?;
     Ok(format!(
-        "Copy {} to any path on {}, and start the member there. It joins by itself:\n\n{}",
+        "{notes}Copy {} to any path on {}, and start the member there. It joins by itself:\n\n{}",
         word(&dir)?,
         member.host,
         folders.start_command(&member)?
     ))
 }
 
-fn add_user(folders: &mut Folders, name: &str) -> Result<String> {
+fn add_user(folders: &mut Folders, name: &str, has_password: bool) -> Result<String> {
     check_name(name).map_err(Failure::arguments)?;
+    if has_password && name.contains(':') {
+        return Err(Failure::arguments("the name of a user with a password cannot have a colon"));
+    }
     if folders.inventory.users.iter().any(|user| user == name) {
         return Err(failure(format!("{name} already has a certificate; cert renew replaces it")));
+    }
+    if folders.inventory.users_awaiting_rotation().contains(&name) {
+        return Err(failure(format!(
+            "an old certificate of {name} would get the new user's rights; rotate the CAs first"
+        )));
     }
     let dir = folders.user_dir(name);
     folders.inventory.users.push(name.to_owned());
     files::fill_new(&dir, || {
+        if has_password {
+            folders.inventory.password_users.insert(name.to_owned());
+            let password = format!("{:016x}{:016x}\n", RealRng.next_u64(), RealRng.next_u64());
+            files::write(&dir, &[(PASSWORD.to_owned(), password)])?;
+        }
         folders.update_user(name, true)?;
         folders.create_env(&dir, name, "tls")?;
         folders.save()
     })?;
+    let (mut login, mut add) = (String::new(), format!("--no-password {name}"));
+    if has_password {
+        let file = word(&dir.join(PASSWORD))?;
+        login =
+            format!("Clients present the certificate, and log in with the password in {file}.\n");
+        add = format!("--interactive=false {name} <{file}");
+    }
     Ok(format!(
-        "Give {} to the user. Its {name}.env sets up etcdctl.\n\
+        "Give {} to the user. Its {name}.env sets up etcdctl.\n{login}\
          As root, add the user and grant permissions, for example on the prefix /{name}/:\n\n  \
-         etcdctl user add --no-password {name}\n  \
+         etcdctl user add {add}\n  \
          etcdctl role add {name}\n  \
          etcdctl role grant-permission {name} --prefix readwrite /{name}/\n  \
          etcdctl user grant-role {name} {name}\n",
@@ -91,6 +139,9 @@ fn add_user(folders: &mut Folders, name: &str) -> Result<String> {
 fn renew(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     if arguments.changed(DAYS) {
         folders.inventory.days = arguments.get(DAYS);
+    }
+    if arguments.changed(SERVER_NAMES) {
+        folders.inventory.server_names = parse_server_names(&arguments.get(SERVER_NAMES))?;
     }
     folders.update_members(true)?;
     folders.update_users(true)?;

@@ -42,6 +42,16 @@ pub fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
     File::open(dir).and_then(|dir| dir.sync_all()).context("sync", dir)
 }
 
+/// Replaces the text of a file by the result of `change`. The operator may have moved the file away.
+pub fn edit(dir: &Path, name: &str, change: impl FnOnce(&str) -> String) -> Result<()> {
+    if !dir.join(name).exists() {
+        return Ok(());
+    }
+    let old = read(&dir.join(name))?;
+    let new = change(&old);
+    if new == old { Ok(()) } else { write(dir, &[(name.to_owned(), new)]) }
+}
+
 /// Runs `fill` on a missing or empty directory, and removes the result if it fails.
 pub fn fill_new(dir: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
     let existed = dir.exists();

@@ -5,30 +5,15 @@ use std::path::{Path, PathBuf};
 use offline::error::{IoContext as _, Result, failure};
 
 use super::authority::Subject;
-use super::files;
 use super::inventory::{Inventory, Step};
+use super::ledger::{MEMBERS, USERS};
 use super::member::Member;
+use super::{config_file, files};
 use crate::recover::shell_word;
 
 pub const CA_DIR: &str = "ca";
-pub const JWT_KEY: &str = "jwt.key";
-
-const SECURITY: &str = "
-client-transport-security:
-  cert-file: tls/server.crt
-  key-file: tls/server.key
-  trusted-ca-file: tls/client-ca.crt
-  client-cert-auth: true
-peer-transport-security:
-  cert-file: tls/peer.crt
-  key-file: tls/peer.key
-  trusted-ca-file: tls/peer-ca.crt
-  client-cert-auth: true
-auth-token: jwt,sign-method=ES256,priv-key=jwt.key
-
-auto-compaction-mode: periodic
-auto-compaction-retention: 1h
-";
+/// The file with the password of a user that has one.
+pub const PASSWORD: &str = "password";
 
 /// The directory that `init` wrote.
 pub struct Folders {
@@ -50,27 +35,73 @@ impl Folders {
         self.dir.join("users").join(name)
     }
 
-    pub fn save(&self) -> Result<()> {
+    /// Loads the inventory, and records the certificates that an earlier release or an interrupted
+    /// command has left.
+    pub fn open(dir: PathBuf) -> Result<Self> {
+        let ca_dir = dir.join(CA_DIR);
+        let mut folders = Self { inventory: Inventory::load(&ca_dir)?, dir };
+        let known = Vec::from_iter(folders.inventory.ledger.issued.keys().cloned());
+        let has_found = folders.record_certificates();
+        let Inventory { ledger, client, peer, .. } = &mut folders.inventory;
+        // This includes an entry that the operator had deleted, and has put back to revoke it.
+        let unknown = ledger.issued.keys().filter(|holder| !known.contains(holder));
+        ledger.unrecorded.holders.extend(unknown.cloned());
+        if ledger.number == 0 {
+            ledger.unrecorded.client_generation = client.newest.generation;
+            ledger.unrecorded.peer_generation = peer.newest.generation;
+            ledger.sign_next_list(&client.newest, &ca_dir)?;
+        } else if has_found {
+            folders.save()?;
+        }
+        Ok(folders)
+    }
+
+    /// Saves the inventory, with the certificates that are now in the folders.
+    pub fn save(&mut self) -> Result<()> {
+        self.record_certificates();
         self.inventory.save(&self.ca_dir())
     }
 
-    /// Writes a member's CA files, and with `issues` also new certificates.
+    /// Returns whether the ledger lacked any certificate.
+    fn record_certificates(&mut self) -> bool {
+        let mut has_found = false;
+        for Member { name, .. } in &self.inventory.members {
+            for file in ["tls/server.crt", "tls/join.crt", "tls/peer.crt"] {
+                let file = self.dir.join(name).join(file);
+                has_found |= self.inventory.ledger.record(&format!("{MEMBERS}{name}"), &file);
+            }
+        }
+        for name in &self.inventory.users {
+            let file = self.user_dir(name).join("tls/client.crt");
+            has_found |= self.inventory.ledger.record(&format!("{USERS}{name}"), &file);
+        }
+        has_found
+    }
+
+    /// Writes a member's CA files, revocation list and JWT keys, and with `issues` also new
+    /// certificates.
     pub fn update_member(&self, member: &Member, issues: bool) -> Result<()> {
         let (Inventory { client, peer, days, step, .. }, ca) = (&self.inventory, &self.ca_dir());
         let mut contents = vec![
             ("client-ca.crt".to_owned(), client.bundle(ca)?),
             ("peer-ca.crt".to_owned(), peer.bundle(ca)?),
+            ("revoked.crl".to_owned(), self.inventory.ledger.list.clone()),
         ];
+        contents.extend(self.inventory.token_keys.files(ca, *step >= Step::Members)?);
         if issues {
             // Members on one machine connect from a loopback address, which peers check.
             let mut hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
             hosts.retain(|host| *host != member.host);
             hosts.insert(0, member.host.clone());
-            let subject = Subject::Member(&member.name, &hosts);
+            let own = self.inventory.own_server_names.get(&member.name).into_iter().flatten();
+            let further = self.inventory.server_names.iter().chain(own);
+            let served = Vec::from_iter(hosts.iter().chain(further).cloned());
+            let [as_server, as_peer] =
+                [&served, &hosts].map(|it| Subject::Member(&member.name, it));
             let [client, peer] = [client, peer].map(|side| side.signer(*step >= Step::Members));
-            contents.extend(client.issue(ca, "server", &subject, *days)?);
+            contents.extend(client.issue(ca, "server", &as_server, *days)?);
             contents.extend(client.issue(ca, "join", &Subject::User("root"), *days)?);
-            contents.extend(peer.issue(ca, "peer", &subject, *days)?);
+            contents.extend(peer.issue(ca, "peer", &as_peer, *days)?);
         }
         files::write(&self.dir.join(&member.name).join("tls"), &contents)
     }
@@ -81,7 +112,11 @@ impl Folders {
         let mut contents = vec![("ca.crt".to_owned(), client.bundle(ca)?)];
         if issues {
             let signer = client.signer(*step >= Step::Users);
-            contents.extend(signer.issue(ca, "client", &Subject::User(name), *days)?);
+            let subject = match self.inventory.password_users.contains(name) {
+                true => Subject::PasswordUser(name),
+                false => Subject::User(name),
+            };
+            contents.extend(signer.issue(ca, "client", &subject, *days)?);
         }
         files::write(&self.user_dir(name).join("tls"), &contents)
     }
@@ -94,8 +129,9 @@ impl Folders {
         self.inventory.users.iter().try_for_each(|name| self.update_user(name, issues))
     }
 
-    /// Writes the whole folder of a member. `bootstrap` has the settings of an initial member.
-    pub fn create_member(&self, member: &Member, bootstrap: &str) -> Result<()> {
+    /// Writes the whole folder of a member. `bootstrap` has the settings of an initial member,
+    /// and `shared` those of all members.
+    pub fn create_member(&self, member: &Member, bootstrap: &str, shared: &str) -> Result<()> {
         let ([client, peer], [listen_client, listen_peer]) = (member.urls(), member.listen_urls());
         let mut config = format!(
             "name: \"{}\"\n\
@@ -118,8 +154,7 @@ impl Folders {
             );
         }
         self.update_member(member, true)?;
-        let jwt_key = files::read(&self.ca_dir().join(JWT_KEY))?;
-        let contents = [("etcd.yaml".into(), config + SECURITY), (JWT_KEY.into(), jwt_key)];
+        let contents = [(config_file::NAME.into(), format!("{config}\n{shared}"))];
         files::write(&self.dir.join(&member.name), &contents)
     }
 
@@ -127,6 +162,12 @@ impl Folders {
     pub fn create_env(&self, dir: &Path, user: &str, tls: &str) -> Result<()> {
         let name = format!("{user}.env");
         let path = word(&std::path::absolute(dir.join(&name)).context("resolve", dir)?)?;
+        let login = match self.inventory.password_users.contains(user) {
+            true => format!(
+                r#"export ETCDCTL_USER={user} ETCDCTL_PASSWORD="$(cat "$etcd_tls/../{PASSWORD}")""#
+            ),
+            false => "unset ETCDCTL_USER ETCDCTL_PASSWORD".to_owned(),
+        };
         let text = format!(
             r#"# Sets up etcdctl for the user {user}. Load it with: . ./{name}
 # bash and zsh find the file wherever it is. Other shells use this path.
@@ -137,6 +178,7 @@ export ETCDCTL_ENDPOINTS='{}'
 export ETCDCTL_CACERT="$etcd_tls/ca.crt"
 export ETCDCTL_CERT="$etcd_tls/client.crt"
 export ETCDCTL_KEY="$etcd_tls/client.key"
+{login}
 unset etcd_env etcd_tls
 "#,
             self.inventory.endpoints()
@@ -144,9 +186,25 @@ unset etcd_env etcd_tls
         files::write(dir, &[(name, text)])
     }
 
+    /// Gives the current members' endpoints to each `.env` file that lists the `removed` member.
+    pub fn drop_endpoint(&self, removed: &Member) -> Result<()> {
+        const START: &str = "export ETCDCTL_ENDPOINTS=";
+        let [url, _] = removed.urls();
+        let current = format!("{START}'{}'\n", self.inventory.endpoints());
+        let is_stale =
+            |line: &str| line.starts_with(START) && line.split([',', '\'']).any(|it| it == url);
+        self.inventory.users.iter().try_for_each(|user| {
+            let dir = if user == "root" { self.dir.clone() } else { self.user_dir(user) };
+            files::edit(&dir, &format!("{user}.env"), |file| {
+                let lines = file.split_inclusive('\n');
+                lines.map(|line| if is_stale(line) { current.as_str() } else { line }).collect()
+            })
+        })
+    }
+
     /// The indented command that starts a member.
     pub fn start_command(&self, member: &Member) -> Result<String> {
-        let config = word(&self.dir.join(&member.name).join("etcd.yaml"))?;
+        let config = word(&self.dir.join(&member.name).join(config_file::NAME))?;
         Ok(format!("  etcd --config-file={config}\n"))
     }
 }

@@ -5,24 +5,28 @@ use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags, write_out};
 use offline::error::Result;
 
-use super::authority::{Authority, new_key};
-use super::files;
-use super::folders::{CA_DIR, Folders, JWT_KEY, word};
+use super::authority::Authority;
+use super::folders::{CA_DIR, Folders, word};
 use super::inventory::{Inventory, Side, Step};
-use super::member::Member;
+use super::member::{Member, parse_server_names};
+use super::{config_file, files};
 use crate::flags::path_flag;
 
 const MEMBERS: Flag<Vec<String>> =
     Flag::new("members", "NAME=HOST[:PORT] of each member; the peer port is PORT+1 (required)");
 const DAYS: Flag<u64> = Flag::new("days", "validity of the certificates in days").default("365");
 const OUT: Flag<Bytes> = Flag::new("out", "a new or empty directory to write to (required)");
+pub const SERVER_NAMES: Flag<Vec<String>> = Flag::new(
+    "server-names",
+    "further host names and IP addresses in the server certificates, such as a load balancer's",
+);
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "init",
         summary: "Writes the certificates and configuration files of a new secure cluster",
-        flags: flags![DAYS, MEMBERS, OUT],
+        flags: flags![DAYS, MEMBERS, OUT, SERVER_NAMES],
         ..Spec::default()
     }
 }
@@ -38,6 +42,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         let message = "init needs --members=NAME=HOST,... and --out=DIR, and accepts no arguments";
         return Err(Failure::arguments(message));
     };
+    let server_names = parse_server_names(&arguments.get(SERVER_NAMES))?;
     let mut text = String::new();
     files::fill_new(&dir, || {
         let side = |name| {
@@ -46,24 +51,41 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         };
         let (client, peer) = (side("client")?, side("peer")?);
         let (users, days) = (vec!["root".to_owned()], arguments.get(DAYS));
-        let inventory = Inventory { members, users, days, client, peer, step: Step::Retire };
-        let folders = Folders { dir: dir.clone(), inventory };
+        let inventory = Inventory {
+            members,
+            users,
+            days,
+            client,
+            peer,
+            step: Step::Retire,
+            password_users: Default::default(),
+            server_names,
+            own_server_names: Default::default(),
+            is_upgraded: true,
+            token_keys: Default::default(),
+            ledger: Default::default(),
+        };
+        let mut folders = Folders { dir: dir.clone(), inventory };
         text = instructions(&folders)?;
-        create(&folders)
+        create(&mut folders)
     })?;
     write_out(text.as_bytes())
 }
 
-fn create(folders: &Folders) -> Result<()> {
+fn create(folders: &mut Folders) -> Result<()> {
+    let ca_dir = folders.ca_dir();
+    folders.inventory.token_keys.create(&ca_dir)?;
+    folders.inventory.ledger.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
     let Inventory { members, peer, .. } = &folders.inventory;
-    files::write(&folders.ca_dir(), &[(JWT_KEY.into(), new_key()?.serialize_pem())])?;
     let peers = members.iter().map(|member| format!("{}={}", member.name, member.urls()[1]));
     let bootstrap = format!(
         "initial-cluster: {}\ninitial-cluster-token: cluster-{}\n",
         Vec::from_iter(peers).join(","),
         peer.newest.id
     );
-    members.iter().try_for_each(|member| folders.create_member(member, &bootstrap))?;
+    for member in members {
+        folders.create_member(member, &bootstrap, config_file::DEFAULTS)?;
+    }
     folders.update_users(true)?;
     folders.create_env(&folders.dir, "root", "users/root/tls")?;
     folders.save()

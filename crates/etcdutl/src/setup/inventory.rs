@@ -1,5 +1,6 @@
 //! `ca/cluster.json`: the members, the users, the CAs and the progress of a rotation.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use offline::error::{Result, failure};
@@ -7,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::authority::Authority;
 use super::files;
+use super::ledger::{Ledger, MEMBERS, USERS};
 use super::member::{Member, check_name};
+use super::token_keys::TokenKeys;
 
 const FILE: &str = "cluster.json";
 
@@ -25,6 +28,8 @@ pub enum Step {
     Retire,
 }
 
+/// Earlier releases lack the fields that have a default. They refuse a file with these fields, and so
+/// issue no certificate that the ledger misses.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Inventory {
@@ -36,6 +41,22 @@ pub struct Inventory {
     pub peer: Side,
     /// The last step that was run.
     pub step: Step,
+    /// Those of the users that log in with a password.
+    #[serde(default)]
+    pub password_users: BTreeSet<String>,
+    /// Further hosts in the server certificates of all members.
+    #[serde(default)]
+    pub server_names: Vec<String>,
+    /// Further hosts in the server certificate of one member, by its name.
+    #[serde(default)]
+    pub own_server_names: BTreeMap<String, Vec<String>>,
+    /// Whether the members' configuration files name the revocation list and the trusted JWT keys.
+    #[serde(default)]
+    pub is_upgraded: bool,
+    #[serde(default)]
+    pub token_keys: TokenKeys,
+    #[serde(default)]
+    pub ledger: Ledger,
 }
 
 /// The CAs for clients, or for peers.
@@ -72,6 +93,26 @@ impl Inventory {
 
     pub fn save(&self, ca_dir: &Path) -> Result<()> {
         files::write(ca_dir, &[(FILE.to_owned(), serde_json::to_string_pretty(self)? + "\n")])
+    }
+
+    /// Whether members may accept a certificate of `holder` that the ledger lacks.
+    pub fn has_unrecorded(&self, holder: &str) -> bool {
+        let unrecorded = &self.ledger.unrecorded;
+        let as_client = self.client.signer(false).generation <= unrecorded.client_generation;
+        let as_peer = self.peer.signer(false).generation <= unrecorded.peer_generation;
+        unrecorded.holders.contains(holder) && (as_client || as_peer && holder.starts_with(MEMBERS))
+    }
+
+    /// The revoked holders that only a CA rotation locks out for certain.
+    pub fn awaiting_rotation(&self) -> impl Iterator<Item = &str> {
+        let revoked = self.ledger.unrecorded.revoked.iter().map(String::as_str);
+        revoked.filter(|holder| self.has_unrecorded(holder))
+    }
+
+    /// The names of the former users among [`Self::awaiting_rotation`].
+    pub fn users_awaiting_rotation(&self) -> Vec<&str> {
+        let names = self.awaiting_rotation().filter_map(|holder| holder.strip_prefix(USERS));
+        names.filter(|name| self.users.iter().all(|user| user != name)).collect()
     }
 
     /// The members' client URLs, separated by commas.

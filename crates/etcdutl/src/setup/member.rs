@@ -43,11 +43,22 @@ fn parse_host(host: &str) -> Result<String, String> {
     let is_numeric = host.chars().all(|it| it.is_ascii_digit() || it == '.');
     let bracketed = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     match bracketed.unwrap_or(host).parse::<IpAddr>() {
-        Ok(ip) if ip.is_unspecified() => Err(format!("other members cannot connect to {ip}")),
+        Ok(ip) if ip.is_unspecified() => Err(format!("other machines cannot connect to {ip}")),
         Ok(ip) => Ok(ip.to_string()),
         Err(_) if !is_numeric && host.split('.').all(is_label) => Ok(host.to_ascii_lowercase()),
         Err(_) => Err(format!("{host:?} is neither a host name nor an IP address")),
     }
+}
+
+/// Checks the value of `--server-names`: host names, which may start with `*.`, and IP addresses.
+pub fn parse_server_names(names: &[String]) -> Result<Vec<String>> {
+    let parse = |name: &str| match name.strip_prefix("*.") {
+        Some(domain) => parse_host(domain).map(|domain| format!("*.{domain}")),
+        None => parse_host(name),
+    };
+    let names = names.iter().map(|name| name.trim()).filter(|name| !name.is_empty());
+    let parsed: Result<_, String> = names.map(parse).collect();
+    parsed.map_err(|why| Failure::arguments(format!("invalid --server-names: {why}")))
 }
 
 impl TryFrom<String> for Member {
@@ -113,9 +124,19 @@ impl Member {
     }
 
     /// A listener needs an IP address, so a member with a DNS name listens on all addresses.
-    pub fn listen_urls(&self) -> [String; 2] {
+    fn listen_host(&self) -> &str {
         let can_bind = self.is_loopback() || self.host.parse::<IpAddr>().is_ok();
-        self.urls_at(if can_bind { &self.host } else { "0.0.0.0" })
+        if can_bind { &self.host } else { "0.0.0.0" }
+    }
+
+    pub fn listen_urls(&self) -> [String; 2] {
+        self.urls_at(self.listen_host())
+    }
+
+    /// The part of a listener's URL between the scheme and the port, such as `//10.0.0.1:`.
+    pub fn listen_infix(&self) -> String {
+        let host = self.listen_host();
+        if host.contains(':') { format!("//[{host}]:") } else { format!("//{host}:") }
     }
 
     fn urls_at(&self, host: &str) -> [String; 2] {

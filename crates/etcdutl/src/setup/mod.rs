@@ -2,15 +2,21 @@
 //!
 //! `inventory` records the members, users and CAs, and `folders` derives every other file from it.
 //!
-//! Invariants: CA keys exist only under `ca/`; only the owner can read a new file; only the files
-//! in a `tls/` folder and the inventory are ever replaced, each by a rename; running an interrupted
-//! renewal or rotation step again completes it.
+//! Invariants: CA keys exist only under `ca/`; only the owner can read a new file; a file is replaced
+//! by a rename, and keeps the operator's edits if it is outside `ca/` and `tls/`; running an
+//! interrupted renewal, revocation or rotation step again completes it.
 
 mod authority;
 pub mod cert;
+mod config_file;
 mod files;
 mod folders;
 pub mod init;
 mod inventory;
+mod ledger;
 mod member;
+mod revocation;
 mod rotation;
+mod shared_settings;
+mod token_keys;
+mod upgrade;

@@ -1,7 +1,11 @@
-//! `cert rotate`: replaces CAs in steps. The files of two consecutive steps accept each other.
+//! `cert rotate`: replaces the CAs and the JWT key in steps. The files of two consecutive steps
+//! accept each other.
 //!
 //! Users get the new CA together with a certificate from it, before any member presents one. So a
 //! client's certificate shows `etcdctl doctor` whether the client has the new files.
+
+use std::collections::BTreeSet;
+use std::path::Path;
 
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
@@ -10,14 +14,19 @@ use offline::error::{Result, failure};
 use super::authority::Authority;
 use super::folders::{Folders, word};
 use super::inventory::{Inventory, Step};
+use super::ledger::MEMBERS;
 
 const SIDES: &[&str] = &["both", "client", "peer"];
 const CA: Flag<String> =
     Flag::new("ca", "the CA that the step trust replaces: both, client or peer")
         .default("both")
         .choices(SIDES);
+const KEEP_JWT_KEY: Flag<bool> = Flag::new(
+    "keep-jwt-key",
+    "with the step trust: do not replace the JWT key, which Go members cannot reload",
+);
 
-/// Declares the subcommand and its flag.
+/// Declares the subcommand and its flags.
 pub fn spec() -> Spec {
     Spec {
         name: "rotate",
@@ -25,11 +34,11 @@ pub fn spec() -> Spec {
         summary: "Runs one step of a CA rotation",
         details: "\
 The steps, in order. Each prints what to copy, how to check it, and the next step.
-  trust    creates the new CAs, and adds them to the members' CA files
+  trust    creates the new CAs and JWT key, and makes members accept them too
   users    gives users the new client CA and a certificate from it
-  members  gives members certificates from the new CAs
-  retire   removes the old CAs from all CA files",
-        flags: flags![CA],
+  members  gives members certificates from the new CAs, and the new JWT key to sign with
+  retire   removes the old CAs and the old JWT key from all folders",
+        flags: flags![CA, KEEP_JWT_KEY],
         ..Spec::default()
     }
 }
@@ -65,18 +74,26 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     let Some(step) = allowed.find(|step| name(*step) == given) else {
         return Err(failure(format!("the next step is {}, not {given:?}", name(next))));
     };
+    let begins = (last, step) == (Step::Retire, Step::Trust);
     for side in [&mut inventory.client, &mut inventory.peer] {
         let old = side.newest.clone();
         let is_chosen = sides == "both" || sides == old.side;
         if last != Step::Retire && arguments.changed(CA) && is_chosen != side.retiring.is_some() {
             return Err(failure("the rotation in progress has another --ca; finish it first"));
         }
-        if step == Step::Retire {
-            side.retiring = None;
-        } else if last == Step::Retire && is_chosen {
+        if begins && is_chosen {
             side.newest = Authority::create(&ca_dir, &old.side, old.generation + 1)?;
             side.retiring = Some(old);
         }
+    }
+    match (step, arguments.get(KEEP_JWT_KEY)) {
+        (Step::Trust, true) => inventory.token_keys.cancel_rotation(),
+        (_, true) => return Err(Failure::arguments("only the step trust takes --keep-jwt-key")),
+        (Step::Retire, _) => retire(inventory, &ca_dir)?,
+        (Step::Trust, _) if inventory.is_upgraded => {
+            inventory.token_keys.begin_rotation(&ca_dir)?
+        }
+        _ => {}
     }
     inventory.step = step;
     if step != Step::Users {
@@ -90,6 +107,63 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     instructions(folders)
 }
 
+/// Drops the old CAs and the old JWT key. Revoking an old CA closes the connections that still use it.
+fn retire(inventory: &mut Inventory, ca_dir: &Path) -> Result<()> {
+    // The members' own connections date from the old peer CA, and closing them can fail requests.
+    let closes_peers = inventory.awaiting_rotation().any(|holder| holder.starts_with(MEMBERS));
+    let (client, peer) = (inventory.client.retiring.take(), inventory.peer.retiring.take());
+    inventory.token_keys.retiring = None;
+    if !inventory.is_upgraded {
+        return Ok(());
+    }
+    let mut serials = BTreeSet::new();
+    for ca in client.into_iter().chain(peer.filter(|_| closes_peers)) {
+        serials.extend(tls::serial_number(ca.certificate(ca_dir)?.as_bytes()));
+    }
+    inventory.ledger.revoke(serials, &inventory.client.newest, ca_dir)
+}
+
+/// The steps that a revocation still needs; empty if there are none.
+pub fn outstanding(folders: &Folders) -> Result<String> {
+    let inventory = &folders.inventory;
+    let unrecorded = Vec::from_iter(inventory.awaiting_rotation()).join(", ");
+    let (reason, ca) = if !unrecorded.is_empty() {
+        let reason = format!(
+            "An earlier release recorded no serial numbers, so older certificates of {unrecorded}\n\
+             may still work. The last step of a CA rotation refuses them and closes their connections."
+        );
+        (reason, "")
+    } else if inventory.token_keys.is_exposed() {
+        let reason = "A revoked member has the JWT key, which signs tokens for any user. A rotation replaces it.";
+        (reason.to_owned(), " --ca=peer")
+    } else {
+        return Ok(String::new());
+    };
+    let (next, dir) = (next_step(inventory), word(&folders.dir)?);
+    let mut text =
+        format!("\n{reason}\nAfter each of these steps, copy and check as it prints:\n\n");
+    for step in [Step::Trust, Step::Users, Step::Members, Step::Retire] {
+        if step == next || step > next && (step != Step::Users || ca.is_empty()) {
+            let ca = if step == Step::Trust { ca } else { "" };
+            text += &format!("  etcdutl cert rotate {}{ca} --dir={dir}\n", name(step));
+        }
+    }
+    Ok(text)
+}
+
+/// The command that checks the last step.
+fn check_command(inventory: &Inventory) -> String {
+    let mut command = format!("etcdctl doctor --after-rotation-step={}", name(inventory.step));
+    if inventory.ledger.number > 1 {
+        command += &format!(" --revocation-list={}", inventory.ledger.number);
+    }
+    let revoked = inventory.users_awaiting_rotation();
+    if !revoked.is_empty() {
+        command += &format!(" --revoked-users={}", revoked.join(","));
+    }
+    command
+}
+
 fn instructions(folders: &Folders) -> Result<String> {
     let step = folders.inventory.step;
     let (done, holders) = match step {
@@ -99,12 +173,22 @@ fn instructions(folders: &Folders) -> Result<String> {
         Step::Retire => ("The CA files no longer have the old CAs.", "member and user"),
     };
     let restart = if step == Step::Users { ", and restart the clients" } else { "" };
+    let tokens = match (step, folders.inventory.token_keys.retiring) {
+        (Step::Trust, Some(_)) => "The members also accept a new JWT key.\n",
+        (Step::Members, Some(_)) => "They sign tokens with the new JWT key.\n",
+        (Step::Trust, None) if !folders.inventory.is_upgraded => {
+            "The JWT key stays. To replace it too, run etcdutl cert upgrade and repeat this step.\n"
+        }
+        _ => "",
+    };
     let mut text = format!(
-        "{done}\nCopy the tls folder of each {holders} over the one in use{restart}. Then check:\n\n  \
-         etcdctl doctor --after-rotation-step={}\n",
-        name(step)
+        "{done}\n{tokens}Copy the tls folder of each {holders} over the one in use{restart}. Then check:\n\n  \
+         {}\n",
+        check_command(&folders.inventory)
     );
-    if step != Step::Retire {
+    if step == Step::Retire {
+        text += &outstanding(folders)?;
+    } else {
         let (next, dir) = (name(next_step(&folders.inventory)), word(&folders.dir)?);
         text +=
             &format!("\nWhen it is safe to go on:\n\n  etcdutl cert rotate {next} --dir={dir}\n");

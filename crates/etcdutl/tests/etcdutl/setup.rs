@@ -85,6 +85,11 @@ fn bad_input_is_refused_and_changes_nothing() {
         ("user root", 1, "already has a certificate"),
         ("member a=i", 128, "already a member a"),
         ("member b=i", 1, "peer-1.key is not this CA's key"),
+        ("user a:b --with-password", 128, "cannot have a colon"),
+        ("renew --server-names=lb:2379", 128, "invalid --server-names"),
+        ("revoke", 128, "accepts 1 arg"),
+        ("revoke bob", 1, "no user or member \"bob\""),
+        ("revoke a", 1, "the only member"),
         ("renew --days=4000", 1, "CA expires in"),
         ("rotate retire", 1, "the next step is trust"),
         ("rotate trust --ca=all", 128, "both, client or peer"),
@@ -111,4 +116,84 @@ fn one_ca_rotates_in_order_and_a_step_can_be_repeated() {
     succeeded(cert(dir, "rotate retire"));
     assert!(verifies(dir, "ca/peer-2.crt", "b/tls/peer.crt"));
     assert!(verifies(dir, "ca/client-1.crt", "b/tls/server.crt"));
+}
+
+/// Whether OpenSSL accepts a certificate from the client CA, with these further checks.
+fn passes(dir: &Path, checks: &[&str], certificate: &str) -> bool {
+    let (ca, certificate) = (dir.join("ca/client-1.crt"), dir.join(certificate));
+    let words = [&["verify", "-CAfile", text(&ca)], checks, &[text(&certificate)]].concat();
+    run(Path::new("openssl"), &words).code == 0
+}
+
+#[test]
+fn revocation_lists_one_holder_and_gives_root_a_new_certificate() {
+    let folder = Folder::new("revoke").unwrap();
+    let (dir, list) = (folder.path(), folder.path().join("a/tls/revoked.crl"));
+    let is_valid = |file| passes(dir, &["-crl_check", "-CRLfile", text(&list)], file);
+    succeeded(init(dir, "a=h,b=i"));
+    succeeded(cert(dir, "user b"));
+    assert_failed(&cert(dir, "revoke b"), 128, &["members/b or users/b"]);
+    let printed = succeeded(cert(dir, "revoke members/b")).out();
+    let before = contents(dir);
+    assert_eq!(succeeded(cert(dir, "revoke members/b")).out(), printed);
+    assert_eq!(contents(dir), before);
+    assert!(!fs::read_to_string(dir.join("root.env")).unwrap().contains("//i:"));
+
+    fs::copy(dir.join("users/root/tls/client.crt"), dir.join("old.crt")).unwrap();
+    succeeded(cert(dir, "revoke root"));
+    assert_eq!(["b/tls/join.crt", "b/tls/server.crt", "old.crt"].map(is_valid), [false; 3]);
+    let kept = ["a/tls/join.crt", "users/b/tls/client.crt", "users/root/tls/client.crt"];
+    assert_eq!(kept.map(is_valid), [true; 3]);
+}
+
+#[test]
+fn rotation_is_printed_until_a_revoked_members_jwt_key_is_dropped() {
+    let folder = Folder::new("exposed").unwrap();
+    let dir = folder.path();
+    succeeded(init(dir, "a=h,b=i"));
+    let last_output = |commands: &[&str]| {
+        commands.iter().fold(String::new(), |_, words| succeeded(cert(dir, words)).out())
+    };
+    let [trust, members, retire] = ["rotate trust --ca=peer", "rotate members", "rotate retire"];
+    assert!(last_output(&[trust, members, "revoke b", retire]).contains(trust));
+    assert!(last_output(&[trust, "rotate trust --keep-jwt-key", members, retire]).contains(trust));
+    assert!(!last_output(&[trust, members, retire]).contains(trust));
+}
+
+#[test]
+fn server_names_outlast_renewals() {
+    let folder = Folder::new("names").unwrap();
+    let dir = folder.path();
+    succeeded(init(dir, "a=h"));
+    for words in ["renew --server-names=*.lb.example", "member b=i --server-names=own", "renew"] {
+        succeeded(cert(dir, words));
+    }
+    let serve = |host| {
+        ["a/tls/server.crt", "b/tls/server.crt"]
+            .map(|file| passes(dir, &["-verify_hostname", host], file))
+    };
+    assert_eq!([serve("x.lb.example"), serve("own")], [[true, true], [false, true]]);
+}
+
+#[test]
+fn further_member_gets_shared_settings_and_the_rest_is_reported() {
+    let folder = Folder::new("settings").unwrap();
+    let dir = folder.path();
+    succeeded(init(dir, "a=192.0.2.1,b=192.0.2.2"));
+    let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    let shared = "log-outputs:\n- stderr\nquota-file: 'quotas.yaml' # teams\n";
+    for (file, number) in [("a/etcd.yaml", 1), ("b/etcd.yaml", 2)] {
+        let config = format!(
+            "\u{feff}---\n{}{shared}listen-metrics-urls: http://192.0.2.{number}:2381\n\
+             max-txn-ops: {number}\nforce-new-cluster: true",
+            read(file)
+        );
+        fs::write(dir.join(file), config.replace('\n', "\r\n")).unwrap();
+    }
+    fs::write(dir.join("a/quotas.yaml"), "limits").unwrap();
+    let (printed, config) = (succeeded(cert(dir, "member c=192.0.2.3")).out(), read("c/etcd.yaml"));
+    assert!(config.ends_with(&format!("{shared}listen-metrics-urls: http://192.0.2.3:2381\n")));
+    assert_eq!(read("c/quotas.yaml"), "limits");
+    assert_eq!(printed.matches("is not carried over").count(), 2, "{printed}");
+    assert!(printed.contains("max-txn-ops") && printed.contains("force-new-cluster"));
 }

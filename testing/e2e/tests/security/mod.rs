@@ -2,5 +2,6 @@
 
 mod authorization;
 mod repair;
+mod revocation;
 mod setup;
 mod tls;

@@ -1,104 +1,11 @@
 //! Clusters from `etcdutl init` and `etcdutl cert`, run with the commands that those print.
 
-use std::fs::{self, File};
-use std::process::Command;
+use std::fs;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use harness::{Background, Finished, Folder, Port, Run, poll};
-
-/// An operator's shell, whose set-up is in `pki`. The folders in use are copies in `my hosts/pki`.
-struct Shell {
-    folder: Folder,
-    /// The command that sets up `etcdctl`.
-    setup: String,
-}
-
-impl Shell {
-    fn new() -> Self {
-        Self { folder: Folder::new("setup").unwrap(), setup: String::new() }
-    }
-
-    fn command(&self, line: &str) -> Command {
-        let (programs, path) = (harness::oxetcd().unwrap(), std::env::var("PATH").unwrap());
-        let mut command = Command::new("bash");
-        command.args(["-ec", &format!("{}\n{line}", self.setup)]).current_dir(self.folder.path());
-        command.env("PATH", format!("{}:{path}", programs.display()));
-        command.envs(["ETCDCTL_DIAL_TIMEOUT", "ETCDCTL_COMMAND_TIMEOUT"].map(|it| (it, "30s")));
-        command
-    }
-
-    fn run(&self, line: &str) -> Finished {
-        let command = self.command(line);
-        harness::run(Run { command, stdin: Vec::new(), deadline: poll::DEADLINE }).unwrap()
-    }
-
-    /// Runs a command that must succeed, and returns the commands that it prints.
-    #[track_caller]
-    fn ok(&self, line: &str) -> Vec<String> {
-        let finished = self.run(line);
-        assert_eq!(finished.code, 0, "{line}: {}{}", finished.out(), finished.err());
-        finished.out().lines().filter_map(|it| Some(it.strip_prefix("  ")?.to_owned())).collect()
-    }
-
-    fn spawn(&self, line: &str) -> Background {
-        let log = self.folder.path().join("background.log");
-        let log = File::options().create(true).append(true).open(log).unwrap();
-        Background(self.command(line).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
-    }
-
-    fn start(&self, line: &str) -> Background {
-        self.spawn(&format!("cd 'my hosts'; exec {line}"))
-    }
-
-    /// Copies paths of the set-up into use.
-    fn deploy(&self, paths: &str) {
-        self.ok(&format!("mkdir -p 'my hosts'; cp -r --parents pki/{paths} 'my hosts'"));
-    }
-
-    #[track_caller]
-    fn wait_for(&self, line: &str, is_expected: impl Fn(&str) -> bool) {
-        poll::until(line, || {
-            let finished = self.run(line);
-            if is_expected(&finished.out()) {
-                Ok(())
-            } else {
-                Err(finished.out() + &finished.err())
-            }
-        });
-    }
-
-    /// Waits for a report with no findings but those that a busy test machine causes.
-    #[track_caller]
-    fn wait_for_green(&self, doctor: &str) {
-        self.wait_for(doctor, |report| {
-            let is_finding = |it: &&str| it.starts_with("WARNING") || it.starts_with("CRITICAL");
-            let is_load = |it: &str| it.contains(" slow-") || it.contains(" frequent-elections");
-            let has_verdict = report.contains("No findings in") || report.contains("Findings:");
-            let is_safe = !doctor.contains("rotation") || report.contains("It is safe to go on");
-            has_verdict && is_safe && report.lines().filter(is_finding).all(is_load)
-        });
-    }
-
-    #[track_caller]
-    fn wait_for_unsafe(&self, doctor: &str, evidence: &str) {
-        self.wait_for(doctor, |report| {
-            assert!(!report.contains("It is safe"), "{report}");
-            report.contains("WARNING ca-rotation-incomplete") && report.contains(evidence)
-        });
-    }
-}
-
-/// `NAME=HOST:PORT`, with the member's two ports added to `ports`.
-fn member(name: &str, ports: &mut Vec<Port>) -> String {
-    let pair = poll::until("two consecutive ports are free", || {
-        let pair = [(); 2].map(|()| Port::take().unwrap());
-        (pair[0].number() + 1 == pair[1].number()).then_some(pair)
-    });
-    let text = format!("{name}=127.0.0.1:{}", pair[0].number());
-    ports.extend(pair);
-    text
-}
+use e2e::operator::{Shell, member};
+use harness::{Background, Port, poll};
 
 const AS_ALICE: &str = ". 'my hosts/pki/users/alice/alice.env'";
 
@@ -168,7 +75,7 @@ fn renew_and_rotate(shell: &Shell, load: &Load) {
 
 #[test]
 fn seven_commands_make_a_secure_cluster_that_rotates_its_cas_under_load() {
-    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let (mut shell, mut ports) = (Shell::default(), Vec::new());
     let members = ["a", "b", "c"].map(|name| member(name, &mut ports)).join(",");
     let printed = shell.ok(&format!("etcdutl init --members={members} --out=pki"));
     let [a, b, c, setup, enable, doctor] = &printed[..] else { panic!("{printed:?}") };
@@ -218,7 +125,7 @@ fn audited_pair(shell: &mut Shell, ports: &mut Vec<Port>) -> ([Background; 2], [
 
 #[tokio::test]
 async fn root_with_a_certificate_picks_a_member_and_sees_all_authors() {
-    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let (mut shell, mut ports) = (Shell::default(), Vec::new());
     let (_members, [a, b]) = audited_pair(&mut shell, &mut ports);
     shell.ok(&format!("etcdctl --endpoints={a} snapshot save saved.db"));
     assert!(shell.run("etcdctl --endpoints=unix://other:0 get k").err().contains("conflicting"));
@@ -243,7 +150,7 @@ async fn root_with_a_certificate_picks_a_member_and_sees_all_authors() {
 
 #[test]
 fn refused_certificates_are_audited_and_other_audited_reads_are_a_finding() {
-    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let (mut shell, mut ports) = (Shell::default(), Vec::new());
     let _members = audited_pair(&mut shell, &mut ports);
     assert_eq!(shell.run("stat -c %a pki/a/data").out(), "700\n");
     shell.wait_for("etcdctl doctor", |it| it.contains("--audit-reads: unset on b; /s on a"));
@@ -258,7 +165,7 @@ fn refused_certificates_are_audited_and_other_audited_reads_are_a_finding() {
 
 #[test]
 fn go_member_and_client_accept_the_files() {
-    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let (mut shell, mut ports) = (Shell::default(), Vec::new());
     let go = |name| format!("'{}'", harness::reference().unwrap().program(name).display());
     let printed =
         shell.ok(&format!("etcdutl init --members={} --out=pki", member("a", &mut ports)));
@@ -281,7 +188,7 @@ fn go_member_and_client_accept_the_files() {
 
 #[test]
 fn create_root_with_another_certificate_locks_no_one_out() {
-    let (mut shell, mut ports) = (Shell::new(), Vec::new());
+    let (mut shell, mut ports) = (Shell::default(), Vec::new());
     let printed =
         shell.ok(&format!("etcdutl init --members={} --out=pki", member("a", &mut ports)));
     shell.ok("cd pki; etcdutl cert user alice");

@@ -1,0 +1,95 @@
+//! `cert revoke`: lists every certificate of a user or member as revoked, and issues it no more.
+//!
+//! The holder's folder stays, because a member's may contain its data.
+
+use cli::failure::Failure;
+use offline::error::{Result, failure};
+
+use super::folders::{Folders, word};
+use super::inventory::{Inventory, Step};
+use super::ledger::{MEMBERS, USERS};
+use super::{rotation, upgrade};
+
+/// Runs the command, and returns the instructions.
+pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
+    let (kind, name) = find_holder(&folders.inventory, given)?;
+    if kind == MEMBERS && folders.inventory.members.iter().all(|member| member.name == name) {
+        return Err(failure(format!("{name} is the only member")));
+    }
+    let deploy = match folders.inventory.is_upgraded {
+        true => {
+            "Copy the tls folder of each member over the one in use. Members need no restart.\n"
+                .to_owned()
+        }
+        false => upgrade::apply(folders)?,
+    };
+    let (holder, ca_dir) = (format!("{kind}{name}"), folders.ca_dir());
+    let Inventory { ledger, client, .. } = &mut folders.inventory;
+    let serials = ledger.issued.get(&holder).cloned().unwrap_or_default();
+    let count = serials.len();
+    ledger.revoke(serials, &client.newest, &ca_dir)?;
+    if ledger.unrecorded.holders.contains(&holder) {
+        ledger.unrecorded.revoked.insert(holder);
+    }
+    let removal = match kind {
+        MEMBERS => remove_member(folders, name)?,
+        _ => remove_user(folders, name)?,
+    };
+    // Saved first, so that no two lists in the folders can have the same number.
+    folders.save()?;
+    folders.update_members(false)?;
+    Ok(format!(
+        "Revoked {count} certificate(s) of {name}.\n{removal}\n{deploy}Then check:\n\n  \
+         etcdctl doctor --revocation-list={}\n{}",
+        folders.inventory.ledger.number,
+        rotation::outstanding(folders)?
+    ))
+}
+
+/// Resolves `NAME`, `members/NAME` or `users/NAME` to the kind of holder and its name.
+fn find_holder<'a>(inventory: &Inventory, given: &'a str) -> Result<(&'static str, &'a str)> {
+    let candidates = [MEMBERS, USERS].map(|kind| (kind, given.strip_prefix(kind).unwrap_or(given)));
+    let mut known = candidates.to_vec();
+    known.retain(|(kind, name)| inventory.ledger.issued.contains_key(&format!("{kind}{name}")));
+    match known[..] {
+        [holder] => Ok(holder),
+        [] => Err(failure(format!(
+            "no user or member {given:?} is on record; if its entry was deleted from cluster.json, \
+             put it back first"
+        ))),
+        _ => Err(Failure::arguments(format!(
+            "{given} is both a member and a user; revoke {MEMBERS}{given} or {USERS}{given}"
+        ))),
+    }
+}
+
+fn remove_user(folders: &mut Folders, name: &str) -> Result<String> {
+    let dir = word(&folders.user_dir(name))?;
+    // A cluster always needs its administrator.
+    if name == "root" {
+        folders.update_user(name, true)?;
+        return Ok(format!("{dir} has a new certificate. Give it to the administrators first.\n"));
+    }
+    folders.inventory.users.retain(|user| user != name);
+    folders.inventory.password_users.remove(name);
+    Ok(format!(
+        "You can delete {dir}. As root, delete the user, if you have not yet:\n\n  \
+         etcdctl user delete {name}\n"
+    ))
+}
+
+fn remove_member(folders: &mut Folders, name: &str) -> Result<String> {
+    let inventory = &mut folders.inventory;
+    if let Some(position) = inventory.members.iter().position(|member| member.name == name) {
+        let member = inventory.members.remove(position);
+        inventory.own_server_names.remove(name);
+        inventory.token_keys.expose(inventory.step >= Step::Members);
+        folders.drop_endpoint(&member)?;
+    }
+    Ok(format!(
+        "If {name} is still a member, run etcdctl member remove first. You can then delete {}.\n\
+         Take {name} out of the clients' endpoints. The .env files no longer list it:\n\n  . {}\n",
+        word(&folders.dir.join(name))?,
+        word(&folders.dir.join("root.env"))?
+    ))
+}
