@@ -26,6 +26,8 @@ pub enum Rule {
     LearnerToo,
     /// Any authenticated user.
     User,
+    /// Like `User`, but the name in the certificate or JWT must be that of an existing user.
+    ExistingUser,
     /// A user with the root role.
     Root,
     /// Like `Root`, and also served by a learner.

@@ -54,17 +54,19 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
         Watch("Watch", BidiStream, Stream, Repeatable, ["/v3/watch"]);
     }
     "etcdserverpb.Lease" {
-        LeaseGrant("LeaseGrant", Unary, User, Once, ["/v3/lease/grant"])
+        LeaseGrant("LeaseGrant", Unary, ExistingUser, Once, ["/v3/lease/grant"])
             => lease_grant(pb::LeaseGrantRequest) -> pb::LeaseGrantResponse, lease::grant, forward;
-        LeaseRevoke("LeaseRevoke", Unary, User, Once, ["/v3/lease/revoke", "/v3/kv/lease/revoke"])
+        LeaseRevoke("LeaseRevoke", Unary, ExistingUser, Once,
+                ["/v3/lease/revoke", "/v3/kv/lease/revoke"])
             => lease_revoke(pb::LeaseRevokeRequest) -> pb::LeaseRevokeResponse,
                 lease::revoke, intercept;
-        LeaseKeepAlive("LeaseKeepAlive", BidiStream, User, Repeatable, ["/v3/lease/keepalive"]);
-        LeaseTimeToLive("LeaseTimeToLive", Unary, User, Repeatable,
+        LeaseKeepAlive("LeaseKeepAlive", BidiStream, ExistingUser, Repeatable,
+                ["/v3/lease/keepalive"]);
+        LeaseTimeToLive("LeaseTimeToLive", Unary, ExistingUser, Repeatable,
                 ["/v3/lease/timetolive", "/v3/kv/lease/timetolive"])
             => lease_time_to_live(pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse,
                 lease::time_to_live, intercept;
-        LeaseLeases("LeaseLeases", Unary, User, Repeatable,
+        LeaseLeases("LeaseLeases", Unary, ExistingUser, Repeatable,
                 ["/v3/lease/leases", "/v3/kv/lease/leases"])
             => lease_leases(pb::LeaseLeasesRequest) -> pb::LeaseLeasesResponse,
                 lease::leases, forward;

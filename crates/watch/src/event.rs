@@ -1,9 +1,11 @@
 //! The hub's input events and output actions.
 
+use std::sync::Arc;
+
 use proto::raw::WatchResponse;
 use types::KeyRange;
 
-use crate::Kind;
+use crate::{Kind, Permissions};
 
 /// Identifies a client's watch stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -55,6 +57,11 @@ pub enum Event<H> {
     Open(StreamId),
     /// An open stream shares the connection with this number.
     Connection(StreamId, u64),
+    /// An open stream belongs to this user, whose name is empty if it is anonymous. Until then, its
+    /// watchers need no permission.
+    User(StreamId, String),
+    /// The permissions have changed. Must precede the first view with a later write.
+    Permissions(Arc<dyn Permissions>),
     /// A stream was closed.
     Close(StreamId),
     /// A client requests a watch.

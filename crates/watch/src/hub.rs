@@ -4,12 +4,15 @@
 
 mod delivery;
 pub(crate) mod lag;
+pub(crate) mod permissions;
 mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use proto::raw::WatchResponse;
 
+use self::permissions::Permissions;
 use crate::change::History;
 use crate::event::{Action, Create, Event, StreamId};
 use crate::id_map::IdMap;
@@ -69,6 +72,7 @@ pub struct Hub<H> {
     queued: usize,
     /// By connection.
     overdrafts: BTreeMap<u64, room::Overdraft>,
+    permissions: Option<Arc<dyn Permissions>>,
 }
 
 impl<H: History> Hub<H> {
@@ -87,6 +91,7 @@ impl<H: History> Hub<H> {
             sweep: Sweep::default(),
             queued: 0,
             overdrafts: BTreeMap::new(),
+            permissions: None,
         }
     }
 
@@ -125,6 +130,10 @@ impl<H: History> Hub<H> {
             Event::Connection(stream, number) => {
                 self.streams.entry(stream).and_modify(|entry| entry.connection = Some(number));
             }
+            Event::User(stream, user) => {
+                self.streams.entry(stream).and_modify(|entry| entry.user = Some(user));
+            }
+            Event::Permissions(permissions) => actions = self.set_permissions(permissions),
             Event::Close(stream) => self.close(stream),
             Event::Create(stream, create) => self.create(stream, create, &mut actions),
             Event::Refuse(stream, reason) => {
@@ -153,6 +162,11 @@ impl<H: History> Hub<H> {
 
     fn create(&mut self, stream: StreamId, create: Create, actions: &mut Vec<Action>) {
         let revision = self.revision;
+        // The permissions may have changed since the request was authorized.
+        if let Some(denial) = self.denial(stream, &create.range) {
+            let reason = proto::error::Status::from(denial).to_string();
+            return self.send(stream, response::refused(revision, reason), actions);
+        }
         let Some(entry) = self.streams.get_mut(&stream) else { return };
         let is_negative = create.start_revision < 0;
         env::planted!("negative-start-taken", is_negative = false);

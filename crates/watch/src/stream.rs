@@ -18,6 +18,8 @@ pub(crate) struct Stream {
     pub(crate) queued: usize,
     /// `None` if it shares no connection with other streams.
     pub(crate) connection: Option<u64>,
+    /// `None` if its watchers need no permission.
+    pub(crate) user: Option<String>,
     /// Ids of watches cancelled by compaction. As in etcd, a cancel request for one still gets a
     /// response, once.
     compacted_ids: BTreeSet<i64>,

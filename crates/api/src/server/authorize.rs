@@ -39,23 +39,56 @@ impl Server {
         self.check_auth_recovered()?;
         self.check_member(caller, rule)?;
         let identity = self.identify(caller, rule).await?;
+        if self.check_user_exists(caller, &identity, rule).is_err() {
+            // The user may just have been added through another member.
+            Box::pin(self.node.linearize()).await?;
+            self.check_user_exists(caller, &identity, rule)?;
+        }
         let auth = &self.node.view().auth;
         if auth.is_enabled() {
             match rule {
                 Rule::Root | Rule::LearnerRoot => {
                     auth.check_admin(&identity).map_err(EtcdError::from)?;
                 }
-                Rule::User if identity.revision == 0 => return Err(EtcdError::UserEmpty.into()),
+                Rule::User | Rule::ExistingUser if identity.revision == 0 => {
+                    return Err(EtcdError::UserEmpty.into());
+                }
                 Rule::Open
                 | Rule::Guest
                 | Rule::Keys
                 | Rule::Recipe
                 | Rule::LearnerToo
                 | Rule::User
+                | Rule::ExistingUser
                 | Rule::Stream => {}
             }
         }
         Ok(Principal { caller: Arc::new(caller.clone()), identity })
+    }
+
+    /// A JWT and a certificate outlive their user, and some calls need no permission. Monitors and
+    /// proxies read the status and the members with certificates that never named a user.
+    fn check_user_exists(
+        &self,
+        caller: &Caller,
+        identity: &Identity,
+        rule: Rule,
+    ) -> Result<(), EtcdError> {
+        if identity.revision == 0
+            || !matches!(rule, Rule::User | Rule::ExistingUser | Rule::LearnerToo)
+        {
+            return Ok(());
+        }
+        let auth = &self.node.view().auth;
+        if !auth.is_enabled() || auth.password_hash(&identity.user).is_some() {
+            Ok(())
+        } else if caller.token.is_some() && identity.revision < auth.revision() {
+            Err(EtcdError::AuthOldRevision)
+        } else if rule == Rule::ExistingUser {
+            Err(EtcdError::PermissionDenied)
+        } else {
+            Ok(())
+        }
     }
 
     /// The user of the caller's token or, without one, of its certificate. An invalid token is an
@@ -183,6 +216,11 @@ impl Server {
             () = leaderless, if caller.requires_leader => EtcdError::NoLeader.into(),
         }
     }
+}
+
+/// The name that the caller's certificate gives it once authentication is on; empty if none.
+pub(crate) fn certificate_name(caller: &Caller) -> &str {
+    caller.common_name.as_deref().filter(|_| caller.token.is_none()).unwrap_or_default()
 }
 
 /// The user that a client certificate names, at the view's auth revision. As in Go, the name may be

@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
 
 use crate::server::Server;
-use crate::server::authorize::Principal;
+use crate::server::authorize::{Principal, certificate_name};
 use crate::server::read::unreadable;
 use service::{Error, Replies, stream};
 
@@ -38,7 +38,7 @@ type Sender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;
 
 pub(crate) async fn open(
     server: &Server,
-    _: &Principal,
+    principal: &Principal,
     _: pb::SnapshotRequest,
 ) -> Result<Replies<pb::SnapshotResponse>, Error> {
     let state = server.node.maintenance().committed_snapshot().await?.state;
@@ -47,7 +47,12 @@ pub(crate) async fn open(
     let version = stored.and_then(|stored| row::decode(&stored));
     let version = version.map_or_else(String::new, |version| version.to_string());
     let server = server.clone();
-    let transfer = Transfer { server, image: state.image(), digest: Sha256::new(), version };
+    let mut identity = principal.identity.clone();
+    if identity.user.is_empty() {
+        certificate_name(&principal.caller).clone_into(&mut identity.user);
+    }
+    let transfer =
+        Transfer { server, identity, image: state.image(), digest: Sha256::new(), version };
     let (sender, replies) = stream::replies_of(MESSAGES_MAX);
     tokio::spawn(async move {
         if let Err(error) = transfer.send(&sender).await {
@@ -62,6 +67,8 @@ pub(crate) async fn open(
 /// A snapshot transfer in progress.
 struct Transfer {
     server: Server,
+    /// Needs the root role until the last block is read.
+    identity: ::auth::Identity,
     image: Image,
     digest: Sha256,
     version: String,
@@ -96,6 +103,7 @@ impl Transfer {
     /// Reads the next block of the file, which is empty at its end.
     async fn read(mut self) -> Result<(Self, Bytes), Error> {
         let server = self.server.clone();
+        server.node.view().auth.check_admin(&self.identity).map_err(proto::error::Error::from)?;
         // Allocated on the thread that frees it: the allocator retains memory that is freed by
         // another thread.
         let mut block = BytesMut::zeroed(READ_BYTES);

@@ -1,9 +1,9 @@
 //! `etcdserverpb.Watch`: passes a caller's requests to the watch hub, and the hub's responses to
 //! the caller.
 //!
-//! Invariants: a watch is created only with permission to read its range; responses keep the hub's
-//! order; at most [`CREATES_MAX`] create requests are pending; a stream has no task and no queue
-//! besides the hub's.
+//! Invariants: a watch is created only with permission to read its range, and the hub knows its
+//! user; responses keep the hub's order; at most [`CREATES_MAX`] create requests are pending; a
+//! stream has no task and no queue besides the hub's.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -20,6 +20,7 @@ use types::KeyRange;
 use watch::{Create, Filter};
 
 use crate::server::Server;
+use crate::server::authorize::certificate_name;
 use service::stream::{Boxed, ReplySource, RequestSink};
 use service::{Caller, Error, Method, Replies, Requests, Share};
 
@@ -35,6 +36,7 @@ pub(crate) fn open(
     server.log_stream_in(&caller);
     let (hub, responses) = server.node.open_watch();
     responses.set_caller(&caller);
+    hub.set_user(certificate_name(&caller));
     let session = Arc::new(Session {
         server: server.clone(),
         creates: Semaphore::new(CREATES_MAX),
@@ -159,7 +161,11 @@ impl Reader {
             let identity = server.identity(caller).await?;
             let view = server.node.view();
             let identity = server.stream_identity(&view, caller)?.unwrap_or(identity);
-            view.auth.access(&identity).read(range)
+            view.auth.access(&identity).read(range)?;
+            if caller.token.is_some() && !identity.user.is_empty() {
+                self.hub.set_user(&identity.user);
+            }
+            Ok::<_, auth::Error>(())
         };
         permitted.await.map_err(|refusal| match refusal {
             auth::Error::InvalidAuthToken => EtcdError::InvalidAuthToken,

@@ -1,7 +1,7 @@
 //! Calls in flight while users and roles change, on a member whose apply is lagging. The test steps
 //! the member manually.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ::auth::Identity;
@@ -113,9 +113,9 @@ fn start_calls(server: &Server, caller: &Caller) -> Vec<JoinHandle<Result<(), St
     ]
 }
 
-#[tokio::test]
-async fn role_change_does_not_fail_calls_waiting_for_apply() {
-    let data_dir = std::env::temp_dir().join(format!("oxetcd-api-{}-lagging", std::process::id()));
+/// Returns a member with [`setup_requests`], its API, `ann`'s credentials and the data directory.
+async fn start(name: &str) -> (Box<SteppedNode>, Server, Caller, PathBuf) {
+    let data_dir = std::env::temp_dir().join(format!("oxetcd-api-{}-{name}", std::process::id()));
     let _ = std::fs::remove_dir_all(&data_dir);
     let world = Env::new(Arc::new(RealDisk), Arc::new(RealClock::new()), Arc::new(Alone));
     let options = options(Paths::new(Path::new(&data_dir), None), Quota::Bytes(2 << 30));
@@ -127,7 +127,43 @@ async fn role_change_does_not_fail_calls_waiting_for_apply() {
         run_to_completion(&mut member, proposed).await.unwrap();
     }
     let ann = login(&mut member).await;
+    (Box::new(member), server, ann, data_dir)
+}
 
+#[tokio::test]
+async fn watch_ends_if_its_permission_is_lost_and_regained_in_one_batch() {
+    let (mut member, server, ann, data_dir) = start("one-batch").await;
+    let watching = tokio::spawn(async move {
+        let (requests, mut replies) = server.watch(&ann).await.unwrap();
+        let create = pb::WatchCreateRequest { key: "a".into(), ..Default::default() };
+        let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
+        requests.send(pb::WatchRequest { request_union }).await;
+        assert!(!replies.next().await.unwrap().unwrap().canceled);
+        replies
+    });
+    let mut replies = run_to_completion(&mut member, watching).await;
+
+    let entry = InternalRaftRequest::default;
+    let revoke = pb::AuthUserRevokeRoleRequest { name: "ann".to_owned(), role: "a".to_owned() };
+    let put = pb::PutRequest { key: "a".into(), ..Default::default() };
+    let grant = pb::AuthUserGrantRoleRequest { user: "ann".to_owned(), role: "a".to_owned() };
+    let last = member.node().raft().committed.get() + 3;
+    propose(&member, InternalRaftRequest { auth_user_revoke_role: Some(revoke), ..entry() });
+    propose(&member, InternalRaftRequest { put: Some(put), ..entry() });
+    propose(&member, InternalRaftRequest { auth_user_grant_role: Some(grant), ..entry() });
+    while member.node().raft().committed.get() < last {
+        step(&mut member, &[Worker::Raft, Worker::Log]).await;
+    }
+    let next = tokio::spawn(async move { replies.next().await.unwrap().unwrap() });
+    let next = run_to_completion(&mut member, next).await;
+    assert!(next.canceled && next.events.is_empty(), "{next:?}");
+    member.kill();
+    let _ = std::fs::remove_dir_all(&data_dir);
+}
+
+#[tokio::test]
+async fn role_change_does_not_fail_calls_waiting_for_apply() {
+    let (mut member, server, ann, data_dir) = start("lagging").await;
     let role = pb::AuthRoleAddRequest { name: "new".to_owned() };
     let before = member.node().raft().committed;
     let change = propose(

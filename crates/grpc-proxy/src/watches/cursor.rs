@@ -213,6 +213,9 @@ impl Cursor {
                 Some(Item::Closed(Closed::Compacted(..))) => {
                     return Err(EtcdError::Compacted.into());
                 }
+                Some(Item::Closed(Closed::Canceled(..))) => {
+                    return Err(EtcdError::WatchCanceled.into());
+                }
                 Some(Item::Closed(Closed::Failed(error))) => return Err(error),
                 Some(Item::Progress(_)) | None => self.readable().await,
             }

@@ -199,6 +199,9 @@ impl Shared {
         if response.compact_revision != 0 {
             return Some(Closed::Compacted(header, response.compact_revision));
         }
+        if response.canceled && !response.created {
+            return Some(Closed::Canceled(header, response.cancel_reason));
+        }
         if response.canceled {
             return Some(refused(&response.cancel_reason));
         }

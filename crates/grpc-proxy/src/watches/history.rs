@@ -31,6 +31,8 @@ struct Batch {
 pub enum Closed {
     /// The revisions before this one are compacted.
     Compacted(ResponseHeader, i64),
+    /// The member canceled the running watch for this reason: its user has lost the permission.
+    Canceled(ResponseHeader, String),
     Failed(Error),
 }
 

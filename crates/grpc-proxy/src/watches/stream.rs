@@ -238,6 +238,11 @@ impl Stream {
                 let canceled = response(header, id);
                 self.send(WatchResponse { canceled: true, compact_revision, ..canceled }).await?;
             }
+            Item::Closed(Closed::Canceled(header, cancel_reason)) => {
+                self.watchers.remove(&id);
+                let canceled = response(header, id);
+                self.send(WatchResponse { canceled: true, cancel_reason, ..canceled }).await?;
+            }
             Item::Closed(Closed::Failed(error)) => return Err(error),
         }
         Ok(true)

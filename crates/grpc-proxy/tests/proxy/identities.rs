@@ -17,6 +17,7 @@ scenarios!(
     user_without_rights_gets_nothing_from_cache_or_watch,
     watch_with_an_invalid_token_is_not_joined_or_resumed,
     keep_alive_stream_outlives_its_jwt,
+    only_the_watcher_that_loses_its_permission_ends,
 );
 go_scenarios!(user_without_rights_gets_nothing_from_cache_or_watch);
 
@@ -78,7 +79,9 @@ async fn user_without_rights_gets_nothing_from_cache_or_watch(program: &Path) {
     for token in ["unknown".to_owned(), "long".repeat(40 << 10)] {
         assert_gets_nothing(&with_token(&proxy, &token).await, EtcdError::InvalidAuthToken).await;
     }
-    wait_for_watchers(&cluster, 2).await;
+    // Only Go keeps the anonymous watch.
+    let is_go = !program.starts_with(harness::oxetcd().unwrap());
+    wait_for_watchers(&cluster, if is_go { 2 } else { 1 }).await;
     until_async("a healthy proxy", async || proxy.get("/proxy/health").status == 200).await;
 
     // The proxy does not see this request.
@@ -107,6 +110,26 @@ async fn watch_with_an_invalid_token_is_not_joined_or_resumed(program: &Path) {
     write(&connect(cluster.endpoints()).user("root", "secret").await.unwrap(), "k=1").await;
     assert_eq!(stream.responses.message().await.unwrap_err().code(), tonic::Code::Unavailable);
     assert_eq!(events(&mut resumed, 1).await, "+k=1");
+}
+
+async fn only_the_watcher_that_loses_its_permission_ends(program: &Path) {
+    let (cluster, direct) = start(program, 1, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let root = enable_auth(&cluster, &direct).await;
+    root.role_grant_permission("ann", "other", PermissionType::Read).await.unwrap();
+    let ann = login(&proxy, "ann").await;
+    let mut stream = RawStream::open(ann.channel().await.unwrap(), false).await;
+    let (lost, kept) = (stream.create(key("k")).await, stream.create(key("other")).await);
+    wait_for_watchers(&cluster, 2).await;
+
+    root.role_revoke_permission("ann", "k").await.unwrap();
+    write(&root, "k=1").await;
+    let end = stream.responses.message().await.unwrap().unwrap();
+    assert_eq!((end.watch_id, end.canceled, end.events.len()), (lost.watch_id, true, 0));
+    assert_eq!(end.cancel_reason, EtcdError::PermissionDenied.text());
+    write(&root, "other=1").await;
+    let next = stream.responses.message().await.unwrap().unwrap();
+    assert_eq!((next.watch_id, next.events.len()), (kept.watch_id, 1));
 }
 
 async fn keep_alive_stream_outlives_its_jwt(program: &Path) {

@@ -101,7 +101,11 @@ impl<S: Service> Store for CallerStore<S> {
         if response.compact_revision != 0 {
             return Ok(None);
         }
-        if response.canceled { Err(canceled()) } else { Ok(Some(response)) }
+        if !response.canceled {
+            return Ok(Some(response));
+        }
+        let reason = EtcdError::from_text(&response.cancel_reason);
+        Err(reason.map_or_else(canceled, |reason| Error::from(reason).into_unknown()))
     }
 }
 

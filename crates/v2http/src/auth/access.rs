@@ -22,6 +22,28 @@ pub(crate) struct Access<'a> {
     pub(crate) remote: &'a Remote,
 }
 
+/// A client whose credentials have been checked.
+pub(crate) struct Principal {
+    store: AuthStore,
+    /// `None` for a guest, and for any client that came while auth was disabled.
+    user: Option<String>,
+}
+
+impl Principal {
+    /// True if auth is disabled or one of the client's current roles permits the use.
+    pub(crate) fn may(&self, key_use: KeyUse<'_>) -> bool {
+        let permits = |name: &str| self.store.role(name).is_ok_and(|role| role.permits(key_use));
+        match &self.user {
+            _ if !self.store.is_enabled() => true,
+            Some(name) => self
+                .store
+                .user(name)
+                .is_ok_and(|user| user.roles().iter().any(|role| permits(role))),
+            None => permits(GUEST),
+        }
+    }
+}
+
 enum Client {
     User(User),
     Guest,
@@ -47,18 +69,19 @@ impl<'a> Access<'a> {
     }
 
     /// Passes if auth is disabled or one of the client's roles permits the request.
-    pub(crate) async fn check_key(&self, key_use: KeyUse<'_>) -> Result<(), Error> {
+    pub(crate) async fn check_key(&self, key_use: KeyUse<'_>) -> Result<Principal, Error> {
+        let mut principal = Principal { store: self.store.clone(), user: None };
         if !self.store.is_enabled() {
-            return Ok(());
+            return Ok(principal);
         }
-        let permits = |name: &str| self.store.role(name).is_ok_and(|role| role.permits(key_use));
-        let is_permitted = match self.client().await {
-            Ok(Client::User(user)) => user.roles().iter().any(|role| permits(role)),
-            Ok(Client::Guest) => permits(GUEST),
-            Ok(Client::Refused) => false,
+        let refusal = || Error::new(Code::Unauthorized, INSUFFICIENT, 0);
+        principal.user = match self.client().await {
+            Ok(Client::User(user)) => Some(user.user),
+            Ok(Client::Guest) => None,
+            Ok(Client::Refused) => return Err(refusal()),
             Err(status) => return Err(Error::new(Code::RaftInternal, status.message, 0)),
         };
-        if is_permitted { Ok(()) } else { Err(Error::new(Code::Unauthorized, INSUFFICIENT, 0)) }
+        principal.may(key_use).then_some(principal).ok_or_else(refusal)
     }
 
     /// The header takes precedence over the certificate.

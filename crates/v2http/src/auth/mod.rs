@@ -5,7 +5,7 @@ mod handlers;
 mod model;
 mod store;
 
-pub(crate) use access::Access;
+pub(crate) use access::{Access, Principal};
 pub(crate) use handlers::{serve_enable, serve_role, serve_roles, serve_user, serve_users};
 pub(crate) use model::KeyUse;
 pub(crate) use store::AuthStore;

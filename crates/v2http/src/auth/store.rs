@@ -44,6 +44,7 @@ impl Kind {
 }
 
 /// The state of v2 auth. Reads are local; a change first catches up with the cluster.
+#[derive(Clone)]
 pub(crate) struct AuthStore {
     node: Node,
     cost: Cost,

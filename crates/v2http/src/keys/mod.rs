@@ -7,7 +7,7 @@ mod request;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use http::request::Parts;
 use http::{Method, StatusCode};
 use http_body::Frame;
@@ -20,7 +20,7 @@ use v2store::{Action, Code, Error, Event, KEYS_PREFIX};
 pub use self::form::Form;
 use self::metrics::Metrics;
 pub use self::request::{KeyRequest, Wait};
-use crate::auth::{Access, KeyUse};
+use crate::auth::{Access, KeyUse, Principal};
 use crate::body::{self, RequestBody};
 use crate::reply::{self, Failure, Reply};
 
@@ -48,8 +48,8 @@ impl<S: Service> Keys<S> {
         access: &Access<'_>,
     ) -> Reply {
         let started = self.node.now();
-        let parsed = match self.admit(head, key, body, access).await {
-            Ok(parsed) => parsed,
+        let (parsed, principal) = match self.admit(head, key, body, access).await {
+            Ok(admitted) => admitted,
             Err(error) => return Failure::Store(error).into_reply(),
         };
         let is_quorum = parsed.request.method == v2store::Method::QuorumGet;
@@ -57,7 +57,7 @@ impl<S: Service> Keys<S> {
         let count_failure =
             |code: Code| self.metrics.failed.with(&[method, &code.http_status().to_string()]).inc();
         let result = if let Some(wait) = parsed.wait {
-            self.wait(&parsed.request, wait)
+            self.wait(&parsed.request, wait, key.to_owned(), principal)
         } else {
             self.metrics.received.with(&[method]).inc();
             let abandoned = OnAbandon::new(|| count_failure(Code::RaftInternal));
@@ -84,7 +84,7 @@ impl<S: Service> Keys<S> {
         key: &str,
         body: impl RequestBody,
         access: &Access<'_>,
-    ) -> Result<KeyRequest, Error> {
+    ) -> Result<(KeyRequest, Principal), Error> {
         let has_form = matches!(head.method, Method::PUT | Method::POST)
             && body::media_type(head) == "application/x-www-form-urlencoded";
         let body = if has_form { body::read(body, FORM_BYTES_MAX).await } else { Ok(Bytes::new()) };
@@ -92,8 +92,9 @@ impl<S: Service> Keys<S> {
         let form = Form::parse(&body, head.uri.query().unwrap_or_default().as_bytes())?;
         let parsed = KeyRequest::parse(&head.method, key, &form, self.node.v2().now())?;
         let writes = !matches!(head.method, Method::GET | Method::HEAD);
-        access.check_key(KeyUse { key, writes, recursive: parsed.request.recursive }).await?;
-        Ok(parsed)
+        let principal =
+            access.check_key(KeyUse { key, writes, recursive: parsed.request.recursive }).await?;
+        Ok((parsed, principal))
     }
 
     async fn execute(&self, parsed: KeyRequest, caller: &Caller) -> Result<Reply, Error> {
@@ -113,9 +114,15 @@ impl<S: Service> Keys<S> {
         Ok(self.with_indexes(reply::with_type(status, reply::JSON, body), index))
     }
 
-    /// The head goes out at once. The body has a line per event, and closes at shutdown or when the
-    /// store drops the watcher.
-    fn wait(&self, request: &v2store::Request, wait: Wait) -> Result<Reply, Error> {
+    /// The head goes out at once. The body has a line per event, and closes at shutdown, when the
+    /// store drops the watcher, or in place of an event that the client may no longer read.
+    fn wait(
+        &self,
+        request: &v2store::Request,
+        wait: Wait,
+        key: String,
+        principal: Principal,
+    ) -> Result<Reply, Error> {
         let watcher =
             self.node.v2().watch(&request.path, request.recursive, wait.stream, wait.since)?;
         let head = reply::with_type(StatusCode::OK, reply::JSON, String::new());
@@ -129,6 +136,10 @@ impl<S: Service> Keys<S> {
             };
             let line = Bytes::from(event_line(Arc::unwrap_or_clone(event?)));
             Some((Ok(Frame::data(line)), (watcher, v3)))
+        });
+        let recursive = request.recursive;
+        let lines = lines.take_while(move |_| {
+            std::future::ready(principal.may(KeyUse { key: &key, writes: false, recursive }))
         });
         Ok(head.map(|_| StreamBody::new(lines).boxed_unsync()))
     }

@@ -32,10 +32,13 @@ impl ApplyContext {
     fn perform(&self, action: ApplyAction<SnapshotWaiter>, completions: &mut Vec<Completion>) {
         match action {
             ApplyAction::Publish(view, origin) => {
-                let (read, index) = (view.read.clone(), view.index);
-                self.state.publish_view(*view, || match origin {
-                    Origin::Applied => self.streams.feed().advance(read, index),
-                    Origin::Installed => self.streams.feed().replace(read),
+                let (read, auth, index) = (view.read.clone(), view.auth.clone(), view.index);
+                self.state.publish_view(*view, || {
+                    self.streams.feed().authorize(&auth);
+                    match origin {
+                        Origin::Applied => self.streams.feed().advance(read, index),
+                        Origin::Installed => self.streams.feed().replace(read),
+                    }
                 });
             }
             ApplyAction::Effects(index, effects) => self.perform_effects(index, effects),

@@ -280,6 +280,8 @@ impl<T> ApplyCore<T> {
     ) -> Result<Option<Box<Snapshot>>, Error> {
         let began = clock.now();
         let mut before = began;
+        // Each auth state gets a view, so that a watch ends even if its permission soon returns.
+        let mut has_auth_change = false;
         self.applier.set_wall_time(clock.wall());
         while !self.installing
             && let Some(work) = self.waiting.pop_front()
@@ -295,7 +297,8 @@ impl<T> ApplyCore<T> {
             while let Some(entry) = entries.pop_front() {
                 let is_full = self.applier.is_full();
                 let is_slow = scope == Scope::Quick && !self.applier.is_quick(&entry);
-                if !has_change && (is_full || is_slow || before.since(began) >= ROUND_MAX) {
+                let is_over = has_auth_change || before.since(began) >= ROUND_MAX;
+                if !has_change && (is_full || is_slow || is_over) {
                     if is_full {
                         env::cover!("apply: the write buffer is full");
                     }
@@ -305,6 +308,7 @@ impl<T> ApplyCore<T> {
                 }
                 let result = self.applier.apply(&entry, &waiter)?;
                 has_change |= entry.entry_type != EntryType::Normal;
+                has_auth_change |= result.effects.iter().any(|it| matches!(it, Effect::Auth(_)));
                 let now = clock.now();
                 let took = now.since(before);
                 before = now;

@@ -171,14 +171,14 @@ fn share_events(events: &mut [Bytes]) {
 /// Drops redundant views from a batch. Kept are the last view, which has everything; the first with
 /// each compact revision, which still has the records that compaction removes; and the last before
 /// a client request, because the client may already know that revision and the response reports
-/// one.
+/// one. So is the last before new permissions, which may cancel the watchers of its events.
 fn keep_needed_views(events: &mut Vec<Event<ReadView>>, compacted: &mut i64) {
     let mut is_outdated = false;
     let mut outdated = Vec::new();
     for event in events.iter().rev() {
         if let Event::View(_) = event {
             outdated.push(std::mem::replace(&mut is_outdated, true));
-        } else if permits_of(event).is_some() {
+        } else if permits_of(event).is_some() || matches!(event, Event::Permissions(_)) {
             is_outdated = false;
         }
     }

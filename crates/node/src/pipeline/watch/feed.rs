@@ -2,7 +2,8 @@
 //! that a write does not wake the watch thread.
 //!
 //! Invariants: the hub gets the newest view before a stream opens; it gets the first view of each
-//! commit and compaction, so that its own view pins no old pages.
+//! commit and compaction, so that its own view pins no old pages; it gets a view's permissions
+//! before the view.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,6 +11,7 @@ use mvcc::ReadView;
 use types::{Index, locked};
 use watch::{Event, StreamId};
 
+use super::permissions;
 use crate::pipeline::Queues;
 
 /// Orders views and the opening and closing of streams in the hub's queue.
@@ -25,11 +27,21 @@ struct State {
     held: Option<ReadView>,
     /// The committed index and the compact revision of the last view.
     base: Option<(Index, i64)>,
+    /// Whether auth was enabled in the last view, and its auth revision.
+    auth: Option<(bool, u64)>,
 }
 
 impl ViewFeed {
     pub(super) fn new(queues: &Arc<Queues>) -> Self {
         Self { queues: Arc::clone(queues), state: Mutex::default() }
+    }
+
+    /// Takes the auth state of the next view.
+    pub(crate) fn authorize(&self, auth: &auth::View) {
+        let now = Some((auth.is_enabled(), auth.revision()));
+        if std::mem::replace(&mut locked(&self.state).auth, now) != now {
+            self.queues.watch().push(Event::Permissions(permissions::of(auth)));
+        }
     }
 
     /// Takes the view after the entries up to `applied`.

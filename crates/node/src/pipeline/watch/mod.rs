@@ -5,6 +5,7 @@ mod driver;
 mod feed;
 mod lag;
 mod outbox;
+mod permissions;
 mod stream;
 mod timers;
 

@@ -194,6 +194,12 @@ pub struct WatchRequests {
 }
 
 impl WatchRequests {
+    /// Names the stream's user, which is empty if it is anonymous. From now on, a watcher is
+    /// canceled when that user loses the permission to read its range.
+    pub fn set_user(&self, user: &str) {
+        self.queues.watch().push_no_wake(Event::User(self.id, user.to_owned()));
+    }
+
     /// Creates a watcher.
     pub async fn create(&self, create: Create) {
         self.send(Event::Create(self.id, create)).await;

@@ -9,6 +9,8 @@ pub enum Rule {
     Guest,
     /// Any authenticated caller.
     User,
+    /// Any authenticated caller whose name is that of a user.
+    ExistingUser,
     /// Permission for the keys, at the current auth revision; true if alice has it.
     Keys(bool),
     /// As `Keys(true)`, but a refused stream closes without a message or an error, as in Go.
@@ -105,6 +107,7 @@ impl Identity {
             (Rule::Guest, _) => None,
             (_, None) => Some(NO_USER),
             (Rule::User, _) | (_, Some("root")) => None,
+            (Rule::ExistingUser, Some("alice" | "bob")) => None,
             (Rule::Keys(_), _) if self.token == Token::Stale => {
                 Some("etcdserver: revision of auth store is old")
             }

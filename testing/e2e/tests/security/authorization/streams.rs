@@ -1,9 +1,12 @@
 //! Open streams and waiting calls, while users and roles change and tokens expire.
 
 use client::Channel;
+use e2e::gateway_client::{Exchange, base64, connect};
 use harness::{Folder, poll};
 use prost::Message;
 use proto::etcdserverpb as pb;
+use serde_json::json;
+use tokio_tungstenite::tungstenite::{self, client::IntoClientRequest as _};
 
 use super::grpc::{self, Stream};
 use super::identity::NO_MESSAGE;
@@ -12,12 +15,15 @@ use super::running::{self, Running, login};
 const KEEP_ALIVE: (&str, &str) = ("Lease/LeaseKeepAlive", r#"{"ID":1}"#);
 const WATCH: (&str, &str) = ("Watch/Watch", r#"{"create_request":{"key":"app/leased"}}"#);
 const ADD_USER: (&str, &str) = ("Auth/UserAdd", r#"{"name":"carol","password":"pw"}"#);
+const DELETE_ALICE: (&str, &str) = ("Auth/UserDelete", r#"{"name":"alice"}"#);
+const PUT: (&str, &str) = ("KV/Put", r#"{"key":"app/leased","value":"new","lease":1}"#);
+const DENIED: &str = "etcdserver: permission denied";
 const OLD: &str = "revision of auth store is old";
 
 /// A member with auth and the leases 1 and 2. The first has a key that `alice` may write.
 struct Member {
     channel: Channel,
-    _running: Running,
+    running: Running,
 }
 
 impl Member {
@@ -38,12 +44,21 @@ impl Member {
             grpc::call(&channel, call, &[]).await.unwrap();
         }
         running::enable_auth(&channel).await;
-        Self { channel, _running: running }
+        Self { channel, running }
     }
 
     async fn as_root(&self, call: (&str, &str)) -> bytes::Bytes {
         let token = login(&self.channel, "root").await.unwrap();
         grpc::call(&self.channel, call, &[("token", &token)]).await.unwrap()
+    }
+
+    /// Stores more below `app/` than the flow-control window and the server's queue hold.
+    async fn fill(&self, token: &str) {
+        let value = "v".repeat(100_000);
+        for number in 0..160 {
+            let put = format!(r#"{{"key":"app/{number}","value":"{value}"}}"#);
+            self.open(token, ("KV/Put", &put)).await.unwrap();
+        }
     }
 
     async fn alice(&self) -> String {
@@ -88,8 +103,11 @@ async fn streams_are_refused_once_their_user_loses_rights_password_or_account() 
             (("Auth/UserDelete", r#"{"name":"alice"}"#), logged_out),
         ] {
             member.as_root(("Auth/UserGrantRole", r#"{"user":"alice","role":"app"}"#)).await;
-            let streams = member.open_both(&member.alice().await).await.unwrap();
+            let mut streams = member.open_both(&member.alice().await).await.unwrap();
             member.as_root(change).await;
+            if change.0 != "Auth/UserChangePassword" {
+                assert_eq!(streams[1].next().await.unwrap_err(), DENIED);
+            }
             for mut stream in streams {
                 let error = stream.repeat().await.unwrap_err();
                 assert!(error.ends_with(refusal), "{change:?}: {error}");
@@ -108,6 +126,11 @@ async fn streams_outlive_their_token() {
     .await;
     poll::until_async("the token expires", async || member.open(&token, WATCH).await.is_err())
         .await;
+    poll::until_async("a user is added in time", async || {
+        let token = login(&member.channel, "root").await?;
+        member.open(&token, ADD_USER).await.map(drop)
+    })
+    .await;
     assert_served(&mut streams).await;
 }
 
@@ -136,12 +159,7 @@ async fn lock_waiter_and_observer_survive_unrelated_changes() {
 async fn range_stream_survives_unrelated_changes() {
     let member = Member::start(None).await;
     let token = member.alice().await;
-    // More than the flow-control window and the server's queue hold.
-    let value = "v".repeat(100_000);
-    for number in 0..160 {
-        let put = format!(r#"{{"key":"app/{number}","value":"{value}"}}"#);
-        member.open(&token, ("KV/Put", &put)).await.unwrap();
-    }
+    member.fill(&token).await;
     let range = ("KV/RangeStream", r#"{"key":"app/","range_end":"app0"}"#);
     let mut stream = member.open(&token, range).await.unwrap();
     member.as_root(ADD_USER).await;
@@ -150,4 +168,149 @@ async fn range_stream_survives_unrelated_changes() {
             break assert_eq!(end, NO_MESSAGE);
         }
     }
+}
+
+#[tokio::test]
+async fn watch_and_observer_end_with_any_loss_of_their_permission() {
+    for change in [
+        DELETE_ALICE,
+        ("Auth/UserRevokeRole", r#"{"name":"alice","role":"app"}"#),
+        ("Auth/RoleDelete", r#"{"role":"app"}"#),
+        ("Auth/RoleRevokePermission", r#"{"role":"app","key":"app/","range_end":"app0"}"#),
+        (
+            "Auth/RoleGrantPermission",
+            r#"{"name":"app","perm":{"permType":"WRITE","key":"app/","range_end":"app0"}}"#,
+        ),
+    ] {
+        let member = Member::start((change == DELETE_ALICE).then_some("1h")).await;
+        let (token, root) = (member.alice().await, login(&member.channel, "root").await.unwrap());
+        member.as_root(("Lock/Lock", r#"{"name":"app/q","lease":1}"#)).await;
+        let observe = ("Election/Observe", r#"{"name":"app/q"}"#);
+        let mut observer = member.open(&token, observe).await.unwrap();
+        let mut watch = member.open(&token, WATCH).await.unwrap();
+        let mut unaffected = member.open(&root, WATCH).await.unwrap();
+        for call in [PUT, change, PUT, ("KV/Put", r#"{"key":"app/q/1","value":"new"}"#)] {
+            member.as_root(call).await;
+        }
+        watch.next().await.expect("the event before the change");
+        assert_eq!(watch.next().await.unwrap_err(), DENIED, "{change:?}");
+        assert_eq!(observer.next().await.unwrap_err(), NO_MESSAGE, "{change:?}");
+        for _ in 0..2 {
+            unaffected.next().await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn json_and_websocket_watches_end_with_their_user() {
+    let member = Member::start(None).await;
+    let endpoint = &format!("127.0.0.1:{}", member.running.client.number());
+    let token = member.alice().await;
+    let create = json!({"create_request": {"key": base64("app/leased")}}).to_string();
+    let header = format!("Authorization: {token}");
+    let mut http = Exchange::send(endpoint, "POST /v3/watch", &[&header], create.as_bytes());
+    http.head();
+    let mut request = format!("ws://{endpoint}/v3/watch").into_client_request().unwrap();
+    request.headers_mut().insert("authorization", token.parse().unwrap());
+    let (mut socket, _) = tungstenite::client(request, connect(endpoint)).unwrap();
+    socket.send(create.into()).unwrap();
+    let mut reasons = || {
+        let message = serde_json::from_slice(&socket.read().unwrap().into_data()).unwrap();
+        [http.json(), message].map(|mut it| it["result"]["cancel_reason"].take())
+    };
+    assert!(reasons().iter().all(serde_json::Value::is_null));
+    member.as_root(DELETE_ALICE).await;
+    member.as_root(PUT).await;
+    assert_eq!(reasons(), [DENIED; 2]);
+}
+
+#[tokio::test]
+async fn anonymous_watch_ends_when_auth_is_enabled() {
+    let running = Running::start(running::oxetcd(), &[]);
+    let member = Member { channel: running.channel().await, running };
+    let mut watch = Stream::open(&member.channel, WATCH, &[]).await.unwrap();
+    watch.next().await.unwrap();
+    running::enable_auth(&member.channel).await;
+    member.as_root(("KV/Put", r#"{"key":"app/leased"}"#)).await;
+    assert_eq!(watch.next().await.unwrap_err(), "etcdserver: user name is empty");
+}
+
+#[tokio::test]
+async fn lagging_watch_ends_even_if_its_permission_returns() {
+    let member = Member::start(None).await;
+    let token = member.alice().await;
+    member.fill(&token).await;
+    let all = r#"{"create_request":{"key":"app/","range_end":"app0","start_revision":4}}"#;
+    let channel = member.running.channel().await;
+    let mut watch =
+        Stream::open(&channel, ("Watch/Watch", all), &[("token", &token)]).await.unwrap();
+    watch.next().await.unwrap();
+    member.as_root(("Auth/UserRevokeRole", r#"{"name":"alice","role":"app"}"#)).await;
+    member.as_root(PUT).await;
+    member.as_root(("Auth/UserGrantRole", r#"{"user":"alice","role":"app"}"#)).await;
+    loop {
+        let events = match watch.next().await {
+            Ok(response) => pb::WatchResponse::decode(response).unwrap().events,
+            Err(end) => break assert_eq!(end, DENIED),
+        };
+        assert!(events.iter().flat_map(|it| &it.kv).all(|kv| kv.key != "app/leased"));
+    }
+}
+
+#[tokio::test]
+async fn snapshot_download_ends_with_the_root_role() {
+    let member = Member::start(None).await;
+    member.as_root(("Auth/UserGrantRole", r#"{"user":"alice","role":"root"}"#)).await;
+    let (token, channel) = (member.alice().await, member.running.channel().await);
+    member.fill(&token).await;
+    let call = ("Maintenance/Snapshot", "{}");
+    let mut snapshot = Stream::open(&channel, call, &[("token", &token)]).await.unwrap();
+    snapshot.next().await.unwrap();
+    member.as_root(("Auth/UserRevokeRole", r#"{"name":"alice","role":"root"}"#)).await;
+    loop {
+        if let Err(end) = snapshot.next().await {
+            break assert_eq!(end, DENIED);
+        }
+    }
+}
+
+#[tokio::test]
+async fn jwt_of_a_deleted_user_gets_nothing() {
+    let member = Member::start(Some("1h")).await;
+    let token = member.alice().await;
+    member.as_root(DELETE_ALICE).await;
+    for call in [
+        ("Lease/LeaseGrant", r#"{"TTL":60}"#),
+        ("Lease/LeaseKeepAlive", r#"{"ID":2}"#),
+        ("Lease/LeaseTimeToLive", r#"{"ID":2}"#),
+        ("Lease/LeaseRevoke", r#"{"ID":2}"#),
+        ("Cluster/MemberList", "{}"),
+        ("Maintenance/Status", "{}"),
+        ("Maintenance/Alarm", "{}"),
+    ] {
+        let error = member.open(&token, call).await.err().unwrap_or_default();
+        assert!(error.ends_with(OLD), "{call:?}: {error}");
+    }
+}
+
+#[test]
+fn v2_wait_ends_with_its_user() {
+    let member = e2e::gateway_client::start("v2-wait", &["--enable-v2", "--bcrypt-cost=4"]);
+    let send = |user: &str, request: &str, body: &str| {
+        let header = format!("Authorization: Basic {}", base64(format!("{user}:pw")));
+        let mut exchange = Exchange::send(&member, request, &[&header], body.as_bytes());
+        (exchange.head().status < 300).then_some(exchange)
+    };
+    poll::until("v2 is served", || {
+        send("root", "PUT /v2/auth/users/root", r#"{"user":"root","password":"pw"}"#).is_some()
+    });
+    let ann = r#"{"user":"ann","password":"pw","roles":["root"]}"#;
+    send("root", "PUT /v2/auth/users/ann", ann).unwrap();
+    send("root", "PUT /v2/auth/enable", "").unwrap();
+    let mut wait = send("ann", "GET /v2/keys/k?wait=true&stream=true", "").unwrap();
+    send("root", "PUT /v2/keys/k?value=old", "").unwrap();
+    assert_eq!(wait.json()["node"]["value"], "old");
+    send("root", "DELETE /v2/auth/users/ann", "").unwrap();
+    send("root", "PUT /v2/keys/k?value=new", "").unwrap();
+    assert_eq!(wait.line(), None);
 }

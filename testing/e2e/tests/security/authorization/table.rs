@@ -5,7 +5,7 @@
 //! an unused peer URL, `$LEARNER` the learner's id and `$REVISION` the store's revision. The user
 //! `alice` may read and write keys under `app/`.
 
-use super::identity::Rule::{self, Guest, Keys, Open, Owner, Root, User};
+use super::identity::Rule::{self, ExistingUser, Guest, Keys, Open, Owner, Root, User};
 
 /// A method, as `Service/Method`, and its request.
 pub type Call = (&'static str, &'static str);
@@ -93,10 +93,10 @@ pub const RPCS: &[Row] = &[
     write("KV/Compact", Root, r#"{"revision":$REVISION,"physical":true}"#).between(&[PUT], &[]),
     read("Watch/Watch", Keys(true), r#"{"create_request":{"key":"app/key"}}"#),
     read("Watch/Watch", Keys(false), r#"{"create_request":{"key":"app/k","range_end":"\u0000"}}"#),
-    write(GRANT_LEASE.0, User, GRANT_LEASE.1).between(&[], &[REVOKE_LEASE]),
+    write(GRANT_LEASE.0, ExistingUser, GRANT_LEASE.1).between(&[], &[REVOKE_LEASE]),
     write(REVOKE_LEASE.0, Keys(true), REVOKE_LEASE.1).with_lease(),
     read("Lease/LeaseKeepAlive", Keys(true), r#"{"ID":7}"#).with_lease(),
-    read("Lease/LeaseTimeToLive", User, r#"{"ID":7}"#).with_lease(),
+    read("Lease/LeaseTimeToLive", ExistingUser, r#"{"ID":7}"#).with_lease(),
     read("Lease/LeaseTimeToLive", Keys(true), r#"{"ID":7,"keys":true}"#).with_lease(),
     read("Lease/LeaseLeases", Keys(true), "{}").with_lease(),
     read("Cluster/MemberList", User, r#"{"linearizable":true}"#),
