@@ -13,7 +13,7 @@ use proto::version::Version;
 use types::{Index, MemberId, Term};
 
 use crate::alarms::Alarms;
-use crate::applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response};
+use crate::applied::{Applied, Effect, RESPONSE_BYTES_MAX, Response, Unreported};
 use crate::content::V2Entry;
 use crate::digest::{self, DigestLog};
 use crate::quota::Quota;
@@ -93,6 +93,8 @@ pub struct Applier {
     pub(crate) conf_state: ConfState,
     /// The store operations of the entry being applied.
     pub(crate) counts: Counts,
+    /// Of the entry that is being applied.
+    pub(crate) unreported: Option<Box<Unreported>>,
     pub(crate) digest_log: DigestLog,
     /// The digest of the membership, as of the last configuration change.
     pub(crate) members_digest: u64,
@@ -124,6 +126,7 @@ impl Applier {
             settings,
             conf_state,
             counts: Counts::default(),
+            unreported: None,
             index,
             term,
         };
@@ -228,7 +231,17 @@ impl Applier {
         self.log_digests();
         let (revision, counts) = (self.store.revision(), self.counts);
         let made_revision = revision != revision_before;
-        Ok(Applied { index, request_id, kind, counts, revision, made_revision, outcome, effects })
+        Ok(Applied {
+            index,
+            request_id,
+            kind,
+            counts,
+            revision,
+            made_revision,
+            outcome,
+            unreported: self.unreported.take(),
+            effects,
+        })
     }
 
     /// Applies a normal entry, in either the current or the legacy request format.

@@ -5,7 +5,7 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use types::Index;
 
-use crate::applied::{Effect, Response};
+use crate::applied::{Effect, Response, Unreported};
 use crate::applier::{Applier, Error, Waiter};
 use crate::content::UNKNOWN;
 
@@ -39,6 +39,7 @@ impl Applier {
             // error.
             env::cover!("quota: exceeded by an applied request");
             effects.push(Effect::NoSpace);
+            self.unreported = outcome.ok().map(|it| Box::new(Unreported::Response(it)));
             return Ok(Err(EtcdError::NoSpace));
         }
         Ok(outcome)

@@ -2,10 +2,13 @@
 
 use std::fmt::{Display, Write};
 
-use proto::access::{Kind, Op, accesses};
+use proto::access::Op;
 use proto::etcdserverpb::AlarmRequest;
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::raw::TxnResponse;
 use types::KeyRange;
+
+use crate::execution::{Access, Execution, branch, range_end, visit_all};
 
 /// No line reaches this size.
 pub const LINE_BYTES_MAX: usize = 64 << 10;
@@ -14,6 +17,8 @@ const KEY_CHARS_MAX: usize = 1024;
 const TEXT_CHARS_MAX: usize = 512;
 /// A list of this size takes no further key.
 const KEYS_BYTES_MAX: usize = 32 << 10;
+/// The most accesses that are kept until a request is executed. A request is not validated yet.
+const ACCESSES_MAX: usize = 32 << 10;
 /// The length of every line's first field.
 const TIME_BYTES: usize = r#"{"time":"2026-11-24T02:17:54.123456Z""#.len();
 
@@ -54,11 +59,17 @@ pub(crate) struct Request {
     fields: String,
     keys: String,
     omitted_keys: u64,
+    /// The listed accesses of a delete or a transaction, until it is executed.
+    requested: Vec<Access>,
+    /// The accesses beyond [`ACCESSES_MAX`].
+    untracked: u64,
 }
 
 impl Request {
-    pub(crate) const fn bytes(&self) -> usize {
-        self.fields.capacity() + self.keys.capacity()
+    pub(crate) fn bytes(&self) -> usize {
+        self.fields.capacity()
+            + self.keys.capacity()
+            + self.requested.iter().map(Access::bytes).sum::<usize>()
     }
 
     pub(crate) fn push(&self, out: &mut String) {
@@ -117,14 +128,14 @@ impl Fields<'_> {
 
     /// Lists keys, given as in a request.
     pub fn key(&mut self, op: &str, key: &[u8], range_end: &[u8]) -> &mut Self {
-        self.list(op, key, range_end, "");
+        self.list(op, key, range_end, "", None);
         self
     }
 
     /// Lists keys that are read. If `--audit-reads` has any of them, the call is logged.
     pub fn read(&mut self, op: &str, range: &KeyRange) -> &mut Self {
         self.request.is_logged |= self.is_audited(range);
-        self.list_range(op, range, "");
+        self.list_range(op, range, "", None);
         self
     }
 
@@ -138,28 +149,70 @@ impl Fields<'_> {
     pub fn op<'a>(&mut self, op: impl Into<Op<'a>>) -> &mut Self {
         let op = op.into();
         let mut is_logged = false;
-        for_each_range(op, |name, range, branch| {
+        visit_all(op, &mut Vec::new(), &mut |name, range, path| {
             if matches!(name, "put" | "delete") || self.is_audited(range) {
                 is_logged = true;
-                self.list_range(name, range, branch);
+                self.list_range(name, range, branch(path), None);
+                if self.request.requested.len() == ACCESSES_MAX {
+                    self.request.untracked += 1;
+                } else if matches!(op, Op::Txn(_) | Op::DeleteRange(_)) {
+                    self.request.requested.push(Access::new(name, range, path));
+                }
             }
         });
         if !is_logged {
-            for_each_range(op, |name, range, branch| self.list_range(name, range, branch));
+            visit_all(op, &mut Vec::new(), &mut |name, range, path| {
+                self.list_range(name, range, branch(path), None);
+            });
         }
         self.logged(is_logged)
+    }
+
+    /// Reduces the keys of [`op`](Self::op) to what a transaction did.
+    pub fn executed_txn(&mut self, response: &TxnResponse) {
+        self.value("succeeded", response.succeeded);
+        self.list_executed(&|access| access.execution(response));
+    }
+
+    /// Like [`executed_txn`](Self::executed_txn), for a delete that removed this many keys.
+    pub fn executed_delete(&mut self, deleted: i64) {
+        self.list_executed(&|access| match access.op {
+            "delete" => Execution::Deleted(deleted),
+            _ => Execution::Done,
+        });
+    }
+
+    fn list_executed(&mut self, execution: &dyn Fn(&Access) -> Execution) {
+        let requested = std::mem::take(&mut self.request.requested);
+        let made_revision = requested.iter().any(|access| {
+            matches!(
+                (access.op, execution(access)),
+                ("put", Execution::Done) | (_, Execution::Deleted(1..))
+            )
+        });
+        self.request.keys.clear();
+        self.request.omitted_keys = self.request.untracked;
+        for access in &requested {
+            let deleted = match execution(access) {
+                Execution::Skipped => continue,
+                Execution::Deleted(0) if made_revision => continue,
+                Execution::Deleted(1) if matches!(access.range, KeyRange::Key(_)) => None,
+                Execution::Deleted(keys) => Some(keys),
+                Execution::Done => None,
+            };
+            self.list_range(access.op, &access.range, branch(&access.path), deleted);
+        }
     }
 
     fn is_audited(&self, range: &KeyRange) -> bool {
         self.reads.iter().any(|audited| audited.overlaps(range))
     }
 
-    fn list_range(&mut self, op: &str, range: &KeyRange, branch: &str) {
-        let open_end: &[u8] = if matches!(range, KeyRange::Key(_)) { b"" } else { b"\0" };
-        self.list(op, range.start(), range.end().unwrap_or(open_end), branch);
+    fn list_range(&mut self, op: &str, range: &KeyRange, branch: &str, deleted: Option<i64>) {
+        self.list(op, range.start(), range_end(range), branch, deleted);
     }
 
-    fn list(&mut self, op: &str, key: &[u8], range_end: &[u8], branch: &str) {
+    fn list(&mut self, op: &str, key: &[u8], range_end: &[u8], branch: &str, deleted: Option<i64>) {
         let out = &mut self.request.keys;
         if out.len() >= KEYS_BYTES_MAX {
             self.request.omitted_keys += 1;
@@ -173,31 +226,8 @@ impl Fields<'_> {
             push_string(out, "range_end", range_end, KEY_CHARS_MAX);
         }
         push_text(out, "branch", branch);
+        deleted.iter().for_each(|keys| push_value(out, "deleted", keys));
         out.push('}');
-    }
-}
-
-/// Visits each access with its name, and its branch of the outermost transaction.
-fn for_each_range(op: Op<'_>, mut visit: impl FnMut(&str, &KeyRange, &str)) {
-    let Op::Txn(txn) = op else {
-        return accesses(op).for_each(|access| visit(name(access.kind), &access.range, ""));
-    };
-    for (branch, ops) in [("success", &txn.success), ("failure", &txn.failure)] {
-        for access in ops.iter().filter_map(Op::of).flat_map(accesses) {
-            visit(name(access.kind), &access.range, branch);
-        }
-    }
-    for compare in &txn.compare {
-        visit("compare", &KeyRange::parse(compare.key.clone(), compare.range_end.clone()), "");
-    }
-}
-
-const fn name(kind: Kind<'_>) -> &'static str {
-    match kind {
-        Kind::Range(_) | Kind::PrevKv => "get",
-        Kind::Compare(_) => "compare",
-        Kind::Put(_) => "put",
-        Kind::DeleteRange(_) => "delete",
     }
 }
 

@@ -5,10 +5,12 @@
 //! client has left. `diagnostics` writes and searches the files.
 //!
 //! Invariants: no method waits for the destination; only the line of the call that made a revision
-//! has `revision`; a line is printable text below [`LINE_BYTES_MAX`]; a dropped line is counted.
+//! has `revision`, and its writes are that revision's events; a line is printable text below
+//! [`LINE_BYTES_MAX`]; a dropped line is counted.
 
 mod authors;
 mod call;
+mod execution;
 mod fields;
 mod log;
 

@@ -74,6 +74,15 @@ impl Log {
         self.push(&self.line(None, "Stop", |_| {}));
     }
 
+    /// Whether the start of a line shows it to be one of this member's.
+    #[must_use]
+    pub fn is_own_line(&self, start: &[u8]) -> bool {
+        let mut member = String::new();
+        push_text(&mut member, "member", &self.member);
+        let start = String::from_utf8_lossy(start);
+        start.starts_with("{\"time\":") && start.contains(&(member + ",\"method\":"))
+    }
+
     /// Takes the call that proposed an entry, if it is this member's.
     pub fn take_proposal(&self, id: u64) -> Option<Call> {
         locked(&self.proposals).remove(&id)

@@ -54,7 +54,8 @@ impl AuditLog {
             "The number of audit log lines that the destination did not take.",
             move || counted.report().lost_lines as f64,
         );
-        let search = file.map(|file| Arc::new(Mutex::new(AuditSearch::new(file, audit.rotation))));
+        let search =
+            file.map(|file| Arc::new(Mutex::new(AuditSearch::new(&log, file, audit.rotation))));
         Ok(Some(Arc::new(Self { log, destination, writer, search })))
     }
 

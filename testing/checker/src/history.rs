@@ -180,6 +180,9 @@ impl Outcome {
                 | EtcdError::AuthOldRevision
                 | EtcdError::PermissionDenied,
             ) => Refusal::Other(message.to_owned()),
+            None if message.starts_with("etcdserver: quota exceeded") => {
+                Refusal::Other(message.to_owned())
+            }
             // Includes NOSPACE: a write that exceeds the quota is applied and still returns the
             // error.
             _ => return Self::Unknown,

@@ -16,10 +16,12 @@
 //! - Lease: L1 keys are deleted together and not before the TTL, L2 the deadline is only ever
 //!   extended, L3 only a live lease is renewed.
 //!
-//! [`Calls`] generates calls that exercise these checks.
+//! [`Calls`] generates calls that exercise these checks. [`AuditedWrites`] compares an audit log
+//! with the events.
 //!
 //! Pure: no I/O, clock or threads. Independent of servers, connections and faults.
 
+mod audit;
 mod calls;
 mod check;
 mod evaluate;
@@ -36,6 +38,7 @@ mod store;
 mod times;
 mod watches;
 
+pub use audit::AuditedWrites;
 pub use calls::{Calls, unchanged_since};
 pub use check::{check, check_with_restored};
 pub use history::{

@@ -1,14 +1,16 @@
-//! Finds the lines of revisions in the audit file and its backups.
+//! Finds the lines of revisions in the audit file, its backups, and the files that logrotate or
+//! an operator has made of it in the same directory.
 //!
 //! The first search in a file notes the revisions of each block, so later ones read only the blocks
 //! that can match. A file is known by its first line, which rotation and compression keep.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use audit::{LINE_BYTES_MAX, Mark};
+use audit::{LINE_BYTES_MAX, Log, Mark};
 use flate2::read::GzDecoder;
 use proto::oxetcd::v1::Author;
 use serde_json::Value;
@@ -19,11 +21,13 @@ use crate::rotation::Backups;
 const BLOCK_BYTES: u64 = 256 << 10;
 /// The index is dropped when it has this many files, which also forgets the removed ones.
 const FILES_MAX: usize = 1024;
-/// The part of the first line that identifies a file. It has the time in microseconds.
-const IDENTITY_BYTES: usize = 128;
+/// The part of the first line that identifies a file. It starts with the time in microseconds,
+/// and has the member's name.
+const IDENTITY_BYTES: usize = 1024;
 
 /// The audit files of one member.
 pub struct AuditSearch {
+    log: Arc<Log>,
     backups: Backups,
     index: HashMap<Vec<u8>, FileIndex>,
 }
@@ -53,8 +57,8 @@ enum Hit {
 impl AuditSearch {
     /// Reads nothing yet.
     #[must_use]
-    pub fn new(path: &Path, rotation: Rotation) -> Self {
-        Self { backups: Backups::new(path, rotation), index: HashMap::new() }
+    pub fn new(log: &Arc<Log>, path: &Path, rotation: Rotation) -> Self {
+        Self { log: Arc::clone(log), backups: Backups::new(path, rotation), index: HashMap::new() }
     }
 
     /// The authors of those revisions that have a line.
@@ -66,12 +70,15 @@ impl AuditSearch {
             self.index.clear();
         }
         // Opened before the listing, so that a rotation between the two hides no file.
-        let current = Lines::open(&self.backups.log, Form::Current);
-        let backups = self.backups.newest_first()?.into_iter().filter_map(|[plain, gzip]| {
-            Lines::open(&plain, Form::Backup).or_else(|| Lines::open(&gzip, Form::Gzip))
-        });
+        let current = Lines::open(&self.backups.log, Form::Current).transpose()?;
+        let mut rotated = self.rotated_files()?;
+        if let Some(current) = &current {
+            // A copy, as `copytruncate` makes it, has the same first line.
+            rotated.remove(&current.identity);
+        }
+        let backups = rotated.values().rev().filter_map(|path| Lines::open_rotated(path));
         let mut authors = Vec::new();
-        for lines in current.into_iter().chain(backups) {
+        for lines in current.map(Ok).into_iter().chain(backups) {
             let mut lines = lines?;
             let index = self.index.entry(lines.identity.clone()).or_default();
             for hit in index.search(&mut lines, &wanted)?.into_iter().rev() {
@@ -88,6 +95,38 @@ impl AuditSearch {
             }
         }
         Ok(authors)
+    }
+
+    /// The earlier files by their first lines, and so oldest first.
+    fn rotated_files(&self) -> io::Result<BTreeMap<Vec<u8>, PathBuf>> {
+        let log = &self.backups.log;
+        let stem = log.file_stem().unwrap_or_default().as_encoded_bytes();
+        let mut names = BTreeSet::new();
+        for entry in std::fs::read_dir(log.parent().unwrap_or(log))? {
+            let name = entry?.file_name();
+            if name.as_encoded_bytes().starts_with(stem) && Some(&*name) != log.file_name() {
+                names.insert(name);
+            }
+        }
+        let mut files = BTreeMap::new();
+        // In this order a file comes before its compressed copy, which may be unfinished.
+        for name in names {
+            let is_backup = name.to_str().is_some_and(|name| self.backups.has_name(name));
+            let path = log.with_file_name(name);
+            match Lines::open_rotated(&path) {
+                // Other members and programs may log to the same directory.
+                Some(Ok(lines)) if is_backup || self.log.is_own_line(&lines.identity) => {
+                    files.entry(lines.identity).or_insert(path);
+                }
+                Some(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {}
+                Some(Err(error)) if is_backup => return Err(error),
+                Some(Err(error)) => {
+                    tracing::warn!(path = %path.display(), %error, "failed to search an audit file");
+                }
+                Some(Ok(_)) | None => {}
+            }
+        }
+        Ok(files)
     }
 }
 
@@ -146,6 +185,16 @@ impl Lines {
         let opened: io::Result<Self> = path.is_file().then(open)?;
         let is_removed = opened.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
         (!is_removed).then_some(opened)
+    }
+
+    /// Opens an earlier file, which may have been compressed since it was listed.
+    fn open_rotated(path: &Path) -> Option<io::Result<Self>> {
+        if path.extension().is_some_and(|it| it == "gz") {
+            return Self::open(path, Form::Gzip);
+        }
+        let mut compressed = path.as_os_str().to_owned();
+        compressed.push(".gz");
+        Self::open(path, Form::Backup).or_else(|| Self::open(compressed.as_ref(), Form::Gzip))
     }
 
     /// Reads the block at `start`.

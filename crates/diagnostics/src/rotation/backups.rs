@@ -75,14 +75,9 @@ impl Backups {
         }
     }
 
-    /// The plain and the compressed path of each backup, newest first. One of the two exists.
-    pub fn newest_first(&self) -> io::Result<Vec<[PathBuf; 2]>> {
-        Ok(self
-            .list()?
-            .keys()
-            .rev()
-            .map(|time| ["", GZIP].map(|it| self.path(*time, it)))
-            .collect())
+    /// Whether a file name is that of a backup.
+    pub fn has_name(&self, name: &str) -> bool {
+        self.time_of(name).is_some()
     }
 
     /// The files of each backup. An interrupted compression leaves two.

@@ -1,29 +1,24 @@
-//! What the audit log learns from proposals: the member's own changes, and a revoked lease's keys.
+//! The audit log's calls for the member's own proposals.
 
 use audit::{Call, Fields, Guard};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use service::Caller;
-use types::LeaseId;
 
 use super::RaftClient;
 
 impl RaftClient {
-    /// Completes the description of the caller's call. Without one, the proposal is the member's
-    /// own, and gets a new call if it is a change that a client could request too.
+    /// Begins a call for a proposal that has none, and so is the member's own, if it is a change
+    /// that a client could request too.
     pub(super) fn audit(&self, caller: &Caller, request: &InternalRaftRequest) -> Option<Guard> {
-        let log = self.context.audit().get()?;
+        let log = self.context.audit().get().filter(|_| caller.audit.is_none())?;
         let begin = |method, describe: &dyn Fn(&mut Fields<'_>)| {
             let guard = Call::begin(log, method, "", "");
             guard.call().describe(|fields| describe(fields.logged(true)));
             Some(guard)
         };
-        if let Some(call) = &caller.audit {
-            let lease = request.lease_revoke.as_ref()?.id;
-            call.describe(|fields| self.list_keys(fields, lease));
-            None
-        } else if let Some(revoke) = &request.lease_revoke {
-            begin("LeaseExpire", &|fields| self.list_keys(fields.lease(revoke.id), revoke.id))
+        if let Some(revoke) = &request.lease_revoke {
+            begin("LeaseExpire", &|fields| _ = fields.lease(revoke.id))
         } else if let Some(compaction) = &request.compaction {
             begin("Compact", &|fields| _ = fields.value("compact_revision", compaction.revision))
         } else {
@@ -36,12 +31,6 @@ impl RaftClient {
     pub(super) fn audit_unadmitted(&self, id: u64, request: &InternalRaftRequest) {
         if let Some(guard) = self.audit(&Caller::default(), request) {
             guard.call().proposed(id);
-        }
-    }
-
-    fn list_keys(&self, fields: &mut Fields<'_>, lease: i64) {
-        for key in self.state.view().leases.keys(LeaseId(lease)) {
-            fields.key("delete", key, b"");
         }
     }
 }

@@ -225,6 +225,15 @@ async fn read_txn(
         response: response.as_ref().map_or_else(|_| String::new(), summarize_txn),
         error: response.as_ref().err().map(|error| error.message.to_string()),
     });
+    if let (Some(call), Ok(outcome)) = (&principal.caller.audit, &response) {
+        call.describe(|fields| match outcome {
+            Outcome::Whole(response, _) => fields.executed_txn(response),
+            Outcome::Large(large, ..) => {
+                let succeeded = large.succeeded;
+                fields.executed_txn(&raw::TxnResponse { succeeded, ..Default::default() });
+            }
+        });
+    }
     response
 }
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use apply::Response;
-use audit::Outcome;
 use proto::RequestKind;
 use proto::error::Error as EtcdError;
 use tokio::sync::oneshot;
 
 use super::ApplyContext;
+use super::auditing::audit_applied;
 use super::events::{ApplyAction, Cost, Delay, Origin};
 use crate::metrics::Slow;
 use crate::pipeline::commit::{CommitTask, compaction_task};
@@ -136,27 +136,4 @@ impl ApplyContext {
             error: applied.outcome.as_ref().err().map(|error| error.text().to_owned()),
         });
     }
-}
-
-/// Gives the audit log an entry's result, whether or not the proposer still waits.
-fn audit_applied(call: &audit::Call, applied: &apply::Applied) {
-    let mut outcome = Outcome::Ok;
-    call.describe(|fields| match &applied.outcome {
-        Ok(Response::Lease(lease)) => _ = fields.lease(lease.id.get()),
-        Ok(Response::Txn(txn)) => _ = fields.value("succeeded", txn.succeeded),
-        Ok(Response::Draft(draft)) => {
-            if let proto::raw::Response::ResponseTxn(txn) = &draft.response {
-                fields.value("succeeded", txn.succeeded);
-            }
-        }
-        Ok(Response::V2(result)) => {
-            // The error's cause can hold values.
-            if let Err(error) = &**result {
-                outcome = Outcome::Failed(format!("HTTP {}", error.code.http_status()));
-            }
-        }
-        Ok(_) => {}
-        Err(error) => outcome = Outcome::of(Some(&(*error).into())),
-    });
-    call.applied(applied.made_revision.then_some(applied.revision), outcome);
 }

@@ -2,6 +2,7 @@
 //! performs the core's output, and `effects` the side effects of entries.
 
 mod actions;
+mod auditing;
 mod batch;
 mod core;
 mod driver;

@@ -25,7 +25,7 @@ fn lines(file: &Path) -> Vec<Value> {
 
 /// Waits for a line that has all these fields.
 #[track_caller]
-fn line_with(file: &Path, fields: &Value) -> Value {
+pub(super) fn line_with(file: &Path, fields: &Value) -> Value {
     let fits =
         |line: &&Value| fields.as_object().unwrap().iter().all(|(name, it)| line[name] == *it);
     poll::until(&format!("a line has {fields}"), || {
@@ -34,7 +34,7 @@ fn line_with(file: &Path, fields: &Value) -> Value {
     })
 }
 
-fn member(file: &Path, flags: &[&str]) -> Member {
+pub(super) fn member(file: &Path, flags: &[&str]) -> Member {
     start("audit", &[&[&*format!("--audit-log={}", file.display())], flags].concat())
 }
 
@@ -311,4 +311,31 @@ fn lines_can_go_to_the_standard_output() {
     let member = member(Path::new("stdout"), &[]);
     put(&member, "k", "v");
     poll::until("the line is printed", || member.server().log().contains(r#""method":"Put""#));
+}
+
+#[test]
+fn authors_are_found_after_logrotate() {
+    let folder = Folder::new("audit").unwrap();
+    let path = |name: &str| folder.path().join(name);
+    let file = &path("audit.log");
+    let member = member(file, &[]);
+    let other = r#"{"time":"2999-01-01T00:00:00.000000Z","start_revision":1,"member":"other","method":"Start"}"#;
+    fs::write(path("audit-2.log"), format!("{other}\n")).unwrap();
+    fs::write(path("audit.log.9.gz"), "this is not gzip").unwrap();
+    // The options `create`, `compress`, `dateext`, `extension` and `copytruncate`.
+    let rotations = [
+        "mv audit.log audit.log.1; touch audit.log",
+        "mv audit.log.1 audit.log.2; gzip audit.log.2; mv audit.log audit.log.1",
+        "mv audit.log audit.log-20261230",
+        "mv audit.log audit.1.log",
+        "cp audit.log audit.log.0; : > audit.log",
+    ];
+    for (rotation, puts) in rotations.into_iter().zip(1..) {
+        put(&member, "k", "v");
+        line_with(file, &json!({"revision": puts + 1}));
+        let status = Command::new("sh").args(["-ec", rotation]).current_dir(folder.path()).status();
+        assert!(status.unwrap().success());
+        let history = succeed(&member.endpoint(), "history k");
+        assert_eq!(history.matches("by a client from").count(), puts, "{rotation}: {history}");
+    }
 }

@@ -2,6 +2,7 @@
 
 mod agreement;
 mod audit;
+mod audit_history;
 mod backup;
 mod certificates;
 mod choices;

@@ -1,0 +1,46 @@
+//! Gives the audit log an entry's result, whether or not the proposer still waits.
+
+use apply::{Applied, Response, Unreported};
+use audit::{Call, Fields, Outcome};
+use proto::{RequestKind, raw};
+
+pub(super) fn audit_applied(call: &Call, applied: &Applied) {
+    let result = match applied.unreported.as_deref() {
+        Some(Unreported::Response(response)) => Ok(response),
+        _ => applied.outcome.as_ref(),
+    };
+    call.describe(|fields| match (applied.unreported.as_deref(), result) {
+        (Some(Unreported::RevokedKeys(keys)), _) => {
+            keys.iter().for_each(|key| _ = fields.key("delete", key, b""));
+        }
+        (_, Ok(response)) => describe(fields, response),
+        (_, Err(_)) => {}
+    });
+    let is_read = matches!(applied.kind, Some(RequestKind::AuthUserGet | RequestKind::AuthRoleGet));
+    let outcome = match result {
+        // The error's cause can hold values.
+        Ok(Response::V2(result)) => match &**result {
+            Ok(_) => Outcome::Ok,
+            Err(error) => Outcome::Failed(format!("HTTP {}", error.code.http_status())),
+        },
+        // Without a waiter, a read is neither authorized nor executed.
+        Ok(Response::Empty) if is_read => Outcome::Failed("the client left".to_owned()),
+        Ok(_) => Outcome::Ok,
+        Err(error) => Outcome::of(Some(&(*error).into())),
+    };
+    call.applied(applied.made_revision.then_some(applied.revision), outcome);
+}
+
+fn describe(fields: &mut Fields<'_>, response: &Response) {
+    match response {
+        Response::Lease(lease) => _ = fields.lease(lease.id.get()),
+        Response::Txn(txn) => fields.executed_txn(txn),
+        Response::DeleteRange(delete) => fields.executed_delete(delete.deleted),
+        Response::Draft(draft) => match &draft.response {
+            raw::Response::ResponseTxn(txn) => fields.executed_txn(txn),
+            raw::Response::ResponseDeleteRange(delete) => fields.executed_delete(delete.deleted),
+            raw::Response::ResponsePut(_) | raw::Response::ResponseRange(_) => {}
+        },
+        _ => {}
+    }
+}
