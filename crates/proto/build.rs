@@ -38,6 +38,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .type_attribute(".oxetcd.v1.Backup", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.Quotas", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.QuotaUse", "#[non_exhaustive]")
+        .type_attribute(".oxetcd.v1.LeaseUse", "#[non_exhaustive]")
+        .type_attribute(".oxetcd.v1.LeaseClient", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.AuditLog", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.Author", "#[non_exhaustive]")
         .enable_type_names()

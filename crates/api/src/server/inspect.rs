@@ -88,7 +88,10 @@ pub(crate) async fn self_check(
     let Some(deployment) = server.deployment.clone() else { return Ok(check) };
     check.trial.get_or_insert_default().dials = dials.unwrap_or_default();
     check.backup = deployment.backup();
+    let (grants, leases) =
+        (std::sync::Arc::clone(&server.grants), server.node.view().leases.clone());
     let work = move || {
+        check.leases = Some(grants.report(&leases));
         deployment.check(&mut check);
         check
     };

@@ -26,6 +26,7 @@ pub(crate) async fn grant(
         InternalRaftRequest { lease_grant: Some(request), ..InternalRaftRequest::default() };
     let ApplyResult { revision, response, .. } = server.propose(principal, request).await?;
     let Response::Lease(lease) = response else { unreachable!("{response:?}") };
+    server.grants.record(lease.id, principal, &server.node.view().leases);
     Ok(pb::LeaseGrantResponse {
         header: server.header(revision),
         id: lease.id.get(),

@@ -15,6 +15,7 @@ mod inspect;
 mod kv;
 mod large_response;
 mod lease;
+mod lease_use;
 mod maintenance;
 mod prefix_quota;
 mod quota;
@@ -73,6 +74,7 @@ pub struct Server {
     self_checks: Arc<Pool>,
     /// Absent without `--quota-file`.
     quotas: Option<Arc<Quotas>>,
+    grants: Arc<lease_use::Grants>,
 }
 
 impl Server {
@@ -100,6 +102,7 @@ impl Server {
             is_draining: tokio::sync::watch::Sender::new(false),
             deployment: None,
             quotas: None,
+            grants: Arc::default(),
             self_checks: plan.pool(None, Capacity::of(1)),
             node,
         }

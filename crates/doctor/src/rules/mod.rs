@@ -9,6 +9,7 @@ mod coverage;
 mod flags;
 mod host;
 mod latency;
+mod leases;
 mod links;
 mod quotas;
 mod restart;
@@ -50,6 +51,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     consistency::alarm_corrupt,
     consistency::hash_mismatch,
     space::alarm_nospace,
+    leases::lease_leak,
     space::quota_nearly_used,
     space::no_compaction,
     audit::audit_lines_lost,

@@ -44,6 +44,8 @@ pub struct Refusal {
     pub used: u64,
     /// What the request would add.
     pub needed: u64,
+    /// How much of `used` must be freed for the request to pass; 0 for the rate.
+    pub excess: u64,
 }
 
 /// The requests in flight and the recent rate, of the prefixes that have any.
@@ -114,28 +116,30 @@ impl Admitted {
         now: Monotonic,
     ) -> Result<Duration, Refusal> {
         let Charge { prefix, limits, .. } = charge;
-        let refuse = |limit, max, used, needed| {
-            Err(Refusal { prefix: prefix.clone(), limit, max, used, needed })
+        let refuse = |limit, max, used, needed, excess| {
+            Err(Refusal { prefix: prefix.clone(), limit, max, used, needed, excess })
         };
         if let Some(max) = limits.bytes {
             // Kubernetes updates an object in order to delete it.
             let margin = if charge.new_keys == 0 { max / 4 } else { 0 };
             let used = stored.bytes(prefix) + self.bytes;
-            if used + charge.bytes > max.saturating_add(margin) {
-                return refuse(Limit::Bytes, max, used, charge.bytes);
+            let excess = (used + charge.bytes).saturating_sub(max.saturating_add(margin));
+            if excess > 0 {
+                return refuse(Limit::Bytes, max, used, charge.bytes, excess);
             }
         }
         if let Some(max) = limits.keys.filter(|_| charge.new_keys > 0) {
             let used = stored.keys(prefix) + self.new_keys;
             if used + charge.new_keys > max {
-                return refuse(Limit::Keys, max, used, charge.new_keys);
+                let excess = used + charge.new_keys - max;
+                return refuse(Limit::Keys, max, used, charge.new_keys, excess);
             }
         }
         let Some(rate) = limits.writes_per_second else { return Ok(Duration::ZERO) };
         // Only the first put needs a turn, so that a transaction larger than the burst can pass.
         let wait = (self.busy_until.since(now) + time_for(1, rate)).saturating_sub(BURST);
         if wait > WAIT_MAX || !wait.is_zero() && self.queued_bytes >= QUEUE_BYTES_MAX {
-            return refuse(Limit::Rate, rate, rate, charge.puts);
+            return refuse(Limit::Rate, rate, rate, charge.puts, 0);
         }
         Ok(wait)
     }

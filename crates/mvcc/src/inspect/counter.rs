@@ -212,10 +212,13 @@ impl State {
     }
 
     fn compacted(&mut self, revision: i64) {
-        for (prefix, count) in &mut self.counts {
-            if count.has_history || self.gap_revision > self.compact_revision {
-                count.make_stale(prefix, count.urgency(), &mut self.queues);
-            }
+        let has_gap = self.gap_revision > self.compact_revision;
+        let mut stale =
+            Vec::from_iter(self.counts.iter_mut().filter(|it| has_gap || it.1.has_history));
+        // The simulator needs the same order of scans in each run.
+        stale.sort_unstable_by_key(|(prefix, _)| *prefix);
+        for (prefix, count) in stale {
+            count.make_stale(prefix, count.urgency(), &mut self.queues);
         }
         self.compact_revision = revision;
     }

@@ -161,6 +161,11 @@ impl Node {
         self.0.context.now()
     }
 
+    /// Resolves after `duration` on the member's clock.
+    pub async fn sleep(&self, duration: Duration) {
+        self.0.context.sleep(duration).await;
+    }
+
     /// A new request ID that is unique in the cluster.
     #[must_use]
     pub fn next_id(&self) -> u64 {

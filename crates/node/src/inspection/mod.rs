@@ -53,6 +53,12 @@ impl InspectionService {
         }
     }
 
+    /// `--auto-compaction-retention`.
+    #[must_use]
+    pub const fn retention(&self) -> Retention {
+        self.retention
+    }
+
     /// The member's report, without the header and the fields that etcd's API or the listeners
     /// supply.
     pub async fn report(&self) -> ReportResponse {

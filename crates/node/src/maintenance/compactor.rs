@@ -109,6 +109,16 @@ impl Compactor {
 }
 
 impl MaintenanceService {
+    /// The time between two automatic compactions; zero if there are none.
+    #[must_use]
+    pub fn compaction_interval(retention: Retention) -> Duration {
+        match retention {
+            Retention::Off => Duration::ZERO,
+            Retention::Period(period) => period.min(HOUR),
+            Retention::Revisions(_) => REVISION_INTERVAL,
+        }
+    }
+
     /// Proposes a compaction whenever one is due and this member leads.
     pub(crate) async fn auto_compact(self, retention: Retention) {
         let mut compactor = Compactor::new(retention, self.context.now());

@@ -38,7 +38,7 @@ impl Quotas {
             self.scanned.notify();
             locked(&self.gate).forget_idle(self.node.now());
             if !is_urgent {
-                tokio::time::sleep(INTERVAL).await;
+                self.node.sleep(INTERVAL).await;
             }
         }
     }

@@ -4,6 +4,7 @@
 //! refused only on a linearizable view; a request that puts below no quota never waits here.
 
 mod count;
+mod history;
 mod report;
 
 use std::sync::{Arc, Mutex};
@@ -40,6 +41,7 @@ pub struct Quotas {
     scan_waiters: Arc<Pool>,
     /// Notified after each step of the counter.
     scanned: Condition,
+    history: history::History,
     refused: Labelled<Counter>,
     delayed: Counter,
 }
@@ -74,6 +76,7 @@ impl Quotas {
             catch_ups: node.memory().pool(None, Capacity::of(1)),
             scan_waiters: node.memory().pool(None, Capacity::of(SCAN_WAITERS_MAX)),
             scanned: Condition::default(),
+            history: history::History::new(node),
             refused: registry.counters("oxetcd_quota_refused_total", refused, &["limit"]),
             delayed: registry.counter("oxetcd_quota_delayed_total", delayed),
         });
@@ -126,12 +129,14 @@ impl Quotas {
         tokio::select! {
             biased;
             () = self.scanned.until(|| (!self.counter.is_stale(prefix)).then_some(())) => {}
-            () = tokio::time::sleep(WAIT_MAX) => {}
+            () = self.node.sleep(WAIT_MAX) => {}
         }
     }
 
     /// Counts a refusal, and describes it to the client.
-    fn refuse(&self, Refusal { prefix, limit, max, used, needed }: Refusal) -> Error {
+    async fn refuse(&self, refusal: Refusal) -> Error {
+        let cause = self.blame_history(&refusal).await.unwrap_or_default();
+        let Refusal { prefix, limit, max, used, needed, .. } = refusal;
         let [max, used, needed] = [max, used, needed].map(display::count);
         let (label, detail) = match limit {
             Limit::Bytes => (
@@ -143,7 +148,8 @@ impl Quotas {
         };
         self.refused.with(&[label]).inc();
         let prefix = display::name(prefix);
-        let message = format!("etcdserver: quota exceeded: prefix \"{prefix}\" uses {detail}");
+        let message =
+            format!("etcdserver: quota exceeded: prefix \"{prefix}\" uses {detail}{cause}");
         Error::new(Code::ResourceExhausted, message)
     }
 }
@@ -190,10 +196,13 @@ impl Server {
             }
             verdict => verdict,
         };
-        let admitted = verdict.map_err(|refusal| quotas.refuse(refusal))?;
+        let admitted = match verdict {
+            Ok(admitted) => admitted,
+            Err(refusal) => return Err(Box::pin(quotas.refuse(refusal)).await),
+        };
         if !admitted.wait.is_zero() {
             quotas.delayed.inc();
-            tokio::time::sleep(admitted.wait).await;
+            self.node.sleep(admitted.wait).await;
         }
         Ok(admitted)
     }

@@ -27,6 +27,12 @@ impl Quotas {
         run_holding(&self.node, (), move || this.build_report(is_current)).await
     }
 
+    /// The bytes that are charged to a prefix.
+    #[must_use]
+    pub fn counted_bytes(&self, prefix: &[u8]) -> u64 {
+        self.counter.bytes(prefix)
+    }
+
     fn build_report(&self, is_current: bool) -> v1::Quotas {
         let (table, mut report) = (self.table(), v1::Quotas::default());
         let quotas = table.quotas();

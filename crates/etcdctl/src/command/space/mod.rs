@@ -8,7 +8,7 @@ mod usage;
 use cli::failure::{BAD_CONNECTION, Failure};
 use cli::{Flag, Spec, flags, write_out};
 use futures_util::future::join_all;
-use proto::oxetcd::v1::{SpaceRequest, SpaceResponse};
+use proto::oxetcd::v1::{LeaseUse, SpaceRequest, SpaceResponse};
 
 use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe, describe_refusal};
@@ -29,6 +29,8 @@ struct Contents {
     /// The member's label.
     member: String,
     space: SpaceResponse,
+    /// `None` if no member reports them.
+    leases: Option<LeaseUse>,
     /// Set if the keys were read with `Range`, which does not show their history.
     why_no_history: Option<String>,
 }
@@ -41,7 +43,7 @@ pub fn spec() -> Spec {
         summary: "Shows what fills the database, and reclaims space",
         details: "\
 Shows each member's database size against its quota, its free disk space, the bytes of live keys,
-history and free pages, the largest prefixes, and the fullest quotas of --quota-file.
+history, leases and free pages, the largest prefixes, and the fullest quotas of --quota-file.
 
 One member reads its whole database for this, a follower if possible. If all members run Go etcd,
 the live keys are downloaded instead, and the history is not measured.
@@ -73,7 +75,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let members = members::discover(context, &dialer).await?;
     let checks = join_all(members.iter().map(|member| Usage::with_check(context, member))).await;
-    let (usages, quotas): (Vec<_>, Vec<_>) = checks.into_iter().unzip();
+    let (usages, quotas, leases): (Vec<_>, Vec<_>, Vec<_>) = checks.into_iter().collect();
     let mut quotas = quotas.into_iter().flatten().min_by_key(|quotas| quotas.counting);
     if let Some(quotas) = &mut quotas {
         quotas.prefixes.truncate(limit as usize);
@@ -85,6 +87,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let request = SpaceRequest { depth, limit, ..SpaceRequest::default() };
     let contents = contents(context, &dialer, &members, request).await;
+    let contents =
+        contents.map(|it| Contents { leases: leases.into_iter().flatten().next(), ..it });
     let rows: Vec<_> = members.iter().zip(usages).collect();
     let print = if is_json { print::json } else { print::text };
     write_out(print(&rows, &contents, quotas.as_ref()).as_bytes())
@@ -125,7 +129,12 @@ async fn contents(
         context.timed_if_given(scan::live_keys(context, &client, &request)).await
     };
     let space = scanned.await.map_err(|error| describe(&error))?;
-    Ok(Contents { member: member.label(), space, why_no_history: Some(describe_refusal(&refusal)) })
+    Ok(Contents {
+        member: member.label(),
+        space,
+        leases: None,
+        why_no_history: Some(describe_refusal(&refusal)),
+    })
 }
 
 /// Calls `Space` on the first member that has it.
@@ -139,7 +148,12 @@ async fn measure(
         let client = link.client.with_timeout(std::time::Duration::MAX);
         match context.timed_if_given(client.space(&link.endpoint, request.clone())).await {
             Ok(space) => {
-                return Ok(Contents { member: member.label(), space, why_no_history: None });
+                return Ok(Contents {
+                    member: member.label(),
+                    space,
+                    leases: None,
+                    why_no_history: None,
+                });
             }
             Err(error) if error.is_unimplemented() => refusal = error,
             Err(error) => return Err(error),

@@ -95,16 +95,25 @@ fn has_alarm(rows: &[Row<'_>], alarm: &str) -> bool {
     links.flat_map(|link| &link.status.errors).any(|error| error.contains(alarm))
 }
 
-fn breakdown(Contents { member, space, why_no_history }: &Contents) -> Vec<String> {
+fn breakdown(Contents { member, space, leases, why_no_history }: &Contents) -> Vec<String> {
     let total = space.total.clone().unwrap_or_default();
     let line = |name, bytes, note: &str| format!("  {name:<8} {:>7}  {note}", size(bytes));
     let live = line("live", total.live_bytes, &format!("{} keys", count(total.keys)));
     let mut lines = vec![format!("Database of {member}:"), live];
     if why_no_history.is_none() {
-        let measured = space.free_bytes + total.live_bytes + total.history_bytes;
+        let mut measured = space.free_bytes + total.live_bytes + total.history_bytes;
         let revisions = count(total.history_revisions);
+        lines.push(line("history", total.history_bytes, &format!("{revisions} old revisions")));
+        if let Some(leases) = leases.as_ref().filter(|it| it.count > 0) {
+            let (all, keyless) = (count(leases.count), count(leases.keyless_count));
+            lines.push(line(
+                "leases",
+                leases.bytes,
+                &format!("{all} leases, {keyless} without keys"),
+            ));
+            measured += leases.bytes;
+        }
         lines.extend([
-            line("history", total.history_bytes, &format!("{revisions} old revisions")),
             line("free", space.free_bytes, "pages that a defragmentation releases"),
             line("other", space.db_size.saturating_sub(measured), "partly filled pages, metadata"),
         ]);
@@ -160,7 +169,7 @@ pub fn json(
         + "\n"
 }
 
-fn contents_object(Contents { member, space, why_no_history }: &Contents) -> Object {
+fn contents_object(Contents { member, space, leases, why_no_history }: &Contents) -> Object {
     let with_counts = |object: Object, usage: &PrefixUsage| {
         let known = |number: u64| why_no_history.is_none().then(|| number.to_string());
         let object = object.always("keys", usage.keys).always("live", usage.live_bytes);
@@ -170,7 +179,12 @@ fn contents_object(Contents { member, space, why_no_history }: &Contents) -> Obj
     let prefixes = space.prefixes.iter().map(|usage| {
         with_counts(Object::new().always("prefix", base64(&usage.prefix)), usage).finish()
     });
+    let leases = leases.as_ref().map(|it| {
+        let object = Object::new().always("count", it.count).always("bytes", it.bytes);
+        object.always("without_keys", it.keyless_count).finish()
+    });
     with_counts(Object::new().text("member", member), &space.total.clone().unwrap_or_default())
+        .maybe("leases", leases)
         .text("history_error", why_no_history.as_deref().unwrap_or_default())
         .always("prefixes", array(prefixes))
 }

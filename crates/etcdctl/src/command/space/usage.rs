@@ -3,7 +3,7 @@
 use display::{human_size, size};
 use doctor::DiskShortage;
 use proto::etcdserverpb::StatusResponse;
-use proto::oxetcd::v1::Quotas;
+use proto::oxetcd::v1::{LeaseUse, Quotas};
 
 use crate::context::Context;
 use crate::members::{Member, metrics};
@@ -46,17 +46,18 @@ impl Usage {
         Ok(Self::new(&link.status, quota))
     }
 
-    /// As [`found`](Self::found), with the free disk space and the member's quotas on prefixes.
+    /// As [`found`](Self::found), with the free disk space, the quotas on prefixes and the leases.
     pub async fn with_check(
         context: &Context,
         member: &Member,
-    ) -> (Result<Self, String>, Option<Quotas>) {
+    ) -> (Result<Self, String>, Option<Quotas>, Option<LeaseUse>) {
         let check = match &member.link {
             Ok(link) => link.client.self_check(&link.endpoint).await.unwrap_or_default(),
-            Err(reason) => return (Err(reason.clone()), None),
+            Err(reason) => return (Err(reason.clone()), None, None),
         };
         let disk_free = doctor::disk_free(&check);
-        (Self::found(context, member).await.map(|usage| Self { disk_free, ..usage }), check.quotas)
+        let usage = Self::found(context, member).await.map(|usage| Self { disk_free, ..usage });
+        (usage, check.quotas, check.leases)
     }
 
     /// The usage in a status, with the quota from elsewhere.

@@ -187,3 +187,71 @@ fn doctor_follows_reloads_and_a_bad_file_stops_only_a_start() {
     let log = fs::read_to_string(&member.options.log).unwrap();
     assert!(log.lines().last().unwrap().contains("line 2: bytes is"), "{log}");
 }
+
+#[tokio::test]
+async fn refusal_blames_history_only_if_a_compaction_makes_room() {
+    for (flags, when) in [
+        ("", "stay until a client compacts them"),
+        ("--auto-compaction-retention=3h", "auto-compaction frees within about 4 h"),
+        (
+            "--auto-compaction-mode=revision --auto-compaction-retention=1000",
+            "within 5 min once the store has 1,000 newer revisions",
+        ),
+    ] {
+        let cluster = start(vec![oxetcd()], "- {prefix: /teams/*/, bytes: 100Ki}", flags);
+        let endpoint = &cluster.endpoints()[0];
+        let client = connect(endpoint).await;
+        let refusal = async |key: fn(usize) -> String| {
+            for number in 0..100 {
+                if let Err(error) = client.put(key(number), VALUE).await {
+                    return error.to_string();
+                }
+            }
+            panic!("no put was refused");
+        };
+        let new_keys = |number| format!("/teams/a/{number}");
+        let live = refusal(new_keys).await;
+        assert!(live.contains("quota exceeded") && !live.contains("the cause"), "{live}");
+        succeed(endpoint, "del --prefix /teams/a/");
+        for text in [refusal(new_keys).await, refusal(|_| "/teams/b/one".to_owned()).await] {
+            assert!(text.contains("the cause is history") && text.contains(when), "{text}");
+        }
+        clear(endpoint).await;
+        for key in ["/teams/a/0", "/teams/b/one"] {
+            poll::until_async("room", async || client.put(key, VALUE).await.ok()).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn leaked_leases_have_their_share_and_their_client() {
+    let flags = "--quota-backend-bytes=1048576 --bcrypt-cost=4";
+    let cluster = start(vec![oxetcd()], "- {prefix: /teams/*/, bytes: 100Ki}", flags);
+    let (endpoint, root) = (&cluster.endpoints()[0], "--user=root:pw");
+    succeed(endpoint, "user add team:pw");
+    enable_auth(endpoint, "pw");
+    let log_in = async |user: &str| {
+        Client::connect([endpoint.clone()])
+            .options(e2e::dial_options())
+            .user(user, "pw")
+            .await
+            .unwrap()
+    };
+    let (admin, team) = (log_in("root").await, log_in("team").await);
+    admin.put("k", "v").lease(admin.lease_grant(3600).await.unwrap().id).await.unwrap();
+    admin.lease_grant(3600).await.unwrap();
+    assert!(!etcdctl(endpoint, &format!("doctor {root}")).out().contains("lease-leak"));
+    for _ in 0..20 {
+        join_all((0..100).map(async |_| team.lease_grant(86_400).await.unwrap())).await;
+    }
+
+    let space = succeed(endpoint, &format!("space {root}"));
+    assert!(space.contains("kB  2,002 leases, 2,001 without keys"), "{space}");
+    let leases = &super::json(endpoint, &format!("space {root}"))["contents"]["leases"];
+    assert!((70_000..80_000).contains(&leases["bytes"].as_u64().unwrap()), "{leases}");
+    let (_, report) = diagnose(endpoint, root, &["lease-leak"]);
+    let evidence = super::named(&report, "lease-leak")["evidence"].to_string();
+    let parts = ["user team from 127.", "at least 2,000 of them", "a TTL of 24 h"];
+    assert!(parts.iter().all(|part| evidence.contains(part)), "{evidence}");
+    assert!(!evidence.contains("root"), "{evidence}");
+}
