@@ -11,6 +11,7 @@
 //!
 //! Invariant: a seed always produces the same trace.
 
+mod audit_logs;
 #[cfg(test)]
 mod backup_test;
 mod backups;
@@ -50,6 +51,7 @@ mod persisted;
 mod plan;
 mod print;
 mod priorities;
+mod quotas;
 mod reads;
 mod record;
 #[cfg(test)]

@@ -33,6 +33,7 @@ use crate::network::TrafficCounts;
 use crate::oracle::Compared;
 use crate::plan::{ELECTION, Plan};
 use crate::priorities;
+use crate::quotas;
 use crate::reads;
 use crate::record::Record;
 use crate::restarts;
@@ -176,6 +177,7 @@ fn run_phases(
     schedule: &[FaultEvent],
 ) -> Option<(History, Vec<Final>)> {
     let mut rng = sim.kernel.rng();
+    let audit_logs = record.servers.enable_audit_and_quotas();
     for machine in &mut sim.machines[plan.members..] {
         machine.role = Role::Spare;
     }
@@ -224,12 +226,16 @@ fn run_phases(
     let settled = finals.iter().map(|found| found.revision).max().unwrap_or_default();
     wait_for_watches(sim, record, settled)?;
     let restored = backups::restore::points(sim, plan, settled, &mut rng)?;
+    quotas::wait_for_counts(sim)?;
     compaction::interrupt(sim, &mut rng)?;
     if sim.oracles.has_violations() {
         return None;
     }
     let mut history = history(sim, record, finals, settled);
     history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
+    let audited =
+        audit_logs.check(&history).map_err(|it| sim.oracles.report(format!("audit log: {it}")));
+    record.seen().tally.audit_lines_checked = audited.ok()?;
     run_single_faults(sim, plan, &mut rng)?;
     wait_for_empty_pools(sim)?;
     Some((history, restored))

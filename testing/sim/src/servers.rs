@@ -1,12 +1,15 @@
 //! The API servers that clients can reach.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use api::{Server, Settings};
+use api::{Quotas, Server, Settings};
 use auth::password::Cost;
 use node::Node;
+use types::locked;
 
+use crate::audit_logs::AuditLogs;
+use crate::kernel::Kernel;
 use crate::machine::Machine;
 
 /// A handle to one running member.
@@ -20,15 +23,38 @@ pub struct ServerHandle {
     pub server: Arc<Server>,
     /// The member's node.
     pub node: Node,
+    /// The member's quotas on prefixes.
+    pub quotas: Option<Arc<Quotas>>,
 }
 
 /// The reachable members, by machine number.
 #[derive(Default)]
-pub struct Servers(Mutex<BTreeMap<usize, ServerHandle>>);
+pub struct Servers {
+    handles: Mutex<BTreeMap<usize, ServerHandle>>,
+    /// Set if the members run with an audit log and quotas.
+    audit_logs: OnceLock<AuditLogs>,
+    /// Those of each machine's process, which keeps them while it is unreachable.
+    quotas: Mutex<BTreeMap<usize, Weak<Quotas>>>,
+}
 
 impl Servers {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, ServerHandle>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.handles.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Gives the processes that start from now on an audit log and quotas.
+    pub(crate) fn enable_audit_and_quotas(&self) -> &AuditLogs {
+        self.audit_logs.get_or_init(AuditLogs::default)
+    }
+
+    /// Registers a new process.
+    pub(crate) fn start(&self, kernel: &Kernel, machine: &Machine, node: &Node) {
+        if let Some(logs) = self.audit_logs.get() {
+            logs.start(kernel, machine, node);
+            let quotas = crate::quotas::start(kernel, machine, node);
+            locked(&self.quotas).insert(machine.number, Arc::downgrade(&quotas));
+        }
+        self.register(machine, node);
     }
 
     pub(crate) fn register(&self, machine: &Machine, node: &Node) {
@@ -40,8 +66,9 @@ impl Servers {
             bcrypt_cost: Cost::MIN,
             election: options.settings.election,
         };
-        let server = Arc::new(Server::new(node.clone(), settings));
-        let handle = ServerHandle { number, process, server, node: node.clone() };
+        let quotas = locked(&self.quotas).get(&number).and_then(Weak::upgrade);
+        let server = Arc::new(Server::new(node.clone(), settings).with_quotas(quotas.clone()));
+        let handle = ServerHandle { number, process, server, node: node.clone(), quotas };
         self.lock().insert(number, handle);
     }
 

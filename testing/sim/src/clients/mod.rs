@@ -14,6 +14,7 @@ mod send;
 mod session;
 mod stream;
 mod tally;
+mod tenant;
 mod watcher;
 mod writer;
 
@@ -125,6 +126,7 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
     }
     let operator = session(&mut rng).for_user(login::ROOT);
     run(sim, record, operator::run(operator));
+    run(sim, record, tenant::run(session(&mut rng)));
 }
 
 /// Starts a watcher with a random request and target.

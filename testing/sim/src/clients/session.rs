@@ -191,7 +191,7 @@ impl Session {
         }
     }
 
-    fn report_violation(&self, handle: &ServerHandle, message: &str) {
+    pub(super) fn report_violation(&self, handle: &ServerHandle, message: &str) {
         let message = format!("m{} {message}", handle.number + 1);
         self.record.kernel.after(Duration::ZERO, move |sim| sim.oracles.report(message));
     }

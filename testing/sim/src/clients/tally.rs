@@ -18,6 +18,14 @@ pub struct Tally {
     pub streams_aborted: u64,
     /// Watches rejected because the client was not logged in or lacked permission.
     pub watches_denied: u64,
+    /// Running watches that were canceled because their client had lost the permission.
+    pub watches_revoked: u64,
+    /// Puts that a quota on keys refused.
+    pub key_refusals: u64,
+    /// Puts that a quota on bytes refused because of history.
+    pub history_refusals: u64,
+    /// Comparisons of an audit line with the events of its revision.
+    pub audit_lines_checked: u64,
     /// NOSPACE alarms disarmed after space was freed.
     pub alarms_disarmed: u64,
     /// Calls to members that were certainly under the NOSPACE alarm.

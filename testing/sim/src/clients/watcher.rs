@@ -324,7 +324,15 @@ impl Watcher {
     }
 
     async fn read_responses(&mut self, handle: &ServerHandle, stream: &mut Stream) -> StreamEnd {
+        // The first revision at which the client was seen to lack the permission.
+        let mut denied_at = i64::MAX;
         loop {
+            if stream.is_api() && self.session.is_guest() {
+                let access = self.session.access(handle, &equivalent_range(&self.request));
+                if access.is_some_and(|access| !access.is_allowed()) {
+                    denied_at = denied_at.min(handle.node.view().read.revision());
+                }
+            }
             if self.is_complete() && self.twin_next.is_none_or(|next| self.is_past_target(next)) {
                 // The watches stayed open to the end and delivered everything.
                 let raw = self.twins.last_mut().filter(|_| self.twin_next.is_some());
@@ -341,11 +349,26 @@ impl Watcher {
                 Received::Response(response) if self.is_of_twin(&response) => {
                     self.record_twin_response(response)
                 }
-                Received::Response(response) => match self.record_response(response) {
-                    StreamEnd::Finished => {}
-                    end => return end,
-                },
+                Received::Response(response) => {
+                    self.check_permission(handle, &response, denied_at);
+                    match self.record_response(response) {
+                        StreamEnd::Finished => {}
+                        end => return end,
+                    }
+                }
             }
+        }
+    }
+
+    /// Checks that a watch gets no event after `denied_at`, and that only a guest's is denied.
+    fn check_permission(&self, handle: &ServerHandle, response: &WatchResponse, denied_at: i64) {
+        let reason = &response.cancel_reason;
+        self.session.count(|tally| tally.watches_revoked += u64::from(login::needs_login(reason)));
+        if response.events.iter().flat_map(|it| &it.kv).any(|kv| kv.mod_revision > denied_at) {
+            self.session.report_violation(handle, &format!("sent forbidden events: {response:?}"));
+        }
+        if login::is_denial(reason) && !self.session.is_guest() {
+            self.session.report_violation(handle, "canceled a permitted watch");
         }
     }
 

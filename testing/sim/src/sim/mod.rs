@@ -408,7 +408,7 @@ impl Sim {
         let is_own = |(done, _): &(Monotonic, Index)| *done >= machine.unreadable_until;
         let closed = machine.closed.take().filter(is_own).map(|(_, applied)| applied);
         self.oracles.started(&self.kernel, number, &node, closed);
-        self.servers.register(machine, &node);
+        self.servers.start(&self.kernel, machine, &node);
         machine.stage = Stage::Up(stepped);
         self.net.set_up(number, true);
         backups::start(self, number);
