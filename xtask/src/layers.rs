@@ -20,6 +20,7 @@ const LAYERS: [&[&str]; 10] = [
         "liveness",
         "doctor",
         "flow",
+        "fitness",
         "audit",
     ],
     &["backend", "snap", "service", "kv-cli"],
@@ -67,6 +68,7 @@ const BANNED_EXTERNAL: [(&[&str], &str, &[&str]); 2] = [
     (
         &[
             "raft",
+            "fitness",
             "wal",
             "snap",
             "v2store",

@@ -48,6 +48,9 @@ mod passwords;
 mod tokens;
 mod v2;
 
+// The automatic decisions, which act through the services.
+mod decisions;
+
 // Recovery at start-up.
 mod bootstrap;
 mod repair;

@@ -60,6 +60,23 @@ fn member_that_serves_until_an_alarm_still_withholds_its_database() {
     let disputed = |sim: &Sim| members_with(sim, |node| node.agreement().is_disputed());
     expect(sim, DETECTION_TIMEOUT, "it is disputed", |sim| disputed(sim) == [victim]).unwrap();
     assert!(outages(sim).is_empty());
+    assert!(expect(sim, 29 * ELECTION, "", |sim| !outages(sim).is_empty()).is_err());
+    expect(sim, 2 * ELECTION, "no alarm comes", |sim| outages(sim) == [victim]).unwrap();
+}
+
+#[test]
+fn leases_do_not_age_while_no_voter_is_in_service() {
+    let sim = &mut cluster(3);
+    let lease_grant = Some(pb::LeaseGrantRequest { id: 7, ttl: 10 });
+    let (all, request) = (nodes(sim), InternalRaftRequest { lease_grant, ..Default::default() });
+    let node = all[0].clone();
+    call(sim, async move { node.propose_as_root(request).await.map(drop) }).unwrap();
+    let has_expired = |_: &mut Sim| all[0].view().leases.iter().next().is_none();
+    all.iter().for_each(|node| node.outages().set(Outage::Repairing, true));
+    assert!(expect(sim, 60 * ELECTION, "", has_expired).is_err());
+    all[(leader(sim).unwrap() + 1) % 3].outages().set(Outage::Repairing, false);
+    assert!(expect(sim, 8 * ELECTION, "", has_expired).is_err());
+    expect(sim, 4 * ELECTION, "the lease expires", has_expired).unwrap();
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use proto::outage::Outage;
 use proto::oxetcd::v1::{Agreement, DataGroup};
 
 use crate::shell::lines;
@@ -20,7 +21,9 @@ pub fn data_mismatch(facts: &Facts) -> Finding {
     let agreement = mismatch(facts).cloned().unwrap_or_default();
     let mut groups: Vec<&DataGroup> = agreement.groups.iter().collect();
     // Members that started empty beside a restored one are a majority, but hardly the right one.
-    groups.sort_by_key(|it| Reverse((it.revision > 1, is_majority(facts, it), it.revision)));
+    groups.sort_by_key(|it| {
+        Reverse((it.revision > 1, is_majority(facts, it), !is_diverged(facts, it), it.revision))
+    });
     let describe = |group: &&DataGroup| {
         let (members, keys) = (labels(facts, &group.members), display::count(group.keys as u64));
         let majority = if is_majority(facts, group) { " (the majority)" } else { "" };
@@ -49,6 +52,12 @@ pub fn data_mismatch(facts: &Facts) -> Finding {
             command: resyncs(facts, &groups, kept),
         }),
     }
+}
+
+/// Whether a majority has outvoted a member of the group. That majority may since have shrunk.
+fn is_diverged(facts: &Facts, group: &DataGroup) -> bool {
+    let mut members = facts.members.iter().filter(|it| group.members.contains(&it.info.id));
+    members.any(|member| member.outage() == Some(Outage::Diverged))
 }
 
 fn is_majority(facts: &Facts, group: &DataGroup) -> bool {

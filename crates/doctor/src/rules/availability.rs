@@ -251,7 +251,10 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
 
 pub fn member_out_of_service(facts: &Facts) -> Finding {
     let line = |member: &Member| Some(format!("{}: {}", member.label(), member.outage()?.text()));
-    let evidence = facts.members.iter().filter_map(line).collect();
+    let mut evidence: Vec<String> = facts.members.iter().filter_map(line).collect();
+    if !evidence.is_empty() {
+        evidence.extend(super::decisions::reasons(facts, "outage"));
+    }
     let voters = facts.members.iter().filter(|member| !member.info.is_learner);
     let mut up = voters.filter(|member| why_down(facts, member).is_none());
     let none_serves = up.all(|member| member.outage().is_some());

@@ -6,6 +6,7 @@ mod availability;
 mod backup;
 mod consistency;
 mod coverage;
+mod decisions;
 mod flags;
 mod host;
 mod latency;
@@ -63,6 +64,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     quotas::prefix_quota_nearly_used,
     availability::member_out_of_service,
     availability::no_failure_tolerated,
+    decisions::action_waiting,
     availability::member_error,
     availability::member_unreachable,
     availability::endpoint_unusable,

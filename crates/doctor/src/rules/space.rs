@@ -58,7 +58,13 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
     let short = facts.observed().filter(|(member, observation)| {
         !member.info.is_learner && disk_shortage(&observation.status).is_some()
     });
-    let is_disk = lacks_quorum(voters, short.count());
+    let mut evidence = alarm_evidence(facts, AlarmType::Nospace);
+    let reasons = super::decisions::reasons(facts, "alarm");
+    // Older releases give no reasons, and neither does a member to a user without the root role.
+    let is_disk = !reasons.is_empty() || lacks_quorum(voters, short.count());
+    if !evidence.is_empty() {
+        evidence.extend(reasons);
+    }
     let (advice, command) = match reclaim_keeping_history(facts) {
         _ if is_disk => (
             "The disks are nearly full. Delete keys unless etcdctl space shows mostly history, or \
@@ -82,7 +88,7 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
         name: "alarm-nospace",
         severity: Severity::Critical,
         summary: "The NOSPACE alarm is active, so the cluster rejects puts.".to_owned(),
-        evidence: alarm_evidence(facts, AlarmType::Nospace),
+        evidence,
         advice,
         command,
         last_resort: None,

@@ -58,13 +58,13 @@ impl AgreementService {
         let peers: Vec<&Member> = cluster.members().filter(|peer| peer.id != me.id).collect();
         let mut ballots = vec![Ballot { vote: Vote::Holds(own), ..blank(me) }];
         ballots.extend(peers.iter().copied().map(blank));
-        let mut round = Round { index, own, chunk, ballots };
+        let mut round = Round { index, chunk, votes: fitness::Votes { own, ballots } };
         let request = &round.request();
         let mut pending = FuturesUnordered::new();
         for (at, peer) in (1..).zip(peers) {
             let is_connected = self.peers.transport().active_since(peer.id).is_some();
             if is_connected {
-                round.ballots[at].vote = Vote::Failed;
+                round.votes.ballots[at].vote = Vote::Failed;
             }
             // An empty member must not miss a restored one that raft has yet to connect to.
             if is_connected || digest.is_empty() && self.has_outage(Outage::Unconfirmed) {
@@ -80,7 +80,7 @@ impl AgreementService {
             let Ok(Some((at, response))) = self.context.timeout(limit, pending.next()).await else {
                 break;
             };
-            fill(&mut round.ballots[at], response, members, chunk.is_some());
+            fill(&mut round.votes.ballots[at], response, members, chunk.is_some());
         }
         Some(round)
     }

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 impl AgreementService {
     /// Compares after a restore, and then periodically.
     pub(crate) async fn monitor_hash_kv(self) {
-        let is_restored = self.findings().is_restored;
+        let is_restored = self.admission().is_restored();
         self.lifecycle.ready().await;
         self.context.outages().wait_for(|_| !self.has_outage(Outage::Unconfirmed)).await;
         let election = self.context.settings().election;

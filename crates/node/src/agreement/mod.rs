@@ -1,8 +1,8 @@
 //! Compares this member's data with its peers', and keeps it out of service while a majority differs
 //! (`docs/agreement.md`).
 //!
-//! `compare` and `respond` are the two sides of one comparison, and `round` counts its votes.
-//! `monitor` repeats comparisons and acts on them, and `hash_kv` covers the peers that have no
+//! `compare` and `respond` are the two sides of one comparison, and `round` is its result.
+//! `monitor` repeats comparisons for the `fitness` core, and `hash_kv` covers the peers that have no
 //! digest. `report` and `resync` serve operators.
 //!
 //! Invariants: a member decides only about itself; a peer without a comparable digest never counts
@@ -28,6 +28,7 @@ use std::time::Duration;
 use apply::{DigestLog, View};
 use backend::state_file::{self, StateFile, StateFiles};
 use env::{Monotonic, WallTime};
+use fitness::Admission;
 use mvcc::ReadView;
 use proto::outage::Outage;
 use telemetry::{Kind, Registry};
@@ -80,9 +81,7 @@ impl Provenance {
 /// What the comparisons have found so far.
 #[derive(Default)]
 struct Findings {
-    /// Whether [`StateFile::Unconfirmed`] and [`StateFile::Diverged`] apply.
-    is_restored: bool,
-    is_diverged: bool,
+    admission: Admission,
     /// A recomputation has contradicted the digest, so the member acts as if it had none.
     is_digest_faulty: bool,
     /// The peers that differed in the last round, and in their last `HashKV`.
@@ -119,19 +118,23 @@ pub struct AgreementService {
     started: WallTime,
     resynced_at: Index,
     scrub_interval: Duration,
-    /// `--enforce-agreement`.
-    is_enforced: bool,
-    /// One of etcd's periodic hash checks is on, and its alarm replaces [`Outage::Diverged`].
-    has_alarm: bool,
     is_forced_cluster: bool,
 }
 
 impl AgreementService {
-    /// Creates the service, and sets the outages that the member starts with.
+    /// Creates the service with the doubts that the member starts with.
     pub(crate) fn new(owners: &Owners, options: &Options, provenance: Provenance) -> Self {
         let Provenance { digests, is_restored, is_diverged, is_new, resynced_at } = provenance;
         let agreed_at = owners.context.now();
-        let findings = Findings { is_restored, is_diverged, agreed_at, ..Findings::default() };
+        let grace = options.settings.scaled(Admission::GRACE);
+        let mut admission = Admission::new(options.enforce_agreement, grace);
+        if is_restored || is_new {
+            admission.await_confirmation(is_restored);
+        }
+        if is_diverged {
+            admission.exclude();
+        }
+        let findings = Findings { admission, agreed_at, ..Findings::default() };
         let service = Self {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
@@ -144,12 +147,9 @@ impl AgreementService {
             started: owners.context.clock().wall(),
             resynced_at,
             scrub_interval: options.scrub_interval,
-            is_enforced: options.enforce_agreement,
-            has_alarm: options.checks.period.or(options.checks.compaction).is_some(),
             is_forced_cluster: options.force_new_cluster,
         };
-        service.set_outage(Outage::Unconfirmed, is_restored || is_new);
-        service.set_outage(Outage::Diverged, is_diverged);
+        service.update(|_| ());
         service
     }
 
@@ -187,10 +187,20 @@ impl AgreementService {
         self.resynced_at
     }
 
-    fn publish_dispute(&self) {
-        let is_contested = self.has_outage(Outage::Unconfirmed) && self.has_mismatch();
-        let is_diverged = self.is_enforced && self.findings().is_diverged;
-        self.peers.set_disputed(is_contested || is_diverged);
+    pub(crate) fn admission(&self) -> Admission {
+        self.findings().admission.clone()
+    }
+
+    /// Changes the admission, and has the core act on it.
+    fn update<T>(&self, change: impl FnOnce(&mut Admission) -> T) -> T {
+        let mut findings = self.findings();
+        let before = findings.admission.clone();
+        let result = change(&mut findings.admission);
+        self.peers.set_disputed(findings.admission.is_disputed(findings.mismatches() > 0));
+        if findings.admission != before {
+            self.context.signals().wake();
+        }
+        result
     }
 
     fn findings(&self) -> MutexGuard<'_, Findings> {
@@ -199,13 +209,6 @@ impl AgreementService {
 
     fn has_outage(&self, outage: Outage) -> bool {
         self.context.outages().has(outage)
-    }
-
-    /// Sets or clears an outage, as far as the flags allow it.
-    fn set_outage(&self, outage: Outage, applies: bool) {
-        let is_allowed = self.is_enforced && !(outage == Outage::Diverged && self.has_alarm);
-        self.context.outages().set(outage, applies && is_allowed);
-        self.publish_dispute();
     }
 
     /// Reads the newest view on a blocking thread. `None` after an error, such as a compacted

@@ -1,18 +1,18 @@
-//! The background task that repeats the comparison, and takes the member into and out of service.
+//! The background task that repeats the comparison, and records its results for the `fitness` core.
 //!
 //! Each step compares the digests and, during a pass over the values, the next chunk. The leader
 //! starts a pass after each scrub interval, and a peer that differs in a chunk then compares that
 //! chunk itself. A restored or diverged member needs a whole pass before it serves.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
 use backend::state_file::StateFile;
 use env::Monotonic;
+use fitness::Admission;
 use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
-use types::{Index, MemberId};
+use types::Index;
 
 use super::AgreementService;
 use super::compare::{CHUNK_BYTES_MAX, Query};
@@ -23,9 +23,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The bytes of a chunk and the pause after it, which limit a background pass to 10 MiB/s.
 const CHUNK_BYTES: usize = 1 << 20;
 const CHUNK_PAUSE: Duration = Duration::from_millis(100);
-/// How long an admission waits for a peer that refuses the comparison, or that is about to go out of
-/// service.
-const GRACE: Duration = Duration::from_secs(5);
 /// The least time between two log lines about the same finding.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// A pass over all values. Its first round cuts it to the current revision.
@@ -33,17 +30,12 @@ const ALL_VALUES: Range<i64> = 0..i64::MAX;
 
 struct Monitor {
     service: AgreementService,
-    began: Monotonic,
     /// The index of the last round.
     index: Index,
     /// The mod revisions that the current pass has yet to compare.
     pass: Option<Range<i64>>,
     next_pass: Monotonic,
     chunk_bytes: usize,
-    /// The peers that were restored and unconfirmed when they last responded to this empty member.
-    restored_peers: BTreeSet<MemberId>,
-    /// Since when only a differing peer that still serves has delayed the admission.
-    contested_since: Option<Monotonic>,
     /// When a mismatch of the data, one of the membership, and a wait may be logged again.
     next_logs: [Monotonic; 3],
 }
@@ -53,31 +45,24 @@ impl AgreementService {
     pub(crate) async fn monitor(self) {
         self.lifecycle.ready().await;
         let began = self.context.now();
+        self.update(|it| it.begin(began));
         let mut monitor = Monitor {
-            began,
             index: self.state.view().index,
             pass: self.is_marked().then_some(ALL_VALUES),
             next_pass: began + self.scrub_interval,
             chunk_bytes: CHUNK_BYTES,
-            restored_peers: BTreeSet::new(),
-            contested_since: None,
-            next_logs: [began, began, began + GRACE],
+            next_logs: [began, began, began + Admission::GRACE],
             service: self.clone(),
         };
         while !self.findings().is_digest_faulty {
-            let leader = self.state.leadership().leader;
             let pause = monitor.step().await;
-            if self.is_disputed() {
-                let _ = self.context.timeout(pause, self.state.leader_leaves(leader)).await;
-            } else {
-                self.context.sleep(pause).await;
-            }
+            self.context.sleep(pause).await;
         }
     }
 
     fn is_marked(&self) -> bool {
-        let findings = self.findings();
-        findings.is_restored || findings.is_diverged
+        let admission = self.admission();
+        admission.is_restored() || admission.is_diverged()
     }
 
     fn is_out_of_service(&self) -> bool {
@@ -105,8 +90,7 @@ impl AgreementService {
         );
         let event = format!("differs from the majority in: {differences}");
         self.state.events().record(self.context.clock(), EventKind::Alarm, &event);
-        self.findings().is_diverged = true;
-        self.set_outage(Outage::Diverged, true);
+        self.update(Admission::exclude);
         if let Err(error) = self.change_markers(|it| it.write(StateFile::Diverged, "")).await {
             tracing::error!(%error, "failed to record that this member's data differs");
         }
@@ -123,22 +107,8 @@ impl AgreementService {
                 tracing::warn!(%error, "the next start will compare all values again");
             }
             tracing::info!("compared the data with the other members; no majority differs");
-            let mut findings = self.findings();
-            (findings.is_restored, findings.is_diverged) = (false, false);
         }
-        self.set_outage(Outage::Unconfirmed, false);
-        self.set_outage(Outage::Diverged, false);
-    }
-
-    /// Makes a diverged leader hand over to a voter of another group that has caught up. A leader that
-    /// no quorum confirms does so if that voter serves.
-    fn hand_over(&self, round: &Round) {
-        let is_diverged = self.has_outage(Outage::Diverged);
-        if is_diverged || self.has_outage(Outage::Unconfirmed) && !round.is_confirmed(&[]) {
-            let voters = round.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
-            let voters = voters.filter(|peer| is_diverged || !peer.is_unconfirmed);
-            self.state.resign("this member's data differs", voters.map(|it| it.id).collect());
-        }
+        self.update(Admission::admit);
     }
 }
 
@@ -149,16 +119,16 @@ impl Monitor {
         let Some(round) = self.compare().await else { return self.pause() };
         self.index = round.index;
         self.record(&round);
-        self.service.publish_dispute();
+        self.service.update(|_| ());
         self.log(&round);
         if let Some(majority) = round.outvoted_by()
-            && !self.service.findings().is_diverged
+            && !self.service.admission().is_diverged()
         {
             self.service.exclude(&round, &majority).await;
             self.pass = Some(round.chunk.map_or(0, |chunk| chunk.from)..ALL_VALUES.end);
         }
-        self.service.hand_over(&round);
-        if !self.passes(&round) {
+        let (now, is_out) = (self.service.context.now(), self.service.is_out_of_service());
+        if !self.service.update(|it| it.passes(now, &round, is_out)) {
             self.chunk_bytes = CHUNK_BYTES;
             return self.pause();
         }
@@ -166,7 +136,7 @@ impl Monitor {
         self.pass = rest.filter(|rest| !rest.is_empty());
         if self.pass.is_none() {
             self.service.admit().await;
-            (self.chunk_bytes, self.contested_since) = (CHUNK_BYTES, None);
+            self.chunk_bytes = CHUNK_BYTES;
             self.service.context.until_tick(INTERVAL)
         } else if self.service.is_out_of_service() {
             self.chunk_bytes = CHUNK_BYTES_MAX.min(2 * self.chunk_bytes);
@@ -179,13 +149,8 @@ impl Monitor {
 
     /// The pause after a step without progress. A starting member retries sooner.
     fn pause(&self) -> Duration {
-        let is_starting = self.service.is_out_of_service() && !self.is_overdue(self.began);
-        if is_starting { CHUNK_PAUSE } else { INTERVAL }
-    }
-
-    fn is_overdue(&self, since: Monotonic) -> bool {
-        let context = &self.service.context;
-        context.now().since(since) >= context.settings().scaled(GRACE)
+        let is_overdue = self.service.admission().is_overdue(self.service.context.now());
+        if self.service.is_out_of_service() && !is_overdue { CHUNK_PAUSE } else { INTERVAL }
     }
 
     fn begin_pass_if_due(&mut self) {
@@ -215,7 +180,8 @@ impl Monitor {
         let round = self.service.compare(&query).await?;
         self.follow_restored_peers(&round);
         let has_equal = round.peers().any(|peer| peer.vote == Vote::Holds(round.own));
-        let Some(pass) = self.pass.clone().filter(|_| has_equal && self.has_votes(&round)) else {
+        let has_votes = self.service.admission().has_votes(self.service.context.now(), &round);
+        let Some(pass) = self.pass.clone().filter(|_| has_equal && has_votes) else {
             return Some(round);
         };
         let pass = self.pass.insert(pass.start..pass.end.min(round.own.digest.revision + 1));
@@ -223,55 +189,16 @@ impl Monitor {
         self.service.compare(&Query { values, timeout: settings.request_timeout, ..query }).await
     }
 
-    /// Keeps an empty member out of service beside a restored one, also while that one restarts.
-    fn follow_restored_peers(&mut self, round: &Round) {
-        let restored = round.peers().filter(|peer| match peer.vote {
-            Vote::Holds(_) | Vote::OtherIndex | Vote::Unsupported => peer.is_restored,
-            _ => self.restored_peers.contains(&peer.id),
-        });
+    fn follow_restored_peers(&self, round: &Round) {
         let is_empty = self.service.state.view().digest().is_empty();
-        let restored: BTreeSet<_> = restored.filter(|_| is_empty).map(|peer| peer.id).collect();
-        if let Some(peer) = restored.difference(&self.restored_peers).next() {
+        if let Some(peer) = self.service.update(|it| it.follow_restored_peers(round, is_empty)) {
             tracing::error!("remote-peer-id" = %peer,
                 "this member started empty, but its peer was restored from a snapshot; etcdctl \
                  doctor shows the commands to copy that data");
-            self.service.set_outage(Outage::Unconfirmed, true);
         }
-        self.restored_peers = restored;
-    }
-
-    /// Whether a quorum confirms an unconfirmed member, or no majority differs from any other.
-    fn has_votes(&self, round: &Round) -> bool {
-        let findings = self.service.findings();
-        if !findings.is_restored && !self.service.has_outage(Outage::Unconfirmed) {
-            return round.rules_out_majority();
-        }
-        // Raft also works through address translation, and if only one side can dial.
-        let excused: &[Vote] = match (findings.is_restored, self.is_overdue(self.began)) {
-            _ if findings.is_diverged => &[],
-            (true, false) => &[],
-            (true, true) | (false, false) => &[Vote::Refused],
-            (false, true) => &[Vote::Refused, Vote::Failed],
-        };
-        round.is_confirmed(excused) && self.restored_peers.is_empty()
-    }
-
-    /// Whether the round lets the member continue with the next chunk, or serve after the last.
-    fn passes(&mut self, round: &Round) -> bool {
-        if !self.has_votes(round) {
-            self.contested_since = None;
-            return false;
-        }
-        if round.differing().all(|peer| peer.is_diverged || peer.is_unconfirmed) {
-            return true;
-        }
-        // A serving member stays at this chunk, so that the mismatch stays visible.
-        let since = *self.contested_since.get_or_insert(self.service.context.now());
-        self.service.is_out_of_service() && self.is_overdue(since)
     }
 
     fn record(&self, round: &Round) {
-        self.service.peers.set_diverged(round.peers().filter(|it| it.is_diverged).map(|it| it.id));
         let mut findings = self.service.findings();
         findings.differing = round.differing().map(|peer| peer.id).collect();
         let without =

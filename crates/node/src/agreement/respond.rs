@@ -29,7 +29,7 @@ impl AgreementService {
             let _ = self.context.timeout(wait, self.state.wait_applied(index)).await;
         }
         response.is_restored =
-            !self.state.view().digest().is_empty() && self.findings().is_restored;
+            !self.state.view().digest().is_empty() && self.admission().is_restored();
         response.is_unconfirmed = self.has_outage(Outage::Unconfirmed);
         response.is_diverged = self.has_outage(Outage::Diverged);
         let Some(digests) = self.digests.get(index) else { return response };

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use backend::state_file::{StateFile, StateFiles};
 use proto::error::{Code, Status};
-use proto::outage::Outage;
 use proto::oxetcd::v1::{ResyncRequest, ResyncResponse};
 use tokio::sync::oneshot;
 use types::{Index, MemberId};
@@ -36,7 +35,7 @@ pub(super) fn resynced_at(files: StateFiles<'_>, applied: Index) -> Result<Index
 }
 
 impl AgreementService {
-    /// Makes the member restart and replace its database. The response has no header.
+    /// Makes the member restart and replace its database, in its turn. The response has no header.
     ///
     /// # Errors
     /// `FailedPrecondition` if no peer can provide the database. Nothing has changed then.
@@ -67,7 +66,7 @@ impl AgreementService {
             let written = written.await.map_err(|error| error.to_string());
             let _ = sender.send(written.clone());
             if written.is_ok() {
-                service.restart(successors).await;
+                service.context.signals().request(|it| it.resync = Some(successors));
             }
         }));
         recorded.await.map_err(|_| refuse("the member is stopping"))?.map_err(|it| refuse(&it))?;
@@ -86,9 +85,8 @@ impl AgreementService {
         self.compare_now(timeout).await
     }
 
-    async fn restart(&self, successors: Vec<MemberId>) {
-        self.context.outages().set(Outage::Repairing, true);
-        self.state.resign("this member is about to replace its data", successors);
+    /// Runs once the core has taken the member out of service for its resync.
+    pub(crate) async fn restart_for_resync(&self) {
         self.context.sleep(RESTART_DELAY).await;
         // The file that is kept must have everything that was applied.
         let (sender, committed) = oneshot::channel();

@@ -6,7 +6,6 @@ pub(crate) mod old_members;
 mod promote;
 mod publish;
 mod reconfigure;
-mod succession;
 mod transfer;
 mod version;
 

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use fitness::{Cause, Resignation};
 use proto::error::{Error as EtcdError, Status};
+use proto::oxetcd::v1::event::Kind as EventKind;
 use types::MemberId;
 
 use super::ClusterService;
 use crate::options::Settings;
-use crate::peer_api::Fitness;
 
 /// The election timeouts from the start of a transfer within which the successor may take the lease
 /// deadlines. After a longer election, clients need more time to renew.
@@ -50,8 +51,31 @@ impl ClusterService {
         }
     }
 
-    /// Returns whether `to` has taken over.
-    pub(super) async fn try_transfer(&self, to: MemberId) -> bool {
+    /// Makes a transfer that the core has decided on. Returns whether `to` has taken over.
+    pub(crate) async fn hand_over(&self, to: MemberId, cause: Cause) -> bool {
+        tracing::warn!("transferee-member-id" = %to, "transferring the leadership, because {cause}");
+        let has_moved = self.try_transfer(to).await;
+        if has_moved {
+            let text = format!("handed the leadership to member {to}: {cause}");
+            self.state.events().record(self.context.clock(), EventKind::Election, &text);
+        }
+        has_moved
+    }
+
+    /// The best other voter, and of equal ones the first that connected. `None` on a follower.
+    async fn successor(&self) -> Option<MemberId> {
+        let term = Some(self.state.raft_status()).filter(|it| it.is_leader)?.term;
+        let mut candidates: Vec<_> = self.state.other_members().iter().map(|it| it.id).collect();
+        candidates.sort_by_cached_key(|id| self.peers.transport().active_since(*id));
+        let resignation = Resignation { term, cause: Cause::Stopping, candidates };
+        tokio::select! {
+            biased;
+            () = self.lifecycle.stopped() => None,
+            successor = self.context.signals().successor(resignation) => successor,
+        }
+    }
+
+    async fn try_transfer(&self, to: MemberId) -> bool {
         // Raft aborts a transfer after one election timeout.
         let moved = self.move_leader_within(to, 2 * self.context.settings().election).await;
         moved.inspect_err(|error| tracing::warn!(%error, "failed to transfer leadership")).is_ok()
@@ -61,7 +85,7 @@ impl ClusterService {
     /// Called before shutdown, so that the cluster is not left without a leader.
     pub async fn transfer_leadership(&self) {
         let Settings { tick, election, .. } = *self.context.settings();
-        let Some(to) = self.successor(&self.other_voters(), Fitness::OutOfService).await else {
+        let Some(to) = self.successor().await else {
             return;
         };
         if !self.try_transfer(to).await {

@@ -16,6 +16,7 @@ use types::{ClusterId, Index, MemberId, Term};
 
 use crate::agreement::{AgreementService, Provenance};
 use crate::cluster::ClusterService;
+use crate::decisions::Decisions;
 use crate::inspection::InspectionService;
 use crate::leases::LeaseService;
 use crate::maintenance::MaintenanceService;
@@ -56,6 +57,7 @@ struct Inner {
     passwords: PasswordService,
     v2: V2Service,
     repair: RepairSource,
+    decisions: Arc<Decisions>,
     /// No later entry of the recovered raft log restricts access.
     auth_index: Index,
 }
@@ -70,14 +72,17 @@ impl Node {
     ) -> Self {
         let raft = Arc::new(RaftClient::new(owners));
         let maintenance = MaintenanceService::new(owners, &raft, options);
+        let agreement = AgreementService::new(owners, options, provenance);
+        let cluster = ClusterService::new(owners, &raft);
         Self(Arc::new(Inner {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
             lifecycle: Arc::clone(&owners.lifecycle),
             streams: Arc::clone(&owners.streams),
             leases: LeaseService::new(owners, &raft),
-            agreement: AgreementService::new(owners, options, provenance),
-            cluster: ClusterService::new(owners, &raft),
+            decisions: Decisions::new(owners, &raft, options, &agreement, &cluster, &maintenance),
+            agreement,
+            cluster,
             inspection: InspectionService::new(owners, &raft, options),
             tokens: TokenService::new(owners, &raft),
             passwords: PasswordService::new(&owners.context),
@@ -87,6 +92,10 @@ impl Node {
             raft,
             auth_index,
         }))
+    }
+
+    pub(crate) fn decisions(&self) -> Arc<Decisions> {
+        Arc::clone(&self.0.decisions)
     }
 
     /// Lease renewal and time to live.

@@ -138,11 +138,18 @@ impl Handler for Node {
         Ok(self.agreement().respond(request).await)
     }
 
-    async fn disk_space(&self, _: NoBody) -> Result<SpaceReport, Refusal> {
-        Ok(self.maintenance().space_report())
+    async fn status(&self, request: fitness::StatusRequest) -> Result<fitness::Status, Refusal> {
+        if request.prompts_poll {
+            self.0.context.signals().request(|it| it.is_prompted = true);
+        }
+        Ok(self.0.decisions.status())
     }
 
-    async fn rank(&self, _: NoBody) -> Result<Rank, Refusal> {
-        Ok(self.cluster().rank())
+    async fn disk_space(&self, _: NoBody) -> Result<SpaceText, Refusal> {
+        Ok(SpaceText(self.0.decisions.status().space))
+    }
+
+    async fn rank(&self, _: NoBody) -> Result<fitness::Rank, Refusal> {
+        Ok(self.0.decisions.status().rank)
     }
 }

@@ -107,6 +107,13 @@ impl InspectionService {
         let listed = self.initial_cluster.parse::<InitialCluster>().ok();
         let listed = listed.and_then(|it| it.members("").ok()).unwrap_or_default();
         let view = self.state.view();
+        let name = |id| match view.cluster.member(id).filter(|member| member.is_started()) {
+            Some(member) => member.attributes.name.clone(),
+            None => id.to_string(),
+        };
+        check.reasons.extend(self.context.signals().conclusions().reasons.into_iter().map(|it| {
+            proto::oxetcd::v1::Reason { subject: it.subject().to_owned(), text: it.text(&name) }
+        }));
         // A member that is joining has not applied the whole membership yet.
         let has_joined = view.cluster.members().any(|it| it.id == self.context.member_id());
         if has_joined && listed.len() > view.cluster.members_ever() {

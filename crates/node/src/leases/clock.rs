@@ -1,5 +1,6 @@
 //! Stops the lease clock while this member cannot serve renewals: while its process is frozen,
-//! while committed entries wait for its disk, and while no quorum confirms its leadership.
+//! while committed entries wait for its disk, while no quorum confirms its leadership, and while every
+//! voter is out of service.
 //!
 //! If that happens to all members at once, no new leader extends the leases, and the stall would
 //! otherwise end every client's session.
@@ -56,6 +57,10 @@ impl LeaseService {
             unconfirmed = if is_waiting { unconfirmed + POLL_INTERVAL } else { Duration::ZERO };
             let is_stalled = applied < committed && self.state.applied() == applied
                 || unconfirmed >= self.context.settings().election / 2;
+            if self.context.signals().conclusions().pauses_leases() {
+                self.deadlines.lock().run_for(self.context.now(), Duration::ZERO);
+                continue;
+            }
             let must_stop = is_stalled && stopped < STALL_MAX;
             let allowance = if must_stop { Duration::ZERO } else { POLL_GAP_MAX };
             stopped += self.deadlines.lock().run_for(self.context.now(), allowance);

@@ -25,7 +25,7 @@ use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::raft_client::RaftClient;
 use crate::runtime::blocking;
-use crate::state::{Context, DiskSpace, KnownPeers, PublishedState, needs_held_pages};
+use crate::state::{Context, KnownPeers, PublishedState, needs_held_pages};
 
 /// Inspects and maintains this member's database.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl MaintenanceService {
         };
         // The limits must be in place before the first entry arrives.
         if service.guards_disk() {
-            service.context.disk_space().set_window(DiskSpace::FIRST_WINDOW_BYTES);
+            service.context.disk_space().set_window(fitness::FIRST_WINDOW_BYTES);
             if service.state.v2().lock().has_data() {
                 let bytes = service.state.v2().lock().save().len();
                 service.context.disk_space().set_snapshot_bytes(bytes);

@@ -18,7 +18,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     spawn(owners, cluster().publish(options.name.clone(), options.client_urls.clone()));
     spawn(owners, cluster().exit_among_foreign_peers());
     spawn(owners, cluster().monitor_versions());
-    spawn(owners, cluster().hand_over_when_due());
+    spawn(owners, node.decisions().start());
     if let Some(interval) = options.downgrade_check {
         spawn(owners, cluster().monitor_downgrade(interval));
     }
@@ -31,12 +31,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     }
     if node.maintenance().guards_disk() {
         spawn(owners, maintenance().watch_disk());
-        spawn(owners, maintenance().watch_peer_disks());
         spawn(owners, maintenance().trim_wal_when_due());
-        spawn(owners, maintenance().respond_to_full_disk());
-        spawn(owners, maintenance().leave_service_while_full());
-        spawn(owners, maintenance().disarm_when_room_returns());
-        spawn(owners, maintenance().disarm_abandoned_alarms());
     }
     if owners.index_saver.is_enabled() {
         spawn(owners, maintenance().save_index(Arc::clone(&owners.index_saver)));

@@ -199,7 +199,7 @@ impl Default for Settings {
             strict_reconfig_check: true,
             learners_max: 1,
             max_cluster_version: MaxClusterVersion::Auto,
-            leader_priority: crate::peer_api::Rank::DEFAULT.priority,
+            leader_priority: fitness::Rank::DEFAULT.priority,
             enable_v2: false,
             warning_apply: Duration::from_millis(100),
             gates: Gates::default(),

@@ -9,7 +9,6 @@ use proto::leasepb::LeaseInternalRequest;
 use types::{ClusterId, LeaseId};
 
 use super::go_messages::PeerVersions;
-use super::rank::Rank;
 use super::refusal::BUSY;
 use super::routes;
 use super::rule::{Route, Rule};
@@ -147,18 +146,6 @@ impl<'a> PeerClient<'a> {
             }
         }
         None
-    }
-
-    /// How well a member is suited to lead, as far as its release reports that.
-    pub(crate) async fn rank(self, member: &Member) -> Result<Rank> {
-        match self.query(routes::RANK, member, &NoBody).await {
-            Err(error) if error.is_not_found() => {}
-            rank => return rank,
-        }
-        match self.query(routes::SPACE, member, &NoBody).await {
-            Err(error) if error.is_not_found() => Ok(Rank::DEFAULT),
-            space => space.map(Rank::of_space),
-        }
     }
 
     /// Forwards a lease renewal to the leader. Returns the TTL in seconds.

@@ -9,7 +9,6 @@ mod client;
 mod digest;
 mod go_messages;
 mod messages;
-mod rank;
 mod refusal;
 mod repair;
 pub(crate) mod routes;
@@ -22,13 +21,12 @@ pub(crate) use self::client::{PeerClient, PeerError};
 pub(crate) use self::digest::{DigestRequest, DigestResponse, Sample, ValueChunk};
 pub(crate) use self::go_messages::*;
 pub(crate) use self::messages::*;
-pub(crate) use self::rank::{Fitness, Rank};
 pub(crate) use self::refusal::{LeaseError, Refusal, RepairError};
 pub(crate) use self::repair::*;
 pub(crate) use self::routes::{Handler, serve};
 pub use self::routes::{RULES, rule_for};
 pub use self::rule::{Access, Rule};
-pub(crate) use self::space::SpaceReport;
+pub(crate) use self::space::SpaceText;
 pub use self::transport::{
     Alone, CLUSTER_ID_HEADER, Database, Identity, Incoming, Method, Network, PeerRequest,
     PeerResponse, Peers, ResolveFuture, ResponseFuture,

@@ -4,17 +4,17 @@
 //! and response. Unless the rule says otherwise, only other members may call a route, and only with
 //! this cluster's ID. Any protobuf message can be a request or a response.
 
+use fitness::{Rank, Status, StatusRequest};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 
 use super::digest::{DigestRequest, DigestResponse};
 use super::go_messages::{Downgrade, HashRequest, MemberList, PeerHash, PeerVersions, Promotion};
 use super::messages::*;
-use super::rank::Rank;
 use super::refusal::Refusal;
 use super::repair::{Chunk, ChunkRequest, CommittedEntry, CopyRequest, DbCopy, EntryRequest};
 use super::rule::{ClusterCheck, Route, Rule, ShowsCluster};
-use super::space::SpaceReport;
+use super::space::SpaceText;
 use super::transport::{PeerRequest, PeerResponse};
 use super::wire::{NoBody, Request, Response};
 
@@ -67,7 +67,10 @@ routes! {
     DEADLINES = Rule::post("/members/deadlines").strict(),
         deadlines(DeadlinesRequest) -> DeadlinesResponse;
     DIGEST = Rule::post("/members/digest"), digest(DigestRequest) -> DigestResponse;
-    SPACE = Rule::get("/members/space").open(), disk_space(NoBody) -> SpaceReport;
+    // Open like the two routes that it combines, so that it also works through address translation.
+    STATUS = Rule::post("/members/status").open().checks(ClusterCheck::Required),
+        status(StatusRequest) -> Status;
+    SPACE = Rule::get("/members/space").open(), disk_space(NoBody) -> SpaceText;
     RANK = Rule::get("/members/rank").open(), rank(NoBody) -> Rank;
 }
 

@@ -312,7 +312,7 @@ impl RepairClient<'_> {
         let queries = urls.iter().map(|url| client.query_url(routes::SPACE, url, &NoBody));
         let mut peers: Vec<_> = join_all(queries).await.into_iter().zip(urls).collect();
         peers.sort_by_key(|(report, _)| match report {
-            Ok(report) if report.is_serving => 0,
+            Ok(report) if report.0.is_serving => 0,
             Err(_) => 1,
             Ok(_) => 2,
         });

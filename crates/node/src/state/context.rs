@@ -10,10 +10,10 @@ use flow::{Controller, MemoryPlan};
 use telemetry::Registry;
 use types::{ClusterId, MemberId};
 
-use super::candidacy::Candidacy;
 use super::disk_space::DiskSpace;
 use super::outages::Outages;
 use super::request_id::RequestIds;
+use super::signals::Signals;
 use crate::environment::Env;
 use crate::metrics::Metrics;
 use crate::options::{Limits, Options, Settings};
@@ -33,7 +33,7 @@ pub(crate) struct Context {
     request_ids: RequestIds,
     disk_space: DiskSpace,
     outages: Outages,
-    candidacy: Candidacy,
+    signals: Signals,
     metrics: Metrics,
     activity: Arc<Activity>,
     audit: OnceLock<Arc<audit::Log>>,
@@ -59,7 +59,7 @@ impl Context {
             env: env.clone(),
             disk_space: DiskSpace::default(),
             outages: Outages::new(registry),
-            candidacy: Candidacy::default(),
+            signals: Signals::default(),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             audit: OnceLock::new(),
             wal_write_start: Mutex::default(),
@@ -125,8 +125,8 @@ impl Context {
         &self.outages
     }
 
-    pub(crate) const fn candidacy(&self) -> &Candidacy {
-        &self.candidacy
+    pub(crate) const fn signals(&self) -> &Signals {
+        &self.signals
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {

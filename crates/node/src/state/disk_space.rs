@@ -11,6 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use fitness::Standing;
 use flow::Condition;
 use proto::error::{Code, Status};
 use proto::raftpb::{Entry, EntryType};
@@ -25,22 +26,6 @@ const BATCHES_MAX: usize = 1024;
 const GRACE_BYTES: u64 = 64 << 10;
 /// A v2 value is in a snapshot up to three times: in its node, and in two events of the history.
 const V2_COPIES: u64 = 3;
-
-/// What a member does about its free disk space.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Standing {
-    /// The disks have room.
-    #[default]
-    Room,
-    /// A disk is nearly full, and the other members have not reported yet. Puts wait.
-    Deciding,
-    /// A disk is nearly full, but a quorum has room. The member uses up its reserve.
-    Minority,
-    /// A disk is nearly full, and no quorum has room. Puts are rejected.
-    Majority,
-    /// The member cannot store the leader's next entries.
-    Paused,
-}
 
 /// Bytes of entries that may follow the settled ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -138,9 +123,6 @@ impl Default for DiskSpace {
 }
 
 impl DiskSpace {
-    /// The bound on the requests in flight until the other members have reported.
-    pub(crate) const FIRST_WINDOW_BYTES: u64 = 8 << 20;
-
     /// What a paused member tells its clients while it stays in service.
     pub(crate) const PAUSED: &str = "disk full: this member stores no more entries";
 
@@ -345,12 +327,6 @@ impl DiskSpace {
             changed.is_some()
         });
         changed.inspect(|_| _ = self.room.notify())
-    }
-
-    /// Resolves once the standing is one that `is_wanted` accepts.
-    pub(crate) async fn wait_for(&self, is_wanted: fn(&Standing) -> bool) {
-        // Cannot fail: `self` owns the sender.
-        let _ = self.standing.subscribe().wait_for(is_wanted).await;
     }
 }
 

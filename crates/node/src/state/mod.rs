@@ -3,7 +3,6 @@
 //! Each owner has one subject and private fields. A driver or service holds only the owners that it
 //! uses. Those that involve the queues between threads are in `pipeline`.
 
-mod candidacy;
 mod context;
 mod deadlines;
 mod disk_space;
@@ -14,13 +13,13 @@ mod outages;
 mod peers;
 mod published;
 mod request_id;
+mod signals;
 mod token_table;
 
-pub(crate) use self::candidacy::{Candidacy, Resignation};
 pub(crate) use self::context::Context;
 pub(crate) use self::deadlines::LeaseDeadlines;
 pub use self::disk_space::Reservation;
-pub(crate) use self::disk_space::{Allowance, DiskSpace, Standing};
+pub(crate) use self::disk_space::{Allowance, DiskSpace};
 pub(crate) use self::gauges::register_gauges;
 pub(crate) use self::held_pages::needs_held_pages;
 pub use self::outages::Outages;
@@ -28,4 +27,6 @@ pub(crate) use self::peers::KnownPeers;
 pub(crate) use self::published::PublishedState;
 pub use self::published::{Leadership, RaftStatus};
 pub(crate) use self::request_id::RequestIds;
+pub(crate) use self::signals::Signals;
 pub(crate) use self::token_table::TokenTable;
+pub(crate) use fitness::Standing;

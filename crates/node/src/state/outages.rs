@@ -1,7 +1,7 @@
 //! The reasons for which the member is out of service.
 //!
-//! The component that detects a cause sets its reason, and clears it when the cause is gone. The
-//! API and the listeners follow the result. Raft and the member's own requests are not affected.
+//! The `fitness` core sets and clears them, except those of a start and a repair. The API and the
+//! listeners follow the result. Raft and the member's own requests are not affected.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 

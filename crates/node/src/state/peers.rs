@@ -19,7 +19,6 @@ pub(crate) struct KnownPeers {
 struct Known {
     members: BTreeSet<MemberId>,
     removed: BTreeSet<MemberId>,
-    diverged: BTreeSet<MemberId>,
     is_disputed: bool,
 }
 
@@ -36,16 +35,6 @@ impl KnownPeers {
     /// The raft transport.
     pub(crate) fn transport(&self) -> &dyn Peers {
         &*self.peers
-    }
-
-    /// Records the peers that are out of service because a majority has other data.
-    pub(crate) fn set_diverged(&self, peers: impl Iterator<Item = MemberId>) {
-        self.known().diverged = peers.collect();
-    }
-
-    /// Whether the peer is diverged, and so should not lead.
-    pub(crate) fn is_diverged(&self, id: MemberId) -> bool {
-        self.known().diverged.contains(&id)
     }
 
     pub(crate) fn set_disputed(&self, is_disputed: bool) {

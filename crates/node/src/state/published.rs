@@ -17,7 +17,6 @@ use proto::version::Version;
 use tokio::sync::watch::{Receiver, Sender};
 use types::{Index, MemberId, Term};
 
-use super::candidacy::Resignation;
 use super::context::Context;
 use super::events::Events;
 use crate::sync::Published;
@@ -144,15 +143,6 @@ impl PublishedState {
 
     pub(crate) fn set_local_read_index(&self, index: Option<Index>) {
         self.local_read_index.store(index.map_or(0, Index::get), Ordering::SeqCst);
-    }
-
-    /// Requests a hand-over to the best of `candidates`, if this member leads.
-    pub(crate) fn resign(&self, reason: &str, candidates: Vec<MemberId>) {
-        let RaftStatus { is_leader, term, .. } = self.raft_status();
-        if is_leader && !candidates.is_empty() {
-            let reason = reason.to_owned();
-            self.context.candidacy().resign(Resignation { term, reason, candidates });
-        }
     }
 
     pub(crate) fn has_leader(&self) -> bool {

@@ -6,12 +6,11 @@
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use backend::state_file::{self, StateFile, StateFiles};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Mutex;
 use types::{Index, MemberId, locked};
 
 use crate::maintenance::MaintenanceService;
@@ -19,9 +18,6 @@ use crate::state::Standing;
 
 /// The free space that storing the alarm needs.
 const ALARM_BYTES: u64 = 256 << 10;
-pub(super) const ROUND_INTERVAL: Duration = Duration::from_millis(500);
-/// The rounds in a row that must find room. A member that has just started overestimates it.
-const ROUNDS_MIN: u32 = 2;
 
 const NO_CLAIM: u64 = 0;
 /// The alarm was proposed, with an unknown outcome.
@@ -32,12 +28,11 @@ const PROPOSED: u64 = u64::MAX;
 pub(super) struct Claim {
     /// The index of the entry that raised the alarm, [`PROPOSED`] or [`NO_CLAIM`].
     index: AtomicU64,
-    /// The value in the file. Locked while the guard raises or disarms the alarm.
-    stored: Mutex<u64>,
-    made: Notify,
+    /// The value in the file, once it is read. Locked while the guard raises or disarms the alarm.
+    stored: Mutex<Option<u64>>,
 }
 
-pub(super) fn alarm_request(member: MemberId, action: AlarmAction) -> InternalRaftRequest {
+fn alarm_request(member: MemberId, action: AlarmAction) -> InternalRaftRequest {
     let (member_id, alarm) = (member.get(), AlarmType::Nospace.into());
     let alarm = Some(AlarmRequest { action: action.into(), member_id, alarm });
     InternalRaftRequest { alarm, ..InternalRaftRequest::default() }
@@ -64,7 +59,7 @@ impl MaintenanceService {
     }
 
     /// Raises the alarm for lack of disk space.
-    pub(super) async fn raise_alarm(&self) {
+    pub(crate) async fn raise_alarm(&self) {
         let claim = &self.disk.claim;
         let stored = &mut *claim.stored.lock().await;
         if self.is_alarm_active()
@@ -82,55 +77,62 @@ impl MaintenanceService {
             let _ = claim.index.compare_exchange(PROPOSED, index.get(), Relaxed, Relaxed);
             self.store_claim(stored).await;
         }
-        claim.made.notify_one();
     }
 
-    /// Disarms each alarm that [`raise_alarm`](Self::raise_alarm) raised, in this run or an earlier one.
-    pub(crate) async fn disarm_when_room_returns(self) {
-        while !self.load_claim().await {
-            self.context.sleep(ROUND_INTERVAL).await;
-        }
-        let (claim, mut rounds) = (&self.disk.claim, 0_u32);
-        loop {
-            if claim.index.load(Relaxed) == NO_CLAIM && *claim.stored.lock().await == NO_CLAIM {
-                claim.made.notified().await;
-                rounds = 0;
-            }
-            self.context.sleep(ROUND_INTERVAL).await;
-            let stored = &mut *claim.stored.lock().await;
-            rounds = if self.check_claim() && self.has_room_again().await { rounds + 1 } else { 0 };
-            if rounds >= ROUNDS_MIN && self.space().standing() != Standing::Paused {
-                self.disarm().await;
-            } else if rounds >= ROUNDS_MIN && rounds.is_power_of_two() {
-                // This member cannot see the result, so it repeats the request ever more rarely.
-                tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");
-                let request = alarm_request(self.context.member_id(), AlarmAction::Deactivate);
-                self.raft.propose_and_forget(request);
-            }
-            self.store_claim(stored).await;
+    /// The alarms and this member's claim, for the core.
+    pub(crate) fn alarm_state(&self) -> fitness::Alarms {
+        let (view, claim, has_claim) = (self.state.view(), &self.disk.claim, self.check_claim());
+        let no_space = view.alarms.of_kind(AlarmType::Nospace.into());
+        let is_unsynced = |stored: &Option<u64>| *stored != Some(claim.index.load(Relaxed));
+        fitness::Alarms {
+            is_corrupt: view.alarms.is_active(AlarmType::Corrupt),
+            no_space: no_space.iter().map(|alarm| MemberId(alarm.member_id)).collect(),
+            raised_at: self.alarm_raised_at(),
+            has_claim,
+            is_claim_unsynced: claim.stored.try_lock().is_ok_and(|stored| is_unsynced(&stored)),
         }
     }
 
-    pub(super) fn has_claim(&self) -> bool {
-        let index = self.disk.claim.index.load(Relaxed);
-        index != NO_CLAIM && self.space().alarm_changed_at().get() <= index
+    /// Whether the alarm is active, and the other voters' disks leave no quorum with room.
+    pub(super) async fn are_others_full(&self) -> bool {
+        let signals = self.context.signals();
+        while self.is_alarm_active() && !self.lifecycle.is_stopping() {
+            if let Some(are_full) = signals.conclusions().are_others_full {
+                return are_full;
+            }
+            let _ = self.context.timeout(self.context.settings().election, signals.stepped()).await;
+        }
+        false
     }
 
     /// Drops a claim that has become void. Returns whether one is left.
     fn check_claim(&self) -> bool {
-        let index = &self.disk.claim.index;
-        if self.space().alarm_changed_at().get() > index.load(Relaxed) {
-            index.store(NO_CLAIM, Relaxed);
+        let (index, changed_at) = (&self.disk.claim.index, self.space().alarm_changed_at().get());
+        let unless_void = |claimed| (claimed < changed_at).then_some(NO_CLAIM);
+        index.fetch_update(Relaxed, Relaxed, unless_void).is_err_and(|kept| kept != NO_CLAIM)
+    }
+
+    /// Disarms the alarm that `owner` had claimed at the applied index `claimed_at`.
+    pub(crate) async fn disarm_abandoned(&self, owner: MemberId, claimed_at: Index) {
+        if self.quota().has_room(self.sizes().size(), 1)
+            && self.raft.linearize().await.is_ok()
+            && self.alarm_raised_at() <= claimed_at
+        {
+            tracing::warn!("alarm-member-id" = %owner,
+                "disarming the NOSPACE alarm of a member that lacked disk space and is down or removed");
+            // The core tries again.
+            let _ = self.raft.propose_as_root(alarm_request(owner, AlarmAction::Deactivate)).await;
         }
-        index.load(Relaxed) != NO_CLAIM
     }
 
-    async fn has_room_again(&self) -> bool {
-        let is_low = locked(&self.disk.volumes).iter().any(|volume| volume.is_low(0, true));
-        if is_low { self.do_others_serve().await } else { !self.are_others_full().await }
-    }
-
-    async fn disarm(&self) {
+    /// Disarms the alarm that [`raise_alarm`](Self::raise_alarm) raised, in this run or an earlier one.
+    pub(crate) async fn disarm_alarm(&self) {
+        let _stored = self.disk.claim.stored.lock().await;
+        if self.space().standing() == Standing::Paused && self.check_claim() {
+            tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");
+            let request = alarm_request(self.context.member_id(), AlarmAction::Deactivate);
+            return self.raft.propose_and_forget(request);
+        }
         if self.raft.linearize().await.is_err() || !self.check_claim() {
             return;
         }
@@ -157,35 +159,38 @@ impl MaintenanceService {
         self.disk.paths.state_files(self.context.disk())
     }
 
-    /// Returns `false` if the file cannot be read.
-    async fn load_claim(&self) -> bool {
+    /// Reads the file after a start, and later brings it up to date. The core repeats a failure.
+    pub(crate) async fn sync_claim(&self) {
         let (claim, service) = (&self.disk.claim, self.clone());
         let stored = &mut *claim.stored.lock().await;
+        if stored.is_some() {
+            self.store_claim(stored).await;
+            return;
+        }
         let read = move || service.state_files().numbers(StateFile::DiskAlarm);
         let index = match self.context.blocking(read).await {
             Some(Ok(numbers)) => numbers.map_or(NO_CLAIM, |[index]| index),
             Some(Err(error)) => {
                 tracing::error!(%error, "the index of this member's disk alarm is unknown");
                 if !error.is_malformed() {
-                    return false;
+                    return;
                 }
                 PROPOSED
             }
-            None => return false,
+            None => return,
         };
-        *stored = index;
+        *stored = Some(index);
         claim.index.fetch_max(index, Relaxed);
-        true
     }
 
-    /// Brings the file up to date, or returns why that failed. Each round tries again.
-    async fn store_claim(&self, stored: &mut u64) -> Option<state_file::Error> {
-        let index = Some(self.disk.claim.index.load(Relaxed)).filter(|index| index != stored)?;
+    /// Brings the file up to date, or returns why that failed.
+    async fn store_claim(&self, stored: &mut Option<u64>) -> Option<state_file::Error> {
+        let index = Some(self.disk.claim.index.load(Relaxed)).filter(|it| Some(*it) != *stored)?;
         let service = self.clone();
         let write = move || match index {
             NO_CLAIM => service.state_files().remove(StateFile::DiskAlarm),
             _ => service.state_files().write_numbers(StateFile::DiskAlarm, &[index]),
         };
-        self.context.blocking(write).await?.map(|()| *stored = index).err()
+        self.context.blocking(write).await?.map(|()| *stored = Some(index)).err()
     }
 }

@@ -92,7 +92,7 @@ impl MaintenanceService {
     }
 
     /// Releases the pages that compactions have freed, if they matter. That may avert the alarm.
-    pub(super) async fn release_compacted_pages(&self) {
+    pub(crate) async fn release_compacted_pages(&self) {
         let free = self.sizes().committed().saturating_sub(self.sizes().referenced());
         let matters = |volume: Volume| volume.is_short() && free >= volume.reserve / 8;
         if self.database_volume().is_some_and(matters)

@@ -1,23 +1,15 @@
 //! Keeps a member from filling its disks.
 //!
 //! This module measures the free space and sets the limits of [`DiskSpace`]. As space runs out,
-//! puts wait (`admit`), the WAL is trimmed (`trim`), and then the member either raises NOSPACE or
-//! leaves the writes to the members that have room (`verdict`), and at last its clients (`outage`).
-//! `alarm` and `abandoned_alarm` disarm NOSPACE when room returns. `volume` has the thresholds, and
-//! `peers` the other members' free space.
-//!
-//! Invariant: the alarm is raised only if so many voters report a nearly full disk that the others
-//! are no quorum. A member whose free space is unknown counts as having room.
+//! puts wait (`admit`) and the WAL is trimmed (`trim`). The `fitness` core then decides whether the
+//! member raises NOSPACE (`alarm`), or leaves the writes and at last its clients to the members that
+//! have room. `volume` has the thresholds.
 
-mod abandoned_alarm;
 mod admit;
 mod alarm;
 mod backup_hold;
 mod in_place;
-mod outage;
-mod peers;
 mod trim;
-mod verdict;
 mod volume;
 
 use std::path::Path;
@@ -61,7 +53,6 @@ pub(super) struct DiskGuard {
     measuring: tokio::sync::Mutex<()>,
     /// The last measurement: the database's volume, and then the WAL's if that is another.
     volumes: Mutex<Vec<Volume>>,
-    measured: Notify,
     /// The largest request that can fit without an operator's help.
     request_max: AtomicU64,
     /// A put has been held back since the last verdict.
@@ -81,7 +72,6 @@ impl DiskGuard {
             segment_bytes: options.segment_bytes,
             measuring: tokio::sync::Mutex::default(),
             volumes: Mutex::default(),
-            measured: Notify::new(),
             request_max: AtomicU64::new(u64::MAX),
             has_demand: AtomicBool::new(false),
             trims: Mutex::new(Trims::new(options.keep.wals.is_some())),
@@ -126,6 +116,38 @@ impl MaintenanceService {
     /// Whether the member guards its free space at all.
     pub(crate) fn guards_disk(&self) -> bool {
         self.context.limits().disk_reserve_bytes > 0
+    }
+
+    /// The last measurement, for the core.
+    pub(crate) fn disk_state(&self) -> fitness::Disk {
+        let (signals, volumes) = (self.context.signals(), locked(&self.disk.volumes).clone());
+        fitness::Disk {
+            standing: self.space().standing(),
+            is_low: volumes.iter().any(|volume| volume.is_low(0, true)),
+            reserve_bytes: self.fullest().map_or(0, |volume| volume.reserve),
+            entry_bytes: allowance_of(volumes.into_iter()).peers,
+            request_bytes_max: self.disk.request_max.load(Ordering::Relaxed),
+            appended_bytes: self.space().appended(),
+            compacted: *self.state.watch_compacted().borrow(),
+            has_demand: false,
+            is_slow: signals.is_slow(self.context.now()),
+            sync_micros: signals.sync_micros(),
+        }
+    }
+
+    /// Whether a put has been held back since the previous call.
+    pub(crate) fn take_demand(&self) -> bool {
+        self.disk.has_demand.swap(false, Ordering::Relaxed)
+    }
+
+    /// Adopts the core's verdict on a nearly full disk. The measurement then sets the limits.
+    pub(crate) fn set_verdict(&self, verdict: Standing) {
+        self.report(self.space().change_standing(|now| match now {
+            Standing::Room | Standing::Paused => now,
+            _ => verdict,
+        }));
+        self.space().measure_soon();
+        self.context.signals().wake();
     }
 
     fn space(&self) -> &DiskSpace {
@@ -201,7 +223,7 @@ impl MaintenanceService {
         space.set_spare(volumes[0].available.saturating_sub(volumes[0].threshold));
         self.note_wal_volume(&volumes);
         *locked(&self.disk.volumes) = volumes;
-        self.disk.measured.notify_one();
+        self.context.signals().wake();
         self.report(changed);
     }
 

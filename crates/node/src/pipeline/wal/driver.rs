@@ -67,7 +67,7 @@ impl WalDriver {
         round.saved.iter().for_each(|saved| metrics.saved(saved));
         if !round.syncs.is_empty() {
             let (now, election) = (self.context.now(), self.context.settings().election);
-            self.context.candidacy().on_sync(now, now.since(self.began), election);
+            self.context.signals().on_sync(now, now.since(self.began), election);
         }
         for done in round.done {
             self.deliver_one(done);

@@ -66,7 +66,7 @@ fn mismatch(endpoint: &str, flags: &str, expected: &[&str]) -> Value {
 
 /// Waits until every member serves `value`, with the same keys and revisions.
 #[track_caller]
-fn assert_all_serve(cluster: &Cluster, value: &str) {
+pub(super) fn assert_all_serve(cluster: &Cluster, value: &str) {
     let contents = cluster.endpoints().into_iter().map(|endpoint| {
         let get = |line: &str| {
             poll::until(line, || {

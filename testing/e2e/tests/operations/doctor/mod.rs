@@ -7,6 +7,7 @@ mod backup;
 mod certificates;
 mod choices;
 mod dangers;
+mod decisions;
 mod disk_guard;
 mod findings;
 mod full_disk;

@@ -15,7 +15,7 @@ use crate::input::Input;
 use crate::targets::raft_message;
 
 const COPIES: &str = "/members/copies";
-const PATHS: [&str; 16] = [
+const PATHS: [&str; 17] = [
     "/members",
     "/members/promote/5",
     "/members/promote/",
@@ -32,6 +32,7 @@ const PATHS: [&str; 16] = [
     "/members/digest",
     "/members/rank",
     "/members/deadlines",
+    "/members/status",
 ];
 
 /// Requests to the peer API: members, versions, leases, hashes and repair.

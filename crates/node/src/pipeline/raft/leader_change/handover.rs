@@ -5,17 +5,18 @@
 //! a quorum of the other voters is much faster in most samples of a window. Since the test is
 //! relative, disks that are slow together cause no transfer.
 //!
-//! Invariant: a member hands over at most once per [`Candidacy::COOLDOWN`], in case the slowness
+//! Invariant: a member hands over at most once per [`Signals::COOLDOWN`], in case the slowness
 //! follows the leadership.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Monotonic;
+use fitness::{Cause, Resignation};
 use raft::{MemoryStorage, RawNode};
 use types::{Index, MemberId, Term};
 
-use crate::state::{Candidacy, Context, PublishedState};
+use crate::state::{Context, PublishedState, Signals};
 
 /// How many times faster the other voters must be. On equal disks, an append that waits for another
 /// sync and starts a WAL segment takes four times as long as one that does neither.
@@ -38,13 +39,10 @@ pub struct SlowDisk {
 impl SlowDisk {
     /// Requests the handover, and keeps a priority from undoing it during the cooldown.
     pub(crate) fn resign(self, context: &Context, state: &PublishedState) {
-        context.candidacy().mark_slow(context.now(), context.settings().election);
-        let reason = format!(
-            "this member takes {} ms to store an entry, and its followers take {} ms",
-            self.own.as_millis(),
-            self.others.as_millis().max(1)
-        );
-        state.resign(&reason, self.faster);
+        context.signals().mark_slow(context.now(), context.settings().election);
+        let (term, cause) = (state.raft_status().term, Cause::SlowDisk(self.own, self.others));
+        let resignation = Resignation { term, cause, candidates: self.faster };
+        context.signals().request(|it| it.slow_disk = Some(resignation));
     }
 }
 
@@ -139,7 +137,7 @@ impl Handover {
             return None;
         }
         env::cover!("raft: a slow leader hands over");
-        self.next_sample = now + self.election * Candidacy::COOLDOWN;
+        self.next_sample = now + self.election * Signals::COOLDOWN;
         slow
     }
 }

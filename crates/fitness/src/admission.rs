@@ -1,0 +1,165 @@
+//! What the digest rounds have shown about the member's data (`docs/agreement.md`).
+//!
+//! Invariant: only agreement ends a divergence. The removal or silence of the voters that differed
+//! does not.
+
+use std::time::Duration;
+
+use env::Monotonic;
+use types::MemberId;
+
+use crate::votes::{Vote, Votes};
+
+/// Whether the member's data is in doubt, and what would end that.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Admission {
+    is_enforced: bool,
+    grace: Duration,
+    is_restored: bool,
+    is_unconfirmed: bool,
+    is_diverged: bool,
+    /// When the first round began.
+    began: Option<Monotonic>,
+    /// Since when only a differing peer that still serves has delayed the admission.
+    contested_since: Option<Monotonic>,
+    /// The peers that were restored and unconfirmed when they last responded to this empty member.
+    restored_peers: Vec<MemberId>,
+    /// From the last round: whether a quorum agreed, the diverged peers, and the other voters that
+    /// differed, each with whether it was confirmed.
+    has_quorum: bool,
+    diverged_peers: Vec<MemberId>,
+    differing: Vec<(MemberId, bool)>,
+}
+
+impl Admission {
+    /// How long an admission waits for a peer that refuses the comparison, or that is about to go out
+    /// of service, at the default election timeout.
+    pub const GRACE: Duration = Duration::from_secs(5);
+
+    /// The state of a member whose data is not in doubt. `is_enforced` is `--enforce-agreement`.
+    #[must_use]
+    pub fn new(is_enforced: bool, grace: Duration) -> Self {
+        Self { is_enforced, grace, ..Self::default() }
+    }
+
+    /// Records that the member has started with restored data, or else empty.
+    pub const fn await_confirmation(&mut self, is_restored: bool) {
+        (self.is_unconfirmed, self.is_restored) = (true, is_restored);
+    }
+
+    /// Records that a majority has [outvoted](Votes::outvoted_by) the member, in this run or before.
+    pub const fn exclude(&mut self) {
+        self.is_diverged = true;
+    }
+
+    /// Records that the digest and all values have [passed](Self::passes).
+    pub const fn admit(&mut self) {
+        (self.is_restored, self.is_unconfirmed, self.is_diverged) = (false, false, false);
+        self.contested_since = None;
+    }
+
+    /// Whether the database was restored or resynced, and no quorum has confirmed it.
+    #[must_use]
+    pub const fn is_restored(&self) -> bool {
+        self.is_restored
+    }
+
+    /// Whether the member must wait for a quorum with the same data.
+    #[must_use]
+    pub const fn is_unconfirmed(&self) -> bool {
+        self.is_enforced && self.is_unconfirmed
+    }
+
+    /// Whether it was found to differ, even if the flags let it serve.
+    #[must_use]
+    pub const fn is_diverged(&self) -> bool {
+        self.is_diverged
+    }
+
+    /// Whether its database must not spread. `has_mismatch` means that any peer differs.
+    #[must_use]
+    pub const fn is_disputed(&self, has_mismatch: bool) -> bool {
+        self.is_enforced && (self.is_diverged || self.is_unconfirmed && has_mismatch)
+    }
+
+    /// Starts the grace period, before the first round.
+    pub const fn begin(&mut self, now: Monotonic) {
+        self.began = Some(now);
+    }
+
+    /// Whether the grace period is over.
+    #[must_use]
+    pub fn is_overdue(&self, now: Monotonic) -> bool {
+        self.began.is_some_and(|began| now.since(began) >= self.grace)
+    }
+
+    /// Keeps an empty member unconfirmed beside a restored one, also while that one restarts. Returns
+    /// a restored peer that was not known before.
+    pub fn follow_restored_peers<C: Copy + Eq>(
+        &mut self,
+        votes: &Votes<C>,
+        is_empty: bool,
+    ) -> Option<MemberId> {
+        let known = std::mem::take(&mut self.restored_peers);
+        let restored = votes.peers().filter(|peer| match peer.vote {
+            Vote::Holds(_) | Vote::OtherIndex | Vote::Unsupported => peer.is_restored,
+            _ => known.contains(&peer.id),
+        });
+        self.restored_peers = restored.filter(|_| is_empty).map(|peer| peer.id).collect();
+        let new = self.restored_peers.iter().copied().find(|id| !known.contains(id));
+        self.is_unconfirmed |= new.is_some();
+        new
+    }
+
+    /// Whether enough voters agree with a member that is in doubt, or no majority differs from any
+    /// other member.
+    #[must_use]
+    pub fn has_votes<C: Copy + Eq>(&self, now: Monotonic, votes: &Votes<C>) -> bool {
+        if self.is_enforced && self.is_diverged {
+            return votes.is_majority_proven() && self.restored_peers.is_empty();
+        }
+        if !self.is_restored && !self.is_unconfirmed() {
+            return votes.rules_out_majority();
+        }
+        // Raft also works through address translation, and if only one side can dial.
+        let excused: &[Vote<C>] = match (self.is_restored, self.is_overdue(now)) {
+            _ if self.is_diverged => &[],
+            (true, false) => &[],
+            (true, true) | (false, false) => &[Vote::Refused],
+            (false, true) => &[Vote::Refused, Vote::Failed],
+        };
+        votes.is_confirmed(excused) && self.restored_peers.is_empty()
+    }
+
+    /// Records a round. Returns whether it lets the member continue with the next chunk of values, or
+    /// serve after the last. `is_out` means that the member is out of service for its data.
+    pub fn passes<C: Copy + Eq>(&mut self, now: Monotonic, votes: &Votes<C>, is_out: bool) -> bool {
+        self.has_quorum = votes.is_confirmed(&[]);
+        self.diverged_peers = votes.peers().filter(|it| it.is_diverged).map(|it| it.id).collect();
+        let differing = votes.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
+        self.differing = differing.map(|peer| (peer.id, !peer.is_unconfirmed)).collect();
+        if !self.has_votes(now, votes) {
+            self.contested_since = None;
+            return false;
+        }
+        if votes.differing().all(|peer| peer.is_diverged || peer.is_unconfirmed) {
+            return true;
+        }
+        // A serving member stays at this chunk, so that the mismatch stays visible.
+        now.since(*self.contested_since.get_or_insert(now)) >= self.grace && is_out
+    }
+
+    /// The voters that should lead in this member's place, if its data is a reason to hand over. A
+    /// leader that is only unconfirmed does so if a voter serves other data.
+    pub(crate) fn successors(&self, is_excluded: bool) -> Option<Vec<MemberId>> {
+        if !is_excluded && (!self.is_unconfirmed() || self.has_quorum) {
+            return None;
+        }
+        let voters = self.differing.iter().filter(|(_, is_confirmed)| is_excluded || *is_confirmed);
+        Some(Vec::from_iter(voters.map(|(id, _)| *id))).filter(|it| is_excluded || !it.is_empty())
+    }
+
+    pub(crate) fn is_peer_diverged(&self, id: MemberId) -> bool {
+        self.diverged_peers.contains(&id)
+    }
+}

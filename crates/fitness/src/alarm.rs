@@ -1,0 +1,163 @@
+//! Raises NOSPACE for lack of disk space, and disarms it when room returns.
+//!
+//! If all members fill together, the first that finds too few others with room raises the alarm,
+//! while all still have most of their reserves.
+//!
+//! Invariants: the alarm is raised only if so many voters report a nearly full disk that the others
+//! are no quorum; it is disarmed only if its member has claimed that cause, and no entry has raised
+//! NOSPACE since.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use env::Monotonic;
+use types::{Index, MemberId};
+
+use crate::action::{Action, Job, Standing};
+use crate::reason::Reason;
+use crate::status::Status;
+use crate::step::{FAST_POLL, SLOW_POLL, Since, Step, Survey};
+
+/// The time between two polls while entries arrive at a nearly full disk, or puts wait for it.
+const BUSY_POLL: Duration = Duration::from_millis(50);
+/// How long room must last. A member that has just started overestimates it.
+const ROOM_STEADY: Duration = Duration::from_secs(1);
+/// The least time between two starts of the same job.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AlarmRules {
+    nearly_full: Since,
+    active: Since,
+    inactive: Since,
+    room: Since,
+    /// The compaction whose pages were released last.
+    released: Option<i64>,
+    appended_bytes: u64,
+    busy_until: Monotonic,
+    has_demand: bool,
+    next_disarm: Monotonic,
+    /// The applied index at which each peer last claimed its alarm.
+    claims: BTreeMap<MemberId, Index>,
+    /// The jobs that have started within [`RETRY_INTERVAL`].
+    recent: Vec<(Job, Monotonic)>,
+}
+
+impl AlarmRules {
+    pub(crate) fn step(&mut self, step: &mut Step<'_>) {
+        let (now, own) = (step.now, step.own);
+        self.recent.retain(|(_, at)| now.since(*at) < RETRY_INTERVAL);
+        if own.settings.guards_disk && own.alarms.is_claim_unsynced {
+            self.start(step, Job::SyncClaim);
+        }
+        if own.disk.standing != Standing::Room
+            && self.released != Some(own.disk.compacted)
+            && self.start(step, Job::ReleasePages)
+        {
+            self.released = Some(own.disk.compacted);
+        }
+        self.raise(step);
+        self.claims.retain(|owner, _| own.alarms.no_space.contains(owner));
+        let is_active = !own.alarms.no_space.is_empty() || own.alarms.has_claim;
+        let Some(since) = self.active.update(now, is_active) else {
+            self.room = Since::default();
+            return;
+        };
+        step.poll_every(FAST_POLL);
+        let peers = step.survey(since);
+        let are_others_full = !peers.can_spare(peers.last_seen_full());
+        step.conclusions.are_others_full = peers.is_complete().then_some(are_others_full);
+        let is_full = own.is_voter && own.disk.standing != Standing::Room;
+        if !peers.can_spare(peers.last_seen_full() + usize::from(is_full)) {
+            step.explain(Reason::NoQuorumHasRoom);
+        }
+        if own.settings.guards_disk {
+            self.disarm_own(step, peers);
+            self.disarm_abandoned(step, peers);
+        }
+    }
+
+    /// Decides whether a nearly full member is in the minority, and raises the alarm if not.
+    fn raise(&mut self, step: &mut Step<'_>) {
+        let (now, own, disk) = (step.now, step.own, &step.own.disk);
+        let inactive = self.inactive.update(now, own.alarms.no_space.is_empty());
+        let is_nearly_full = !matches!(disk.standing, Standing::Room | Standing::Paused);
+        self.has_demand =
+            (self.has_demand || disk.has_demand) && is_nearly_full && inactive.is_some();
+        let before = std::mem::replace(&mut self.appended_bytes, disk.appended_bytes);
+        if disk.has_demand || before != disk.appended_bytes {
+            self.busy_until = now + 2 * BUSY_POLL;
+        }
+        let is_due = is_nearly_full
+            && step.peers.voter_count > 0
+            && self.released == Some(disk.compacted)
+            && !step.is_running(|job| *job == Job::ReleasePages);
+        let Some(since) = self.nearly_full.update(now, is_due) else { return };
+        step.poll_every(if now < self.busy_until { BUSY_POLL } else { SLOW_POLL });
+        // Statuses from before a disarm must not raise the alarm again.
+        let peers = step.survey(since.max(inactive.unwrap_or(since)));
+        let has_quorum = |full| peers.can_spare(full + usize::from(own.is_voter));
+        let is_unrefuted =
+            disk.standing == Standing::Majority && !has_quorum(peers.last_seen_full());
+        let verdict = match has_quorum(peers.surely(|it| !it.space.has_room)) {
+            false => Standing::Majority,
+            true if peers.is_complete() && !is_unrefuted => Standing::Minority,
+            true => return,
+        };
+        if verdict != disk.standing {
+            return step.actions.push(Action::Standing(verdict));
+        }
+        // Without other members, nothing grows until a client tries to write.
+        let grows = self.has_demand || peers.voter_count > 1;
+        if verdict == Standing::Majority && own.is_voter && inactive.is_some() && grows {
+            self.start(step, Job::RaiseAlarm);
+        }
+    }
+
+    fn disarm_own(&mut self, step: &mut Step<'_>, peers: Survey<'_>) {
+        let (now, own) = (step.now, step.own);
+        let has_room = if own.disk.is_low {
+            peers.surely(Status::takes_writes) >= peers.quorum()
+        } else {
+            step.conclusions.are_others_full == Some(false)
+        };
+        let Some(since) = self.room.update(now, own.alarms.has_claim && has_room) else {
+            self.next_disarm = now;
+            return;
+        };
+        // A paused member cannot see the result, so it repeats the request ever more rarely.
+        let is_due = own.disk.standing != Standing::Paused || now >= self.next_disarm;
+        if now.since(since) >= ROOM_STEADY && is_due && self.start(step, Job::DisarmAlarm) {
+            self.next_disarm = now + now.since(since);
+        }
+    }
+
+    /// Disarms the alarm of a member that has claimed it, and is now down or removed.
+    fn disarm_abandoned(&mut self, step: &mut Step<'_>, peers: Survey<'_>) {
+        let own = step.own;
+        let has_room = usize::from(own.is_voter && own.disk.standing == Standing::Room);
+        let has_quorum = peers.surely(Status::takes_writes) + has_room >= peers.quorum();
+        for &owner in own.alarms.no_space.iter().filter(|owner| **owner != own.settings.id) {
+            let peer = peers.all.iter().find(|peer| peer.id == owner);
+            if let Some(report) = peer.and_then(|peer| peers.report(peer)) {
+                self.claims.remove(&owner);
+                self.claims
+                    .extend(report.status.space.claims_alarm.then_some((owner, report.applied)));
+            }
+            // If the shortage outlasts a removal, a remaining voter raises an alarm of its own.
+            if peer.is_none_or(|peer| !peer.is_connected && has_quorum)
+                && let Some(&index) = self.claims.get(&owner)
+                && own.alarms.raised_at <= index
+            {
+                self.start(step, Job::DisarmAbandoned(owner, index));
+            }
+        }
+    }
+
+    /// Returns `false` if the job must wait, because it may have just failed.
+    fn start(&mut self, step: &mut Step<'_>, job: Job) -> bool {
+        let is_started = self.recent.iter().all(|(other, _)| *other != job) && step.start(job);
+        self.recent.extend(is_started.then_some((job, step.now)));
+        is_started
+    }
+}

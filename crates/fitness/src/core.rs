@@ -1,0 +1,127 @@
+//! Runs the rules in order, and decides the outages and the pause of the lease clock.
+
+use std::time::Duration;
+
+use env::Monotonic;
+use proto::outage::Outage;
+
+use crate::action::{Action, Conclusions, Job};
+use crate::alarm::AlarmRules;
+use crate::disk::{DiskOutage, Window};
+use crate::input::{Own, Peer};
+use crate::reason::Reason;
+use crate::resync::ResyncOrder;
+use crate::step::{FAST_POLL, Since, Step};
+use crate::succession::Succession;
+
+/// How long etcd's hash checks get to raise CORRUPT for a member that differs.
+const CORRUPT_ALARM_WAIT: Duration = Duration::from_secs(30);
+
+/// The memory of one member's decisions. It is lost at a restart.
+#[derive(Clone, Debug, Default)]
+pub struct Core {
+    has_stepped: bool,
+    /// The outages that the core has set.
+    outages: Vec<Outage>,
+    running: Vec<Job>,
+    conclusions: Conclusions,
+    interval: Option<Duration>,
+    differs_without_alarm: Since,
+    leads_out_of_service: Since,
+    alarm: AlarmRules,
+    disk: DiskOutage,
+    window: Window,
+    resync: ResyncOrder,
+    succession: Succession,
+}
+
+impl Core {
+    /// Decides what to do now. Call it when an input has changed, when a job has finished, and after
+    /// [`interval`](Self::interval). `peers` are all other members.
+    pub fn step(&mut self, now: Monotonic, own: &Own, peers: &[Peer]) -> Vec<Action> {
+        let mut running = std::mem::take(&mut self.running);
+        let mut step = Step::new(now, own, peers, &mut running);
+        self.outages(&mut step);
+        self.alarm.step(&mut step);
+        self.window.step(&mut step);
+        self.succession.step(&mut step, &self.outages);
+        self.pause_leases(&mut step);
+        step.start_polls();
+        let Step { actions, conclusions, interval, .. } = step;
+        (self.conclusions, self.interval) = (conclusions, interval);
+        (self.running, self.has_stepped) = (running, true);
+        actions
+    }
+
+    /// Records the end of a job. Only a hand-over and a catch-up need their result.
+    pub fn finish(&mut self, now: Monotonic, job: Job, has_succeeded: bool) {
+        self.running.retain(|running| *running != job);
+        match job {
+            Job::HandOver(..) => self.succession.on_transfer(now, has_succeeded),
+            Job::CatchUp => self.disk.on_catch_up(now, has_succeeded),
+            _ => {}
+        }
+    }
+
+    /// The results of the last step.
+    #[must_use]
+    pub const fn conclusions(&self) -> &Conclusions {
+        &self.conclusions
+    }
+
+    /// The longest time until the next step.
+    #[must_use]
+    pub fn interval(&self) -> Duration {
+        self.interval.unwrap_or(FAST_POLL).clamp(Duration::from_millis(1), FAST_POLL)
+    }
+
+    fn outages(&mut self, step: &mut Step<'_>) {
+        let mut outages = [
+            (Outage::Repairing, self.resync.step(step), None),
+            (Outage::Diverged, self.is_diverged(step), Some(Reason::Diverged)),
+            (Outage::DiskFull, self.disk.step(step), Some(Reason::DiskFull)),
+            (Outage::Unconfirmed, step.own.data.is_unconfirmed(), Some(Reason::Unconfirmed)),
+        ];
+        // The member must not serve between the end of one outage and the start of another.
+        outages.sort_by_key(|(_, applies, _)| !applies);
+        for (outage, applies, reason) in outages {
+            if applies != self.outages.contains(&outage) {
+                self.outages.retain(|other| *other != outage);
+                self.outages.extend(applies.then_some(outage));
+                step.actions.push(Action::Outage(outage, applies));
+            }
+            step.conclusions.reasons.extend(reason.filter(|_| applies));
+        }
+    }
+
+    fn is_diverged(&mut self, step: &mut Step<'_>) -> bool {
+        let own = step.own;
+        let lacks_alarm = own.differs() && !own.alarms.is_corrupt;
+        let is_due = self.differs_without_alarm.has_lasted(step.now, lacks_alarm, CORRUPT_ALARM_WAIT)
+            // A restart does not begin the wait again.
+            || lacks_alarm && !self.has_stepped;
+        if is_due || !own.settings.has_hash_checks || self.outages.contains(&Outage::Diverged) {
+            return own.differs();
+        }
+        if lacks_alarm {
+            step.explain(Reason::AwaitsCorruptAlarm);
+        }
+        false
+    }
+
+    /// A voter that is down forwards no renewal, so it counts as out of service.
+    fn pause_leases(&mut self, step: &mut Step<'_>) {
+        let applies = step.own.leads_in.is_some() && step.own.outage.is_some();
+        let Some(since) = self.leads_out_of_service.update(step.now, applies) else { return };
+        step.poll_every(FAST_POLL);
+        let peers = step.survey(since);
+        let serving = if self.conclusions.pauses_leases() {
+            peers.surely(|it| it.space.is_serving)
+        } else {
+            peers.possibly(|it| it.space.is_serving)
+        };
+        if serving == 0 {
+            step.explain(Reason::NoVoterServes);
+        }
+    }
+}

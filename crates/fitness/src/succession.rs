@@ -1,0 +1,239 @@
+//! Decides who should lead. Elections ignore it, so any voter leads when it must.
+//!
+//! Members are ranked by [`Fitness`], by their links, and then by `--leader-priority`. A leader with a
+//! trouble hands over at once. Otherwise it does so only to a voter with a higher priority that has
+//! been fit, caught up and as well connected for [`STEADY`].
+//!
+//! Invariant: a resignation goes to a voter that lacks the leader's trouble and reports none that is
+//! worse, and a priority never moves the leadership to a member with any trouble. So the leadership
+//! returns to a member only after some member's state has changed.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use env::Monotonic;
+use proto::outage::Outage;
+use types::{Index, MemberId, Term};
+
+use crate::action::{Action, Cause, Job, Standing};
+use crate::input::{Own, Peer, Resignation};
+use crate::reason::Reason;
+use crate::status::{Fitness, Rank};
+use crate::step::{SLOW_POLL, Since, Step, Survey};
+
+/// How long a voter must be healthy before its priority counts. Each failed transfer doubles that,
+/// since it has held up the writes.
+const STEADY: Duration = Duration::from_secs(10);
+const STEADY_MAX: Duration = Duration::from_mins(10);
+/// The time between two polls while no voter has a higher priority.
+const IDLE_POLL: Duration = Duration::from_secs(5);
+/// How often the best voter is polled during the heartbeat interval that it gets to catch up.
+const CATCH_UP_POLLS: u32 = 5;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Succession {
+    /// The transfers that have failed in a row, and when the last one did.
+    failures: u32,
+    failed_at: Option<Monotonic>,
+    term: Option<Term>,
+    request: Option<Resignation>,
+    search: Option<Search>,
+    preferred: BTreeMap<MemberId, Preferred>,
+}
+
+/// The search for the successor of a leader with a trouble.
+#[derive(Clone, Copy, Debug)]
+struct Search {
+    cause: Cause,
+    began: Monotonic,
+    /// A voter lags if it lacks this entry.
+    committed: Index,
+    lagging: Since,
+}
+
+/// A voter with a higher priority, as of its last report.
+#[derive(Clone, Copy, Debug, Default)]
+struct Preferred {
+    at: Option<Monotonic>,
+    /// It has caught up if it has this entry by its next report.
+    applied: Index,
+    healthy: Since,
+}
+
+impl Succession {
+    pub(crate) fn step(&mut self, step: &mut Step<'_>, outages: &[Outage]) {
+        let own = step.own;
+        if std::mem::replace(&mut self.term, own.leads_in) != own.leads_in {
+            (self.search, self.preferred) = Default::default();
+        }
+        let is_stop = |request: &Resignation| request.cause == Cause::Stopping;
+        if own.resignation.is_some() && !self.request.as_ref().is_some_and(is_stop) {
+            self.request.clone_from(&own.resignation);
+        }
+        if self.request.take_if(|it| Some(it.term) != own.leads_in).as_ref().is_some_and(is_stop) {
+            step.actions.push(Action::Successor(None));
+        }
+        let Some(term) = own.leads_in else { return };
+        let must_wait = step.is_running(|job| matches!(job, Job::HandOver(..)))
+            || self.failed_at.is_some_and(|at| step.now.since(at) < own.settings.election);
+        if must_wait && !self.request.as_ref().is_some_and(is_stop) {
+            return;
+        }
+        if let Some(resignation) = self.request.clone().or_else(|| trouble(step, term, outages)) {
+            self.preferred.clear();
+            self.resign(step, &resignation);
+        } else {
+            self.search = None;
+            self.follow_priorities(step);
+        }
+    }
+
+    pub(crate) fn on_transfer(&mut self, now: Monotonic, has_succeeded: bool) {
+        self.failures = if has_succeeded { 0 } else { self.failures.saturating_add(1) };
+        self.failed_at = (!has_succeeded).then_some(now);
+        self.preferred.clear();
+    }
+
+    /// Hands over to the best candidate. One that lags is passed over.
+    fn resign(&mut self, step: &mut Step<'_>, resignation: &Resignation) {
+        let (now, own, cause) = (step.now, step.own, resignation.cause);
+        let new = Search { cause, began: now, committed: own.committed, lagging: Since::default() };
+        let search = self.search.insert(self.search.filter(|it| it.cause == cause).unwrap_or(new));
+        step.poll_every(SLOW_POLL);
+        let peers = step.survey(search.began);
+        let find = |id: &MemberId| peers.voters().find(|peer| peer.id == *id);
+        let mut candidates: Vec<&Peer> = resignation.candidates.iter().filter_map(find).collect();
+        if !candidates.iter().all(|peer| peers.has_polled(peer)) {
+            return;
+        }
+        candidates.retain(|peer| can_succeed(own, peers, peer, cause));
+        candidates.sort_by_key(|peer| order(peers, peer));
+        let lags = candidates.first().is_some_and(|best| best.matched < search.committed);
+        if !search.lagging.has_lasted(now, lags, own.settings.tick) && lags {
+            return step.poll_every(own.settings.tick / CATCH_UP_POLLS);
+        }
+        let best = candidates.iter().min_by_key(|it| Reverse(it.matched.min(search.committed)));
+        match best.map(|peer| peer.id) {
+            to if cause == Cause::Stopping => step.actions.push(Action::Successor(to)),
+            Some(to) => _ = step.start(Job::HandOver(to, cause)),
+            None if self.request.is_some() => {}
+            None => return step.explain(Reason::NoSuccessor),
+        }
+        (self.request, self.search) = (None, None);
+    }
+
+    /// Hands over once a voter has outranked this leader in every report for long enough.
+    fn follow_priorities(&mut self, step: &mut Step<'_>) {
+        let (own, peers) = (step.own, step.peers);
+        let steady = STEADY.saturating_mul(2_u32.saturating_pow(self.failures)).min(STEADY_MAX);
+        let may_outrank = |peer: &&Peer| {
+            peer.last_status().is_none_or(|it| it.rank.priority > own.settings.priority)
+        };
+        let known =
+            || peers.voters().filter(may_outrank).filter_map(|it| Some((it, peers.report(it)?)));
+        step.poll_every(if peers.voters().any(|it| may_outrank(&it)) {
+            SLOW_POLL
+        } else {
+            IDLE_POLL
+        });
+        self.preferred.retain(|id, _| known().any(|(peer, _)| peer.id == *id));
+        let mut due = Vec::new();
+        for (peer, report) in known() {
+            let unreached = unreached(peers, peer).next();
+            if let Some(other) = unreached {
+                step.explain(Reason::SuccessorLacksLink(peer.id, other.id));
+            }
+            let state = self.preferred.entry(peer.id).or_default();
+            // Other rules may poll more often than a healthy follower catches up.
+            if state.at.is_some_and(|at| report.at.since(at) < SLOW_POLL * 3 / 4) {
+                continue;
+            }
+            let is_healthy = unreached.is_none()
+                && peer.matched >= state.applied
+                && is_healthy(own, report.status.rank, state.applied);
+            (state.at, state.applied) = (Some(report.at), report.applied);
+            due.extend(state.healthy.has_lasted(report.at, is_healthy, steady).then_some(peer));
+        }
+        // Reports arrive one by one, so that of a better voter may be just about to.
+        let is_nearly_due = |peer: &Peer| {
+            let since = self.preferred.get(&peer.id).and_then(|state| state.healthy.get());
+            since.is_some_and(|since| step.now.since(since) + SLOW_POLL >= steady)
+        };
+        let priority = |peer: &Peer| peer.last_status().map(|it| it.rank.priority);
+        if let Some(best) = due.into_iter().min_by_key(|peer| order(peers, peer))
+            && !peers.voters().any(|it| priority(it) > priority(best) && is_nearly_due(it))
+        {
+            step.start(Job::HandOver(best.id, Cause::Priority));
+        }
+    }
+}
+
+/// The leader's worst lasting trouble.
+fn trouble(step: &Step<'_>, term: Term, outages: &[Outage]) -> Option<Resignation> {
+    let own = step.own;
+    let (cause, candidates) = if outages.contains(&Outage::Repairing) {
+        (Cause::Resync, own.resync.clone()?)
+    } else if let Some(others) = own.data.successors(outages.contains(&Outage::Diverged)) {
+        (Cause::OtherData, others)
+    } else if own.disk.standing == Standing::Minority {
+        (Cause::DiskNearlyFull, step.peers.voters().map(|peer| peer.id).collect())
+    } else {
+        return None;
+    };
+    Some(Resignation { term, cause, candidates })
+}
+
+fn can_succeed(own: &Own, peers: Survey<'_>, peer: &Peer, cause: Cause) -> bool {
+    let needs_room = cause == Cause::DiskNearlyFull;
+    let Some(status) = peers.status(peer) else {
+        // Raft also works if only the peer can dial.
+        return !needs_room && !own.data.is_peer_diverged(peer.id);
+    };
+    let least = if cause == Cause::Stopping { Fitness::Starting } else { own.fitness() };
+    let reached = peers.all.iter().filter(|it| it.is_voter && !status.lacks_link(it.id));
+    status.rank.fitness() >= least.max(Fitness::Starting)
+        && (status.space.has_room || !needs_room)
+        && reached.count() + usize::from(own.is_voter) >= peers.quorum()
+}
+
+/// The members that this leader reaches and `successor` does not. Either end may report that.
+fn unreached<'a>(peers: Survey<'a>, successor: &'a Peer) -> impl Iterator<Item = &'a Peer> {
+    let lacks =
+        move |from: &Peer, to: &Peer| peers.status(from).is_some_and(|it| it.lacks_link(to.id));
+    peers.connected().filter(move |other| lacks(successor, other) || lacks(other, successor))
+}
+
+/// Sorts the best first. A reported fitness is better than an assumed one.
+fn order(peers: Survey<'_>, peer: &Peer) -> impl Ord + use<> {
+    let links = Reverse(unreached(peers, peer).count());
+    let rank = peers.status(peer).map(|status| status.rank);
+    Reverse((rank.map(|it| (it.fitness(), links, it.priority, it.applied.is_some())), peer.matched))
+}
+
+/// Whether a voter has no trouble, and has applied the entry at `index`.
+fn is_healthy(leader: &Own, rank: Rank, index: Index) -> bool {
+    // As the leader, a member with a slower disk could have to resign.
+    let sync_micros_max =
+        (leader.settings.tick.as_micros() as u64 / 4).max(2 * leader.disk.sync_micros);
+    rank.fitness() == Fitness::Fit
+        && rank.sync_micros <= sync_micros_max
+        && rank.applied.is_none_or(|applied| applied >= index.get())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn priority_counts_only_for_a_voter_without_any_trouble() {
+        let (mut leader, fit) = (Own::default(), Rank::DEFAULT);
+        leader.settings.tick = Duration::from_millis(100);
+        assert!(is_healthy(&leader, fit, Index(7)));
+        let unfit = [0, 1, 2, 3, 99].map(|fitness| Rank { fitness, ..fit });
+        let others = [Rank { applied: Some(6), ..fit }, Rank { sync_micros: 30_000, ..fit }];
+        for rank in unfit.into_iter().chain(others) {
+            assert!(!is_healthy(&leader, rank, Index(7)), "{rank:?}");
+        }
+    }
+}

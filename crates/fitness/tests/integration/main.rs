@@ -1,0 +1,7 @@
+//! Runs the cores of a whole cluster against each other: in scenario files, and exhaustively.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod cluster;
+mod model;
+mod scenarios;

@@ -1,0 +1,158 @@
+//! Drives the `fitness` core, which decides whether this member serves and leads.
+//!
+//! One task collects the core's inputs from the services (`own`), polls the peers (`poll`), and
+//! performs the actions. Jobs run concurrently within that task, so none delays a decision.
+
+mod own;
+mod poll;
+
+use std::sync::Arc;
+
+use env::Monotonic;
+use fitness::{Action, Core, Job, Peer, Report};
+use futures_util::StreamExt as _;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use types::Index;
+
+use crate::agreement::AgreementService;
+use crate::cluster::ClusterService;
+use crate::maintenance::MaintenanceService;
+use crate::options::Options;
+use crate::pipeline::{Lifecycle, Owners};
+use crate::raft_client::RaftClient;
+use crate::state::{Context, KnownPeers, PublishedState};
+
+/// The parts of the member that the core observes and acts on.
+pub(crate) struct Decisions {
+    settings: fitness::Settings,
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    lifecycle: Arc<Lifecycle>,
+    peers: Arc<KnownPeers>,
+    raft: Arc<RaftClient>,
+    agreement: AgreementService,
+    cluster: ClusterService,
+    maintenance: MaintenanceService,
+}
+
+/// The result of a job.
+enum Outcome {
+    Done,
+    Failed,
+    /// The arguments of [`Peer::on_poll`].
+    Polled(Monotonic, Option<Report>, Index),
+}
+
+struct Driver {
+    member: Arc<Decisions>,
+    core: Core,
+    peers: Vec<Peer>,
+    jobs: FuturesUnordered<BoxFuture<'static, (Job, Outcome)>>,
+}
+
+impl Decisions {
+    pub(crate) fn new(
+        owners: &Owners,
+        raft: &Arc<RaftClient>,
+        options: &Options,
+        agreement: &AgreementService,
+        cluster: &ClusterService,
+        maintenance: &MaintenanceService,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            settings: fitness::Settings {
+                id: owners.context.member_id(),
+                tick: options.settings.tick,
+                election: options.settings.election,
+                priority: options.settings.leader_priority,
+                enforces_agreement: options.enforce_agreement,
+                has_hash_checks: options.checks.period.or(options.checks.compaction).is_some(),
+                guards_disk: maintenance.guards_disk(),
+            },
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            peers: Arc::clone(&owners.peers),
+            raft: Arc::clone(raft),
+            agreement: agreement.clone(),
+            cluster: cluster.clone(),
+            maintenance: maintenance.clone(),
+        })
+    }
+
+    /// Sets the outages that the member starts with, and returns the task.
+    pub(crate) fn start(self: Arc<Self>) -> impl Future<Output = ()> + Send {
+        let (context, mut leadership) = (Arc::clone(&self.context), self.state.watch_leadership());
+        let (mut outages, (core, peers, jobs)) =
+            (context.outages().subscribe(), Default::default());
+        let mut driver = Driver { member: self, core, peers, jobs };
+        driver.step();
+        async move {
+            loop {
+                tokio::select! {
+                    biased;
+                    Some((job, outcome)) = driver.jobs.next() => driver.finish(job, outcome),
+                    () = context.signals().woken() => {}
+                    _ = leadership.changed() => {}
+                    _ = outages.changed() => {}
+                    () = context.tick(driver.core.interval()) => {}
+                }
+                driver.step();
+            }
+        }
+    }
+
+    async fn run(&self, job: Job) -> Outcome {
+        let outcome = |has_succeeded| if has_succeeded { Outcome::Done } else { Outcome::Failed };
+        match job {
+            Job::Poll(id) => return self.poll(id).await,
+            Job::HandOver(to, cause) => return outcome(self.cluster.hand_over(to, cause).await),
+            Job::CatchUp => return outcome(self.raft.linearize().await.is_ok()),
+            Job::ReleasePages => self.maintenance.release_compacted_pages().await,
+            Job::RaiseAlarm => self.maintenance.raise_alarm().await,
+            Job::DisarmAlarm => self.maintenance.disarm_alarm().await,
+            Job::DisarmAbandoned(owner, at) => self.maintenance.disarm_abandoned(owner, at).await,
+            Job::SyncClaim => self.maintenance.sync_claim().await,
+            Job::Resync => self.agreement.restart_for_resync().await,
+        }
+        Outcome::Done
+    }
+}
+
+impl Driver {
+    fn step(&mut self) {
+        let (member, signals) = (&self.member, self.member.context.signals());
+        let mut own = member.own();
+        signals.deliver(&mut own);
+        own.disk.has_demand = member.maintenance.take_demand();
+        member.update_peers(&mut self.peers);
+        let actions = self.core.step(member.context.now(), &own, &self.peers);
+        for reason in signals.publish(self.core.conclusions()) {
+            if !own.outage.is_some_and(proto::outage::Outage::is_startup) && reason.is_logged() {
+                tracing::warn!("this member {}", reason.text(&|id| id.to_string()));
+            }
+        }
+        for action in actions {
+            match action {
+                Action::Outage(outage, applies) => member.context.outages().set(outage, applies),
+                Action::Standing(verdict) => member.maintenance.set_verdict(verdict),
+                Action::Window(bytes) => member.context.disk_space().set_window(bytes),
+                Action::Successor(to) => signals.announce_successor(to),
+                Action::Start(job) => {
+                    let member = Arc::clone(member);
+                    self.jobs.push(Box::pin(async move { (job, member.run(job).await) }));
+                }
+            }
+        }
+    }
+
+    fn finish(&mut self, job: Job, outcome: Outcome) {
+        self.core.finish(self.member.context.now(), job, !matches!(outcome, Outcome::Failed));
+        if let Outcome::Polled(began, report, matched) = outcome
+            && let Some(peer) = self.peers.iter_mut().find(|peer| job == Job::Poll(peer.id))
+        {
+            peer.on_poll(began, report, matched);
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! What the member's components pass to the `fitness` core (`decisions/`), and read from it.
+
+use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use env::Monotonic;
+use fitness::{Conclusions, Own, Reason, Resignation};
+use tokio::sync::{Notify, watch};
+use types::{MemberId, locked};
+
+/// The pending requests, the speed of the member's disk, and the core's conclusions.
+#[derive(Default)]
+pub(crate) struct Signals {
+    requests: Mutex<Requests>,
+    wake: Notify,
+    conclusions: watch::Sender<Conclusions>,
+    successor: watch::Sender<Option<MemberId>>,
+    slow_until: Mutex<Monotonic>,
+    sync_micros: AtomicU64,
+}
+
+/// The fields of [`Own`] that components set. A stop has a slot of its own, so that it is never lost.
+#[derive(Default)]
+pub(crate) struct Requests {
+    pub(crate) stop: Option<Resignation>,
+    pub(crate) slow_disk: Option<Resignation>,
+    pub(crate) resync: Option<Vec<MemberId>>,
+    pub(crate) is_prompted: bool,
+}
+
+impl Signals {
+    /// The election timeouts for which a disk still counts as slow.
+    pub(crate) const COOLDOWN: u32 = 300;
+
+    /// Makes the core step, because one of its inputs has changed.
+    pub(crate) fn wake(&self) {
+        self.wake.notify_one();
+    }
+
+    pub(crate) async fn woken(&self) {
+        self.wake.notified().await;
+    }
+
+    pub(crate) fn request(&self, change: impl FnOnce(&mut Requests)) {
+        change(&mut locked(&self.requests));
+        self.wake();
+    }
+
+    /// Moves the requests to the core's input. That for a resync lasts until the restart.
+    pub(crate) fn deliver(&self, own: &mut Own) {
+        let requests = &mut *locked(&self.requests);
+        own.resignation = requests.stop.take().or(requests.slow_disk.take());
+        own.is_prompted = std::mem::take(&mut requests.is_prompted);
+        own.resync.clone_from(&requests.resync);
+    }
+
+    /// Has the core choose the successor of a leader that is about to stop.
+    pub(crate) async fn successor(&self, resignation: Resignation) -> Option<MemberId> {
+        let mut successor = self.successor.subscribe();
+        self.request(|it| it.stop = Some(resignation));
+        successor.changed().await.ok()?;
+        *successor.borrow()
+    }
+
+    pub(crate) fn announce_successor(&self, successor: Option<MemberId>) {
+        self.successor.send_replace(successor);
+    }
+
+    /// Returns the reasons that are new.
+    pub(crate) fn publish(&self, conclusions: &Conclusions) -> Vec<Reason> {
+        let before = self.conclusions.send_replace(conclusions.clone()).reasons;
+        conclusions.reasons.iter().copied().filter(|reason| !before.contains(reason)).collect()
+    }
+
+    pub(crate) fn conclusions(&self) -> Conclusions {
+        self.conclusions.borrow().clone()
+    }
+
+    /// Resolves after the core's next step.
+    pub(crate) async fn stepped(&self) {
+        // Cannot fail: `self` owns the sender.
+        let _ = self.conclusions.subscribe().changed().await;
+    }
+
+    pub(crate) fn mark_slow(&self, now: Monotonic, election: Duration) {
+        *locked(&self.slow_until) = now + election * Self::COOLDOWN;
+    }
+
+    pub(crate) fn is_slow(&self, now: Monotonic) -> bool {
+        now < *locked(&self.slow_until)
+    }
+
+    /// Adds a synced WAL write to the moving average. Only the WAL thread calls it.
+    pub(crate) fn on_sync(&self, now: Monotonic, took: Duration, election: Duration) {
+        // A leader steps down for such a stall, and the average forgets it within a few writes.
+        if took >= election {
+            self.mark_slow(now, election);
+        }
+        self.sync_micros.store((7 * self.sync_micros() + took.as_micros() as u64) / 8, Relaxed);
+    }
+
+    pub(crate) fn sync_micros(&self) -> u64 {
+        self.sync_micros.load(Relaxed)
+    }
+}
