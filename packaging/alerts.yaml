@@ -36,6 +36,9 @@ groups:
       - alert: EtcdFileDescriptorsNearlyUsed
         expr: process_open_fds{job="etcd"} / process_max_fds{job="etcd"} > 0.8
         for: 5m
+      - alert: EtcdHistoryReplaced
+        expr: oxetcd_backup_replaced == 1
+        labels: {severity: critical}
       - alert: EtcdBackupStale
         expr: oxetcd_backup_age_seconds > 300 or oxetcd_backup_full_age_seconds > 13 * 3600
       - alert: EtcdCertificateExpiring

@@ -32,6 +32,8 @@ pub enum StateFile {
     Join,
     /// What the cluster was restored from, or that it started empty.
     Origin,
+    /// When and from which point the directory was restored.
+    RestoredFrom,
     /// The alarms that came with a restore.
     RestoredAlarms,
     /// Marks a restored or resynced database that no quorum has confirmed.
@@ -56,6 +58,7 @@ impl StateFile {
             Self::Lost => "lost",
             Self::Join => "join",
             Self::Origin => "origin",
+            Self::RestoredFrom => "restored-from",
             Self::RestoredAlarms => "restored-alarms",
             Self::Unconfirmed => "unconfirmed",
             Self::Diverged => "diverged",

@@ -82,13 +82,18 @@ impl Catalog {
     /// If the store fails.
     pub fn load(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
         // The head comes first, so that the listing holds all objects that it names.
-        let head = match Head::read(store, timeline) {
-            Err(error) if Failure::is(&error) => return Err(error),
-            head => head.map_err(|error| error.to_string()),
-        };
+        let head = Self::load_head(store, timeline)?.head;
         let listed = store.list(&timeline.folder())?.into_iter();
         let objects = listed.filter_map(|(name, bytes)| Some((Object::parse(&name)?, bytes)));
         Ok(Self::new(timeline, head, objects.collect()))
+    }
+
+    /// A timeline without its objects, which take many requests to list.
+    pub(crate) fn load_head(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
+        match Head::read(store, timeline) {
+            Err(error) if Failure::is(&error) => Err(error),
+            head => Ok(Self::new(timeline, head.map_err(|it| it.to_string()), BTreeMap::new())),
+        }
     }
 
     fn new(timeline: Timeline, head: Result<Head, String>, objects: BTreeMap<Object, u64>) -> Self {

@@ -6,6 +6,7 @@
 //! * [`upload`] decides what a member uploads, and when. It has no threads or timers, so the
 //!   simulator runs it too. [`Service`] runs it in a server.
 //! * [`Catalog`] finds the objects that restore a point, and those that retention may remove.
+//! * [`newest`] chooses among several timelines.
 //!
 //! Invariants: of a timeline, only the head is ever overwritten; each log names the entry that it
 //! continues by a digest, so entries of two histories never join; a member's threads never wait for
@@ -14,6 +15,7 @@
 mod catalog;
 mod hash;
 pub mod layout;
+pub mod newest;
 mod service;
 pub mod store;
 pub mod upload;

@@ -213,6 +213,12 @@ impl Monitor {
         backup
     }
 
+    /// See [`Source::restore_obstacle`].
+    #[must_use]
+    pub fn restore_obstacle(&self) -> Option<String> {
+        self.shared.source.restore_obstacle()
+    }
+
     /// Uploads a full snapshot, and returns when the head names it.
     ///
     /// # Errors
@@ -253,6 +259,11 @@ impl Monitor {
             sampler(|source| {
                 u8::from(source.report().uploader == source.node.ids().1.get()).into()
             }),
+        );
+        registry.gauge_fn(
+            "oxetcd_backup_replaced",
+            "Whether the backup shows that the cluster's history was replaced. 1 if so, 0 otherwise.",
+            sampler(|source| u8::from(!source.report().replaced.is_empty()).into()),
         );
         registry.counter_fn(
             "oxetcd_backup_failures_total",

@@ -70,6 +70,8 @@ pub struct Report {
     pub unchecked: Vec<Unchecked>,
     /// One of those checks should have been possible, so the cluster is not known to be healthy.
     pub is_incomplete: bool,
+    /// When and from which point the cluster was last restored, if a member knows.
+    pub last_restore: Option<String>,
 }
 
 impl Report {

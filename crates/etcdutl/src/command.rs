@@ -31,6 +31,7 @@ fn root() -> Spec {
             crate::recover::spec(),
             Spec {
                 commands: vec![
+                    continuous::keep::spec(),
                     continuous::list::spec(),
                     restore::spec(),
                     status::spec(),
@@ -74,6 +75,7 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
         ["init"] => setup::init::run(&arguments),
         ["migrate"] => migrate::run(&arguments),
         ["recover", "plan"] => crate::recover::run(&arguments),
+        ["snapshot", "keep"] => continuous::keep::run(&arguments),
         ["snapshot", "list"] => continuous::list::run(&arguments),
         ["snapshot", "restore"] => restore::run(&arguments),
         ["snapshot", "status"] => status::run(&arguments),

@@ -3,12 +3,12 @@
 //! A state that exists in no file yet is built in a temporary directory. That directory is removed
 //! once its database is open, so a closed pipe leaves nothing behind.
 
-use backup::Target;
+use backup::{Target, newest};
 use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Spec, flags};
 use kv_cli::{HEX, RangeWriter};
 use mvcc::{RangeStream, ReadView, Store};
-use offline::continuous::{Restore, newest};
+use offline::continuous::Restore;
 use offline::data_dir::{MemberDir, open_with_checksums};
 use offline::database::Database;
 use offline::error::{Result, failure};
@@ -84,7 +84,10 @@ fn open_url(url: &[u8], arguments: &mut Arguments, revision: i64) -> Result<Data
     let (target, source) = (target(arguments)?, source(url, arguments)?);
     let mut catalogs = catalogs(&source, arguments)?;
     // Each restore adds a timeline, and all of them have a newest point.
-    if let (Target::Newest, Ok(Some(current))) = (target, newest::choose(&catalogs)) {
+    if target == Target::Newest
+        && catalogs.len() > 1
+        && let Ok(Some(current)) = newest::choose(&catalogs, source.choice()?.as_ref())
+    {
         let current = current.timeline;
         catalogs.retain(|catalog| catalog.timeline == current);
     }

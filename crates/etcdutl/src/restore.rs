@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
-use env::RealDisk;
+use env::{Clock as _, RealClock, RealDisk};
 use membership::Url;
 use offline::data_dir::MemberDir;
 use offline::database::{Database, Summary};
@@ -158,6 +158,8 @@ impl Job<'_> {
         }
         let staged = &staging.member.0;
         Origin::of_database(&source.state).store(&RealDisk, staged)?;
+        let point = format!("revision {} of a snapshot file", summary.revision);
+        restore::note::record(&staging.member, RealClock::new().wall().unix_millis(), &point)?;
         self.publish(staging, summary, &path.display())
     }
 
@@ -173,7 +175,8 @@ impl Job<'_> {
     fn restore_url(&self, url: &[u8]) -> Result<()> {
         let mut restore = continuous::open(url, self.arguments)?;
         let staging = self.stage(&restore.url())?;
-        let (point, summary) = restore.stage(&staging.member)?;
+        let (point, summary) =
+            restore.stage(&staging.member, RealClock::new().wall().unix_millis())?;
         self.publish(staging, summary, &restore.url())?;
         let next = self.next_steps(restore.flags_for(point))?;
         cli::write_out(format!("Restored {point}.\n{next}\n").as_bytes())

@@ -1,8 +1,17 @@
 //! What a joiner needs from the continuous backup.
 
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::layout::{Choice, Timeline};
+use backup::newest::Listing;
+use env::Clock;
 use futures_util::future::BoxFuture;
+use membership::Member;
 use node::data_dir::Paths;
 use serde::{Deserialize, Serialize};
+use types::ClusterId;
 
 /// The values of `--restore-from-backup` that keep a cluster from starting empty beside its backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -30,12 +39,46 @@ pub enum Holding {
     },
 }
 
-/// The store of `--backup-url`.
-pub trait Backup: Send + Sync {
-    /// Looks for the newest point.
-    fn examine(&self) -> BoxFuture<'_, Holding>;
+/// The flags of a member with a [`Policy`], and its means to restore.
+pub struct Backup {
+    /// `--restore-from-backup`.
+    pub policy: Policy,
+    /// `--backup-url`.
+    pub url: String,
+    /// `--backup-log-interval`.
+    pub log_interval: Duration,
+    /// `--backup-identity-file`.
+    pub identity_file: Option<PathBuf>,
+    /// Whether `--backup-recipient` is set.
+    pub is_encrypted: bool,
+    /// Dates the store's heads.
+    pub clock: Arc<dyn Clock>,
+    /// Carries out the decisions.
+    pub store: Box<dyn BackupStore>,
+}
 
-    /// Durably restores the point that was last examined to `target`, as a cluster of only the local
-    /// member, whose IDs derive from `token`. Returns the peer URLs of the backup's members.
-    fn build(&self, target: Paths, token: String) -> BoxFuture<'_, Result<Vec<String>, String>>;
+/// A restore that is ready to be installed.
+pub struct Built {
+    /// The ID of the new cluster.
+    pub cluster: ClusterId,
+    /// The members of the backup's cluster.
+    pub members: Vec<Member>,
+}
+
+/// The blocking work on the store of `--backup-url`. It decides nothing.
+pub trait BackupStore: Send + Sync {
+    /// Calls [`Listing::load`].
+    fn list(&self) -> BoxFuture<'_, Result<Listing, String>>;
+
+    /// Durably restores the newest point of `timeline` to `target`, as a cluster of only the local
+    /// member, whose IDs derive from `token`.
+    fn build(
+        &self,
+        timeline: Timeline,
+        target: Paths,
+        token: String,
+    ) -> BoxFuture<'_, Result<Built, String>>;
+
+    /// Calls [`Choice::write`].
+    fn record(&self, choice: Choice) -> BoxFuture<'_, Result<(), String>>;
 }

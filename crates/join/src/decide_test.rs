@@ -130,7 +130,8 @@ fn a_permanent_learner_leaves_a_restored_members_slot_to_a_voter() {
 fn beside_a_backup(restore: Option<Policy>, change: fn(&mut Round)) -> Step {
     let mut round = round(View::Silent(String::new()));
     round.holding = Some(Holding::Restorable { point: "p".to_owned(), choices: String::new() });
-    (round.earlier.built, round.earlier.backup_peers) = (Some("p".to_owned()), vec![url(4)]);
+    (round.earlier.built, round.earlier.is_staged) = (Some("p".to_owned()), true);
+    round.earlier.backup_members = vec![member(4)];
     change(&mut round);
     Identity { restore, ..identity() }.decide(&Record::Empty { directory: 1 }, &round)
 }
@@ -153,4 +154,47 @@ fn the_most_careful_members_flag_decides() {
     for own in [None, Some(Policy::Auto)] {
         assert_waits(&beside_a_backup(own, set_wait), "\"m3\" has --restore-from-backup");
     }
+}
+
+#[test]
+fn a_former_voter_waits_while_the_silent_voters_are_a_quorum() {
+    fn set(round: &mut Round, voters: &[u64]) {
+        round.earlier.backup_members = voters.iter().copied().map(member).collect();
+    }
+    let decide = |change| beside_a_backup(Some(Policy::Auto), change);
+    assert!(matches!(decide(|it| set(it, &[1, 4, 5])), Step::Withhold(_)));
+    assert_eq!(decide(|it| set(it, &[1, 2, 4, 5])), Step::Install);
+    assert_eq!(decide(|it| set(it, &[4, 5, 6])), Step::Install);
+    let with_a_learner = decide(|it| {
+        set(it, &[1, 4, 5]);
+        it.earlier.backup_members[2].is_learner = true;
+    });
+    assert_eq!(with_a_learner, Step::Install);
+}
+
+#[test]
+fn of_two_members_with_separate_initial_clusters_only_the_first_restores() {
+    let step = beside_a_backup(Some(Policy::Auto), |it| {
+        it.earlier.backup_members = vec![member(0), member(1)];
+        it.probes.insert(url(0), report(0));
+        let other = report_in(it, 0);
+        (other.initial_cluster, other.restore) = (Some(2), Some(Policy::Auto));
+    });
+    assert_eq!(step, Step::Defer("m0".to_owned()));
+}
+
+#[test]
+fn a_rehearsal_finds_the_flags_that_prevent_a_restore() {
+    let auto = Identity { restore: Some(Policy::Auto), ..identity() };
+    let rehearse = |own: &Identity, third: Option<Probe>| {
+        let members = (1..=2 + u64::from(third.is_some())).map(member).collect();
+        let probes = [(url(2), report(2))].into_iter().chain(third.map(|it| (url(3), it)));
+        own.rehearse(members, probes.collect()).unwrap_or_default()
+    };
+    assert_eq!(rehearse(&auto, Some(report(3))), "");
+    assert_eq!(rehearse(&auto, Some(Probe::Silent(String::new()))), "");
+    assert!(rehearse(&auto, Some(Probe::Other)).contains("runs without --join"));
+    assert!(rehearse(&auto, None).contains("no member has that URL"));
+    let added = Identity { initial: None, ..auto };
+    assert!(rehearse(&added, Some(report(3))).contains("without --initial-cluster"));
 }

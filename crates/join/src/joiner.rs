@@ -1,6 +1,6 @@
 //! The driver of `decide`: gathers each round, carries out its step, and keeps the record.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,11 +14,12 @@ use node::{ClusterState, Node, Options};
 use proto::error::Error as EtcdError;
 use types::MemberId;
 
-use crate::backup::{Backup, Policy};
+use crate::backup::Backup;
 use crate::decide::{Earlier, Identity, Initial, Probe, Round, Step, View};
 use crate::endpoints::{self, Endpoints, Survey};
 use crate::host::{CallError, Connection, Host, Settings};
 use crate::record::{Record, Report};
+use crate::restorer::Restorer;
 use crate::waiting::Waiting;
 use crate::{Error, files};
 
@@ -26,6 +27,8 @@ use crate::{Error, files};
 pub const REPORT_PATH: &str = "/members/join";
 /// The rounds without any response after which a removed member exits.
 const SILENT_ROUNDS_MAX: u32 = 3;
+/// The timeout of a rehearsal's probes, which must fit into a self-check.
+const REHEARSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The join state of one start of a member.
 pub struct Joiner {
@@ -33,9 +36,11 @@ pub struct Joiner {
     client_urls: Vec<String>,
     endpoints: Endpoints,
     /// Set together with the identity's policy.
-    backup: Option<Box<dyn Backup>>,
+    backup: Option<Backup>,
     /// True during [`Self::first_start`].
     is_waiting: AtomicBool,
+    /// The reason of its last wait.
+    reason: Mutex<String>,
     probe_timeout: Duration,
     disk: Arc<dyn Disk>,
     paths: Paths,
@@ -69,6 +74,7 @@ impl Joiner {
             endpoints: Endpoints { urls: settings.urls, host },
             backup: None,
             is_waiting: AtomicBool::new(false),
+            reason: Mutex::default(),
             probe_timeout: settings.probe_timeout,
             disk,
             paths: settings.paths,
@@ -87,8 +93,8 @@ impl Joiner {
 
     /// Sets `--restore-from-backup`.
     #[must_use]
-    pub fn with_backup(mut self, policy: Policy, backup: Box<dyn Backup>) -> Self {
-        (self.identity.restore, self.backup) = (Some(policy), Some(backup));
+    pub fn with_backup(mut self, backup: Backup) -> Self {
+        (self.identity.restore, self.backup) = (Some(backup.policy), Some(backup));
         self
     }
 
@@ -109,6 +115,22 @@ impl Joiner {
         let report =
             Report { process, name, initial_cluster, record, is_waiting, promotes, restore };
         serde_json::to_string(&report).ok()
+    }
+
+    /// Why [`Self::first_start`] last waited, as in the log.
+    #[must_use]
+    pub fn waiting_reason(&self) -> String {
+        types::locked(&self.reason).clone()
+    }
+
+    /// For a running member: why the members' flags would keep it from restoring a backup, after the
+    /// loss of all volumes.
+    pub async fn rehearse(&self, node: &Node, network: &dyn Network) -> Option<String> {
+        let members: Vec<Member> = node.view().cluster.members().cloned().collect();
+        let others = members.iter().filter(|member| member.id != node.ids().1);
+        let urls = others.flat_map(|member| member.peer_urls.clone()).collect();
+        let probes = self.probe_all(network, urls, REHEARSAL_TIMEOUT).await;
+        self.identity.rehearse(members, probes)
     }
 
     /// Sets the identity that the cluster gave to this data directory, if it joined.
@@ -144,6 +166,8 @@ impl Joiner {
         let host = &*self.endpoints.host;
         let (mut waiting, mut earlier) = (Waiting::default(), Earlier::default());
         let mut holding = None;
+        let mut restorer =
+            self.backup.as_ref().map(|it| Restorer::new(it, &self.identity, &self.paths));
         loop {
             host.read_credentials().map_err(Error)?;
             let Survey { view, client } = self.endpoints.survey().await?;
@@ -153,7 +177,8 @@ impl Joiner {
                 tracing::info!("the data directory was restored; starting from it");
                 return self.store(&Record::Restored);
             }
-            let backup = || self.backup.as_deref().expect("a policy comes with a backup");
+            let restorer = restorer.as_mut();
+            let backup = || restorer.expect("a policy comes with a backup");
             let client = || client.as_deref().expect("a change needs a member list");
             let failure = match self.identity.decide(&record, &round) {
                 Step::Wait(reason) => Some(reason),
@@ -178,12 +203,20 @@ impl Joiner {
                     None
                 }
                 Step::Build(point) => self.build(backup(), point, &mut earlier).await?,
-                Step::Install => {
-                    self.store(&Record::Restoring)?;
-                    return self.move_files();
+                Step::Defer(name) => Some(format!("{name:?} restores the backup; see its log")),
+                Step::Withhold(reason) => {
+                    earlier.is_staged = false;
+                    self.discard_staged().map(|()| Some(reason))?
                 }
+                Step::Install => match backup().record().await {
+                    Ok(()) => {
+                        return self.store(&Record::Restoring).and_then(|()| self.move_files());
+                    }
+                    Err(reason) => Some(reason),
+                },
             };
             if let Some(reason) = failure {
+                types::locked(&self.reason).clone_from(&reason);
                 waiting.pause(host, "waiting to join the cluster", reason).await;
             }
         }
@@ -255,16 +288,17 @@ impl Joiner {
     /// Stages a restore, or returns the reason to try again.
     async fn build(
         &self,
-        backup: &dyn Backup,
+        restorer: &mut Restorer<'_>,
         point: String,
         earlier: &mut Earlier,
     ) -> Result<Option<String>, Error> {
         tracing::warn!(point, "all initial members are empty; restoring the backup");
-        earlier.built = None;
+        (earlier.built, earlier.is_staged) = (None, false);
         self.discard_staged()?;
         let token = format!("restored-{:x}", self.endpoints.host.random());
-        let built = backup.build(files::staged(&self.paths), token).await;
-        Ok(built.map(|peers| (earlier.built, earlier.backup_peers) = (Some(point), peers)).err())
+        let built = restorer.build(token).await;
+        earlier.is_staged = built.is_ok();
+        Ok(built.map(|all| (earlier.built, earlier.backup_members) = (Some(point), all)).err())
     }
 
     fn discard_staged(&self) -> Result<(), Error> {
@@ -293,10 +327,9 @@ impl Joiner {
     }
 
     async fn observe(&self, view: View, earlier: Earlier, network: &dyn Network) -> Round {
-        let probe = async |url: String| (url.clone(), self.probe(network, url).await);
         let mut targets = self.identity.targets(&view);
-        targets.extend(earlier.backup_peers.iter().cloned());
-        let probes = join_all(targets.into_iter().map(probe)).await;
+        targets.extend(earlier.backup_members.iter().flat_map(|it| it.peer_urls.clone()));
+        let probes = self.probe_all(network, targets, self.probe_timeout).await;
         let mut running = BTreeSet::new();
         if let View::Members(members) = &view {
             // A peer URL can be pointed here while the former member still runs on its old host.
@@ -307,10 +340,20 @@ impl Joiner {
                 }
             }
         }
-        Round { view, probes: probes.into_iter().collect(), running, holding: None, earlier }
+        Round { view, probes, running, holding: None, earlier }
     }
 
-    async fn probe(&self, network: &dyn Network, url: String) -> Probe {
+    async fn probe_all(
+        &self,
+        network: &dyn Network,
+        urls: BTreeSet<String>,
+        timeout: Duration,
+    ) -> BTreeMap<String, Probe> {
+        let probe = async |url: String| (url.clone(), Self::probe(network, url, timeout).await);
+        join_all(urls.into_iter().map(probe)).await.into_iter().collect()
+    }
+
+    async fn probe(network: &dyn Network, url: String, timeout: Duration) -> Probe {
         let request = PeerRequest {
             url,
             method: Method::Get,
@@ -318,7 +361,7 @@ impl Joiner {
             cluster: None,
             token: None,
             body: None,
-            timeout: self.probe_timeout,
+            timeout,
         };
         match network.request(request).await {
             Ok(response) if response.status >= 500 => {

@@ -4,8 +4,9 @@
 //!
 //! `decide` is the core, without I/O. [`Joiner`] gathers its input in rounds, through `endpoints`
 //! and the peers' [`REPORT_PATH`], and carries out its steps. `record` is the state on disk, `files`
-//! moves a member's files, and `promote` makes the running learner a voter. All connections, timers
-//! and randomness come from a [`Host`] and a [`Backup`], so the simulator runs this crate unchanged.
+//! moves a member's files, `restorer` judges the backup, and `promote` makes the running learner a
+//! voter. All connections, timers and randomness come from a [`Host`] and a [`Backup`], so the
+//! simulator runs this crate unchanged.
 //!
 //! Invariants:
 //! - A member ID is used by one data directory only. A joiner never adopts an existing entry.
@@ -14,8 +15,8 @@
 //! - A cluster is bootstrapped only after every initial member has stored that fact. So there is no
 //!   second cluster unless all of them lose their directories.
 //! - A voter is added only if the running voters are a quorum of the larger cluster.
-//! - A backup is restored only while every initial member reports that it has no WAL, and no other
-//!   member responds.
+//! - A backup is restored only while every initial member reports that it has no WAL, no other
+//!   member responds with data, and the local member's silent fellow voters are no quorum.
 //! - No member's data is removed.
 
 mod backup;
@@ -28,9 +29,10 @@ mod host;
 mod joiner;
 mod promote;
 mod record;
+mod restorer;
 mod waiting;
 
-pub use backup::{Backup, Holding, Policy};
+pub use self::backup::{Backup, BackupStore, Built, Policy};
 pub use host::{Call, CallError, Connection, Host, Login, Settings};
 pub use joiner::{Joiner, REPORT_PATH};
 

@@ -95,3 +95,10 @@ pub struct Report {
     pub promotes: bool,
     pub restore: Option<Policy>,
 }
+
+impl Report {
+    /// Whether the member's flags let it restore a backup by itself.
+    pub fn restores(&self) -> bool {
+        self.restore == Some(Policy::Auto) && self.initial_cluster.is_some()
+    }
+}

@@ -52,6 +52,7 @@ impl BackupFlags {
             starts_timeline: config.force_new_cluster,
             continues: None,
             former_members: Vec::new(),
+            restored: None,
         };
         Ok(Some(Self(location, settings)))
     }
@@ -110,6 +111,7 @@ pub fn start(
         Ok(None) => {}
         Err(error) => tracing::error!(%error, "cannot tell which timeline this cluster continues"),
     }
+    settings.restored = offline::restore::note::load(&**disk, &config.member_dir());
     tracing::info!(url = %location, encrypted = settings.recipients.encrypts(),
         "starting continuous backup");
     let (clock, disk) = (Arc::new(RealClock::new()), Arc::clone(disk));

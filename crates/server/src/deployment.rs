@@ -8,6 +8,7 @@ use config::Config;
 use env::Disk;
 use httpd::{Address, Security};
 use node::data_dir::Paths;
+use offline::restore::note;
 use proto::oxetcd::v1::listener::Kind;
 use proto::oxetcd::v1::{
     Author, Backup, Certificate, Dial, Listener, SelfCheckResponse, TlsDefect, Volume,
@@ -15,6 +16,7 @@ use proto::oxetcd::v1::{
 use service::stream::Boxed;
 
 use crate::audit_log::AuditLog;
+use crate::joining::Rehearsal;
 use crate::listeners::{Bound, ClientListeners, Listeners};
 use crate::peers::PeerConnections;
 use crate::transport_security::TransportSecurity;
@@ -35,6 +37,7 @@ pub struct Deployment {
     force_new_cluster: bool,
     unsafe_no_fsync: bool,
     backup: Option<backup::Monitor>,
+    rehearsal: Option<Rehearsal>,
     audit_log: Option<Arc<AuditLog>>,
 }
 
@@ -62,12 +65,17 @@ impl Deployment {
             force_new_cluster: config.force_new_cluster,
             unsafe_no_fsync: config.unsafe_no_fsync,
             backup: None,
+            rehearsal: None,
             audit_log: None,
         }
     }
 
-    pub fn with_backup(self, backup: Option<&backup::Service>) -> Self {
-        Self { backup: backup.map(backup::Service::monitor), ..self }
+    pub fn with_backup(
+        self,
+        backup: Option<&backup::Service>,
+        rehearsal: Option<Rehearsal>,
+    ) -> Self {
+        Self { backup: backup.map(backup::Service::monitor), rehearsal, ..self }
     }
 
     pub fn with_watches(self, peers: PeerConnections, unrestored: Option<Arc<Unrestored>>) -> Self {
@@ -151,6 +159,8 @@ impl api::Deployment for Deployment {
             trial.client_authorities = sides.next();
         }
         check.audit_log = self.audit_log.as_deref().map(AuditLog::report);
+        check.restored =
+            note::load(&*self.disk, &self.paths.data.join("member")).unwrap_or_default();
         check.data_dir = absolute(&self.paths.data);
         check.database_volume = Some(self.volume(&self.paths.snap));
         check.wal_volume = Some(self.volume(&self.paths.wal));
@@ -169,6 +179,10 @@ impl api::Deployment for Deployment {
 
     fn backup(&self) -> Option<Backup> {
         self.backup.as_ref().map(backup::Monitor::status)
+    }
+
+    fn rehearse_restore(&self) -> Option<Boxed<'_, Option<String>>> {
+        Some(Box::pin(self.rehearsal.as_ref()?.obstacle(self.backup.as_ref()?)))
     }
 
     fn backup_now(&self) -> Option<Boxed<'_, Result<(), String>>> {

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use crate::audit_log::AuditLog;
 use crate::continuous_backup::{self, BackupFlags};
 use crate::deployment::Deployment;
+use crate::joining::Rehearsal;
 use crate::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
 use crate::peers::{PeerConnections, StartingPeers};
 use crate::quota_file::QuotaFile;
@@ -102,7 +103,7 @@ impl Instance {
         let start =
             member::start(config, disk, connector, &registry, peer_runtime, joins, repair_began);
         let start = repairing::serve_during(start, repair_began, &clients, &metrics);
-        let (member, transport) =
+        let (member, transport, network) =
             peers.during(Box::pin(start), is_first_start, &clients, &metrics).await?;
         let (member, backup) = continuous_backup::start(backup, config, member, disk, &registry)?;
         let node = member.node().clone();
@@ -110,7 +111,7 @@ impl Instance {
         node.outages().set(Outage::NotReady, true);
         let unrestored = Unrestored::new(config, disk, backup.as_ref(), is_first_start, joins);
         let deployment = deployment
-            .with_backup(backup.as_ref())
+            .with_backup(backup.as_ref(), Rehearsal::new(config, joiner.clone(), network, &node))
             .with_audit_log(audit.clone())
             .with_trials(Trials::start(config, disk, &security, &node))
             .with_watches(PeerConnections::new(&node, &transport), unrestored.clone());

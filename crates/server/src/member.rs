@@ -38,7 +38,7 @@ pub async fn start(
     peer_runtime: &Handle,
     joiner: Option<&join::Joiner>,
     repair_began: &Arc<tokio::sync::SetOnce<()>>,
-) -> Result<(Member, Transport), Error> {
+) -> Result<(Member, Transport, Arc<dyn Network>), Error> {
     startup_log::log(config, &**disk);
     let mut options = options(config);
     options.repair_began = Arc::clone(repair_began);
@@ -80,7 +80,7 @@ pub async fn start(
         tokio::task::block_in_place(|| member.stop());
         return Err(error);
     }
-    Ok((member, transport))
+    Ok((member, transport, as_trait))
 }
 
 /// The initial cluster by discovery. A member with a WAL knows its cluster and contacts no service.

@@ -1,19 +1,19 @@
 //! Reports a cluster that started empty beside a backup, without `--restore-from-backup`.
 //!
 //! Such a start must not wait for the store, so the member records it, and looks afterwards. The
-//! report lasts until the older timelines are gone, or a start has `--restore-from-backup=never`.
+//! report lasts until the older timelines are gone or set aside, or a start has
+//! `--restore-from-backup=never`.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use backup::Monitor;
 use backup::layout::Timeline;
-use backup::store::{Location, Remote, Store};
+use backup::store::{Location, Remote};
+use backup::{Monitor, newest};
 use config::{ClusterState, Config, RestoreFromBackup};
 use env::{Clock as _, Disk, RealClock};
 use join::Joiner;
-use offline::continuous::newest;
 use offline::origin::Origin;
 use tokio::sync::watch;
 
@@ -78,7 +78,8 @@ impl Unrestored {
             let Some(own) = Timeline::parse(&self.monitor.status().timeline) else { continue };
             interval = INTERVAL_MAX.min(2 * interval);
             let (location, start_ms) = (self.location.clone(), self.start_ms);
-            let look = move |guard| Ok(older(&Remote::new(location, guard)?, own, start_ms)?);
+            let look =
+                move |guard| Ok(newest::unrestored(&Remote::new(location, guard)?, own, start_ms)?);
             // The uploader reports a store that fails.
             let Ok(found) = on_store_thread(look).await else { continue };
             let before = std::mem::replace(&mut *self.timelines(), found.clone());
@@ -104,17 +105,4 @@ pub async fn watch(unrestored: Option<Arc<Unrestored>>, stop: watch::Receiver<bo
     if let Some(unrestored) = unrestored {
         unless_stopped(stop, unrestored.run()).await;
     }
-}
-
-/// The timelines with a backup that precede both `own` and `start_ms`.
-fn older(store: &dyn Store, own: Timeline, start_ms: u64) -> std::io::Result<Vec<String>> {
-    let is_older =
-        |it: &Timeline| it.generation < own.generation && newest::start_ms(*it) < start_ms;
-    let mut found = Vec::new();
-    for timeline in Timeline::list(store)?.into_iter().filter(is_older) {
-        if !store.list(&timeline.path("full"))?.is_empty() {
-            found.push(timeline.to_string());
-        }
-    }
-    Ok(found)
 }

@@ -3,12 +3,13 @@
 use std::num::NonZero;
 use std::str::FromStr;
 
-use sim::Scenario;
+use sim::{Scenario, Selection};
 
 /// The usage text.
 pub const USAGE: &str = "usage: sim --seed N [--page FILE] [--minimize [RUNS]] [--plant BUG]
            [--time SECONDS] [--strikes NUMBER,...] [--without NAME,...]
        sim --seed FIRST --seeds COUNT [--jobs COUNT] [--plant BUG]
+       sim --starts CASE,...|simple:BATCH/BATCHES|sample:COUNT|rest:SECONDS [--seed N] [--jobs COUNT]
        sim --hunt BUG|all [--seconds EACH] [--seed FIRST] [--jobs COUNT]";
 
 /// Default limit on the number of runs of `--minimize`.
@@ -32,6 +33,8 @@ pub struct Arguments {
     pub plant: Option<String>,
     /// The planted bug to search for, or `all`.
     pub hunt: Option<String>,
+    /// The starts on wrong data directories to try.
+    pub starts: Option<Selection>,
     /// Search time per planted bug.
     #[cfg_attr(not(feature = "planted-bugs"), allow(dead_code))]
     pub seconds: u64,
@@ -46,7 +49,7 @@ impl Arguments {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         let (mut seed, mut seeds, mut jobs, mut seconds) = (None, None, cores, HUNT_SECONDS);
         let (mut plant, mut hunt, mut minimize, mut page) = (None, None, None, None);
-        let mut scenario_options = Vec::new();
+        let (mut scenario_options, mut starts) = (Vec::new(), None);
         let mut arguments = arguments.peekable();
         while let Some(name) = arguments.next() {
             if name == "--minimize" {
@@ -62,11 +65,12 @@ impl Arguments {
                 "--seconds" => seconds = count(&name, &value)?,
                 "--page" => page = Some(value),
                 "--plant" => plant = Some(value),
+                "--starts" => starts = Some(value.parse()?),
                 "--hunt" => hunt = Some(value),
                 _ => scenario_options.push((name, value)),
             }
         }
-        let is_one_run = seeds.is_none() && hunt.is_none();
+        let is_one_run = seeds.is_none() && hunt.is_none() && starts.is_none();
         if !is_one_run && (page.is_some() || minimize.is_some() || !scenario_options.is_empty()) {
             return Err(
                 "--page, --minimize, --time, --strikes and --without need a single seed".to_owned()
@@ -75,7 +79,12 @@ impl Arguments {
         if hunt.is_some() && (seeds.is_some() || plant.is_some()) {
             return Err("--hunt cannot be combined with --seeds or --plant".to_owned());
         }
-        let seed: u64 = seed.or(hunt.as_ref().map(|_| 0)).ok_or("--seed is missing")?;
+        if starts.is_some() && (seeds.is_some() || hunt.is_some()) {
+            return Err("--starts cannot be combined with --seeds or --hunt".to_owned());
+        }
+        let seed: u64 = seed
+            .or((hunt.is_some() || starts.is_some()).then_some(0))
+            .ok_or("--seed is missing")?;
         let seeds = seeds.unwrap_or(1);
         seed.checked_add(seeds).ok_or("the seed range overflows")?;
         let scenario = scenario_options.into_iter().try_fold(
@@ -86,7 +95,7 @@ impl Arguments {
                     .ok_or_else(|| format!("invalid option: {name} {value}"))
             },
         )?;
-        Ok(Self { scenario, seeds, jobs, minimize, page, plant, hunt, seconds })
+        Ok(Self { scenario, seeds, jobs, minimize, page, plant, hunt, starts, seconds })
     }
 }
 

@@ -72,6 +72,15 @@ impl Sim {
         self.node(number).filter(|_| self.machines[number].process == process)
     }
 
+    /// Whether the transport of machine `to` refuses a process's messages for the member `id`.
+    fn rejects(&self, from: Owner, to: usize, id: MemberId) -> bool {
+        let accepts = |(sender, receiver): (Node, Node)| {
+            receiver.ids() == (sender.ids().0, id)
+                && !receiver.view().cluster.is_removed(sender.ids().1)
+        };
+        self.oracles.allows_forks && !self.node_of(from).zip(self.node(to)).is_some_and(accepts)
+    }
+
     /// Delivers a raft message.
     pub(crate) fn deliver(&self, from: Owner, to: usize, mut message: Message) {
         if self.oracles.diverged == Some(to) {
@@ -79,6 +88,9 @@ impl Sim {
         }
         self.kernel.hash_numbers([10 + to as u64, message.index, message.term]);
         let id = MemberId(message.to);
+        if self.rejects(from, to, id) {
+            return self.notify(from, Incoming::Unreachable(id));
+        }
         if let Owner::Process(number, _) = from {
             self.net.learn(to, MemberId(message.from), number);
         }
@@ -101,7 +113,8 @@ impl Sim {
         content: Vec<u8>,
         kept: usize,
     ) {
-        let kept = if rollback::withholds(self, to, &message) { 0 } else { kept };
+        let is_rejected = self.rejects(from, to, MemberId(message.to));
+        let kept = if is_rejected || rollback::withholds(self, to, &message) { 0 } else { kept };
         let machine = &mut self.machines[to];
         let (id, is_whole) = (MemberId(message.to), kept == content.len());
         let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);

@@ -1,10 +1,12 @@
 //! The last phase of a run: all volumes are lost, and `--restore-from-backup=auto` must bring back one
 //! cluster with the same keys and users, under new IDs and at a higher revision.
 
-use backup::StateHash;
+use std::time::Duration;
+
+use backup::layout::Choice;
+use backup::{StateHash, newest};
 use env::{Rng as _, SeededRng};
 use node::Node;
-use offline::continuous::newest;
 use proto::etcdserverpb::AlarmType;
 use proto::mvccpb::KeyValue;
 
@@ -14,6 +16,9 @@ use crate::load::nodes;
 use crate::plan::Plan;
 use crate::run::content;
 use crate::sim::Sim;
+
+/// After this long, a restore does not watch the head first, so it runs while faults are injected.
+const DOWNTIME: Duration = Duration::from_secs(75);
 
 /// What a restore must bring back.
 #[derive(PartialEq)]
@@ -73,7 +78,8 @@ fn backed_up(sim: &mut Sim, plan: &Plan) -> Option<(i64, Contents)> {
     // faults have spoiled those, it rightly waits for an operator.
     let has_wrong_clocks = plan.faults.wall || plan.faults.drift || plan.faults.jump > 0;
     let may_wait = has_wrong_clocks || own.head.is_ok_and(|head| head.continues.is_none());
-    if may_wait && newest::choose(&bucket.catalogs()).is_err() {
+    let choice = Choice::read(&bucket.reader()).expect("a reader does not fail");
+    if may_wait && newest::choose(&bucket.catalogs(), choice.as_ref()).is_err() {
         sim.kernel.trace("all", format_args!("the operator chooses {}", own.timeline));
         bucket.keep_only(own.timeline);
     }
@@ -87,6 +93,9 @@ fn restore<'a>(
     (revision, lost): &(i64, Contents),
 ) -> Option<Churn<'a>> {
     let mut churn = Churn::after_total_loss(sim, plan, voters);
+    if churn.sim.kernel.below(4) > 0 {
+        churn.sim.run_until(churn.sim.kernel.now() + DOWNTIME, |_| false);
+    }
     churn.start().then_some(())?;
     for node in nodes(churn.sim) {
         let view = node.view();

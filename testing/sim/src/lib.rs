@@ -66,6 +66,7 @@ mod shared_faults;
 mod shortage;
 mod side_cluster;
 mod sim;
+mod starts;
 mod summary;
 mod tasks;
 #[cfg(test)]
@@ -91,5 +92,6 @@ pub use remark::remark;
 pub use run::{Counts, Outcome, run, run_with};
 pub use scenario::Scenario;
 pub use sim::ExitCounts;
+pub use starts::{Selection, Tried, try_starts};
 pub use summary::Summary;
 pub use trace::Lines;

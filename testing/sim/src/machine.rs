@@ -1,7 +1,7 @@
 //! A member's machine: its disk and, if there is one, its process.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use env::{Clock as _, Monotonic, Rng};
@@ -40,6 +40,10 @@ pub struct Machine {
     pub(crate) options: Options,
     /// Set if the member has `--join`.
     pub(crate) joining: Option<Joining>,
+    /// The backup of the running process.
+    pub(crate) backup: Weak<backup::upload::Source>,
+    /// Why a process last failed.
+    pub(crate) failure: String,
     pub(crate) disk: SimDisk,
     pub(crate) latency: Latency,
     /// The disk's error count when the process started.
@@ -88,6 +92,8 @@ impl Machine {
             number,
             options,
             joining: None,
+            backup: Weak::new(),
+            failure: String::new(),
             disk,
             latency: Latency::default(),
             errors_before: 0,

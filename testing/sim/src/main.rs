@@ -60,6 +60,11 @@ fn create_page(arguments: &Arguments) -> Result<(), String> {
 fn run_seeds(arguments: &Arguments) -> bool {
     let Arguments { seeds, jobs, .. } = *arguments;
     let seed = arguments.scenario.seed;
+    if let Some(selection) = &arguments.starts {
+        let tried = sim::try_starts(selection, seed, jobs);
+        print_line(format_args!("{tried}"));
+        return tried.failures.is_empty();
+    }
     if seeds > 1 {
         let summary = Summary::of(seed..seed + seeds, jobs);
         print_line(format_args!("{}", summary.to_string().trim_end()));

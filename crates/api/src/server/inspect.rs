@@ -45,6 +45,11 @@ pub trait Deployment: Send + Sync + 'static {
         None
     }
 
+    /// Finds what would prevent an automatic restore; `None` if the member has none.
+    fn rehearse_restore(&self) -> Option<Boxed<'_, Option<String>>> {
+        None
+    }
+
     /// Uploads a full snapshot; `None` without a continuous backup.
     fn backup_now(&self) -> Option<Boxed<'_, Result<(), String>>> {
         None
@@ -79,7 +84,9 @@ pub(crate) async fn self_check(
     let check = Box::pin(server.node.inspection().self_check());
     let agreement = Box::pin(server.node.agreement().report());
     let dials = async { Some(server.deployment.as_ref()?.dial_peers().await) };
-    let (mut check, agreement, dials) = tokio::join!(check, agreement, dials);
+    let obstacle = async { server.deployment.as_ref()?.rehearse_restore()?.await };
+    let (mut check, agreement, dials, obstacle) = tokio::join!(check, agreement, dials, obstacle);
+    check.restore_obstacle = obstacle.unwrap_or_default();
     check.agreement = Some(agreement);
     if let Some(quotas) = &server.quotas {
         check.quotas = Some(quotas.report().await?);

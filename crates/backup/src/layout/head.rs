@@ -1,6 +1,6 @@
 //! A timeline's head: where the next log starts, and how recent the backup is.
 //!
-//! It is the only object that is overwritten. Two uploaders may move it back, which only makes the
+//! It is a timeline's only object that is overwritten. Two uploaders may move it back, which only makes the
 //! next log overlap earlier ones.
 
 use std::io::{self, Read as _, Write as _};
@@ -52,6 +52,11 @@ struct Stored {
 impl Head {
     /// The head's name within its timeline.
     pub const NAME: &str = "head";
+
+    /// The index and the time, of which every upload changes at least one.
+    pub(crate) const fn position(&self) -> (u64, u64) {
+        (self.link.index, self.time_ms)
+    }
 
     /// Reads a timeline's head.
     ///

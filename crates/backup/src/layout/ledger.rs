@@ -15,6 +15,13 @@ pub(crate) struct Ledger {
     pub keys: Option<String>,
     pub needed_full: Option<NeededFull>,
     pub ages: Ages,
+    /// When and from which point the cluster was restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored: Option<String>,
+    /// The timeline whose last requests this history lacks, since it began from an older copy of the
+    /// data directories.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<Timeline>,
 }
 
 impl Ledger {

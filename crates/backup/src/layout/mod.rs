@@ -1,5 +1,6 @@
 //! Version 1 of the layout: the names of the objects and their contents (`docs/formats/backup.md`).
 
+mod choice;
 mod envelope;
 mod head;
 mod ledger;
@@ -7,6 +8,7 @@ mod log;
 mod name;
 mod time;
 
+pub use self::choice::Choice;
 pub use self::envelope::{Identities, Recipients, open, write};
 pub use self::head::Head;
 pub(crate) use self::ledger::{Ages, Ledger, NeededFull, Reason, Sighting, Stamp};

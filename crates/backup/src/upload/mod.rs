@@ -12,6 +12,7 @@
 
 mod clock;
 mod encryption;
+mod forks;
 mod job;
 mod log;
 mod marks;
@@ -46,4 +47,6 @@ pub struct Settings {
     pub continues: Option<Timeline>,
     /// After a restore from a database, the IDs of its members, which identify that timeline.
     pub former_members: Vec<u64>,
+    /// When and from which point the member was restored. The text starts with the time.
+    pub restored: Option<String>,
 }

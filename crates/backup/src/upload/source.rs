@@ -89,6 +89,12 @@ impl Source {
         self.status().to_wire(&self.settings, self.clock.now(), self.time_ms())
     }
 
+    /// Why an automatic restore would not choose this member's timeline, as of the last listing.
+    #[must_use]
+    pub fn restore_obstacle(&self) -> Option<String> {
+        self.status().standing.obstacle.clone()
+    }
+
     pub(crate) fn status(&self) -> MutexGuard<'_, Status> {
         locked(&self.status)
     }

@@ -6,6 +6,7 @@ use env::Monotonic;
 use proto::oxetcd::v1;
 
 use super::Settings;
+use super::forks::{Fork, Standing};
 use crate::layout::{Head, Ledger, Reason, Timeline};
 
 /// The newest point is stale after this many log intervals, but never before [`GRACE`].
@@ -49,6 +50,10 @@ pub struct Status {
     key_problem: Option<String>,
     /// Whether the newest full snapshot is not encrypted.
     has_plain_full: bool,
+    /// The result of the last listing.
+    pub(super) standing: Standing,
+    /// When and from which point the cluster was restored.
+    pub(super) restored: Option<String>,
     /// Why the member's last attempt at any part of the backup failed.
     pub error: Option<String>,
     /// How many of the member's attempts have failed.
@@ -74,6 +79,22 @@ impl Status {
         };
     }
 
+    /// Logs a fork when it appears and when it ends.
+    pub(super) fn observe_standing(&mut self, timeline: Timeline, standing: Standing) {
+        let kind = |it: &Standing| it.fork.as_ref().map(|fork| (fork.is_replacement, fork.other));
+        match &standing.fork {
+            _ if kind(&standing) == kind(&self.standing) => {}
+            Some(Fork { is_replacement: true, evidence, .. }) => {
+                tracing::error!(%timeline, evidence,
+                "the cluster's history was replaced; run `etcdctl doctor` to choose the one to keep")
+            }
+            Some(Fork { evidence, .. }) => tracing::warn!(%timeline, evidence,
+                "the backup holds another history; run `etcdctl doctor`"),
+            None => tracing::info!(%timeline, "no other history competes with this one any more"),
+        }
+        (self.timeline, self.standing) = (Some(timeline), standing);
+    }
+
     pub fn observe(&mut self, timeline: Timeline, head: &Head, now: Monotonic) {
         (self.timeline, self.uploader) = (Some(timeline), head.member);
         // Logs restore nothing without a full snapshot.
@@ -96,6 +117,11 @@ impl Status {
         backup.error =
             self.error.as_ref().or(self.key_problem.as_ref()).cloned().unwrap_or_default();
         backup.encrypted = settings.recipients.encrypts() && !self.has_plain_full;
+        backup.restored = self.restored.clone().unwrap_or_default();
+        if let Some(Fork { is_replacement, other, evidence }) = self.standing.fork.clone() {
+            *(if is_replacement { &mut backup.replaced } else { &mut backup.forked }) = evidence;
+            backup.other_timeline = other.map(|it| it.to_string()).unwrap_or_default();
+        }
         backup
     }
 }

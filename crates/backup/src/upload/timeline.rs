@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::io;
 
 use super::Context;
+use super::forks::{Forks, Own};
 use super::marks::Sample;
 use crate::Catalog;
 use crate::layout::{Ages, Head, Ledger, Link, Timeline};
@@ -14,6 +15,8 @@ use crate::store::Failure;
 
 /// The rounds between two searches for a newer timeline of the same history.
 const SEARCH_ROUNDS: u32 = 12;
+/// The same while a fork is reported or could not be checked, so that its end shows soon.
+const FORK_SEARCH_ROUNDS: u32 = 2;
 
 /// The result of looking for the member's timeline.
 pub enum Found {
@@ -46,6 +49,7 @@ pub struct Finder {
     /// The root whose head the store refused. A retry continues from it, so that a read-only store
     /// does not cost a raft entry per round.
     refused: Option<Root>,
+    forks: Forks,
 }
 
 /// The start of a sequence of logs.
@@ -85,7 +89,8 @@ impl Finder {
                 found => return Ok(found),
             }
         }
-        let mut timelines = Timeline::list(&*context.store)?;
+        let listed = Timeline::list(&*context.store)?;
+        let mut timelines = listed.clone();
         self.newest = timelines.last().copied();
         if self.excluded.is_none() {
             self.former = of_former_members(context, &timelines)?;
@@ -100,7 +105,9 @@ impl Finder {
         for timeline in timelines {
             match self.examine(context, timeline)? {
                 found @ (Found::Own(_, head) | Found::Lost(_, head)) => {
-                    self.rounds_until_search = if head.full.is_some() { SEARCH_ROUNDS } else { 0 };
+                    let own = Own { timeline, head, rolled_back: self.ledger.rolled_back };
+                    let rounds = self.look_for_forks(context, &listed, &own);
+                    self.rounds_until_search = if head.full.is_some() { rounds } else { 0 };
                     return Ok(found);
                 }
                 found if matches!(best, Found::Nothing) => best = found,
@@ -108,6 +115,16 @@ impl Finder {
             }
         }
         Ok(best)
+    }
+
+    /// Returns the rounds until the next look. A failure must not hold up the uploads.
+    fn look_for_forks(&mut self, context: &Context, listed: &[Timeline], own: &Own) -> u32 {
+        let Ok(standing) = self.forks.compare(&*context.store, listed, own) else {
+            return FORK_SEARCH_ROUNDS;
+        };
+        let rounds = if standing.fork.is_some() { FORK_SEARCH_ROUNDS } else { SEARCH_ROUNDS };
+        context.source.status().observe_standing(own.timeline, standing);
+        rounds
     }
 
     fn examine(&mut self, context: &mut Context, timeline: Timeline) -> io::Result<Found> {
@@ -178,6 +195,10 @@ impl Finder {
         if last.is_none() && self.left.is_none() {
             self.left = origin(context, highest)?;
         }
+        let rolled_back = match last {
+            Some(_) => self.ledger.rolled_back,
+            None => rolled_back(context, self.left)?,
+        };
         let advanced = self.refused.take().and_then(|root| root.advance(context));
         let root = advanced.map_or_else(|| Root::propose(context), Ok)?;
         let Root { unique, link, sample } = root;
@@ -201,7 +222,8 @@ impl Finder {
         };
         let clock = Some(context.source.stamp(last.and(self.ledger.clock)));
         let keys = Some(context.source.settings.recipients.fingerprint());
-        let ledger = Ledger { clock, keys, needed_full: None, ages };
+        let restored = self.ledger.restored.clone().max(context.source.settings.restored.clone());
+        let ledger = Ledger { clock, keys, needed_full: None, ages, restored, rolled_back };
         let written = head.write_with_ledger(&*context.store, timeline, &ledger);
         written.inspect_err(|_| self.refused = Some(root))?;
         self.adopt(timeline, link);
@@ -262,6 +284,15 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
         break;
     }
     Ok(None)
+}
+
+/// The timeline that the member has `left`, if it lacks that timeline's end and no operator forced that.
+fn rolled_back(context: &mut Context, left: Option<Timeline>) -> io::Result<Option<Timeline>> {
+    let Some(left) = left.filter(|_| !context.source.settings.starts_timeline) else {
+        return Ok(None);
+    };
+    let Some((head, _)) = usable_head(context, left)? else { return Ok(None) };
+    Ok((has_link(context, &head)? == Some(false)).then_some(left))
 }
 
 /// Whether the member's history has the head's link; `None` if its WAL cannot show that.

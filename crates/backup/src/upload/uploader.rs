@@ -414,6 +414,7 @@ impl Uploader {
         };
         ledger.needed_full.take_if(serves);
         ledger.keys = Some(source.settings.recipients.fingerprint());
+        ledger.restored = ledger.restored.take().max(source.settings.restored.clone());
         ledger.clock = Some(source.stamp(ledger.clock));
         ledger.ages = self.retention.ages(head, source.clock.now());
         head.write_with_ledger(&*self.context.store, timeline, ledger)
@@ -494,6 +495,7 @@ impl Uploader {
         self.retention.observe(timeline, &ledger.ages, now);
         let mut status = source.status();
         status.observe(timeline, head, now);
+        status.restored.clone_from(&ledger.restored);
         status.observe_keys(&source.settings.recipients.fingerprint(), head, ledger);
     }
 

@@ -172,7 +172,7 @@ fn space(report: &ReportResponse, status: &StatusResponse, disk_free: Option<u64
 }
 
 fn backup(backup: &Backup) -> Markup {
-    let is_good = !backup.stale && backup.error.is_empty();
+    let is_good = !backup.stale && backup.error.is_empty() && backup.replaced.is_empty();
     html! {
         section.card #backup {
             header {

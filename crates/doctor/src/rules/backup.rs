@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use proto::oxetcd::v1::Backup;
 
-use crate::{Facts, Finding, Severity};
+use crate::{Facts, Finding, Member, Remedy, Severity, quote, shell};
 
 /// The length at which a URL or an error is cut, in characters.
 const TEXT_CHARS_MAX: usize = 1000;
 
-/// One word: `failing`, `stale`, `starting` or `ok`.
+/// One word: `replaced`, `failing`, `stale`, `starting` or `ok`.
 #[must_use]
 pub fn backup_state(backup: &Backup) -> &'static str {
     match backup {
+        Backup { replaced, .. } if !replaced.is_empty() => "replaced",
         Backup { error, .. } if !error.is_empty() => "failing",
         Backup { stale: true, .. } => "stale",
         Backup { revision: 0, .. } => "starting",
@@ -38,8 +39,102 @@ pub fn backup_facts(backup: &Backup) -> Vec<(&'static str, String)> {
         facts.push(("Newest point", point));
         facts.push(("Full snapshot", format!("{} ago", age(backup.full_age_ms))));
     }
-    facts.extend((!backup.error.is_empty()).then(|| ("Error", line(&backup.error))));
+    let Backup { restored, replaced, forked, error, .. } = backup;
+    let texts =
+        [("Restored", restored), ("Replaced", replaced), ("Forked", forked), ("Error", error)];
+    facts.extend(texts.iter().filter(|it| !it.1.is_empty()).map(|(name, it)| (*name, line(it))));
     facts
+}
+
+impl Facts {
+    /// When and from which point the cluster was last restored, if a member knows.
+    pub(crate) fn last_restore(&self) -> Option<String> {
+        let checks = || self.members.iter().filter_map(Member::self_check);
+        let in_store = checks().filter_map(|check| Some(&check.backup.as_ref()?.restored));
+        // Each text starts with its time.
+        let last = checks().map(|check| &check.restored).chain(in_store).max();
+        last.filter(|text| !text.is_empty()).map(|text| line(text))
+    }
+}
+
+pub fn history_replaced(facts: &Facts) -> Finding {
+    Finding {
+        name: "history-replaced",
+        severity: Severity::Critical,
+        summary: "The cluster has two histories, and this one lacks the other's writes.".to_owned(),
+        ..fork(facts, |backup| &backup.replaced)
+    }
+}
+
+pub fn backup_forked(facts: &Facts) -> Finding {
+    fork(facts, |backup| &backup.forked)
+}
+
+/// The members that report another history, and the commands that keep either one.
+fn fork(facts: &Facts, evidence: fn(&Backup) -> &String) -> Finding {
+    let backups = || facts.observed().filter_map(|(_, it)| it.check.backup.as_ref());
+    let keep = |timeline: fn(&Backup) -> &String| {
+        let found = backups().find(|it| !evidence(it).is_empty() && !timeline(it).is_empty())?;
+        Some(keep_command(found, timeline(found)))
+    };
+    let moves = facts.observed().map(|(member, observation)| {
+        let known = Some(&*observation.check.data_dir).filter(|dir| !dir.is_empty());
+        let dir = quote(&format!("{}/member", known.unwrap_or("DATA_DIR")));
+        member.on_host(&format!("mv {dir} {dir}.replaced-$(date +%s)"))
+    });
+    Finding {
+        name: "backup-forked",
+        severity: Severity::Warning,
+        summary: "The backup holds another history, with writes that this cluster lacks.".to_owned(),
+        evidence: facts.evidence(|observation| {
+            Some(line(evidence(observation.check.backup.as_ref()?))).filter(|it| !it.is_empty())
+        }),
+        advice: "Histories cannot be merged, but `etcdutl get URL --timeline=ID` reads the keys of \
+                 either. To keep this one, stop the other cluster or give it its own --backup-url, \
+                 and run this command. Restart the clients that have used the other.",
+        command: keep(|backup| &backup.timeline).unwrap_or_default(),
+        last_resort: keep(|backup| &backup.other_timeline).map(|keep| Remedy {
+            advice: "To keep the other history instead, stop all members of this cluster, run these \
+                     commands, and move the files of any --wal-dir too. Then start the members: with \
+                     --join they join the other cluster if it runs, and otherwise \
+                     --restore-from-backup=auto restores it.",
+            command: shell::lines([keep].into_iter().chain(moves)),
+        }),
+    }
+}
+
+pub fn auto_restore_blocked(facts: &Facts) -> Finding {
+    let voters = || facts.members.iter().map(|it| &it.info).filter(|it| !it.is_learner);
+    let pairs =
+        voters().flat_map(|it| it.peer_urls.iter().map(move |url| format!("{}={url}", it.name)));
+    let initial = quote(&pairs.collect::<Vec<_>>().join(","));
+    let mut flags = format!("--initial-cluster={initial} --initial-cluster-state=new");
+    if voters().count() > 1 {
+        let urls: Vec<_> = voters().flat_map(|it| it.client_urls.clone()).collect();
+        flags += &format!(" --join={}", quote(&urls.join(",")));
+    }
+    flags += " --restore-from-backup=auto";
+    let restarts = facts.members.iter().filter(|it| !it.info.is_learner).map(|it| it.etcd(&flags));
+    let backup = facts.observed().find_map(|(_, it)| it.check.backup.as_ref());
+    Finding {
+        name: "auto-restore-blocked",
+        severity: Severity::Warning,
+        summary: "If all volumes were lost, --restore-from-backup=auto would not restore the cluster."
+            .to_owned(),
+        evidence: facts.evidence(|it| Some(line(&it.check.restore_obstacle)).filter(|it| !it.is_empty())),
+        advice: "Restart the voters one at a time with these flags and one --initial-cluster-token, \
+                 and with --backup-identity-file if the backup is encrypted. A sole voter must not \
+                 have --join. To leave a restore to the operator, set --restore-from-backup=wait.",
+        command: shell::lines(restarts),
+        last_resort: backup.filter(|it| !it.timeline.is_empty()).map(|backup| Remedy {
+            advice: "If the cause is another timeline, record that this cluster's is the one to restore.",
+            command: keep_command(backup, &backup.timeline),
+        }),
+    }
+}
+
+fn keep_command(backup: &Backup, timeline: &str) -> String {
+    format!("etcdutl snapshot keep {} --timeline={}", quote(&backup.url), quote(timeline))
 }
 
 pub fn backup_failing(facts: &Facts) -> Finding {
@@ -65,7 +160,7 @@ pub fn backup_not_restored(facts: &Facts) -> Finding {
         let timelines = line(&observation.check.unrestored_timelines.join(", "));
         let backup = observation.check.backup.as_ref().filter(|_| !timelines.is_empty());
         Vec::from_iter(backup.map(|Backup { url, .. }| {
-            let command = format!("etcdutl snapshot list {} -w table", crate::quote(url));
+            let command = format!("etcdutl snapshot list {} -w table", quote(url));
             (format!("{} has the older timelines {timelines}", line(url)), command)
         }))
     });

@@ -49,6 +49,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     flags::force_new_cluster_set,
     flags::initial_cluster_ignored,
     backup::backup_not_restored,
+    backup::history_replaced,
     consistency::alarm_corrupt,
     consistency::hash_mismatch,
     space::alarm_nospace,
@@ -71,6 +72,8 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     backup::backup_failing,
     backup::backup_stale,
     backup::backup_not_shared,
+    backup::backup_forked,
+    backup::auto_restore_blocked,
     restart::settings_differ,
     restart::restart_changes_settings,
     restart::clock_skew,
@@ -98,7 +101,8 @@ pub fn examine(facts: &Facts) -> Report {
     unchecked.extend(coverage::unchecked_data(facts));
     unchecked.extend(consistency::unchecked_hashes(facts));
     unchecked.extend(security::unchecked_auth(facts));
-    Report { findings, unchecked, is_incomplete: coverage::is_incomplete(facts) }
+    let (is_incomplete, last_restore) = (coverage::is_incomplete(facts), facts.last_restore());
+    Report { findings, unchecked, is_incomplete, last_restore }
 }
 
 fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {

@@ -29,8 +29,8 @@ pub fn spec() -> Spec {
                 name: "status",
                 summary: "Shows how recent the backup is, as each endpoint sees it",
                 details: "Shows how recent the backup is, as each endpoint sees it. Fails if an \
-                          endpoint does not respond, if none has a backup, or if a backup is stale \
-                          or failing.",
+                          endpoint does not respond, if none has a backup, or if a backup is stale, \
+                          failing or replaced.",
                 ..Spec::default()
             },
         ],
@@ -71,7 +71,9 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         return now(context, endpoint, is_json).await;
     }
     let backups: Vec<_> = statuses.iter().filter_map(|status| status.backup.as_ref()).collect();
-    let problem = if backups.iter().any(|backup| backup.stale || !backup.error.is_empty()) {
+    let problem = if backups.iter().any(|backup| !backup.replaced.is_empty()) {
+        Some("the cluster's history was replaced; run `etcdctl doctor`")
+    } else if backups.iter().any(|backup| backup.stale || !backup.error.is_empty()) {
         Some("the backup is stale or failing")
     } else if doctor::backups_are_split(&backups) {
         Some("the store is not shared: the endpoints find different timelines at the same URL")
@@ -168,6 +170,9 @@ impl Reply for Statuses {
                 .always("full_age_ms", backup.full_age_ms)
                 .always("stale", backup.stale)
                 .text("error", &backup.error)
+                .text("restored", &backup.restored)
+                .text("replaced", &backup.replaced)
+                .text("forked", &backup.forked)
                 .finish()
         };
         json::array(self.0.iter().map(|Status { endpoint, backup }| {

@@ -1,7 +1,8 @@
-//! The commands on a continuous backup (`docs/backup.md`): `snapshot restore URL`, `snapshot list`
-//! and `snapshot verify`.
+//! The commands on a continuous backup (`docs/backup.md`): `snapshot restore URL`, `snapshot list`,
+//! `snapshot keep` and `snapshot verify`.
 
 pub mod arguments;
+pub mod keep;
 pub mod list;
 mod restore;
 pub mod verify;

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
+use backup::newest::REVISION_BUMP;
 use membership::{Member, Url};
-use offline::continuous::newest::REVISION_BUMP;
 use offline::error::{Result, failure};
 use proto::version;
 

@@ -5,8 +5,9 @@
 //! directories in the roster bootstrap. A wiped directory is in no roster, so it can only join.
 //!
 //! `seat` decides between joining as a learner and as a voter, and `restore` puts the backup before a
-//! bootstrap.
+//! bootstrap. `rehearsal` takes the same decisions for a running member.
 
+mod rehearsal;
 mod restore;
 mod seat;
 
@@ -78,10 +79,11 @@ pub struct Round {
 pub struct Earlier {
     /// The members at the time that the cluster refused another learner.
     pub refused_among: Option<Vec<Member>>,
-    /// The point that [`Step::Build`] has staged.
+    /// The point of the last [`Step::Build`], and whether its files are still staged.
     pub built: Option<String>,
-    /// The peer URLs of that point's members, which are probed too.
-    pub backup_peers: Vec<String>,
+    pub is_staged: bool,
+    /// That point's members, which are probed too.
+    pub backup_members: Vec<Member>,
 }
 
 /// What to do next. All but `Bootstrap`, `Install`, `Fail` and a successful `Add` lead to another
@@ -102,6 +104,10 @@ pub enum Step {
     Examine,
     /// Stage a restore of this point.
     Build(String),
+    /// Wait for the initial member of this name to restore.
+    Defer(String),
+    /// Remove the staged restore, which is in the way of the operator's, and wait.
+    Withhold(String),
     /// Start from the staged restore.
     Install,
 }
@@ -128,8 +134,9 @@ impl Identity {
     /// The next step of a member that has `record` and no WAL.
     pub fn decide(&self, record: &Record, round: &Round) -> Step {
         let bootstrap = self.initial.as_ref().and_then(|it| bootstrap_step(it, record, round));
-        let bootstrap = self.restore_step(record, round, bootstrap.as_ref()).or(bootstrap);
-        match (&round.view, bootstrap) {
+        let restore = self.restore_step(record, round, bootstrap.as_ref());
+        let is_stranded = restore.is_none() && matches!(round.view, View::Silent(_));
+        let step = match (&round.view, restore.or(bootstrap)) {
             (View::Members(members), Some(Step::Bootstrap)) if self.is_awaited(members) => {
                 Step::Bootstrap
             }
@@ -147,6 +154,13 @@ impl Identity {
             (View::NoQuorum(cause), None) => {
                 Step::Wait(format!("the cluster has no quorum ({cause}); {NO_QUORUM_ADVICE}"))
             }
+        };
+        match step {
+            // The printed command needs an empty directory.
+            Step::Wait(reason) if is_stranded && !round.earlier.is_staged => {
+                self.offer_backup(reason, round)
+            }
+            step => step,
         }
     }
 

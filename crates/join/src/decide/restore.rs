@@ -4,6 +4,8 @@
 //! and the others agree after it. So one such member protects the cluster. The first by name restores.
 //! A download can take long, so a further round must confirm the restore before it is installed.
 
+use membership::Member;
+
 use super::{Identity, Probe, Round, Step, View};
 use crate::backup::{Holding, Policy};
 use crate::record::{Record, Report};
@@ -59,29 +61,72 @@ impl Identity {
         } else if let Some(first) =
             having(Policy::Auto).map(|it| &it.name).min().filter(|it| **it < self.name)
         {
-            return Some(Step::Wait(format!("{first:?} restores the backup; see its log")));
+            return Some(Step::Defer(first.clone()));
         } else {
-            return Some(build_or_install(point, round));
+            return Some(self.build_or_install(point, choices, round));
         };
         Some(Step::Wait(format!(
             "the store has a backup, up to {point}, but {obstacle}. {choices}"
         )))
     }
-}
 
-fn build_or_install(point: &str, round: &Round) -> Step {
-    // A member that was added later need not be behind any `--join` URL.
-    let has_data = |url: &&String| match round.probe(url) {
-        Probe::Silent(_) => false,
-        Probe::Other => true,
-        Probe::Report(report) => !report.is_waiting,
-    };
-    match round.earlier.backup_peers.iter().find(has_data) {
-        Some(url) => Step::Wait(format!(
-            "a member of the backup's cluster responds at {url}, and its data may be newer: run \
-             `etcdutl recover plan` on that data, or stop that member to have the backup restored"
-        )),
-        None if round.earlier.built.as_deref() == Some(point) => Step::Install,
-        None => Step::Build(point.to_owned()),
+    /// Adds the backup to the `reason` for which a member waits, while no cluster responds.
+    pub(super) fn offer_backup(&self, reason: String, round: &Round) -> Step {
+        let cause = match self.initial {
+            None => ", which a member without --initial-cluster does not restore by itself",
+            Some(_) => "",
+        };
+        Step::Wait(match &round.holding {
+            None if self.restore.is_some() => return Step::Examine,
+            None | Some(Holding::Nothing) => reason,
+            Some(Holding::Blocked(state)) => format!("{reason}. As for the backup: {state}"),
+            Some(Holding::Restorable { point, choices }) => format!(
+                "{reason}. The store has a backup, up to {point}{cause}. Use it only if all members \
+                 have lost their data, and none is restoring it. {choices}"
+            ),
+        })
+    }
+
+    fn build_or_install(&self, point: &str, choices: &str, round: &Round) -> Step {
+        let members = &round.earlier.backup_members;
+        // A member that was added later need not be behind any `--join` URL.
+        for url in members.iter().flat_map(|member| &member.peer_urls) {
+            match round.probe(url) {
+                Probe::Silent(_) => {}
+                // With another `--initial-cluster`, it would restore a second cluster.
+                Probe::Report(it) if it.is_waiting && it.restores() && it.name < self.name => {
+                    return Step::Defer(it.name);
+                }
+                Probe::Report(it) if it.is_waiting => {}
+                Probe::Report(_) | Probe::Other => {
+                    return Step::Wait(format!(
+                        "a member of the backup's cluster responds at {url}, and its data may be \
+                         newer: if it has a quorum, give this member --join; otherwise run `etcdutl \
+                         recover plan` on that data, or stop that member to have the backup restored"
+                    ));
+                }
+            }
+        }
+        let is_built = round.earlier.built.as_deref() == Some(point);
+        match self.silent_quorum(members, round) {
+            Some(urls) if is_built => Step::Withhold(format!(
+                "the voters at {urls} do not respond, and could form a quorum with newer data than \
+                 the backup, which ends at {point}. Start them, with --join if they have lost their \
+                 data. {choices}"
+            )),
+            _ if is_built && round.earlier.is_staged => Step::Install,
+            _ => Step::Build(point.to_owned()),
+        }
+    }
+
+    /// The peer URLs of the silent voters, if they are a quorum and the local member takes another
+    /// voter's place. On a new host, the old ones are expected to be gone.
+    fn silent_quorum(&self, members: &[Member], round: &Round) -> Option<String> {
+        let voters = || members.iter().filter(|member| !member.is_learner);
+        let is_silent =
+            |it: &&Member| !self.shares_url(it) && round.reaches_any(it.peer_urls.iter()).is_err();
+        let silent: Vec<_> = voters().filter(is_silent).map(|it| it.peer_urls.join(",")).collect();
+        let is_voter = voters().any(|voter| self.shares_url(voter));
+        (is_voter && silent.len() > voters().count() / 2).then(|| silent.join(" and "))
     }
 }

@@ -6,7 +6,7 @@
 use backup::layout::{Link, LogReader, Mark, Object, Point, Timeline};
 use backup::{Catalog, Plan, Target};
 use cli::failure::Failure;
-use membership::Change;
+use membership::{Change, Member};
 use proto::raftpb::{ConfChange, Entry, EntryType};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -37,8 +37,8 @@ pub struct Replayed {
     /// The mark of the first request that was left out, if it may have preceded the target's time
     /// by more than a second.
     pub imprecise: Option<Mark>,
-    /// The peer URLs of the old cluster's members.
-    pub peer_urls: BTreeMap<MemberId, Vec<String>>,
+    /// The old cluster's members.
+    pub members: BTreeMap<MemberId, Member>,
 }
 
 /// Writes the plan's state to a new database at `path`, replacing any file there.
@@ -57,10 +57,9 @@ pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Resu
         let reason = format!("it holds revision {revision} at index {index}, unlike its name");
         return Err(source.unusable(timeline, base, reason).into());
     }
-    let peer_urls =
-        state.view().cluster.members().map(|it| (it.id, it.peer_urls.clone())).collect();
+    let members = state.view().cluster.members().map(|it| (it.id, it.clone())).collect();
     let done =
-        Replayed { state, point: base.point(), has_v2_writes: false, imprecise: None, peer_urls };
+        Replayed { state, point: base.point(), has_v2_writes: false, imprecise: None, members };
     let mut replay = Replay { source, timeline, plan, meter, done, is_stopped: false };
     plan.logs.iter().try_for_each(|log| replay.log(*log))?;
     replay.done.state.commit()?;
@@ -161,12 +160,17 @@ impl Replay<'_> {
     }
 
     fn follow_members(&mut self, entry: &Entry) {
-        let (change, urls) = (ConfChange::decode(entry.data.clone()), &mut self.done.peer_urls);
+        let (change, members) = (ConfChange::decode(entry.data.clone()), &mut self.done.members);
         match change.ok().and_then(|change| Change::parse(&change).ok()) {
-            Some(Change::Add(member)) => drop(urls.insert(member.id, member.peer_urls)),
-            Some(Change::Update { id, peer_urls }) => drop(urls.insert(id, peer_urls)),
-            Some(Change::Remove(id)) => drop(urls.remove(&id)),
-            Some(Change::Promote(_)) | None => {}
+            Some(Change::Add(member)) => drop(members.insert(member.id, member)),
+            Some(Change::Update { id, peer_urls }) => {
+                members.entry(id).and_modify(|member| member.peer_urls = peer_urls);
+            }
+            Some(Change::Promote(id)) => {
+                members.entry(id).and_modify(|member| member.is_learner = false);
+            }
+            Some(Change::Remove(id)) => drop(members.remove(&id)),
+            None => {}
         }
     }
 

@@ -3,6 +3,7 @@
 use backup::layout::{Point, format_time};
 use backup::{Catalog, Target};
 use env::RealDisk;
+use membership::Member;
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,21 +15,22 @@ use crate::database::{Database, Summary};
 use crate::error::Result;
 use crate::origin::Origin;
 use crate::progress::Progress;
+use crate::restore::note;
 
 /// A restore of one point of one timeline.
 pub struct Restore {
     source: Source,
     catalog: Catalog,
     target: Target,
-    /// The peer URLs of the old cluster's members, once the database is built.
-    pub peer_urls: Vec<String>,
+    /// The old cluster's members, once the database is built.
+    pub members: Vec<Member>,
 }
 
 impl Restore {
     /// Finds the timeline of `target` among `catalogs`, which is not empty.
     pub fn new(source: Source, catalogs: Vec<Catalog>, target: Target) -> Result<Self> {
         let catalog = point::timeline(&source, catalogs, target)?;
-        Ok(Self { source, catalog, target, peer_urls: Vec::new() })
+        Ok(Self { source, catalog, target, members: Vec::new() })
     }
 
     /// The backup's URL.
@@ -39,12 +41,12 @@ impl Restore {
     /// Writes the database, without syncing it. Goes around unusable objects where others hold the
     /// same history.
     pub fn build(&mut self, database: &Path) -> Result<Point> {
-        let Self { source, catalog, target, peer_urls } = self;
+        let Self { source, catalog, target, members } = self;
         let mut first_problem = None;
         while let Some(plan) = catalog.plan(*target) {
             let error = match replay::run(source, catalog, &plan, database) {
                 Ok(replayed) => {
-                    *peer_urls = replayed.peer_urls.values().flatten().cloned().collect();
+                    *members = replayed.members.values().cloned().collect();
                     return Ok(finish(replayed));
                 }
                 Err(error) => error,
@@ -62,12 +64,13 @@ impl Restore {
     }
 
     /// Builds and verifies the database of a staged member, and records its timeline there.
-    pub fn stage(&mut self, member: &MemberDir) -> Result<(Point, Summary)> {
+    pub fn stage(&mut self, member: &MemberDir, now_ms: u64) -> Result<(Point, Summary)> {
         let point = self.build(&member.database())?;
         let database = Database::open(&member.database(), Duration::ZERO)?;
         let summary = database.verify_contents(Progress::new(database.state.size()), |_, _| {})?;
         let origin = Origin::Restored(self.catalog.timeline);
         origin.store(&RealDisk, &member.0)?;
+        note::record(member, now_ms, &format!("{point} of timeline {}", self.catalog.timeline))?;
         Ok((point, summary))
     }
 

@@ -1,7 +1,7 @@
 //! The store that a URL names, and the keys that decrypt its objects.
 
 use backup::Catalog;
-use backup::layout::{self, Identities, Object, Timeline};
+use backup::layout::{self, Choice, Identities, Object, Timeline};
 use backup::store::{Failure as StoreFailure, Location, Remote, Store, Upload};
 use cli::failure::Failure;
 use std::cell::Cell;
@@ -80,6 +80,11 @@ impl Source {
         }
         let loaded = timelines.into_iter().map(|timeline| Catalog::load(&self.store, timeline));
         loaded.collect::<io::Result<_>>().map_err(|error| self.unreadable(&self.location, &error))
+    }
+
+    /// The last decision among the timelines.
+    pub fn choice(&self) -> Result<Option<Choice>> {
+        Choice::read(&self.store).map_err(|error| self.unreadable(&self.location, &error))
     }
 
     /// Opens an object's content. Only reading it to its end verifies it.

@@ -35,6 +35,13 @@ impl NewCluster {
         Ok(Self { id: membership::ids::cluster_id(&members), local, members })
     }
 
+    /// A cluster of only the member `name`.
+    pub fn sole(name: &str, advertised: &[Url], token: &str) -> Result<Self> {
+        let initial =
+            InitialCluster { urls: [(name.trim().to_owned(), advertised.to_vec())].into() };
+        Self::new(name, advertised, &initial, token)
+    }
+
     /// The last index of the new raft log, which has one entry for each member.
     pub fn last_index(&self) -> Index {
         Index(self.members.len() as u64)

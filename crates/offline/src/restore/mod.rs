@@ -8,6 +8,7 @@
 pub mod alarms;
 mod cluster;
 mod contents;
+pub mod note;
 mod raft_state;
 mod staging;
 mod state;

@@ -1,6 +1,7 @@
 //! Connects `--join` and `--restore-from-backup` to the start of a member.
 
 mod host;
+mod rehearsal;
 mod restore;
 
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tokio::sync::watch;
 use types::MemberId;
 
 use self::host::GrpcHost;
-use self::restore::StoredBackup;
+pub use self::rehearsal::Rehearsal;
 use crate::Error;
 use crate::listeners::unless_stopped;
 
@@ -46,7 +47,7 @@ pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner
     };
     let mut joiner = Joiner::new(settings, Box::new(host), Arc::clone(disk))?;
     if let Some(policy) = policy {
-        joiner = joiner.with_backup(policy, Box::new(StoredBackup::new(config)?));
+        joiner = joiner.with_backup(restore::backup(config, policy)?);
     }
     Ok(Some(Arc::new(joiner)))
 }

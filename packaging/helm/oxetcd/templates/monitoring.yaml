@@ -49,6 +49,9 @@ spec:
           expr: etcd_mvcc_db_total_size_in_bytes{{ $job }} / (etcd_server_quota_backend_bytes{{ $job }} > 0) > 0.8
           for: 5m
         {{- if .Values.backup.url }}
+        - alert: EtcdHistoryReplaced
+          expr: oxetcd_backup_replaced{{ $job }} == 1
+          labels: {severity: critical}
         - alert: EtcdBackupStale
           expr: oxetcd_backup_age_seconds{{ $job }} > 300 or oxetcd_backup_full_age_seconds{{ $job }} > 13 * 3600
         {{- end }}

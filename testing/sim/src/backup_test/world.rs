@@ -115,6 +115,7 @@ impl World {
             starts_timeline: machine.options.force_new_cluster,
             continues: None,
             former_members: Vec::new(),
+            restored: None,
         };
         let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));
         let wal_dir = machine.options.paths.wal.clone();

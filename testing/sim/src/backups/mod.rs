@@ -1,7 +1,8 @@
 //! The continuous backup of a run: every member has the real uploader (`process`), on one object
-//! store (`store`). `restore` reads it back with the code of `etcdutl`, and `retention` checks each
-//! removal.
+//! store (`store`). `restore` reads it back with the code of `etcdutl`, `directory` makes data
+//! directories with that code, and `retention` checks each removal.
 
+pub(crate) mod directory;
 mod process;
 pub(crate) mod restore;
 mod retention;

@@ -7,6 +7,7 @@ use backup::layout::Recipients;
 use backup::upload::{Context, Settings, Source, Uploader};
 use env::Tasks;
 use offline::origin::Origin;
+use offline::restore::note;
 use tokio::sync::Notify;
 
 use super::{BackupFlags, Bucket};
@@ -24,7 +25,7 @@ struct Process {
 }
 
 /// Starts the backup of a running member, if the run has a store.
-pub(crate) fn start(sim: &Sim, number: usize) {
+pub(crate) fn start(sim: &mut Sim, number: usize) {
     let (Some(bucket), Some(node)) = (sim.bucket.clone(), sim.node(number)) else { return };
     let machine = &sim.machines[number];
     let BackupFlags { log_interval, full_interval, retention } = bucket.flags;
@@ -37,6 +38,7 @@ pub(crate) fn start(sim: &Sim, number: usize) {
         starts_timeline: machine.options.force_new_cluster,
         continues: None,
         former_members: Vec::new(),
+        restored: note::load(&machine.disk, &machine.options.paths.data.join("member")),
     };
     if let Ok(Some(origin)) = origin {
         origin.configure(&mut settings);
@@ -46,6 +48,7 @@ pub(crate) fn start(sim: &Sim, number: usize) {
         Source::new(node.clone(), settings, clock, disk, machine.options.paths.wal.clone());
     let tasks = Arc::new(SimTasks::new(sim.kernel.clone(), machine.owner(), machine.clocks));
     let process = Process { source: Arc::new(source), bucket, tasks, wake: Arc::default() };
+    let source = Arc::downgrade(&process.source);
     let sampler = async move {
         node.ready().await;
         let own = process.clone();
@@ -55,6 +58,7 @@ pub(crate) fn start(sim: &Sim, number: usize) {
         }
     };
     sim.kernel.spawn(machine.owner(), Box::pin(sampler));
+    sim.machines[number].backup = source;
 }
 
 impl Process {

@@ -10,7 +10,8 @@ use backup::Catalog;
 use backup::layout::Timeline;
 use backup::store::{Failure, Store, Upload};
 use bytes::Bytes;
-use env::{Monotonic, Rng as _, SeededRng};
+use env::{Clock as _, Monotonic, Rng as _, SeededRng};
+use simenv::Clocks;
 
 use super::{BackupFlags, retention};
 use crate::blocking::Blocker;
@@ -72,6 +73,21 @@ impl Bucket {
 
     pub(crate) fn clear_fault(&self) {
         self.state().fault = None;
+    }
+
+    /// A copy of all objects.
+    pub(crate) fn objects(&self) -> BTreeMap<String, Bytes> {
+        self.state().objects.clone()
+    }
+
+    /// Replaces all objects.
+    pub(crate) fn set_objects(&self, objects: BTreeMap<String, Bytes>) {
+        self.state().objects = objects;
+    }
+
+    /// The true time, in milliseconds since 1970.
+    pub(crate) fn now_ms(&self) -> u64 {
+        Clocks::true_time().clock(self.kernel.now(), 0).wall().unix_millis()
     }
 
     /// Moves the other timelines out of the store.

@@ -10,7 +10,7 @@ use membership::Change;
 use node::Limits;
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
-use super::{faults, is_complete, wipe};
+use super::{Joining, faults, is_complete, wipe};
 use crate::members::Role;
 use crate::network::url;
 use crate::plan::{Plan, QUOTA};
@@ -230,13 +230,29 @@ impl<'a> Churn<'a> {
         })
     }
 
+    /// Runs the printed command if most of the backup's voters have no machine any more.
+    fn restore_without_silent_voters(&self) {
+        let (machine, Some(bucket)) = (&self.sim.machines[0], &self.sim.bucket) else { return };
+        let reason = machine.joining.as_ref().map(Joining::waiting_reason).unwrap_or_default();
+        if reason.contains("could form a quorum")
+            && node::data_dir::is_first_start(&machine.disk, &machine.options.paths)
+            && let Err(error) = backups::directory::run_printed(bucket, machine, &reason)
+        {
+            // The member may have begun its own restore since.
+            self.sim.kernel.trace("all", format_args!("the command fails: {}", error.message()));
+        }
+    }
+
     /// Stops the faults. If a quorum is left, every regular member must become a voter with every
     /// acknowledged write.
     fn converge(&mut self) -> bool {
         nemesis::stop_injecting(self.sim);
         self.sim.net.restore_links();
         self.sim.kernel.trace("all", format_args!("the faults stop"));
-        for _ in 0..if self.quorum == Quorum::Kept { CONVERGE_TICKS } else { WAIT_TICKS } {
+        for tick in 0..if self.quorum == Quorum::Kept { CONVERGE_TICKS } else { WAIT_TICKS } {
+            if tick >= WAIT_TICKS {
+                self.restore_without_silent_voters();
+            }
             self.tick(1);
             self.remove_duplicates();
             if is_complete(self.sim) {

@@ -1,6 +1,6 @@
 //! Members with `--join`: the real [`join::Joiner`] bootstraps, grows, repairs and restores a cluster.
 //!
-//! `process`, `host` and `backup` connect it to the simulation, `faults` aims crashes at its steps, and
+//! `process`, `host` and `store` connect it to the simulation, `faults` aims crashes at its steps, and
 //! `churn` is a phase with many of them. Besides the usual oracles, which notice a second cluster or a
 //! lost write, a run checks that:
 //! - no member ID is used by two data directories;
@@ -8,22 +8,23 @@
 //! - two wiped voters of three wait for ever;
 //! - a cluster that kept a quorum gets all its voters back once the faults stop.
 
-mod backup;
 pub(crate) mod churn;
 pub(crate) mod faults;
 mod host;
 mod process;
+mod store;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use join::Policy;
 use membership::Url;
 use types::MemberId;
 
 use crate::kernel::Owner;
 use crate::sim::Sim;
 
-pub(crate) use process::Joining;
+pub(crate) use process::{Joining, REMOVED};
 
 /// The server's timeouts at the default election timeout.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,31 +44,44 @@ pub(crate) struct Joins {
 /// Gives all machines `--join` with the URLs of the first `voters`. The first `initial` may bootstrap,
 /// and have `--restore-from-backup=auto` if the run has a store.
 pub(crate) fn enable(sim: &mut Sim, initial: usize, voters: usize) {
-    let urls = sim.machines[..voters].iter().flat_map(|machine| &machine.options.client_urls);
-    let urls: Vec<Url> = urls.filter_map(|url| url.parse().ok()).collect();
     (sim.joins.voters, sim.joins.victim) = (voters, None);
-    for machine in &mut sim.machines {
-        let (options, is_initial) = (&machine.options, machine.number < initial);
-        let cluster = options.initial_cluster.parse().ok().filter(|_| is_initial);
-        let settings = join::Settings {
-            name: options.name.clone(),
-            peer_urls: options.peer_urls.iter().map(Url::to_string).collect(),
-            client_urls: options.client_urls.clone(),
-            paths: options.paths.clone(),
-            urls: urls.clone(),
-            as_learner: false,
-            learners_max: options.settings.learners_max,
-            initial_cluster: cluster.map(|it| (it, options.initial_cluster_token.clone())),
-            probe_timeout: PROBE_TIMEOUT,
-        };
-        machine.joining = Some(Joining {
-            settings,
-            kernel: sim.kernel.clone(),
-            bucket: sim.bucket.clone().filter(|_| is_initial),
-            owner: Owner::External,
-            joiner: Default::default(),
-        });
+    for number in 0..sim.machines.len() {
+        let is_initial = number < initial;
+        set_flags(sim, number, voters, is_initial, is_initial.then_some(Policy::Auto));
     }
+}
+
+/// Gives a machine `--join` with the URLs of the first `voters`, its `--initial-cluster` if it
+/// `is_initial`, and `--restore-from-backup`. They take effect at its next start.
+pub(crate) fn set_flags(
+    sim: &mut Sim,
+    number: usize,
+    voters: usize,
+    is_initial: bool,
+    policy: Option<Policy>,
+) {
+    let urls = sim.machines[..voters].iter().flat_map(|machine| &machine.options.client_urls);
+    let options = &sim.machines[number].options;
+    let cluster = options.initial_cluster.parse().ok().filter(|_| is_initial);
+    let settings = join::Settings {
+        name: options.name.clone(),
+        peer_urls: options.peer_urls.iter().map(Url::to_string).collect(),
+        client_urls: options.client_urls.clone(),
+        paths: options.paths.clone(),
+        urls: urls.filter_map(|url| url.parse().ok()).collect(),
+        as_learner: false,
+        learners_max: options.settings.learners_max,
+        initial_cluster: cluster.map(|it| (it, options.initial_cluster_token.clone())),
+        probe_timeout: PROBE_TIMEOUT,
+    };
+    sim.machines[number].joining = Some(Joining {
+        settings,
+        kernel: sim.kernel.clone(),
+        restore: policy.zip(sim.bucket.clone()),
+        removed: None,
+        owner: Owner::External,
+        joiner: Default::default(),
+    });
 }
 
 /// Whether a bootstrap or a replacement may be unfinished.
@@ -91,7 +105,11 @@ pub(crate) fn is_complete(sim: &Sim) -> bool {
 /// Checks the ID with which a member starts, before its machine records it.
 pub(crate) fn check_id(sim: &mut Sim, number: usize, id: MemberId) {
     let machine = &sim.machines[number];
-    if machine.id != Some(id) && !sim.joins.ids.insert(id) && machine.joining.is_some() {
+    if !sim.oracles.allows_forks
+        && machine.id != Some(id)
+        && !sim.joins.ids.insert(id)
+        && machine.joining.is_some()
+    {
         sim.oracles.report(format!("{} reuses the member ID {id}", machine.name()));
     }
 }

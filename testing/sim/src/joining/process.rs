@@ -3,16 +3,17 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use join::{Joiner, Policy, Settings};
+use join::{Backup, Joiner, Policy, Settings};
 use node::peer_api::PeerResponse;
 use node::stepped::SteppedNode;
 use node::{ClusterState, Env, Options};
 use telemetry::Registry;
 use tokio::sync::oneshot;
+use types::MemberId;
 
-use super::backup::SimBackup;
 use super::faults;
 use super::host::SimHost;
+use super::store::SimStore;
 use crate::backups::Bucket;
 use crate::kernel::{Kernel, Owner};
 use crate::sim::Sim;
@@ -24,23 +25,28 @@ const EXITS: [(&str, &str); 3] = [
     ("and is running: stop it", "join: refused, the URL is taken"),
 ];
 
+/// The reason for the exit of a removed member.
+pub(crate) const REMOVED: &str = "the member has been permanently removed from the cluster";
+
 /// The `--join` state of a machine.
 #[derive(Clone)]
 pub(crate) struct Joining {
     pub(super) settings: Settings,
     pub(super) kernel: Kernel,
-    /// Set if the member has `--restore-from-backup=auto`.
-    pub(super) bucket: Option<Arc<Bucket>>,
+    /// `--restore-from-backup`, and the store.
+    pub(super) restore: Option<(Policy, Arc<Bucket>)>,
+    /// The member's ID, if its last start showed that it was removed.
+    pub(crate) removed: Option<MemberId>,
     pub(super) owner: Owner,
     /// The joiner of the current process.
-    pub(super) joiner: Arc<OnceLock<Joiner>>,
+    pub(crate) joiner: Arc<OnceLock<Joiner>>,
 }
 
 impl Joining {
     /// Resets the state for a new process, and returns that process's handle.
     pub(crate) fn for_process(&mut self, owner: Owner) -> Self {
         (self.owner, self.joiner) = (owner, Arc::default());
-        self.clone()
+        Self { removed: self.removed.take(), ..self.clone() }
     }
 
     /// Joins if there is no WAL, and starts the member.
@@ -50,18 +56,29 @@ impl Joining {
         registry: &Registry,
         mut options: Options,
     ) -> Result<SteppedNode, String> {
-        let Self { settings, kernel, bucket, owner, joiner: slot } = self;
+        let Self { settings, kernel, restore, removed, owner, joiner: slot } = self;
         let host = Box::new(SimHost { kernel, owner, tasks: Arc::clone(&env.tasks) });
-        let joiner = Joiner::new(settings, host, Arc::clone(&env.disk));
-        let mut joiner = joiner.map_err(|error| error.to_string())?;
-        if let Some(bucket) = bucket {
-            let backup = SimBackup {
-                bucket,
-                disk: Arc::clone(&env.disk),
-                name: options.name.clone(),
-                peer_urls: options.peer_urls.clone(),
-            };
-            joiner = joiner.with_backup(Policy::Auto, Box::new(backup));
+        let open = || {
+            Joiner::new(settings.clone(), host.clone(), Arc::clone(&env.disk))
+                .map_err(|it| it.to_string())
+        };
+        if let Some(removed) = removed
+            && !open()?.rejoins(removed).await.map_err(|error| error.to_string())?
+        {
+            return Err(REMOVED.to_owned());
+        }
+        let mut joiner = open()?;
+        if let Some((policy, bucket)) = restore {
+            let (name, peer_urls) = (options.name.clone(), options.peer_urls.clone());
+            joiner = joiner.with_backup(Backup {
+                policy,
+                url: "file:///simulated".to_owned(),
+                log_interval: bucket.flags.log_interval,
+                identity_file: None,
+                is_encrypted: false,
+                clock: Arc::clone(&env.clock),
+                store: Box::new(SimStore { bucket, disk: Arc::clone(&env.disk), name, peer_urls }),
+            });
         }
         let joiner = slot.get_or_init(|| joiner);
         if node::data_dir::is_first_start(&*env.disk, &options.paths) {
@@ -88,6 +105,11 @@ impl Joining {
         }
         let exit = EXITS.iter().find(|(text, _)| reason.contains(text));
         exit.inspect(|(_, counter)| self.kernel.event(counter)).is_some()
+    }
+
+    /// Why the process waits to join; empty if it has not waited yet.
+    pub(crate) fn waiting_reason(&self) -> String {
+        self.joiner.get().map(Joiner::waiting_reason).unwrap_or_default()
     }
 
     /// The report that the process serves.

@@ -51,6 +51,9 @@ pub struct Oracles {
     pub(crate) diverged: Option<usize>,
     /// The member whose files may be corrupted.
     pub corrupted: Option<usize>,
+    /// Whether members may hold different histories, and exit because of that. The run then has its
+    /// own checks.
+    pub(crate) allows_forks: bool,
 }
 
 impl Oracles {
@@ -109,6 +112,9 @@ impl Oracles {
 
     /// Called after a step of the raft thread.
     pub(crate) fn raft(&mut self, kernel: &Kernel, number: usize, node: &Node) {
+        if self.allows_forks {
+            return;
+        }
         let result = self.raft.observe(kernel, number, node.raft());
         self.compared.terms = self.raft.terms();
         self.record(result);
@@ -116,7 +122,7 @@ impl Oracles {
 
     /// Called when a member may have applied entries.
     pub(crate) fn applied(&mut self, kernel: &Kernel, number: usize, node: &Node) {
-        if self.diverged.is_some() {
+        if self.diverged.is_some() || self.allows_forks {
             return;
         }
         self.record(agreement::check_no_alarm(number, node));

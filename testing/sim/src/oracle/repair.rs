@@ -11,7 +11,7 @@ use crate::sim::Sim;
 pub(crate) fn check_data_request(sim: &mut Sim, number: usize) {
     let machine = &sim.machines[number];
     let was_unreadable = machine.unreadable_until != Monotonic(0);
-    if sim.oracles.corrupted != Some(number) && !was_unreadable {
+    if sim.oracles.corrupted != Some(number) && !was_unreadable && !sim.oracles.allows_forks {
         sim.oracles.report(format!("{} requests repair of intact files", machine.name()));
     }
 }

@@ -435,9 +435,10 @@ impl Sim {
         let is_wiped = self.wiped == Some(number) || self.oracles.corrupted == Some(number);
         let is_refused = machine.joining.as_ref().is_some_and(|it| it.expects_exit(reason));
         let is_expected = joins || is_removed || is_wiped || is_premature || is_refused;
-        if !machine.has_failed_disk() && !is_expected {
+        if !machine.has_failed_disk() && !is_expected && !self.oracles.allows_forks {
             self.oracles.report(format!("{name} {reason}"));
         }
+        reason.clone_into(&mut self.machines[number].failure);
         self.exits.failures += 1;
         self.drop_process(number, Exit::Killed);
         let (machine, now) = (&mut self.machines[number], self.kernel.now());

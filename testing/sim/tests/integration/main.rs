@@ -10,3 +10,4 @@ mod page;
 #[cfg(feature = "planted-bugs")]
 mod planted;
 mod seeds;
+mod starts;

@@ -36,7 +36,12 @@ fn only(facts: &Facts, name: &str, reason: &str) -> Option<Report> {
     let mut findings = doctor::examine(facts).findings.into_iter();
     let finding = findings.find(|it| it.name == name && it.severity == Severity::Critical)?;
     let rest = Unchecked { what: "everything else".to_owned(), reason: reason.to_owned() };
-    Some(Report { findings: vec![finding], unchecked: vec![rest], is_incomplete: true })
+    Some(Report {
+        findings: vec![finding],
+        unchecked: vec![rest],
+        is_incomplete: true,
+        last_restore: None,
+    })
 }
 
 async fn expired(context: &Context) -> Option<Report> {

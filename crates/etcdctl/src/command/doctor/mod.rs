@@ -148,6 +148,7 @@ fn text(report: &Report, steps: &[Step], without_findings: String) -> String {
         lines.extend(report.unchecked.iter().map(|it| format!("  - {}: {}", it.what, it.reason)));
         lines.push(String::new());
     }
+    lines.extend(report.last_restore.iter().map(|it| format!("Last restored at {it}.")));
     let count = |severity| report.findings.iter().filter(|it| it.severity == severity).count();
     lines.push(match (count(Severity::Critical), count(Severity::Warning)) {
         (0, 0) => without_findings,
@@ -179,6 +180,7 @@ fn json(report: &Report, steps: &[Step]) -> String {
         .always("status", string(report.worst().map_or(without_findings, Severity::name)))
         .always("findings", array(report.findings.iter().map(finding)))
         .always("unchecked", array(report.unchecked.iter().map(unchecked)))
+        .maybe("last_restore", report.last_restore.as_deref().map(string))
         .maybe("migration", (!steps.is_empty()).then(|| array(steps.iter().map(step))));
     object.finish() + "\n"
 }

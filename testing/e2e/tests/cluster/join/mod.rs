@@ -1,6 +1,7 @@
 //! Members that add and replace themselves with `--join`.
 
 mod bootstrap;
+mod forks;
 mod recover;
 mod refusals;
 mod replace;

@@ -13,20 +13,20 @@ use super::{
     add_flags, has_wal, initial_members, join_another, log_text, run, spawn, wait_for_log,
 };
 
-const AUTO: &str = "--restore-from-backup=auto";
+pub(super) const AUTO: &str = "--restore-from-backup=auto";
 /// Keys that protect nothing but these tests.
 const RECIPIENT: &str = "age1pmjhx370xsx0pw7myk93y6g7hew9uy62xfqw7wj8szpfhma94qwszfzk9w";
 const IDENTITY: &str = "AGE-SECRET-KEY-1KGDLX4W73GT89HY5K68UDC8WMY56UT7UUEUC022DWY58UJMLYMSS6RG0YP";
 
-fn url(cluster: &Cluster) -> String {
+pub(super) fn url(cluster: &Cluster) -> String {
     format!("file://{}/backup", cluster.folder().display())
 }
 
-fn set(cluster: &mut Cluster, flag: &str) {
+pub(super) fn set(cluster: &mut Cluster, flag: &str) {
     (0..cluster.members().len()).for_each(|it| add_flags(cluster.member(it), &[flag.to_owned()]));
 }
 
-fn with_backup(mut cluster: Cluster) -> Cluster {
+pub(super) fn with_backup(mut cluster: Cluster) -> Cluster {
     fs::create_dir(cluster.folder().join("backup")).unwrap();
     let flag = format!("--backup-url={}", url(&cluster));
     set(&mut cluster, &flag);
@@ -34,17 +34,17 @@ fn with_backup(mut cluster: Cluster) -> Cluster {
     cluster
 }
 
-fn sole_member() -> Cluster {
+pub(super) fn sole_member() -> Cluster {
     with_backup(stopped(vec![oxetcd().unwrap().join("etcd")], &[]))
 }
 
-fn etcdctl(cluster: &Cluster, position: usize, words: &str) -> Finished {
+pub(super) fn etcdctl(cluster: &Cluster, position: usize, words: &str) -> Finished {
     let (endpoint, timeouts) = (cluster.members()[position].endpoint(), ETCDCTL_TIMEOUTS.join(" "));
     run(cluster.folder(), &format!("etcdctl --endpoints={endpoint} {timeouts} {words}"))
 }
 
 /// Repeats a command until it succeeds.
-fn json(cluster: &Cluster, position: usize, words: &str) -> Value {
+pub(super) fn json(cluster: &Cluster, position: usize, words: &str) -> Value {
     poll::until(words, || {
         let finished = etcdctl(cluster, position, &format!("{words} -w json"));
         serde_json::from_str::<Value>(&finished.out()).map_err(|_| finished.err())
@@ -52,7 +52,7 @@ fn json(cluster: &Cluster, position: usize, words: &str) -> Value {
 }
 
 /// Writes a key, and waits until the backup has it. Returns the response's header.
-fn put(cluster: &Cluster, key: &str) -> Value {
+pub(super) fn put(cluster: &Cluster, key: &str) -> Value {
     let header = json(cluster, 0, &format!("put {key} value"))["header"].take();
     poll::until("the backup has the key", || {
         let list =
@@ -64,7 +64,7 @@ fn put(cluster: &Cluster, key: &str) -> Value {
 }
 
 /// Checks that the first `members` are one cluster with `count` keys. Returns a header.
-fn assert_keys(cluster: &Cluster, members: usize, count: usize) -> Value {
+pub(super) fn assert_keys(cluster: &Cluster, members: usize, count: usize) -> Value {
     let mut responses: Vec<_> =
         (0..members).map(|it| json(cluster, it, "get '' --prefix")).collect();
     for response in &responses {
@@ -74,12 +74,12 @@ fn assert_keys(cluster: &Cluster, members: usize, count: usize) -> Value {
     responses[0]["header"].take()
 }
 
-fn wipe(cluster: &mut Cluster, members: usize) {
+pub(super) fn wipe(cluster: &mut Cluster, members: usize) {
     (0..members).for_each(|position| cluster.member(position).kill().unwrap());
     (0..members).for_each(|position| cluster.member(position).wipe().unwrap());
 }
 
-fn restart_empty(cluster: &mut Cluster, members: usize) {
+pub(super) fn restart_empty(cluster: &mut Cluster, members: usize) {
     wipe(cluster, members);
     (0..members).for_each(|position| spawn(cluster.member(position)));
 }
@@ -90,7 +90,7 @@ fn assert_waits(member: &Member, reason: &str) {
 }
 
 /// Runs the restore command in a member's log, with further flags.
-fn run_printed(cluster: &Cluster, position: usize, flags: &str) -> Finished {
+pub(super) fn run_printed(cluster: &Cluster, position: usize, flags: &str) -> Finished {
     let command = poll::until("a command is logged", || {
         let log = log_text(&cluster.members()[position]);
         Some(log[log.find("etcdutl snapshot restore")?..].split_once('"')?.0.to_owned())

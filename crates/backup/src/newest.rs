@@ -1,27 +1,46 @@
 //! The timeline and the revision of a restore that no operator attends.
 
-use backup::layout::{Head, Timeline};
-use backup::store::Store;
-use backup::{Catalog, Target};
 use std::cmp::Reverse;
 use std::io;
+
+use crate::layout::{Choice, Head, Point, Timeline};
+use crate::store::Store;
+use crate::{Catalog, Target};
 
 /// More than the revisions that can be lost, so that no client sees a revision twice.
 pub const REVISION_BUMP: u64 = 1_000_000_000;
 /// Holds an empty object for each restore, named after its revision.
 const RESTORES: &str = "v1/restores";
 /// How far the clocks of two uploaders may differ.
-const CLOCK_DIFFERENCE_MS: u64 = 60_000;
+pub const CLOCK_DIFFERENCE_MS: u64 = 60_000;
 /// How long the members of one cluster may take to move to its new timeline.
 const MOVE_MS: u64 = 15 * 60_000;
 
-/// Lists all timelines. A missing directory or bucket is an error.
-pub fn catalogs(store: &dyn Store) -> io::Result<Vec<Catalog>> {
+/// All that a store holds.
+pub struct Listing {
+    /// The timelines, oldest first.
+    pub catalogs: Vec<Catalog>,
+    /// The last decision among them.
+    pub choice: Option<Choice>,
+}
+
+impl Listing {
+    /// Lists a store.
+    ///
+    /// # Errors
+    /// If the store fails or does not exist, or its choice is corrupt.
+    pub fn load(store: &dyn Store) -> io::Result<Self> {
+        Ok(Self { catalogs: catalogs(store)?, choice: Choice::read(store)? })
+    }
+}
+
+fn catalogs(store: &dyn Store) -> io::Result<Vec<Catalog>> {
     store.check_exists()?;
     Timeline::list(store)?.into_iter().map(|timeline| Catalog::load(store, timeline)).collect()
 }
 
 /// When a timeline began, in milliseconds since 1970.
+#[must_use]
 pub const fn start_ms(timeline: Timeline) -> u64 {
     timeline.id >> 16
 }
@@ -31,8 +50,21 @@ pub const fn start_ms(timeline: Timeline) -> u64 {
 /// A timeline that continues another came from a restore, which was a choice among all earlier ones.
 /// So it replaces those that had ended by then. Any other is unrelated, and an error, even with the
 /// same cluster ID: the operator may have gone back to the old data directories.
-pub fn choose(catalogs: &[Catalog]) -> Result<Option<&Catalog>, String> {
-    let backups = || catalogs.iter().filter(|catalog| catalog.spans(Target::Newest));
+/// The timelines that `choice` has rejected do not count, unless they have changed since.
+///
+/// # Errors
+/// Why an operator has to choose.
+pub fn choose<'a>(
+    catalogs: &'a [Catalog],
+    choice: Option<&Choice>,
+) -> Result<Option<&'a Catalog>, String> {
+    let all = || catalogs.iter().filter(|catalog| catalog.spans(Target::Newest));
+    // Without the chosen timeline, the store must not pass for empty.
+    let choice = choice.filter(|choice| all().any(|it| it.timeline == choice.timeline));
+    let is_rejected = |it: &Catalog| {
+        choice.is_some_and(|choice| choice.timeline != it.timeline && choice.settles(it))
+    };
+    let backups = || all().filter(|catalog| !is_rejected(catalog));
     // Members that start timelines at once all move to the one with the lowest ID.
     let newest = backups().max_by_key(|it| (it.timeline.generation, Reverse(it.timeline.id)));
     let Some(newest) = newest else { return Ok(None) };
@@ -44,7 +76,16 @@ pub fn choose(catalogs: &[Catalog]) -> Result<Option<&Catalog>, String> {
     let end_ms = head.time_ms.min(start_ms(timeline) + CLOCK_DIFFERENCE_MS);
     let moved_ms =
         head.time_ms.saturating_add(CLOCK_DIFFERENCE_MS).min(start_ms(timeline) + MOVE_MS);
+    // The chosen history and a rejected one have both gone on.
+    let is_contested = |other: &Catalog| {
+        choice.is_some_and(|it| {
+            let is_chosen = it.restored_as.map_or(it.timeline == timeline, |id| id == head.cluster);
+            it.is_defied_by(other) && is_chosen
+                || it.is_defied_by(newest) && it.timeline != timeline
+        })
+    };
     let is_replaced = |other: &Catalog| match &other.head {
+        _ if is_contested(other) => false,
         Ok(Head { cluster, time_ms, .. }) if *cluster == head.cluster => {
             let is_twin = other.timeline.generation == timeline.generation && *time_ms <= end_ms;
             is_twin || head.continues.is_some() && *time_ms <= moved_ms
@@ -61,13 +102,53 @@ pub fn choose(catalogs: &[Catalog]) -> Result<Option<&Catalog>, String> {
 }
 
 /// Names a timeline and its newest point.
+#[must_use]
 pub fn describe(catalog: &Catalog) -> String {
-    let point = catalog.nearest(Target::Newest).map(|point| point.to_string());
+    let head = catalog.head.as_ref().ok();
+    let end =
+        head.map(|it| Point { index: it.link.index, revision: it.revision, time_ms: it.time_ms });
+    let point = catalog.nearest(Target::Newest).or(end).map(|point| point.to_string());
     format!("{} of timeline {}", point.as_deref().unwrap_or("no point"), catalog.timeline)
+}
+
+/// Records that `timeline` is the cluster's history, and returns the others.
+///
+/// # Errors
+/// If the store fails, or the timeline's newest point is not restorable.
+pub fn keep(store: &dyn Store, timeline: Timeline, now_ms: u64) -> io::Result<Vec<Catalog>> {
+    let mut all = catalogs(store)?;
+    if !all.iter().any(|it| it.timeline == timeline && it.plan(Target::Newest).is_some()) {
+        let reason = format!("the newest point of timeline {timeline} is not restorable");
+        return Err(io::Error::other(reason));
+    }
+    Choice::new(&all, timeline, None, now_ms).write(store)?;
+    all.retain(|catalog| catalog.timeline != timeline);
+    Ok(all)
+}
+
+/// The timelines with a backup that precede both `own` and an empty start at `empty_ms`, unless an
+/// operator has rejected them.
+///
+/// # Errors
+/// If the store fails.
+pub fn unrestored(store: &dyn Store, own: Timeline, empty_ms: u64) -> io::Result<Vec<String>> {
+    let choice = Choice::read(store).ok().flatten().filter(|it| it.restored_as.is_none());
+    let is_older = |it: &Timeline| it.generation < own.generation && start_ms(*it) < empty_ms;
+    let mut found = Vec::new();
+    for timeline in Timeline::list(store)?.into_iter().filter(is_older) {
+        let is_rejected = choice.as_ref().is_some_and(|it| it.timeline == own && it.ends(timeline));
+        if !is_rejected && !store.list(&timeline.path("full"))?.is_empty() {
+            found.push(timeline.to_string());
+        }
+    }
+    Ok(found)
 }
 
 /// Returns a revision far above those of all timelines and earlier restores. It is recorded in the
 /// store first, since the restored cluster may be lost before it uploads anything.
+///
+/// # Errors
+/// If the store fails.
 pub fn reserve_revision(store: &dyn Store) -> io::Result<i64> {
     let reserved = store.list(RESTORES)?.into_iter().filter_map(|(name, _)| name.parse().ok());
     let highest = catalogs(store)?.iter().flat_map(revisions).chain(reserved).max().unwrap_or(0);
@@ -77,6 +158,7 @@ pub fn reserve_revision(store: &dyn Store) -> io::Result<i64> {
 }
 
 /// The `--bump-revision` that takes any point of `timeline`, or of any timeline, far above all.
+#[must_use]
 pub fn bump(catalogs: &[Catalog], timeline: Option<Timeline>) -> u64 {
     let highest = catalogs.iter().flat_map(revisions).max().unwrap_or(0);
     let candidates = catalogs.iter().filter(|it| timeline.is_none_or(|only| it.timeline == only));

@@ -1,0 +1,172 @@
+//! Judges the store for a member without a WAL, and writes the operator's restore command.
+
+use std::path::Path;
+use std::time::Duration;
+
+use backup::Catalog;
+use backup::layout::{Choice, Timeline};
+use backup::newest::{self, CLOCK_DIFFERENCE_MS, Listing};
+use env::Monotonic;
+use membership::Member;
+use node::data_dir::Paths;
+
+use crate::backup::{Backup, Holding};
+use crate::decide::Identity;
+use crate::files;
+
+/// A listing is reused for this many times its duration, since a large one takes many requests.
+const REUSE_FACTOR: u32 = 10;
+/// The wait after a failed restore doubles from the first to the second.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// What an uploader's round may take beyond its interval.
+const ROUND_TIME: Duration = Duration::from_secs(1);
+
+/// What one start has learned of the store.
+pub struct Restorer<'a> {
+    backup: &'a Backup,
+    identity: &'a Identity,
+    paths: &'a Paths,
+    /// The last listing.
+    catalogs: Vec<Catalog>,
+    /// The last result, and until when it is reused.
+    holding: Option<(Holding, Monotonic)>,
+    /// The chosen timeline with the time in its head, and since when both are unchanged.
+    chosen: Option<((Timeline, u64), Monotonic)>,
+    /// The cluster ID of the staged restore.
+    built: Option<u64>,
+    retry_after: Duration,
+}
+
+impl<'a> Restorer<'a> {
+    pub fn new(backup: &'a Backup, identity: &'a Identity, paths: &'a Paths) -> Self {
+        let (catalogs, holding, chosen, built, retry_after) = Default::default();
+        Self { backup, identity, paths, catalogs, holding, chosen, built, retry_after }
+    }
+
+    /// Looks for the newest point.
+    pub async fn examine(&mut self) -> Holding {
+        let Backup { clock, store, url, .. } = self.backup;
+        let start = clock.now();
+        if let Some((holding, _)) = self.holding.as_ref().filter(|(_, until)| start < *until) {
+            return holding.clone();
+        }
+        match store.list().await {
+            Ok(listing) => {
+                let holding = self.judge(listing);
+                let until = start + RETRY_MAX.min(clock.now().since(start) * REUSE_FACTOR);
+                self.holding = Some((holding.clone(), until));
+                holding
+            }
+            Err(cause) => Holding::Blocked(format!(
+                "cannot tell whether {url} holds a backup: {cause}; for a new cluster, create the \
+                 directory or bucket, or set --restore-from-backup=never"
+            )),
+        }
+    }
+
+    /// Stages the point that was last examined. Returns the members of the backup's cluster.
+    pub async fn build(&mut self, token: String) -> Result<Vec<Member>, String> {
+        let built =
+            self.backup.store.build(self.timeline(), files::staged(self.paths), token).await;
+        let built = built.map_err(|cause| self.failed(&cause))?;
+        (self.holding, self.built) = (None, Some(built.cluster.get()));
+        Ok(built.members)
+    }
+
+    /// Records in the store that the staged restore replaces its timelines. Their members may return
+    /// before the restored cluster has uploaded anything.
+    pub async fn record(&self) -> Result<(), String> {
+        let now_ms = self.backup.clock.wall().unix_millis();
+        let choice = Choice::new(&self.catalogs, self.timeline(), self.built, now_ms);
+        let recorded = self.backup.store.record(choice).await;
+        recorded.map_err(|cause| format!("cannot record the restore in the store: {cause}"))
+    }
+
+    fn timeline(&self) -> Timeline {
+        self.chosen.expect("a point was examined").0.0
+    }
+
+    /// Delays the next attempt, and returns the reason.
+    fn failed(&mut self, cause: &str) -> String {
+        let cause = cause.replace("--identity-file", "--backup-identity-file").replace('\n', " ");
+        let reason = format!("the restore failed: {cause} {}", self.choices(Some(self.timeline())));
+        self.retry_after = (2 * self.retry_after).clamp(RETRY_MIN, RETRY_MAX);
+        let until = self.backup.clock.now() + self.retry_after;
+        self.holding = Some((Holding::Blocked(reason.clone()), until));
+        reason
+    }
+
+    fn judge(&mut self, Listing { catalogs, choice }: Listing) -> Holding {
+        self.catalogs = catalogs;
+        let catalog = match newest::choose(&self.catalogs, choice.as_ref()) {
+            Ok(Some(catalog)) => catalog,
+            Ok(None) => return Holding::Nothing,
+            Err(reason) => return Holding::Blocked(format!("{reason}. {}", self.choices(None))),
+        };
+        let (timeline, time_ms) =
+            (catalog.timeline, catalog.head.as_ref().map_or(0, |it| it.time_ms));
+        let (now, now_ms) = (self.backup.clock.now(), self.backup.clock.wall().unix_millis());
+        self.chosen.take_if(|(chosen, _)| *chosen != (timeline, time_ms));
+        let (_, since) = *self.chosen.get_or_insert(((timeline, time_ms), now));
+        // An old head needs no watching, even if the clocks differ somewhat.
+        let age_ms = now_ms.saturating_sub(time_ms).saturating_sub(CLOCK_DIFFERENCE_MS);
+        let quiet = now.since(since).max(Duration::from_millis(age_ms));
+        if quiet < 2 * self.backup.log_interval + ROUND_TIME {
+            return Holding::Blocked(format!(
+                "timeline {timeline} was written within two log intervals, so its cluster may still \
+                 be running; if it is, give this member --join with that cluster's client URLs"
+            ));
+        }
+        Holding::Restorable {
+            point: newest::describe(catalog),
+            choices: self.choices(Some(timeline)),
+        }
+    }
+
+    /// What the operator can do. The text ends with a command.
+    fn choices(&self, timeline: Option<Timeline>) -> String {
+        let Self {
+            backup,
+            identity: Identity { name, peer_urls, initial, .. },
+            paths,
+            catalogs,
+            ..
+        } = self;
+        let absolute =
+            |it: &Path| std::path::absolute(it).as_deref().unwrap_or(it).display().to_string();
+        let pairs: Vec<String> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
+        let has_wal_dir = paths.wal != Paths::new(&paths.data, None).wal;
+        let flags = [
+            ("name", Some(name.clone())),
+            ("data-dir", Some(absolute(&paths.data))),
+            ("wal-dir", has_wal_dir.then(|| absolute(&paths.wal))),
+            ("initial-advertise-peer-urls", Some(peer_urls.join(","))),
+            ("initial-cluster", Some(pairs.join(","))),
+            ("identity-file", backup.identity_file.as_deref().map(absolute)),
+            ("timeline", timeline.map(|it| it.to_string())),
+        ];
+        let word = |(flag, value): (_, Option<String>)| {
+            Some(format!(" --{flag}={}", doctor::quote(&value?)))
+        };
+        let lacks_key = backup.is_encrypted && backup.identity_file.is_none();
+        let older = if timeline.is_some() && catalogs.len() > 1 {
+            let bump = newest::bump(catalogs, None);
+            format!(" (for an older timeline, also its --timeline and --bump-revision={bump})")
+        } else {
+            String::new()
+        };
+        let empty = "To start empty, give all members --restore-from-backup=never. ";
+        format!(
+            "{}To restore, run this command for one member only, as its user, while all keep running; \
+             add {}{}--to-time for an earlier point{older}: etcdutl snapshot restore {}{} \
+             --initial-cluster-token=restored-$(date +%s) --bump-revision={} --mark-compacted",
+            if initial.is_some() { empty } else { "" },
+            if timeline.is_none() { "--timeline, and " } else { "" },
+            if lacks_key { "--identity-file, and " } else { "" },
+            doctor::quote(&backup.url),
+            flags.into_iter().filter_map(word).collect::<String>(),
+            newest::bump(catalogs, timeline),
+        )
+    }
+}

@@ -1,0 +1,23 @@
+//! The file `member/restored-from`: when and from which point the directory was restored. It is only
+//! displayed.
+
+use backend::state_file::{StateFile, StateFiles};
+use backup::layout::format_time;
+use env::Disk;
+use std::path::Path;
+
+use crate::data_dir::MemberDir;
+use crate::error::Result;
+
+/// Writes the file of a staged member.
+pub fn record(member: &MemberDir, now_ms: u64, point: &str) -> Result<()> {
+    let line = format!("{} from {point}\n", format_time(now_ms));
+    Ok(member.state_files().write(StateFile::RestoredFrom, &line)?)
+}
+
+/// The line in the directory `member`. An unreadable file is logged, since nothing depends on it.
+pub fn load(disk: &dyn Disk, member: &Path) -> Option<String> {
+    let read = StateFiles::new(disk, member).read(StateFile::RestoredFrom);
+    let line = read.inspect_err(|error| tracing::warn!(%error, "the last restore is unknown"));
+    Some(line.ok()??.trim_end().to_owned())
+}
