@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(["."])
         .btree_map(["."])
         .type_attribute(".oxetcd.v1.Agreement", "#[non_exhaustive]")
+        .type_attribute(".oxetcd.v1.History", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.DataGroup", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.Revocations", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.Trial", "#[non_exhaustive]")

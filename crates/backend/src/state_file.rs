@@ -38,6 +38,8 @@ pub enum StateFile {
     RestoredAlarms,
     /// Marks a restored or resynced database that no quorum has confirmed.
     Unconfirmed,
+    /// The raft history that the directory belongs to.
+    History,
     /// Marks a database that differs from a majority's.
     Diverged,
     /// The peer URLs from which the next start copies the database.
@@ -61,6 +63,7 @@ impl StateFile {
             Self::RestoredFrom => "restored-from",
             Self::RestoredAlarms => "restored-alarms",
             Self::Unconfirmed => "unconfirmed",
+            Self::History => "history",
             Self::Diverged => "diverged",
             Self::Resync => "resync",
             Self::Resynced => "resynced",

@@ -78,6 +78,7 @@ impl Core {
     fn outages(&mut self, step: &mut Step<'_>) {
         let mut outages = [
             (Outage::Repairing, self.resync.step(step), None),
+            (Outage::Superseded, step.own.is_superseded, None),
             (Outage::Diverged, self.is_diverged(step), Some(Reason::Diverged)),
             (Outage::DiskFull, self.disk.step(step), Some(Reason::DiskFull)),
             (Outage::Unconfirmed, step.own.data.is_unconfirmed(), Some(Reason::Unconfirmed)),

@@ -56,6 +56,8 @@ pub struct Own {
     pub is_stopping: bool,
     /// What the digest rounds have found.
     pub data: Admission,
+    /// A quorum of the voters has another raft history (`membership::history`).
+    pub is_superseded: bool,
     /// The last measurement.
     pub disk: Disk,
     /// The cluster's alarms, as far as they are applied.

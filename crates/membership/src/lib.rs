@@ -7,6 +7,7 @@
 //! - [`reconfiguration`] has the checks that run before a change is proposed, and [`versions`] the
 //!   rules for the cluster version and downgrades.
 //! - [`Url`], [`InitialCluster`] and [`ids`] turn flags into members.
+//! - [`history`] keeps the members from before and after a restore apart.
 //!
 //! The crate does not depend on the raft library or the network: the caller resolves names and
 //! tracks peer connections. It reads no clock.
@@ -24,6 +25,7 @@
 mod change;
 mod cluster;
 mod error;
+pub mod history;
 pub mod ids;
 mod initial;
 mod json;

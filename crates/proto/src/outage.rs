@@ -18,12 +18,20 @@ pub enum Outage {
     NotReady,
     /// It is new or restored, and no quorum is known to hold the same data yet.
     Unconfirmed,
+    /// A quorum of the voters has another raft history, because of a restore.
+    Superseded,
 }
 
 impl Outage {
     /// Every reason. Of several that apply, clients are given the first.
-    pub const ALL: &[Self] =
-        &[Self::Repairing, Self::Diverged, Self::DiskFull, Self::NotReady, Self::Unconfirmed];
+    pub const ALL: &[Self] = &[
+        Self::Repairing,
+        Self::Superseded,
+        Self::Diverged,
+        Self::DiskFull,
+        Self::NotReady,
+        Self::Unconfirmed,
+    ];
 
     /// The label in metrics and logs.
     #[must_use]
@@ -34,6 +42,7 @@ impl Outage {
             Self::DiskFull => "disk_full",
             Self::NotReady => "not_ready",
             Self::Unconfirmed => "unconfirmed",
+            Self::Superseded => "superseded",
         }
     }
 
@@ -44,6 +53,9 @@ impl Outage {
             Self::Repairing => "etcdserver: out of service: the member is repairing its data",
             Self::Diverged => {
                 "etcdserver: out of service: the member's data differs from the majority's"
+            }
+            Self::Superseded => {
+                "etcdserver: out of service: since a restore, a quorum has another history"
             }
             Self::DiskFull => "disk full: this member stores no more entries; use another one",
             Self::NotReady => {

@@ -101,6 +101,10 @@ impl Server {
         if !is_for_operators(method) {
             return self.wait_until_in_service().await;
         }
+        // It has no leader to wait for.
+        if !is_report(method) && self.node.outages().has(Outage::Superseded) {
+            return Err(Outage::Superseded.into());
+        }
         // With a leader the auth state is about to be recovered, so waiting beats a refusal.
         if !is_report(method) || self.node.has_leader() && !self.node.has_recovered_auth() {
             self.wait_until_ready().await?;

@@ -128,7 +128,7 @@ impl Source {
 
     /// Fails while the member's data may differ from the cluster's.
     pub(super) fn check_trusted(&self) -> io::Result<()> {
-        let mut doubts = [Outage::Diverged, Outage::Unconfirmed].into_iter();
+        let mut doubts = [Outage::Superseded, Outage::Diverged, Outage::Unconfirmed].into_iter();
         doubts
             .find(|it| self.node.outages().has(*it))
             .or_else(|| self.node.agreement().is_disputed().then_some(Outage::Diverged))

@@ -33,6 +33,9 @@ fn knows_peers(facts: &Facts) -> bool {
 
 /// Why a member takes no part in raft; `None` if it does, as far as is known.
 fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
+    if super::history::is_shut_out(facts, member.info.id) {
+        return Some((Down::CutOff, "has another history; follow history-mismatch".to_owned()));
+    }
     let views = || facts.views_of(member.info.id);
     // A slow member misses the short timeouts of queries and probes, but responds to a dial.
     let mut dials = facts.trials().flat_map(|(_, trial)| &trial.dials);
@@ -194,7 +197,8 @@ fn replace(facts: &Facts, down: &[(&Member, Down, String)]) -> Remedy {
 }
 
 pub fn member_down(facts: &Facts) -> Finding {
-    let (down, voters) = (down_members(facts), Voters::count(facts));
+    let (mut down, voters) = (down_members(facts), Voters::count(facts));
+    down.retain(|(member, ..)| !super::history::is_shut_out(facts, member.info.id));
     let all = |kind| down.iter().all(|(_, down, _)| *down == kind);
     let line = |(member, _, why): &(&Member, Down, String)| {
         format!("{} (ID {:x}): {why}", member.label(), member.info.id)

@@ -33,17 +33,29 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
         let (cluster, revision) = (header.cluster_id, header.revision);
         format!("{endpoint}: cluster {cluster:x} at revision {revision}; members: {members}")
     });
-    let endpoints: Vec<_> = views.iter().map(|view| &*view.endpoint).collect();
+    let addressed = facts.evidence(|observation| {
+        let requests = &observation.check.agreement.as_ref()?.foreign_requests;
+        let cluster = requests.first()?.cluster;
+        let senders = requests.iter().filter(|it| it.cluster == cluster);
+        let senders = Vec::from_iter(senders.map(|it| format!("{:x}", it.member))).join(", ");
+        Some(format!("addressed as a member of cluster {cluster:x} by {senders}"))
+    });
+    let endpoints: Vec<_> = facts.views.iter().map(|view| &*view.endpoint).collect();
     let endpoints = facts.endpoint.as_ref().map(|_| endpoints.join(","));
     Finding {
         name: "separate-clusters",
         severity: Severity::Critical,
-        summary: "The endpoints belong to separate clusters, so clients see different data."
-            .to_owned(),
-        evidence: evidence.collect(),
+        summary: if is_split {
+            "The endpoints belong to separate clusters, so clients see different data."
+        } else {
+            "Another cluster takes a member for its own, so clients may see different data."
+        }
+        .to_owned(),
+        evidence: evidence.chain(addressed).collect(),
         advice: "If the servers should be one cluster, save a snapshot of each, because their data \
                  cannot be merged. Point the clients at the one to keep, and add the others to it \
-                 with empty data directories. The other findings cover only one of the clusters.",
+                 with empty data directories. Otherwise stop the other cluster's members, or remove \
+                 this member from their list. The other findings cover only one of the clusters.",
         command: facts.etcdctl_at(endpoints.as_deref(), "endpoint status -w table"),
         last_resort: None,
     }

@@ -8,6 +8,7 @@ mod consistency;
 mod coverage;
 mod decisions;
 mod flags;
+mod history;
 mod host;
 mod latency;
 mod leases;
@@ -32,6 +33,7 @@ use crate::{Cause, Facts, Finding, Report, State, Unchecked};
 /// Among findings of one severity, causes come before their effects.
 const RULES: &[fn(&Facts) -> Finding] = &[
     consistency::separate_clusters,
+    history::history_mismatch,
     agreement::data_mismatch,
     security::certificate_expiring,
     security::certificate_rejected,
@@ -44,6 +46,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     links::member_moved,
     links::peer_link_broken,
     restart::restart_fails,
+    history::restore_incomplete,
     availability::member_down,
     availability::no_leader,
     flags::force_new_cluster_set,

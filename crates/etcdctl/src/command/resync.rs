@@ -42,16 +42,32 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     // An unsupported format must fail before anything changes.
     context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
-    let members = first_member_list(context, &dialer).await?.1.members;
+    let (first, list) = first_member_list(context, &dialer).await?;
+    let check = first.self_check(&first.endpoints()[0]).await;
+    let histories = check.ok().and_then(|it| it.agreement).unwrap_or_default().histories;
+    let history = |id: u64| histories.iter().find(|it| it.member == id);
+    let mut members = list.members;
+    // A restore clears the client URLs until a member joins.
+    for member in members.iter_mut().filter(|it| it.client_urls.is_empty()) {
+        member.client_urls =
+            history(member.id).map(|it| it.client_urls.clone()).unwrap_or_default();
+    }
     let member = find(&members, &context.arguments.argument(0))?;
     let from = context.arguments.get(FROM);
     let from = if from.is_empty() { 0 } else { find(&members, &from)?.id };
     let name = doctor::label(member);
     let failed = |reason: &str| Failure::new(ERROR, format!("cannot resync {name}: {reason}"));
-    let link = link_alone(context, &dialer, member).await?;
+    // A superseded member cannot log anyone in, so a member of the quorum relays the request.
+    let is_relayed = from == 0
+        && history(member.id).is_some_and(|it| it.is_superseded && histories[0].has_quorum);
+    let url = member.client_urls.iter().find(|url| !dialer.would_expose_credentials(url));
+    let (client, endpoint) = match (link_alone(context, &dialer, member).await, url) {
+        (Err(_), Some(url)) if is_relayed => (first, url.clone()),
+        (link, _) => link.map(|link| (link.client, link.endpoint))?,
+    };
     let request = ResyncRequest { member: member.id, from };
     let response =
-        link.client.resync(&link.endpoint, request).await.map_err(|error| {
+        client.resync(&client.endpoints()[0], request).await.map_err(|error| {
             match error.is_unimplemented() {
                 true => failed("it runs Go etcd or an older release; remove it and add it again"),
                 false => failed(&describe_refusal(&error)),
@@ -63,8 +79,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let globals = &context.globals;
     let timeout =
         if globals.command_timeout_given { globals.command_timeout } else { COPY_TIMEOUT };
-    let restarted =
-        restarted(context, dialer.only(&link.endpoint), member, response.started_unix_ns);
+    let restarted = restarted(context, dialer.only(&endpoint), member, response.started_unix_ns);
     let report = tokio::time::timeout(timeout, restarted).await;
     let report =
         report.unwrap_or_else(|_| Err("it is not back yet".to_owned())).map_err(|reason| {

@@ -26,6 +26,7 @@ const LEARNERS_TRIED_MAX: usize = 8;
 pub enum Doubt {
     Unconfirmed,
     Diverged,
+    Superseded,
 }
 
 impl Doubt {
@@ -35,6 +36,7 @@ impl Doubt {
                 "is unconfirmed: no quorum has confirmed its restored or resynced data"
             }
             Self::Diverged => "is diverged: a majority of the voters had other data",
+            Self::Superseded => "is superseded: since a restore, a quorum has another history",
         }
     }
 }
@@ -98,6 +100,8 @@ impl Survivor {
         }
         let unconfirmed = files.has(StateFile::Unconfirmed)?.then_some(Doubt::Unconfirmed);
         let diverged = files.has(StateFile::Diverged)?.then_some(Doubt::Diverged);
+        let history = files.parse(StateFile::History, membership::history::Record::parse)?;
+        let superseded = history.filter(|it| it.is_superseded).map(|_| Doubt::Superseded);
         Ok(Some(Self {
             dir: dir.to_owned(),
             cluster_id: ClusterId(metadata.cluster_id.unwrap_or_default()),
@@ -110,7 +114,7 @@ impl Survivor {
             cluster: committed.cluster,
             voters: [committed.conf_state.voters, latest.conf_state.voters],
             has_v2_data,
-            doubt: diverged.or(unconfirmed),
+            doubt: superseded.or(diverged).or(unconfirmed),
         }))
     }
 

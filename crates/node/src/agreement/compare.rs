@@ -62,6 +62,10 @@ impl AgreementService {
         let request = &round.request();
         let mut pending = FuturesUnordered::new();
         for (at, peer) in (1..).zip(peers) {
+            // An index means something else in another history.
+            if self.context.fence().is_apart(peer.id) {
+                continue;
+            }
             let is_connected = self.peers.transport().active_since(peer.id).is_some();
             if is_connected {
                 round.votes.ballots[at].vote = Vote::Failed;

@@ -4,12 +4,14 @@
 //! `compare` and `respond` are the two sides of one comparison, and `round` is its result.
 //! `monitor` repeats comparisons for the `fitness` core, and `hash_kv` covers the peers that have no
 //! digest. `report` and `resync` serve operators.
+//! `history` checks beforehand that the members share a raft log at all.
 //!
 //! Invariants: a member decides only about itself; a peer without a comparable digest never counts
 //! against it; no data is discarded.
 
 mod compare;
 mod hash_kv;
+mod history;
 mod monitor;
 mod report;
 mod respond;
@@ -17,9 +19,10 @@ mod resync;
 mod round;
 mod sample;
 
-pub(crate) use self::resync::MAJORITY_LINE;
+pub(crate) use self::history::RecoveredLog;
+pub(crate) use self::resync::{HISTORY_PREFIX, MAJORITY_LINE};
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -29,6 +32,7 @@ use apply::{DigestLog, View};
 use backend::state_file::{self, StateFile, StateFiles};
 use env::{Monotonic, WallTime};
 use fitness::Admission;
+use membership::history::Record;
 use mvcc::ReadView;
 use proto::outage::Outage;
 use telemetry::{Kind, Registry};
@@ -48,6 +52,8 @@ pub(crate) type Resynced = Result<PathBuf, String>;
 
 /// What a start finds out about the member's data.
 pub(crate) struct Provenance {
+    log: RecoveredLog,
+    record: Record,
     digests: DigestLog,
     is_restored: bool,
     is_diverged: bool,
@@ -63,12 +69,15 @@ impl Provenance {
         view: &View,
         digests: DigestLog,
         is_sole_voter: bool,
+        log: RecoveredLog,
     ) -> Result<Self, Error> {
         let is_empty = view.digest().is_empty();
         if !is_sole_voter && view.term <= INITIAL_TERM && !is_empty {
             markers.write(StateFile::Unconfirmed, "")?;
         }
         Ok(Self {
+            log,
+            record: history::load_record(markers)?,
             digests,
             resynced_at: resync::resynced_at(markers, view.index)?,
             is_restored: markers.has(StateFile::Unconfirmed)?,
@@ -96,6 +105,10 @@ struct Findings {
     /// When a quorum last agreed, or else when the member started.
     agreed_at: Monotonic,
     resynced: Option<Resynced>,
+    /// The superseded peers that an operator wants resynced, each with its start time.
+    relayed_resyncs: BTreeSet<(u64, u64)>,
+    /// When each member of another cluster last sent a raft request, by cluster and member ID.
+    foreign: BTreeMap<(u64, u64), Monotonic>,
 }
 
 impl Findings {
@@ -116,6 +129,7 @@ pub struct AgreementService {
     findings: Arc<Mutex<Findings>>,
     paths: Arc<Paths>,
     started: WallTime,
+    log: RecoveredLog,
     resynced_at: Index,
     scrub_interval: Duration,
     is_forced_cluster: bool,
@@ -124,7 +138,8 @@ pub struct AgreementService {
 impl AgreementService {
     /// Creates the service with the doubts that the member starts with.
     pub(crate) fn new(owners: &Owners, options: &Options, provenance: Provenance) -> Self {
-        let Provenance { digests, is_restored, is_diverged, is_new, resynced_at } = provenance;
+        let Provenance { log, record, digests, is_restored, is_diverged, is_new, resynced_at } =
+            provenance;
         let agreed_at = owners.context.now();
         let grace = options.settings.scaled(Admission::GRACE);
         let mut admission = Admission::new(options.enforce_agreement, grace);
@@ -146,10 +161,12 @@ impl AgreementService {
             paths: Arc::new(options.paths.clone()),
             started: owners.context.clock().wall(),
             resynced_at,
+            log,
             scrub_interval: options.scrub_interval,
             is_forced_cluster: options.force_new_cluster,
         };
         service.update(|_| ());
+        service.raise_fence(options, record);
         service
     }
 
@@ -177,7 +194,7 @@ impl AgreementService {
     /// Whether the database must reach no peer and no backup without an operator's choice.
     #[must_use]
     pub fn is_disputed(&self) -> bool {
-        self.peers.is_disputed()
+        self.peers.is_disputed() || self.has_outage(Outage::Superseded)
     }
 
     /// The index at which a resync last replaced data that this member had served; 0 for never. A

@@ -21,6 +21,8 @@ impl AgreementService {
     pub async fn report(&self) -> Agreement {
         let mut report = Agreement::default();
         report.started_unix_ns = self.started.0;
+        report.histories = self.context.fence().sides(self.context.now());
+        report.foreign_requests = self.foreign_requests();
         match self.findings().resynced.clone() {
             Some(Ok(kept)) => report.kept_database = kept.display().to_string(),
             Some(Err(reason)) => report.resync_error = reason,

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use backend::state_file::{StateFile, StateFiles};
+use membership::history::Resync;
 use proto::error::{Code, Status};
 use proto::oxetcd::v1::{ResyncRequest, ResyncResponse};
 use tokio::sync::oneshot;
@@ -19,6 +20,8 @@ const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 /// Follows the URLs in [`StateFile::Resync`] unless an operator has chosen the source.
 pub(crate) const MAJORITY_LINE: &str = "majority";
+/// Begins the line with the sources' record, if they have another history.
+pub(crate) const HISTORY_PREFIX: &str = "history ";
 
 /// Reads [`StateFile::Resynced`]. A corrupt file still shows that there was a resync, which was at
 /// `applied` at the latest.
@@ -41,21 +44,38 @@ impl AgreementService {
     /// `FailedPrecondition` if no peer can provide the database. Nothing has changed then.
     pub async fn resync(&self, request: ResyncRequest) -> Result<ResyncResponse, Status> {
         let refuse = |reason: &str| Status::new(Code::FailedPrecondition, reason.to_owned());
+        let sides = self.context.fence().sides(self.context.now());
+        let change = Resync::plan(&sides, request.member, request.from).map_err(refuse)?;
         if request.member != self.context.member_id().get() {
-            return Err(refuse("the endpoint belongs to another member"));
+            // A superseded member cannot log an operator in.
+            let peer = sides.iter().find(|it| it.member == request.member && it.is_superseded);
+            let Some((peer, change)) =
+                peer.zip(change).filter(|_| sides[0].has_quorum && request.from == 0)
+            else {
+                return Err(refuse("the endpoint belongs to another member"));
+            };
+            let started_unix_ns = peer.started_unix_ns;
+            self.findings().relayed_resyncs.insert((peer.member, started_unix_ns));
+            return Ok(ResyncResponse { header: None, sources: change.sources, started_unix_ns });
         }
         if self.is_forced_cluster {
             return Err(refuse("the member runs with --force-new-cluster; restart it without"));
         }
-        let round = Box::pin(self.compare_for_resync()).await;
-        let round = round.ok_or_else(|| refuse("the member cannot compare its data now"))?;
-        let sources = sources(&round, MemberId(request.from)).map_err(refuse)?;
+        let (sources, successors) = if let Some(change) = &change {
+            (change.sources.clone(), Vec::new())
+        } else {
+            let round = Box::pin(self.compare_for_resync()).await;
+            let round = round.ok_or_else(|| refuse("the member cannot compare its data now"))?;
+            let sources = sources(&round, MemberId(request.from)).map_err(refuse)?;
+            let successors = sources.iter().filter(|it| it.is_voter && !it.is_diverged);
+            (sources.iter().map(|it| it.id.get()).collect(), successors.map(|it| it.id).collect())
+        };
         let mut members = self.state.other_members();
-        members.retain(|member| sources.iter().any(|source| source.id == member.id));
+        members.retain(|member| sources.contains(&member.id.get()));
         let mut urls: Vec<_> = members.into_iter().flat_map(|member| member.peer_urls).collect();
-        urls.extend((request.from == 0).then(|| MAJORITY_LINE.to_owned()));
-        let successors = sources.iter().filter(|it| it.is_voter && !it.is_diverged);
-        let successors = successors.map(|it| it.id).collect();
+        let is_majority = change.as_ref().map_or(request.from == 0, |it| it.has_quorum);
+        urls.extend(is_majority.then(|| MAJORITY_LINE.to_owned()));
+        urls.extend(change.map(|it| format!("{HISTORY_PREFIX}{}", it.record.text())));
         // A task of its own, so that a cancelled call cannot leave the marker for a later start.
         let ((sender, recorded), service) = (oneshot::channel(), self.clone());
         self.context.tasks().spawn(Box::pin(async move {
@@ -70,7 +90,6 @@ impl AgreementService {
             }
         }));
         recorded.await.map_err(|_| refuse("the member is stopping"))?.map_err(|it| refuse(&it))?;
-        let sources = sources.iter().map(|source| source.id.get()).collect();
         Ok(ResyncResponse { header: None, sources, started_unix_ns: self.started.0 })
     }
 

@@ -7,6 +7,7 @@ use super::Decisions;
 impl Decisions {
     pub(super) fn own(&self) -> Own {
         let raft = self.state.raft_status();
+        let is_superseded = self.context.fence().own().is_superseded;
         Own {
             settings: self.settings,
             is_voter: self.state.view().cluster.voters().any(|voter| voter.id == self.settings.id),
@@ -16,6 +17,7 @@ impl Decisions {
             outage: self.context.outages().current(),
             is_stopping: self.lifecycle.is_stopping(),
             data: self.agreement.admission(),
+            is_superseded,
             disk: self.maintenance.disk_state(),
             alarms: self.maintenance.alarm_state(),
             ..Own::default()

@@ -8,6 +8,7 @@ use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader};
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use proto::outage::Outage;
+use proto::oxetcd::v1::History;
 use types::LeaseId;
 
 use super::Node;
@@ -58,7 +59,7 @@ impl Handler for Node {
     async fn hash_kv(&self, request: HashRequest) -> Result<PeerHash, Refusal> {
         let refuse = |error: Status| Refusal::new(400, &error.message);
         // A member of the majority would fail its initial corruption check, and exit.
-        if self.outages().has(Outage::Diverged) {
+        if self.outages().has(Outage::Superseded) || self.outages().has(Outage::Diverged) {
             return Err(refuse(Outage::Diverged.into()));
         }
         let revision = self.view().read.revision();
@@ -132,6 +133,10 @@ impl Handler for Node {
 
     async fn deadlines(&self, request: DeadlinesRequest) -> Result<DeadlinesResponse, Refusal> {
         Ok(self.leases().hand_over_deadlines(request).await)
+    }
+
+    async fn history(&self, request: History) -> Result<History, Refusal> {
+        Ok(self.agreement().exchange_history(request))
     }
 
     async fn digest(&self, request: DigestRequest) -> Result<DigestResponse, Refusal> {

@@ -11,7 +11,7 @@ use snap::Snapshots;
 use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
 
-use crate::agreement::Provenance;
+use crate::agreement::{Provenance, RecoveredLog};
 use crate::bootstrap::recovered::auth_index;
 use crate::bootstrap::{BootContext, Booted, check_cluster, check_not_lost};
 use crate::database::{self, Loaded};
@@ -92,7 +92,8 @@ async fn assemble_once(
     tokens.reset(view.auth.is_enabled());
     check_data(env, options, cluster_id, member_id, &view).await?;
     let markers = options.paths.state_files(&**disk);
-    let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone)?;
+    let log = RecoveredLog::new(&booted.storage, &view, env);
+    let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone, log)?;
 
     let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
     peers.join(&booted.remotes);

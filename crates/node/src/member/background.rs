@@ -49,6 +49,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     spawn(owners, maintenance().purge());
     spawn(owners, Scrubber::new(owners).run(options.scrub_interval));
     spawn(owners, node.agreement().clone().monitor());
+    spawn(owners, node.agreement().clone().check_histories());
     spawn(owners, node.agreement().clone().monitor_hash_kv());
     spawn(owners, node.tokens().clone().expire_tokens());
     spawn(owners, notify_progress(context(), queues(), options.watch_progress_interval));

@@ -7,6 +7,7 @@
 use fitness::{Rank, Status, StatusRequest};
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
+use proto::oxetcd::v1::History;
 
 use super::digest::{DigestRequest, DigestResponse};
 use super::go_messages::{Downgrade, HashRequest, MemberList, PeerHash, PeerVersions, Promotion};
@@ -66,6 +67,9 @@ routes! {
         committed_entry(EntryRequest) -> CommittedEntry;
     DEADLINES = Rule::post("/members/deadlines").strict(),
         deadlines(DeadlinesRequest) -> DeadlinesResponse;
+    // Guards raft's routes, so it admits the same callers.
+    HISTORY = Rule::post("/members/history").open().checks(ClusterCheck::Required),
+        history(History) -> History;
     DIGEST = Rule::post("/members/digest"), digest(DigestRequest) -> DigestResponse;
     // Open like the two routes that it combines, so that it also works through address translation.
     STATUS = Rule::post("/members/status").open().checks(ClusterCheck::Required),

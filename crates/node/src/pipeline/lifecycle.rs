@@ -52,6 +52,10 @@ impl Lifecycle {
         wait_until_set(&self.ready).await;
     }
 
+    pub(crate) fn is_ready(&self) -> bool {
+        *self.ready.borrow()
+    }
+
     pub(crate) fn set_removed(&self) {
         self.removed.send_replace(true);
     }

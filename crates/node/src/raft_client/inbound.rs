@@ -35,13 +35,20 @@ impl RaftClient {
                 return;
             }
             Incoming::Removed => {
-                self.lifecycle.set_removed();
+                if self.context.fence().takes_removal(self.context.now()) {
+                    self.lifecycle.set_removed();
+                }
                 return;
             }
         };
+        let from = MemberId(message.from);
+        let is_member = || self.state.view().cluster.member(from).is_some();
+        if !self.context.fence().takes_from(from, is_member, || self.context.now()) {
+            return;
+        }
         // A snapshot cannot be installed without its database.
         if !is_snapshot && message.message_type == MessageType::Snap {
-            tracing::warn!(from = %MemberId(message.from), "dropped a snapshot without a database");
+            tracing::warn!(%from, "dropped a snapshot without a database");
             return;
         }
         let bytes = message.entries.iter().map(|entry| entry.data.len()).sum();

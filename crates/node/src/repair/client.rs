@@ -19,6 +19,7 @@
 //! Invariants: existing files are untouched until the copy is complete and durable; a crash at any
 //! point leaves either the corrupt files, which are detected again, or the repaired ones.
 
+mod other_history;
 pub(super) mod resync;
 
 use std::collections::BTreeSet;

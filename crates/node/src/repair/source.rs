@@ -16,12 +16,13 @@ use env::Monotonic;
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
-use proto::raftpb::Entry;
+use proto::raftpb::{ConfState, Entry};
 use types::{Index, MemberId, locked};
 
 use crate::maintenance::MaintenanceService;
 use crate::options::Settings;
 use crate::peer_api::{CopyKind, DbCopy, RepairError};
+use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::pipeline::{Lifecycle, Owners};
 use crate::raft_client::RaftClient;
 use crate::runtime::blocking;
@@ -96,7 +97,12 @@ impl RepairSource {
         }
         let committed = self.maintenance.committed_snapshot_with_data().await;
         let (committed, data) = committed.map_err(unavailable)?;
-        let snapshot = snapshot::of_committed(&committed, data);
+        let mut snapshot = snapshot::of_committed(&committed, data);
+        // Until its first entry, a restored database has the old cluster's configuration.
+        if snapshot.metadata.term <= BOOTSTRAP_TERM {
+            let voters = self.state.view().cluster.members().map(|it| it.id.get()).collect();
+            snapshot.metadata.conf_state = ConfState { voters, ..ConfState::default() };
+        }
         let (copy, size) = (self.context.next_id(), committed.state.size());
         let last_request = self.context.now();
         {

@@ -1,12 +1,13 @@
 //! What stays fixed while a member runs: its identity, settings, environment and metrics.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use activity::Activity;
 use env::{Clock, Disk, Monotonic, Rng, Task, Tasks, Timeout};
 use flow::{Controller, MemoryPlan};
+use membership::history::Fence;
 use telemetry::Registry;
 use types::{ClusterId, MemberId};
 
@@ -33,6 +34,7 @@ pub(crate) struct Context {
     request_ids: RequestIds,
     disk_space: DiskSpace,
     outages: Outages,
+    fence: Mutex<Fence>,
     signals: Signals,
     metrics: Metrics,
     activity: Arc<Activity>,
@@ -58,6 +60,7 @@ impl Context {
             limits: options.limits,
             env: env.clone(),
             disk_space: DiskSpace::default(),
+            fence: Mutex::default(),
             outages: Outages::new(registry),
             signals: Signals::default(),
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
@@ -123,6 +126,11 @@ impl Context {
 
     pub(crate) const fn outages(&self) -> &Outages {
         &self.outages
+    }
+
+    /// Decides with which peers raft messages are exchanged.
+    pub(crate) fn fence(&self) -> MutexGuard<'_, Fence> {
+        types::locked(&self.fence)
     }
 
     pub(crate) const fn signals(&self) -> &Signals {

@@ -104,6 +104,7 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
         };
         let request = Request::from_parts(parts, body);
         if path == "/raft" || path.starts_with("/raft/") {
+            note_foreign_sender(node, request.headers());
             let transport = transport.clone();
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
@@ -120,6 +121,16 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
             let failed = || text(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error");
             Ok(response.unwrap_or_else(failed).map(PeerBody::Whole))
         })
+    }
+}
+
+/// Reports a raft request of another cluster, which the transport rejects, to the node.
+fn note_foreign_sender(node: &Node, headers: &http::HeaderMap) {
+    let id = |name| membership::ids::parse(headers.get(name)?.to_str().ok()?);
+    if let Some((cluster, member)) = id(CLUSTER_ID).zip(id("x-server-from"))
+        && cluster != node.ids().0.get()
+    {
+        node.agreement().note_foreign_request(ClusterId(cluster), types::MemberId(member));
     }
 }
 

@@ -140,6 +140,9 @@ impl RaftDriver {
             self.run(WakeOn::Anything);
         }
         if !self.messages.is_empty() {
+            let fence = self.context.fence();
+            self.messages.retain(|message| fence.sends_to(MemberId(message.to)));
+            drop(fence);
             self.peers.transport().send(std::mem::take(&mut self.messages));
         }
     }

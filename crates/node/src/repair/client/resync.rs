@@ -19,7 +19,7 @@ use super::{
     BUSY_TIMEOUT, COPY_TIMEOUT, FetchError, IntactWal, LocalCopy, RETRY_INTERVAL, Reason,
     RepairClient, records,
 };
-use crate::agreement::{MAJORITY_LINE, Resynced};
+use crate::agreement::{HISTORY_PREFIX, MAJORITY_LINE, Resynced};
 use crate::bootstrap::{BootContext, decode_metadata};
 use crate::database;
 use crate::environment::Env;
@@ -49,22 +49,38 @@ pub(crate) async fn resync_if_requested(
     let snapshots =
         Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
     let boot = &BootContext { env, options, snapshots: &snapshots };
-    let mut peer_urls: BTreeSet<_> = urls.lines().map(str::to_owned).collect();
+    let record = urls.lines().find_map(|line| line.strip_prefix(HISTORY_PREFIX));
+    let lines = urls.lines().filter(|line| !line.starts_with(HISTORY_PREFIX));
+    let mut peer_urls: BTreeSet<_> = lines.map(str::to_owned).collect();
     let needs_majority = peer_urls.remove(MAJORITY_LINE);
     let client = RepairClient { boot, peer_urls, began: env.clock.now() };
-    let outcome = match client.fetch_chosen(needs_majority).await {
+    wal::finish_replace(&*env.disk, &options.paths.wal)?;
+    let outcome = match client.fetch_chosen(needs_majority, record.is_none()).await {
         Ok((log, me, copy)) => {
             let index = copy.index;
-            // A member that was never confirmed has uploaded nothing.
-            if !markers.has(StateFile::Unconfirmed)? {
-                markers.write_numbers(StateFile::Resynced, &[index.get()])?;
-            }
-            markers.write(StateFile::Unconfirmed, "")?;
-            client.install_chosen(log, me, copy)?;
+            let kept = if let Some(record) = record {
+                drop(log);
+                client.change_history(me, copy, record)?
+            } else {
+                // A member that was never confirmed has uploaded nothing.
+                if !markers.has(StateFile::Unconfirmed)? {
+                    markers.write_numbers(StateFile::Resynced, &[index.get()])?;
+                }
+                markers.write(StateFile::Unconfirmed, "")?;
+                client.install_chosen(log, me, copy)?;
+                options.paths.kept_database(index)
+            };
             markers.remove(StateFile::Diverged)?;
             records::on_resync(&*env.disk, &options.paths);
-            tracing::warn!(index = index.get(), "resynced the database from a peer");
-            Ok(options.paths.kept_database(index))
+            tracing::warn!(index = index.get(), kept = %kept.display(),
+                "resynced the database from a peer");
+            Ok(kept)
+        }
+        Err(reason)
+            if record.is_some() && !env.disk.exists(&options.paths.database()).unwrap_or(false) =>
+        {
+            let reason = std::io::Error::other(reason);
+            return Err(Error::io("finish the interrupted resync of", &options.paths.data, reason));
         }
         Err(reason) => {
             tracing::error!(reason, "failed to resync; starting with this member's own database");
@@ -80,13 +96,16 @@ impl RepairClient<'_> {
     async fn fetch_chosen(
         &self,
         needs_majority: bool,
+        keeps_wal: bool,
     ) -> Result<(IntactWal, (ClusterId, MemberId), LocalCopy), Reason> {
         if self.boot.options.force_new_cluster {
             return Err("the member starts with --force-new-cluster".to_owned());
         }
         let log = self.open_log().map_err(|error| error.to_string())?;
         let me = decode_metadata(&log.contents.metadata).map_err(|error| error.to_string())?;
-        let oldest = Some(Index(log.base.metadata.index));
+        let oldest = keeps_wal.then_some(Index(log.base.metadata.index));
+        // In another history, the member may have made promises with a directory that is gone.
+        let kind = if needs_majority && !keeps_wal { CopyKind::Settled } else { CopyKind::Chosen };
         loop {
             let (mut reason, mut timeout) = ("no peer was chosen".to_owned(), COPY_TIMEOUT);
             let mut diverged = 0;
@@ -96,7 +115,7 @@ impl RepairClient<'_> {
                     diverged += 1;
                     continue;
                 }
-                reason = match self.fetch(url, me, oldest, CopyKind::Chosen).await {
+                reason = match self.fetch(url, me, oldest, kind).await {
                     Ok(copy) => return Ok((log, me, copy)),
                     Err(FetchError::Other(why) | FetchError::Broken(why)) => {
                         format!("{url}: {why}")

@@ -10,7 +10,7 @@ use super::{
     diagnose, etcdctl, etcdctl_may_time_out, follow, go, named, oxetcd, page_with, succeed, tool,
 };
 
-const ROOT: &str = "--user=root:secret";
+pub(super) const ROOT: &str = "--user=root:secret";
 
 /// Runs commands on a new sole member, and saves a snapshot after each.
 pub(super) fn snapshots<const N: usize>(cluster: &Cluster, commands: [&str; N]) -> [PathBuf; N] {
@@ -25,8 +25,13 @@ pub(super) fn snapshots<const N: usize>(cluster: &Cluster, commands: [&str; N]) 
 
 /// Restores with Go's `etcdutl`, which leaves no file of oxetcd's.
 fn restore(cluster: &Cluster, position: usize, snapshot: &Path) {
+    restore_with(&go(), cluster, position, snapshot);
+}
+
+/// Restores with the `etcdutl` beside `program`, and the cluster's original token.
+pub(super) fn restore_with(program: &Path, cluster: &Cluster, position: usize, snapshot: &Path) {
     let member = &cluster.members()[position];
-    let mut command = std::process::Command::new(go().with_file_name("etcdutl"));
+    let mut command = std::process::Command::new(program.with_file_name("etcdutl"));
     command.args(["snapshot", "restore", "--name", member.name()]).arg(snapshot);
     command.args(["--initial-cluster", &cluster.initial_cluster()]);
     command.args(["--initial-advertise-peer-urls", &member.peer_url()]);

@@ -15,6 +15,7 @@ mod history;
 mod learners;
 mod migration;
 mod moved;
+mod old_directories;
 mod outages;
 mod promise;
 mod quotas;

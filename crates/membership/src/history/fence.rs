@@ -1,0 +1,415 @@
+//! One member's decisions: which peers to query, whose raft messages pass, and what to remember.
+//!
+//! Invariants: a member that starts with data exchanges no raft message with a peer before it has
+//! checked that peer, so a process never inherits the admission of an earlier one. A peer that cannot
+//! report is admitted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use env::Monotonic;
+use types::MemberId;
+
+use super::{History, Record, differ, lists, share_restore};
+use crate::Cluster;
+
+/// For how many election timeouts the messages of a peer that cannot be queried are dropped. Raft
+/// also works if only one side can dial.
+const GRACE_ELECTIONS: u32 = 3;
+/// For how many election timeouts a peer of another history is reported after its last response.
+const REPORT_ELECTIONS: u32 = 10;
+/// How many queries of a connected peer follow each other without an election timeout between them.
+const QUICK_QUERIES: u32 = 20;
+/// Senders outside the member list are tracked up to this number of peers.
+const PEERS_MAX: usize = 256;
+
+/// The raft log with which the member started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Start {
+    /// It has no data.
+    #[default]
+    Empty,
+    /// It is as a restore wrote it. The number is random, and not 0.
+    Restored(u64),
+    /// It has entries of a leader.
+    Used,
+}
+
+/// The member's current state.
+#[derive(Clone, Copy)]
+pub struct Local<'a> {
+    /// The monotonic time.
+    pub now: Monotonic,
+    /// The applied membership.
+    pub cluster: &'a Cluster,
+    /// The raft log has entries of a leader.
+    pub has_entries: bool,
+    /// `cluster` may be older than before the restart.
+    pub is_replaying: bool,
+    /// The member knows a leader.
+    pub has_leader: bool,
+    /// The member has caught up with a quorum since its start.
+    pub is_ready: bool,
+    /// The member does not wait for a quorum to confirm its data.
+    pub is_confirmed: bool,
+}
+
+/// The outcome of a query.
+pub enum Response {
+    /// The peer's history.
+    History(Box<History>),
+    /// The peer runs Go etcd or an older release.
+    Unsupported,
+    /// There was no valid response.
+    Failed,
+}
+
+#[derive(Default)]
+struct Peer {
+    history: Option<History>,
+    reported_at: Monotonic,
+    is_unsupported: bool,
+    is_admitted: bool,
+    /// When the first raft message of this unchecked peer was dropped.
+    held_since: Option<Monotonic>,
+    /// When the last query began, and how many did while the peer was connected.
+    queried_at: Option<Monotonic>,
+    queries: u32,
+    is_in_flight: bool,
+}
+
+/// See the [module](super). The default admits every peer.
+#[derive(Default)]
+pub struct Fence {
+    start: Start,
+    election: Duration,
+    own: History,
+    stored: Record,
+    voters: BTreeSet<MemberId>,
+    peers: BTreeMap<MemberId, Peer>,
+    /// When a peer reported this member's removal, until that is accepted or dismissed.
+    removed_at: Option<Monotonic>,
+}
+
+impl Fence {
+    /// `own` has the member's ID, name, client URLs and start time. Call [`step`](Self::step) next.
+    #[must_use]
+    pub fn new(
+        mut own: History,
+        start: Start,
+        stored: Record,
+        cluster: &Cluster,
+        election: Duration,
+    ) -> Self {
+        // A record that does not fit the log was left behind when the other files were replaced.
+        let record = match start {
+            Start::Empty => Record::default(),
+            Start::Restored(directory) if stored.directory == 0 || stored.is_original => {
+                Record { directory, ..Record::default() }
+            }
+            Start::Restored(_) | Start::Used => stored.clone(),
+        };
+        (own.directory, own.restore) = (record.directory, record.restore);
+        (own.is_original, own.is_superseded) = (record.is_original, record.is_superseded);
+        let unchecked =
+            cluster.members().filter(|it| start != Start::Empty && it.id.0 != own.member);
+        let peers = unchecked.map(|member| (member.id, Peer::default())).collect();
+        Self { start, election, own, stored, peers, ..Self::default() }
+    }
+
+    /// What this member reports.
+    #[must_use]
+    pub const fn own(&self) -> &History {
+        &self.own
+    }
+
+    /// Whether raft messages may be sent to `id`.
+    #[must_use]
+    pub fn sends_to(&self, id: MemberId) -> bool {
+        self.peers.get(&id).is_none_or(|peer| peer.is_admitted)
+    }
+
+    /// Whether `id` is known to have another history.
+    #[must_use]
+    pub fn is_apart(&self, id: MemberId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.history.is_some() && peer.is_apart(&self.own))
+    }
+
+    /// Whether a raft message from `id` may be taken. The closures are rarely called.
+    pub fn takes_from(
+        &mut self,
+        id: MemberId,
+        is_member: impl FnOnce() -> bool,
+        now: impl FnOnce() -> Monotonic,
+    ) -> bool {
+        // An unknown sender is a new leader, or a member that only the old cluster had.
+        let is_admitted = match self.peers.get(&id) {
+            Some(peer) => peer.is_admitted,
+            None => !self.is_restored() || self.voters.len() < 2 || is_member(),
+        };
+        if !is_admitted && let Some(peer) = self.peer(id) {
+            peer.held_since.get_or_insert_with(now);
+        }
+        is_admitted
+    }
+
+    /// Whether a peer's report that this member was removed holds at once. The old cluster may have
+    /// removed a restored member's ID, so otherwise [`is_removed`](Self::is_removed) decides.
+    pub fn takes_removal(&mut self, now: Monotonic) -> bool {
+        self.removed_at.get_or_insert(now);
+        !self.is_restored()
+    }
+
+    /// Whether a reported removal holds, since no peer of another history can have sent it.
+    pub fn is_removed(&mut self, now: Monotonic) -> bool {
+        let grace = GRACE_ELECTIONS * self.election;
+        self.removed_at.take_if(|at| now.since(*at) >= grace).is_some()
+            && self.reports().all(|it| lists(it, self.own.member) || !differ(&self.own, it))
+    }
+
+    /// Records the history in a peer's request.
+    pub fn on_request(&mut self, history: History, now: Monotonic) {
+        self.insert(MemberId(history.member), history, now);
+    }
+
+    /// Records the outcome of a query of `id`.
+    pub fn on_response(&mut self, id: MemberId, response: Response, now: Monotonic) {
+        let Some(peer) = self.peers.get_mut(&id) else { return };
+        peer.is_in_flight = false;
+        match response {
+            // In another history, the member at this URL may have another ID.
+            Response::History(history) => {
+                self.insert(id, (*history).clone(), now);
+                self.on_request(*history, now);
+            }
+            Response::Unsupported => {
+                (peer.history, peer.is_unsupported, peer.is_admitted) = (None, true, true);
+            }
+            Response::Failed => {
+                let held = peer.held_since.zip(peer.queried_at).filter(|_| peer.history.is_none());
+                let grace = GRACE_ELECTIONS * self.election;
+                peer.is_admitted |= held.is_some_and(|(since, began)| began >= since + grace);
+            }
+        }
+    }
+
+    /// The members to query now. Each needs an [`on_response`](Self::on_response).
+    pub fn queries(
+        &mut self,
+        local: Local<'_>,
+        is_connected: impl Fn(MemberId) -> bool,
+    ) -> Vec<MemberId> {
+        let mut due = Vec::new();
+        for id in local.cluster.members().map(|member| member.id) {
+            let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.is_in_flight) else {
+                continue;
+            };
+            let is_settled = peer.is_settled(&self.own);
+            let is_up = is_connected(id) || peer.held_since.is_some();
+            let is_quick = !is_settled && is_up && peer.queries < QUICK_QUERIES;
+            let has_waited = peer.queried_at.is_none_or(|at| local.now >= at + self.election);
+            // Peers that were restored meanwhile need not know this member's URL.
+            if is_quick || has_waited && !(is_settled && local.has_leader) {
+                (peer.queried_at, peer.is_in_flight) = (Some(local.now), true);
+                peer.queries += u32::from(is_quick);
+                due.push(id);
+            }
+        }
+        due
+    }
+
+    /// Whether nothing is left to find out.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        self.own.has_run && self.peers.values().all(|peer| peer.is_settled(&self.own))
+    }
+
+    /// The record to store, if it has changed.
+    #[must_use]
+    pub fn unstored(&self) -> Option<Record> {
+        let History { directory, is_original, is_superseded, .. } = self.own;
+        let restore = self.own.restore.clone();
+        Some(Record { directory, restore, is_original, is_superseded })
+            .filter(|it| *it != self.stored)
+    }
+
+    /// Notes that `record` is durable.
+    pub fn on_stored(&mut self, record: Record) {
+        self.stored = record;
+    }
+
+    /// Decides again, after any input or a change of `local`.
+    pub fn step(&mut self, local: Local<'_>) {
+        self.follow_members(local);
+        if self.own.restore.is_empty()
+            && let Some(restore) = self.find_restore()
+        {
+            (self.own.restore, self.own.is_pending, self.own.is_original) = (restore, false, false);
+        }
+        let is_unrestored = |it: &History| it.restore.is_empty() && !it.is_pending;
+        let is_original =
+            local.cluster.members().all(|it| self.history_of(it.id).is_some_and(is_unrestored))
+                && !self.peers.is_empty();
+        self.own.is_original |= local.is_ready && is_original;
+        self.own.is_confirmed = local.is_confirmed
+            && self.own.has_run
+            && (self.stored.is_original || !self.stored.restore.is_empty());
+
+        let verdict =
+            |(id, peer): (&MemberId, &Peer)| Some((*id, self.admits(peer.history.as_ref()?)));
+        let verdicts: Vec<_> = self.peers.iter().filter_map(verdict).collect();
+        self.own.shut_out = verdicts.iter().filter(|it| !it.1).map(|it| it.0.get()).collect();
+        for (id, is_admitted) in verdicts {
+            self.peers.entry(id).or_default().is_admitted = is_admitted;
+        }
+        let is_outvoted = self.reports().any(|it| self.is_superseded_by(it));
+        self.own.is_superseded =
+            is_outvoted || self.own.is_superseded && !self.has_quorum(&self.own);
+    }
+
+    /// This member's history, and then its peers', each with its `side` and `has_quorum`.
+    #[must_use]
+    pub fn sides(&self, now: Monotonic) -> Vec<History> {
+        let mut all = vec![self.own.clone()];
+        for (id, peer) in &self.peers {
+            let Some(mut its) = peer.history.clone().filter(|it| it.member == id.0) else {
+                continue;
+            };
+            its.side = 0;
+            if peer.is_apart(&self.own) {
+                if now.since(peer.reported_at) > REPORT_ELECTIONS * self.election {
+                    continue;
+                }
+                let same = all.iter().find(|it| it.side != 0 && !differ(it, &its));
+                its.side = same.map_or(all.len() as u32, |it| it.side);
+            }
+            all.push(its);
+        }
+        for history in &mut all {
+            history.has_quorum = self.has_quorum(history);
+        }
+        all
+    }
+
+    fn follow_members(&mut self, local: Local<'_>) {
+        let Local { cluster, now, .. } = local;
+        let (own, grace) = (&mut self.own, GRACE_ELECTIONS * self.election);
+        let ids = |has_run: bool| {
+            let members = cluster.members();
+            members
+                .filter(move |it| it.attributes.client_urls.is_empty() != has_run)
+                .map(|it| it.id.0)
+        };
+        own.started = ids(true).collect();
+        own.unstarted = ids(false).filter(|_| !local.is_replaying).collect();
+        own.is_pending = matches!(self.start, Start::Restored(_))
+            && !local.has_entries
+            && own.restore.is_empty();
+        own.has_run = own.started.contains(&own.member) || local.is_replaying || local.is_ready;
+        self.voters = cluster.members().filter(|it| !it.is_learner).map(|it| it.id).collect();
+        // A member that is added later has a new ID, which no old directory has.
+        for member in cluster.members().filter(|member| member.id.0 != own.member) {
+            self.peers
+                .entry(member.id)
+                .or_insert_with(|| Peer { is_admitted: true, ..Peer::default() });
+        }
+        self.peers.retain(|id, _| !cluster.is_removed(*id));
+        for (_, peer) in self.peers.iter_mut().filter(|(id, _)| cluster.member(**id).is_none()) {
+            peer.is_admitted |= peer.held_since.is_some_and(|since| now >= since + grace);
+        }
+    }
+
+    /// The restore that this directory, which has recorded none, turns out to belong to.
+    fn find_restore(&self) -> Option<Vec<u64>> {
+        let own = &self.own;
+        let restored = || self.reports().filter(|it| !it.restore.is_empty());
+        if let Some(peer) = restored().find(|it| it.restore.contains(&own.directory)) {
+            return Some(peer.restore.clone());
+        }
+        let pending = self.voter_histories().filter(|it| it.is_pending).map(|it| it.directory);
+        let pending: BTreeSet<u64> = pending.collect();
+        if own.is_pending && self.is_quorum(pending.len()) {
+            return Some(pending.into_iter().collect());
+        }
+        // A used directory may be an old one, which must stay free to form a quorum with others.
+        let is_certain = |peer: &History| {
+            self.start != Start::Used
+                || self
+                    .is_quorum(self.voter_histories().filter(|it| share_restore(it, peer)).count())
+        };
+        let peer = restored().find(|it| lists(it, own.member) && self.admits(it) && is_certain(it));
+        peer.map(|it| it.restore.clone())
+    }
+
+    /// A pending restore gives way only to a quorum. Its peers leave that decision to it.
+    fn admits(&self, peer: &History) -> bool {
+        peer.is_pending || !differ(&self.own, peer) || self.own.is_pending && self.has_quorum(peer)
+    }
+
+    fn is_superseded_by(&self, peer: &History) -> bool {
+        let confirms = |it: &&History| {
+            let is_same = share_restore(it, peer) || it.is_original && peer.is_original;
+            is_same && it.is_confirmed && !self.admits(it)
+        };
+        self.is_quorum(self.voter_histories().filter(confirms).count())
+    }
+
+    /// Whether a quorum of the voters has `history`, or cannot report.
+    fn has_quorum(&self, history: &History) -> bool {
+        let is_unsupported =
+            |id: &&MemberId| self.peers.get(*id).is_some_and(|it| it.is_unsupported);
+        let same = self.voter_histories().filter(|it| !differ(it, history)).count();
+        self.is_quorum(same + self.voters.iter().filter(is_unsupported).count())
+    }
+
+    fn is_quorum(&self, count: usize) -> bool {
+        2 * count > self.voters.len()
+    }
+
+    const fn is_restored(&self) -> bool {
+        self.own.is_pending || !self.own.restore.is_empty()
+    }
+
+    fn reports(&self) -> impl Iterator<Item = &History> {
+        self.peers.values().filter_map(|peer| peer.history.as_ref())
+    }
+
+    fn voter_histories(&self) -> impl Iterator<Item = &History> {
+        self.voters.iter().filter_map(|id| self.history_of(*id))
+    }
+
+    fn history_of(&self, id: MemberId) -> Option<&History> {
+        if id.0 == self.own.member {
+            Some(&self.own)
+        } else {
+            self.peers.get(&id)?.history.as_ref()
+        }
+    }
+
+    fn insert(&mut self, id: MemberId, history: History, now: Monotonic) {
+        if history.member != self.own.member
+            && let Some(peer) = self.peer(id)
+        {
+            (peer.history, peer.reported_at, peer.is_unsupported) = (Some(history), now, false);
+        }
+    }
+
+    fn peer(&mut self, id: MemberId) -> Option<&mut Peer> {
+        let has_room = self.peers.len() < PEERS_MAX || self.peers.contains_key(&id);
+        has_room.then(|| self.peers.entry(id).or_default())
+    }
+}
+
+impl Peer {
+    /// Whether either member drops the other's messages.
+    fn is_apart(&self, own: &History) -> bool {
+        !self.is_admitted
+            || self.history.as_ref().is_some_and(|it| it.shut_out.contains(&own.member))
+    }
+
+    fn is_settled(&self, own: &History) -> bool {
+        let is_alike =
+            |it: &History| !it.is_pending && it.restore.is_empty() == own.restore.is_empty();
+        self.is_unsupported || !self.is_apart(own) && self.history.as_ref().is_some_and(is_alike)
+    }
+}

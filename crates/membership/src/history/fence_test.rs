@@ -1,0 +1,182 @@
+//! Members of three voters that exchange their histories.
+
+use std::time::Duration;
+
+use env::Monotonic;
+use types::MemberId;
+
+use super::{Fence, History, Local, Record, Response, Start};
+use crate::{Change, Cluster, Member};
+
+const ELECTION: Duration = Duration::from_secs(1);
+const NOW: Monotonic = Monotonic(0);
+
+struct Node {
+    fence: Fence,
+    cluster: Cluster,
+    has_run: bool,
+}
+
+/// The voters 1 to 3, of which `started` have published their client URLs.
+fn cluster(started: &[u64]) -> Cluster {
+    let mut cluster = Cluster::default();
+    for id in 1..=3 {
+        let mut member = Member { id: MemberId(id), ..Member::default() };
+        member.attributes.client_urls.extend(started.contains(&id).then(|| "url".to_owned()));
+        cluster.apply(&Change::Add(member));
+    }
+    cluster
+}
+
+const fn local(cluster: &Cluster, has_run: bool, now: Monotonic) -> Local<'_> {
+    Local {
+        now,
+        cluster,
+        has_entries: has_run,
+        is_replaying: false,
+        has_leader: has_run,
+        is_ready: has_run,
+        is_confirmed: has_run,
+    }
+}
+
+impl Node {
+    fn new(id: u64, start: Start, record: Record, started: &[u64]) -> Self {
+        let (mut own, cluster) = (History::default(), cluster(started));
+        own.member = id;
+        let fence = Fence::new(own, start, record, &cluster, ELECTION);
+        let mut node = Self { fence, cluster, has_run: start == Start::Used };
+        node.step(NOW);
+        node
+    }
+
+    fn step(&mut self, now: Monotonic) {
+        self.fence.step(local(&self.cluster, self.has_run, now));
+        if let Some(record) = self.fence.unstored() {
+            self.fence.on_stored(Record::parse(&record.text()).unwrap());
+        }
+    }
+
+    fn takes(&mut self, id: u64) -> bool {
+        self.fence.takes_from(MemberId(id), || false, || NOW)
+    }
+
+    fn queries(&mut self, now: Monotonic) -> Vec<MemberId> {
+        self.fence.queries(local(&self.cluster, self.has_run, now), |_| true)
+    }
+}
+
+fn restored(id: u64) -> Node {
+    Node::new(id, Start::Restored(100 + id), Record::default(), &[])
+}
+
+fn used(id: u64, record: Record) -> Node {
+    Node::new(id, Start::Used, record, &[1, 2, 3])
+}
+
+fn original() -> Record {
+    Record { is_original: true, ..Record::default() }
+}
+
+fn of_restore(directories: [u64; 2]) -> Record {
+    Record { restore: directories.to_vec(), ..Record::default() }
+}
+
+fn meet(nodes: &mut [Node]) {
+    for from in (0..nodes.len()).cycle().take(3 * nodes.len()) {
+        let history = nodes[from].fence.own().clone();
+        for node in &mut *nodes {
+            node.fence.on_request(history.clone(), NOW);
+            node.step(NOW);
+        }
+    }
+}
+
+#[test]
+fn old_directory_is_superseded_only_after_a_quorum_has_confirmed() {
+    for old in [Record::default(), original(), of_restore([7, 8])] {
+        let mut nodes = [restored(1), restored(2), used(3, old)];
+        meet(&mut nodes);
+        assert!(nodes[0].takes(2) && !nodes[0].takes(3) && !nodes[2].takes(1));
+        for confirmed in 0..2 {
+            assert!(!nodes[2].fence.own().is_superseded);
+            (nodes[confirmed].cluster, nodes[confirmed].has_run) = (cluster(&[1, 2]), true);
+            meet(&mut nodes);
+        }
+        assert!(nodes[2].fence.own().is_superseded && !nodes[0].fence.sends_to(MemberId(3)));
+    }
+}
+
+#[test]
+fn pending_restore_gives_way_only_to_a_quorum_of_one_history() {
+    for (third, gives_way) in [(original(), true), (of_restore([7, 8]), false)] {
+        let mut nodes = [restored(1), used(2, original()), used(3, third)];
+        meet(&mut nodes[..2]);
+        assert!(!nodes[0].takes(2));
+        meet(&mut nodes);
+        assert_eq!(nodes[0].takes(2), gives_way);
+    }
+}
+
+#[test]
+fn late_and_empty_members_adopt_the_restore() {
+    for late in [restored(3), Node::new(3, Start::Empty, original(), &[])] {
+        let mut nodes = [Node::new(1, Start::Used, of_restore([7, 8]), &[1, 2]), late];
+        meet(&mut nodes);
+        assert!(nodes[0].takes(3) && nodes[1].takes(1));
+        assert_eq!(nodes[1].fence.own().restore, [7, 8]);
+    }
+}
+
+#[test]
+fn missing_record_proves_nothing_and_settled_members_send_no_queries() {
+    let mut nodes =
+        [used(1, of_restore([7, 8])), used(2, of_restore([8, 9])), used(3, Record::default())];
+    meet(&mut nodes);
+    for node in &mut nodes {
+        assert!(node.fence.is_settled() && !node.fence.own().restore.is_empty());
+        assert_eq!(node.queries(NOW), []);
+    }
+}
+
+#[test]
+fn directory_is_original_only_once_all_members_have_reported() {
+    let mut nodes = [1, 2, 3].map(|id| used(id, Record::default()));
+    meet(&mut nodes[..2]);
+    assert!(!nodes[0].fence.own().is_original);
+    meet(&mut nodes);
+    assert!(nodes[0].fence.own().is_original);
+}
+
+#[test]
+fn old_directories_that_form_a_quorum_serve() {
+    let superseded = Record { is_superseded: true, ..original() };
+    let mut nodes = [used(1, of_restore([7, 8])), used(2, original()), used(3, superseded)];
+    assert!(nodes[2].fence.own().is_superseded);
+    meet(&mut nodes);
+    assert_eq!(nodes.map(|node| node.fence.own().is_superseded), [true, false, false]);
+}
+
+#[test]
+fn peers_that_cannot_report_are_admitted() {
+    let mut node = restored(1);
+    assert!(!node.takes(2) && !node.takes(3) && !node.takes(9));
+    node.fence.on_response(MemberId(2), Response::Unsupported, NOW);
+    for (now, is_admitted) in [(NOW, false), (NOW + 3 * ELECTION, true)] {
+        assert!(node.queries(now).contains(&MemberId(3)));
+        node.fence.on_response(MemberId(3), Response::Failed, now);
+        node.step(now);
+        assert_eq!([2, 3, 9].map(|id| node.takes(id)), [true, is_admitted, is_admitted]);
+    }
+}
+
+#[test]
+fn removal_by_the_old_cluster_does_not_stop_a_restored_member() {
+    let mut nodes = [used(1, of_restore([7, 8])), used(2, original())];
+    nodes[1].cluster.apply(&Change::Remove(MemberId(1)));
+    for holds in [true, false] {
+        assert!(!nodes[0].fence.takes_removal(NOW));
+        assert_eq!(nodes[0].fence.is_removed(NOW + 3 * ELECTION), holds);
+        meet(&mut nodes);
+    }
+}

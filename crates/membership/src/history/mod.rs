@@ -1,0 +1,52 @@
+//! Keeps apart the raft histories that share a cluster ID (`docs/formats/peer.md`).
+//!
+//! A restore with the original token keeps all IDs, and starts again at term 1, so raft would let any
+//! old directory overwrite it. Members therefore exchange a [`History`] before any raft message.
+//! This file compares two of them, [`Fence`] decides for one member, and [`Record`] is what it stores.
+//!
+//! Each restored directory draws a random number. A restore is identified by the numbers of a quorum
+//! of such directories. Any two quorums intersect, so its members need not agree on one.
+//!
+//! Invariant: a missing record alone never separates two members.
+
+mod fence;
+#[cfg(test)]
+mod fence_test;
+mod record;
+mod resync;
+
+pub use fence::{Fence, Local, Response, Start};
+pub use proto::oxetcd::v1::History;
+pub use record::Record;
+pub use resync::Resync;
+
+/// Whether the member list of `history` has `member`.
+fn lists(history: &History, member: u64) -> bool {
+    history.started.contains(&member) || history.unstarted.contains(&member)
+}
+
+/// Whether two directories are known to belong to different histories.
+fn differ(one: &History, other: &History) -> bool {
+    excludes(one, other) || excludes(other, one)
+}
+
+fn excludes(own: &History, other: &History) -> bool {
+    if own.is_pending {
+        // A member that has run in the other history was restored after that history began.
+        return other.has_run
+            && !other.unstarted.contains(&own.member)
+            && !other.restore.contains(&own.directory);
+    }
+    if own.restore.is_empty() || other.is_pending || own.restore.contains(&other.directory) {
+        return false;
+    }
+    if !other.restore.is_empty() {
+        return !share_restore(own, other);
+    }
+    // A restore clears the client URLs. A member that has run, but not since then, ran before it.
+    other.is_original || other.has_run && !own.started.contains(&other.member)
+}
+
+fn share_restore(one: &History, other: &History) -> bool {
+    one.restore.iter().any(|directory| other.restore.contains(directory))
+}

@@ -1,0 +1,43 @@
+//! The text of `member/history` (`docs/formats/side-files.md`).
+
+use serde_json::{Value, json};
+
+/// What a data directory remembers of its history. The fields are those of [`History`](super::History).
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Record {
+    pub(super) directory: u64,
+    pub(super) restore: Vec<u64>,
+    pub(super) is_original: bool,
+    /// A quorum of the voters has confirmed another history.
+    pub is_superseded: bool,
+}
+
+impl Record {
+    /// `None` if the text is invalid. Unknown keys are ignored.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let value: Value = serde_json::from_str(text).ok()?;
+        Some(Self {
+            directory: value["directory"].as_u64()?,
+            restore: value["restore"]
+                .as_array()?
+                .iter()
+                .map(Value::as_u64)
+                .collect::<Option<_>>()?,
+            is_original: value["original"].as_bool()?,
+            is_superseded: value["superseded"].as_bool()?,
+        })
+    }
+
+    /// One line of JSON.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let value = json!({
+            "directory": self.directory,
+            "restore": self.restore,
+            "original": self.is_original,
+            "superseded": self.is_superseded,
+        });
+        format!("{value}\n")
+    }
+}

@@ -1,0 +1,40 @@
+//! Chooses the sources of a resync that changes a member's history.
+
+use super::{History, Record, lists};
+
+/// How a member takes another history.
+pub struct Resync {
+    /// The members to copy from.
+    pub sources: Vec<u64>,
+    /// What the member then stores.
+    pub record: Record,
+    /// Whether the sources can commit without the member.
+    pub has_quorum: bool,
+}
+
+impl Resync {
+    /// Plans the resync of `member` from the member `from`, or for 0 from the quorum. `None` if that
+    /// does not change its history. `sides` is the result of [`Fence::sides`](super::Fence::sides).
+    ///
+    /// # Errors
+    /// If the other history has no such member.
+    pub fn plan(sides: &[History], member: u64, from: u64) -> Result<Option<Self>, &'static str> {
+        let Some(own) = sides.iter().find(|it| it.member == member) else { return Ok(None) };
+        let is_source = |it: &&History| {
+            it.side != own.side
+                && if from == 0 { it.has_quorum && !own.has_quorum } else { it.member == from }
+        };
+        let sources: Vec<_> = sides.iter().filter(is_source).collect();
+        let Some(source) = sources.iter().max_by_key(|it| it.is_confirmed) else { return Ok(None) };
+        if !lists(source, member) {
+            return Err("the other history has no member with this ID; stop the member, move its \
+                        data directory away, and replace it like one that lost its data");
+        }
+        let (restore, is_original) = (source.restore.clone(), source.is_original);
+        Ok(Some(Self {
+            sources: sources.iter().map(|it| it.member).collect(),
+            record: Record { restore, is_original, ..Record::default() },
+            has_quorum: source.has_quorum && source.is_confirmed,
+        }))
+    }
+}

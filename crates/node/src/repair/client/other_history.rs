@@ -1,0 +1,82 @@
+//! A resync from a peer of another history, in which the member's own WAL means nothing.
+//!
+//! Invariants: every attempt moves the files to a new directory, so none is overwritten; the database
+//! leaves first and returns last, so it never meets the other history's WAL.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use backend::state_file::StateFile;
+use env::Disk;
+use types::{ClusterId, MemberId};
+
+use super::{LocalCopy, RepairClient};
+use crate::data_dir::{self, Paths};
+use crate::error::Error;
+
+/// What `wal::replace` appends to the names of the old segments.
+const REPLACED: &str = ".damaged";
+
+impl RepairClient<'_> {
+    /// Installs the copy with a new WAL and the source's `record`. Returns the former database.
+    pub(super) fn change_history(
+        &self,
+        me: (ClusterId, MemberId),
+        copy: LocalCopy,
+        record: &str,
+    ) -> Result<PathBuf, Error> {
+        let (disk, paths) = (&*self.boot.env.disk, &self.boot.options.paths);
+        let failed = |source| Error::io("set aside the files of", &paths.data, source);
+        let kept = unused_paths(disk, paths).map_err(failed)?;
+        disk.create_dir_all(&kept.snap)
+            .and_then(|()| disk.create_dir_all(&kept.wal))
+            .map_err(failed)?;
+        data_dir::sync_names(disk, &kept)?;
+        disk.sync_dir(kept.wal.parent().unwrap_or(&kept.wal)).map_err(failed)?;
+        // `install` would remove the segments that an interrupted attempt has replaced.
+        move_files(disk, &paths.wal, &kept.wal, |it| it.ends_with(REPLACED).then_some(it))
+            .map_err(failed)?;
+        move_files(disk, &paths.snap, &kept.snap, |it| (it == "db").then_some(it))
+            .map_err(failed)?;
+        move_files(disk, &paths.snap, &kept.snap, |it| it.strip_suffix(".snap").map(|_| it))
+            .map_err(failed)?;
+        let files = paths.state_files(disk);
+        files.write(StateFile::Unconfirmed, "")?;
+        files.write(StateFile::History, record)?;
+        for outdated in [StateFile::Resynced, StateFile::DiskAlarm, StateFile::RestoredAlarms] {
+            files.remove(outdated)?;
+        }
+        self.install(None, me, copy)?;
+        move_files(disk, &paths.wal, &kept.wal, |it| it.strip_suffix(REPLACED)).map_err(failed)?;
+        Ok(kept.database())
+    }
+}
+
+/// The layout of the next `member/replaced-N`. A separate WAL stays on its own file system.
+fn unused_paths(disk: &dyn Disk, paths: &Paths) -> io::Result<Paths> {
+    let (is_separate, mut number) = (*paths != Paths::new(&paths.data, None), 0);
+    loop {
+        number += 1;
+        let name = format!("replaced-{number}");
+        let (data, wal) = (paths.snap.with_file_name(&name), paths.wal.join(&name));
+        if !disk.exists(&data)? && !disk.exists(&wal)? {
+            return Ok(Paths::new(&data, is_separate.then_some(&*wal)));
+        }
+    }
+}
+
+/// Durably moves the files for which `new_name` returns a name.
+fn move_files(
+    disk: &dyn Disk,
+    from: &Path,
+    to: &Path,
+    new_name: fn(&str) -> Option<&str>,
+) -> io::Result<()> {
+    for entry in disk.list(from)? {
+        if let Some(name) = new_name(&entry.name) {
+            disk.rename(&from.join(&entry.name), &to.join(name))?;
+        }
+    }
+    disk.sync_dir(to)?;
+    disk.sync_dir(from)
+}

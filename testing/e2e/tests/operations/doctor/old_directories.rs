@@ -1,0 +1,211 @@
+//! Old data directories that return after a restore with the original token, and a wiped member that
+//! forms a cluster of its own.
+
+use e2e::clusters::started;
+use harness::{Cluster, poll};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::agreement::{ROOT, assert_all_serve, restore_with};
+use super::{diagnose, etcdctl, follow, go, named, oxetcd, page_with, succeed, tool};
+
+const SUPERSEDED: &str = "oxetcd_out_of_service{reason=\"superseded\"} 1";
+
+/// Repeats a command until it succeeds, and returns its output.
+#[track_caller]
+fn run(cluster: &Cluster, position: usize, line: &str) -> String {
+    poll::until(line, || {
+        let done = etcdctl(&cluster.endpoints()[position], &format!("{line} {ROOT}"));
+        (done.code == 0).then(|| done.out()).ok_or(done.err())
+    })
+}
+
+fn start(cluster: &mut Cluster, positions: &[usize]) {
+    positions.iter().for_each(|it| cluster.member(*it).spawn().unwrap());
+    positions.iter().for_each(|it| cluster.member(*it).wait_ready().unwrap());
+}
+
+fn directory(cluster: &Cluster, position: usize) -> PathBuf {
+    cluster.members()[position].options.data_dir.clone()
+}
+
+/// Raises the term above that of a restored cluster, gives `k` the value `old`, and stops all members.
+fn age_and_stop(cluster: &mut Cluster) {
+    let all = cluster.endpoints().join(",");
+    for name in ["m1", "m2", "m3", "m1", "m2", "m3"] {
+        poll::until("it leads", || etcdctl(&all, &format!("move-leader {name} {ROOT}")).code == 0);
+    }
+    run(cluster, 2, "put k old");
+    (0..3).for_each(|it| _ = cluster.member(it).terminate().unwrap());
+}
+
+/// Three stopped members, and their snapshot, in which `k` is `saved`.
+fn disaster(program: PathBuf, commands: &[&str]) -> Cluster {
+    let mut cluster = started(vec![program; 3], &[]);
+    let save = format!("snapshot save {}", cluster.folder().join("snapshot").display());
+    for line in commands.iter().chain(&["put k saved", &*save]) {
+        run(&cluster, 0, line);
+    }
+    age_and_stop(&mut cluster);
+    (0..3).for_each(|it| cluster.member(it).options.program = oxetcd());
+    cluster
+}
+
+/// Restores with the `etcdutl` beside `program`, and keeps the directories as `*.old`.
+fn restore(cluster: &Cluster, program: &Path, positions: &[usize]) {
+    for position in positions {
+        let dir = directory(cluster, *position);
+        let _ = fs::remove_dir_all(dir.with_extension("old"));
+        fs::rename(&dir, dir.with_extension("old")).unwrap();
+        restore_with(program, cluster, *position, &cluster.folder().join("snapshot"));
+    }
+}
+
+/// Starts m3 on its old directory, and checks that m1 keeps the value `new`.
+#[track_caller]
+fn return_old_member(cluster: &mut Cluster) {
+    let position = cluster.member(2).log().len();
+    cluster.member(2).spawn().unwrap();
+    poll::until("m3 is superseded", || {
+        let log = &cluster.members()[2].log()[position..];
+        let logs = |text: &str| log.iter().any(|line| line.message.contains(text));
+        assert!(!logs("published local member"), "the old directory takes part in raft");
+        logs("a quorum of the voters has another history")
+    });
+    page_with(&cluster.endpoints()[2], "/metrics", &[SUPERSEDED]);
+    assert_eq!(run(cluster, 0, "get k"), "k\nnew\n");
+}
+
+fn restore_two_and_return_the_third(cluster: &mut Cluster, program: &Path) {
+    restore(cluster, program, &[0, 1]);
+    start(cluster, &[0, 1]);
+    run(cluster, 0, "put k new");
+    return_old_member(cluster);
+}
+
+#[track_caller]
+fn mismatch(cluster: &Cluster, position: usize, evidence: &str) -> Value {
+    poll::until(evidence, || {
+        let (code, report) = diagnose(&cluster.endpoints()[position], ROOT, &["history-mismatch"]);
+        assert_eq!(code, 11);
+        let found = named(&report, "history-mismatch");
+        found.to_string().contains(evidence).then(|| found.clone()).ok_or(report.to_string())
+    })
+}
+
+#[test]
+fn restore_stays_and_so_does_a_second_one() {
+    let mut cluster = disaster(oxetcd(), &[]);
+    for (round, examined) in [(1, 0), (2, 2)] {
+        restore_two_and_return_the_third(&mut cluster, &oxetcd());
+        let refused =
+            etcdctl(&cluster.endpoints()[2], "get k --consistency=s --command-timeout=1s");
+        assert!(refused.err().contains("has another history"), "{}", refused.err());
+        follow(&mismatch(&cluster, examined, "m1, m2 (a quorum): from restore"));
+        assert_all_serve(&cluster, "new");
+
+        let kept = directory(&cluster, 2).join(format!("member/replaced-{round}"));
+        let get = tool("etcdutl", &format!("get {} k", kept.display()));
+        assert_eq!(get.out(), "k\nold\n", "{}", get.err());
+        let plan = tool("etcdutl", &format!("recover plan {}", kept.display()));
+        assert_eq!(plan.code, 0, "{}", plan.err());
+        age_and_stop(&mut cluster);
+    }
+}
+
+#[test]
+fn restore_by_go_stays_across_restarts_and_resync_needs_no_login_at_the_old_member() {
+    let mut cluster = disaster(go(), &["user add root:secret", "auth enable"]);
+    restore_two_and_return_the_third(&mut cluster, &go());
+    (0..3).for_each(|it| _ = cluster.member(it).terminate().unwrap());
+    cluster.member(2).spawn().unwrap();
+    page_with(&cluster.endpoints()[2], "/metrics", &[SUPERSEDED]);
+    start(&mut cluster, &[0, 1]);
+    mismatch(&cluster, 0, "m3: from before the restore");
+    succeed(&cluster.endpoints()[0], &format!("member resync m3 {ROOT}"));
+    assert_all_serve(&cluster, "new");
+}
+
+#[test]
+fn old_directories_serve_once_they_are_a_quorum() {
+    let mut cluster = disaster(oxetcd(), &[]);
+    restore(&cluster, &oxetcd(), &[0, 1, 2]);
+    start(&mut cluster, &[0, 1, 2]);
+    run(&cluster, 0, "put k new");
+    let put_back = |cluster: &mut Cluster, position| {
+        cluster.member(position).terminate().unwrap();
+        let dir = directory(cluster, position);
+        fs::remove_dir_all(&dir).unwrap();
+        fs::rename(dir.with_extension("old"), dir).unwrap();
+    };
+    put_back(&mut cluster, 2);
+    return_old_member(&mut cluster);
+    put_back(&mut cluster, 1);
+    start(&mut cluster, &[1]);
+    assert_eq!(run(&cluster, 2, "get k"), "k\nold\n");
+    page_with(&cluster.endpoints()[0], "/metrics", &[SUPERSEDED]);
+    follow(&mismatch(&cluster, 1, "m2, m3 (a quorum): from before")["last_resort"]);
+    assert_all_serve(&cluster, "new");
+}
+
+#[test]
+fn one_restored_and_one_old_member_wait_for_a_choice() {
+    for value in ["saved", "old"] {
+        let mut cluster = disaster(oxetcd(), &[]);
+        restore(&cluster, &oxetcd(), &[0]);
+        [0, 2].into_iter().for_each(|it| cluster.member(it).spawn().unwrap());
+        let found = mismatch(&cluster, 0, "m1: restored, and waiting");
+        follow(if value == "saved" { &found } else { &found["last_resort"] });
+        for position in [0, 2] {
+            assert_eq!(run(&cluster, position, "get k"), format!("k\n{value}\n"));
+        }
+    }
+}
+
+#[test]
+fn restored_directories_work_in_go_and_beside_go() {
+    let mut cluster = disaster(go(), &[]);
+    restore(&cluster, &oxetcd(), &[0, 1, 2]);
+    let run_as = |cluster: &mut Cluster, position, program: PathBuf| {
+        let options = &mut cluster.member(position).options;
+        options.arguments.retain(|it| !it.starts_with("--max-cluster-version"));
+        options.arguments.extend((program != go()).then(|| "--max-cluster-version=3.5".to_owned()));
+        options.program = program;
+    };
+    (0..2).for_each(|it| run_as(&mut cluster, it, oxetcd()));
+    start(&mut cluster, &[0, 1]);
+    diagnose(&cluster.endpoints()[0], "", &["restore-incomplete"]);
+    run_as(&mut cluster, 2, go());
+    start(&mut cluster, &[2]);
+    // Go opens a directory with the record, and m3 then comes to oxetcd without one.
+    for (step, (position, program)) in
+        [(0, go()), (2, oxetcd()), (0, oxetcd())].into_iter().enumerate()
+    {
+        cluster.member(position).terminate().unwrap();
+        run_as(&mut cluster, position, program);
+        start(&mut cluster, &[position]);
+        run(&cluster, position, &format!("put k {step}"));
+        (0..3).for_each(|it| assert_eq!(run(&cluster, it, "get k"), format!("k\n{step}\n")));
+    }
+}
+
+#[test]
+fn wiped_member_without_its_peers_is_a_separate_cluster() {
+    let mut cluster = started(vec![oxetcd(), go(), oxetcd()], &[]);
+    let wiped = cluster.member(2);
+    wiped.terminate().unwrap();
+    wiped.wipe().unwrap();
+    let alone = format!("--initial-cluster=m3={}", wiped.peer_url());
+    wiped.options.arguments.push(alone);
+    wiped.start().unwrap();
+    let endpoint = wiped.endpoint();
+    let (code, report) = diagnose(&endpoint, "", &["separate-clusters"]);
+    assert!(code == 11 && report.to_string().contains("as a member of cluster"), "{report}");
+    run(&cluster, 0, "member remove m3");
+    poll::until("the finding ends", || {
+        let report = etcdctl(&endpoint, "doctor").out();
+        std::thread::sleep(std::time::Duration::from_millis(250));
+        !report.is_empty() && !report.contains("separate-clusters")
+    });
+}
