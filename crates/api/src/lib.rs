@@ -8,4 +8,5 @@
 
 mod server;
 
+pub use server::availability::is_for_operators;
 pub use server::{Deployment, LeaseKeys, Quotas, Server, Settings};

@@ -5,7 +5,19 @@
 //!   SETTINGS, so they keep their calls on other members, while operators' tools get through.
 //! - An HTTP/1 connection is closed after a response with status 503.
 //! - A connection that is half-closed without data gets [`OUT_OF_SERVICE`].
+//!
+//! A starting member lets requests wait. For any other reason it *looks dead*, because every client
+//! leaves a dead member, and few leave one that returns errors or stays silent:
+//!
+//! - A data request resets its connection, if that is HTTP/1 or a new HTTP/2 connection. oxetcd's
+//!   client gets the refusal instead, which allows it to repeat a write.
+//! - A new HTTP/2 connection is also reset if it sends no request.
+//!
+//! Invariant: the request that resets a connection reaches no handler.
 
+use std::time::Duration;
+
+use http2::Head;
 use service::Outage;
 use tokio::sync::watch;
 
@@ -13,38 +25,82 @@ use tokio::sync::watch;
 /// gateway has no certificate.
 pub const OUT_OF_SERVICE: &[u8] = b"out of service\n";
 
+/// How long a member that looks dead waits for the first request of an HTTP/2 connection.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
+/// With TLS, oxetcd's client waits this long for the server's first bytes before it sends a request.
+const TLS_CLIENT_DELAY: Duration = Duration::from_millis(200);
+
 /// Whether the server of a listener is in service. The default always is.
 #[derive(Clone, Debug, Default)]
-pub struct Availability(Option<watch::Receiver<Option<Outage>>>);
+pub struct Availability(Option<Member>);
+
+#[derive(Clone, Debug)]
+struct Member {
+    outage: watch::Receiver<Option<Outage>>,
+    is_data_path: fn(&[u8]) -> bool,
+}
 
 impl Availability {
-    /// Follows a member's reason for being out of service.
+    /// Follows a member's reason for being out of service. `is_data_path` selects the requests for
+    /// which the member can look dead, by their path without the query.
     #[must_use]
-    pub const fn new(outage: watch::Receiver<Option<Outage>>) -> Self {
-        Self(Some(outage))
+    pub const fn new(
+        outage: watch::Receiver<Option<Outage>>,
+        is_data_path: fn(&[u8]) -> bool,
+    ) -> Self {
+        Self(Some(Member { outage, is_data_path }))
     }
 
     pub(crate) fn is_in_service(&self) -> bool {
-        self.0.as_ref().is_none_or(|outage| outage.borrow().is_none())
+        self.0.as_ref().is_none_or(|member| member.outage.borrow().is_none())
+    }
+
+    /// Whether a request for `path` resets its connection.
+    pub(crate) fn resets(&self, path: &[u8]) -> bool {
+        self.0.as_ref().is_some_and(|it| looks_dead(*it.outage.borrow()) && (it.is_data_path)(path))
+    }
+
+    /// Whether a request resets an HTTP/2 connection that has never found the server in service.
+    pub(crate) fn resets_http2<M>(&self, head: Head<'_, M>) -> bool {
+        let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
+        self.resets(path) && !is_from_oxetcd_client(head)
+    }
+
+    /// Resolves when a new HTTP/2 connection is reset, unless it has sent a request.
+    pub(crate) async fn first_request_timeout(self, is_tls: bool) {
+        self.wait_until(looks_dead).await;
+        let delay = if is_tls { TLS_CLIENT_DELAY } else { Duration::ZERO };
+        tokio::time::sleep(delay + FIRST_REQUEST_TIMEOUT).await;
     }
 
     /// Resolves while the server is in service.
     pub async fn in_service(self) {
-        self.wait_until(true).await;
+        self.wait_until(|outage| outage.is_none()).await;
     }
 
     /// Resolves while the server is out of service.
     pub(crate) async fn out_of_service(self) {
-        self.wait_until(false).await;
+        self.wait_until(|outage| outage.is_some()).await;
     }
 
-    async fn wait_until(self, is_in_service: bool) {
+    async fn wait_until(self, is_wanted: fn(Option<Outage>) -> bool) {
         let is_reached = match self.0 {
-            Some(mut outage) => outage.wait_for(|now| now.is_none() == is_in_service).await.is_ok(),
-            None => is_in_service,
+            Some(mut member) => member.outage.wait_for(|now| is_wanted(*now)).await.is_ok(),
+            None => is_wanted(None),
         };
         if !is_reached {
             std::future::pending().await
         }
     }
+}
+
+fn looks_dead(outage: Option<Outage>) -> bool {
+    outage.is_some_and(|outage| !outage.is_startup())
+}
+
+/// Every release of the client sends both headers. Go's client has another user agent, and other
+/// users of tonic send no API version.
+fn is_from_oxetcd_client<M>(head: Head<'_, M>) -> bool {
+    head.fields().any(|field| field.name == b"client-api-version")
+        && head.fields().any(|it| it.name == b"user-agent" && it.value.starts_with(b"tonic/"))
 }

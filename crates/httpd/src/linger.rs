@@ -3,12 +3,14 @@
 //! Closing a socket that has unread data, or that receives data later, resets the connection. The
 //! client may then lose what it has not read yet: responses, and the GOAWAY frame that says which
 //! requests were not processed. So after the last write, incoming data is read and discarded until
-//! the client closes too.
+//! the client closes too. A [`Reset`] does the opposite.
 //!
 //! Invariant: this takes at most [`limits::LINGER_TIMEOUT`].
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -16,22 +18,36 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Sleep;
 
 use crate::limits;
+use crate::listener::Stream;
+
+/// Makes a stream close with a TCP reset, also while hyper owns it.
+#[derive(Clone, Default)]
+pub(crate) struct Reset(Arc<AtomicBool>);
+
+impl Reset {
+    /// Takes effect when the stream is dropped. Returns the error that stops its connection.
+    pub(crate) fn arm(&self) -> io::Error {
+        self.0.store(true, Ordering::Relaxed);
+        io::Error::other("the member is out of service")
+    }
+}
 
 /// Wraps a stream so that its shutdown waits for the client to close.
-pub(crate) struct Lingering<S> {
-    stream: S,
+pub(crate) struct Lingering {
+    stream: Stream,
+    pub(crate) reset: Reset,
     /// The linger deadline, set when the write side is shut down.
     deadline: Option<Pin<Box<Sleep>>>,
     /// Counts the socket against the connection limit, also after an HTTP upgrade has moved it.
     permit: Option<OwnedSemaphorePermit>,
 }
 
-impl<S> Lingering<S> {
-    pub(crate) const fn new(stream: S) -> Self {
-        Self { stream, deadline: None, permit: None }
+impl Lingering {
+    pub(crate) fn new(stream: Stream) -> Self {
+        Self { stream, reset: Reset::default(), deadline: None, permit: None }
     }
 
-    pub(crate) const fn get_ref(&self) -> &S {
+    pub(crate) const fn get_ref(&self) -> &Stream {
         &self.stream
     }
 
@@ -42,7 +58,15 @@ impl<S> Lingering<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Lingering<S> {
+impl Drop for Lingering {
+    fn drop(&mut self) {
+        if self.reset.0.load(Ordering::Relaxed) {
+            self.stream.reset_on_close();
+        }
+    }
+}
+
+impl AsyncRead for Lingering {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -52,7 +76,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lingering<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Lingering<S> {
+impl AsyncWrite for Lingering {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

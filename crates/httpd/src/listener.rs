@@ -8,6 +8,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -172,6 +173,15 @@ impl Stream {
             Self::Tcp(stream) => Ok(Some(unmap_ipv4(stream.peer_addr()?))),
             Self::Unix(_) => Ok(None),
             Self::Tls(stream) => stream.get_ref().0.remote(),
+        }
+    }
+
+    /// Makes the close send a TCP reset. If that fails, or on a unix socket, it is an ordinary close.
+    pub(crate) fn reset_on_close(&self) {
+        match self {
+            Self::Tcp(stream) => _ = SockRef::from(stream).set_linger(Some(Duration::ZERO)),
+            Self::Tls(stream) => stream.get_ref().0.reset_on_close(),
+            Self::Unix(_) => {}
         }
     }
 

@@ -10,7 +10,7 @@ use crate::query::Query;
 use crate::reply::{self, Reply};
 
 /// Passes liveness probes, because a restart would begin the repair again. Every other request
-/// gets the reason.
+/// that the listener lets through gets the reason.
 #[must_use]
 pub fn reply_while_repairing(request: &Parts) -> Reply {
     let outage = Outage::Repairing;

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::availability::Availability;
 use crate::connection::{Connection, Security};
 use crate::limits;
-use crate::linger::Lingering;
+use crate::linger::{Lingering, Reset};
 use crate::listener::{Listener, Stream};
 use crate::multiplex::{BoxError, Driver, HttpService, RequestBody, Signals};
 use crate::preface::{self, Protocol, Rewound};
@@ -144,8 +144,7 @@ pub async fn serve_with_exchanges<S, B, O, E>(
 }
 
 /// Runs an HTTP/2 connection, until it closes or has drained after the stop.
-type Http2Driver =
-    Box<dyn FnOnce(Lingering<Stream>, http2::Config, HttpService, Signals) -> Served + Send>;
+type Http2Driver = Box<dyn FnOnce(Lingering, http2::Config, HttpService, Signals) -> Served + Send>;
 type Served = Boxed<'static, io::Result<()>>;
 /// Creates the handlers of a connection.
 type Handlers = Box<dyn Fn(Connection) -> (HttpService, Http2Driver) + Send + Sync>;
@@ -252,7 +251,7 @@ where
 
 /// Serves a connection with the version of HTTP that its first bytes show.
 async fn connection(
-    mut stream: Lingering<Stream>,
+    mut stream: Lingering,
     config: http2::Config,
     (service, serve_http2): (HttpService, Http2Driver),
     availability: &Availability,
@@ -265,9 +264,10 @@ async fn connection(
     };
     match protocol {
         Protocol::Http1(first) => {
+            let reset = stream.reset.clone();
             let stream = preface::rewind(first, stream, config.stream_window as usize);
             let served =
-                Box::pin(serve_http1(stream, service, deadline, availability.clone(), stop));
+                Box::pin(serve_http1(stream, reset, service, deadline, availability.clone(), stop));
             served.await.map_err(io::Error::other)
         }
         Protocol::Http2 => {
@@ -287,7 +287,8 @@ async fn connection(
 
 /// Serves HTTP/1. The head of the first request must arrive before `deadline`.
 async fn serve_http1(
-    stream: Rewound<Lingering<Stream>>,
+    stream: Rewound<Lingering>,
+    reset: Reset,
     service: HttpService,
     deadline: Instant,
     availability: Availability,
@@ -297,14 +298,19 @@ async fn serve_http1(
     let on_request = Arc::clone(&has_request);
     let service = service_fn(move |request: Request<Incoming>| {
         on_request.store(true, Ordering::Relaxed);
-        let response = service(request.map(RequestBody::from));
+        // hyper drops the stream without a response if its service fails.
+        let response = if availability.resets(request.uri().path().as_bytes()) {
+            Err(reset.arm())
+        } else {
+            Ok(service(request.map(RequestBody::from)))
+        };
         let is_in_service = availability.is_in_service();
         async move {
-            let mut response = response.await;
+            let mut response = response?.await;
             if !is_in_service && response.status() == StatusCode::SERVICE_UNAVAILABLE {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok::<_, Infallible>(response)
+            Ok::<_, io::Error>(response)
         }
     });
     let served = http1::Builder::new()

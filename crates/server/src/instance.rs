@@ -235,7 +235,8 @@ async fn bind(
 }
 
 fn client_limits(config: &Config, node: &Node) -> Limits {
-    let availability = Availability::new(node.outages().subscribe());
+    let availability =
+        Availability::new(node.outages().subscribe(), crate::data_paths::is_data_path);
     Limits { drain_timeout: config.request_timeout(), availability, ..listeners::limits(config) }
 }
 

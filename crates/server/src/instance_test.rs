@@ -172,11 +172,14 @@ async fn a_member_that_is_out_of_service_serves_only_operators() {
         ("/readyz", 503, outage.text()),
         ("/health", 503, outage.text()),
         ("/ui/keys", 503, outage.text()),
-        ("/v2/keys/", 503, outage.text()),
     ] {
         let reply = http_get_at(address, path).unwrap();
         assert!(reply.status == status && reply.body.contains(text), "{path}: {reply:?}");
     }
+
+    let error = http_get_at(address, "/v2/keys/").unwrap_err();
+    let kind = error.downcast_ref().map(std::io::Error::kind);
+    assert_eq!(kind, Some(std::io::ErrorKind::ConnectionReset), "{error:#}");
 
     cluster.set_out_of_service(0, false);
     assert_eq!(client.get("k").await.unwrap().count, 0);

@@ -21,6 +21,7 @@ mod audit_log;
 mod config_file;
 mod console_source;
 mod continuous_backup;
+mod data_paths;
 mod deployment;
 mod environment;
 mod error;

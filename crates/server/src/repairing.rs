@@ -12,6 +12,7 @@ use service::Outage;
 use tokio::sync::{Semaphore, SetOnce, watch};
 use tokio::task::JoinSet;
 
+use crate::data_paths::is_data_path;
 use crate::listeners::{ClientListeners, Listeners, START_GRACE, unless_stopped};
 
 /// How long connections may take to close before and after a repair.
@@ -30,7 +31,8 @@ pub async fn serve_during<T>(
     let clients = clients.sockets().map(|bound| (bound, Some(Arc::clone(&connections))));
     let mut tasks = JoinSet::new();
     for (bound, connections) in clients.chain(metrics.0.iter().map(|bound| (bound, None))) {
-        let availability = Availability::new(watch::channel(Some(Outage::Repairing)).1);
+        let availability =
+            Availability::new(watch::channel(Some(Outage::Repairing)).1, is_data_path);
         let limits =
             Limits { availability, connections, drain_timeout: DRAIN_TIMEOUT, ..Limits::default() };
         let (listener, security) = (Arc::clone(&bound.listener), bound.security.clone());

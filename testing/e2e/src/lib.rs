@@ -45,6 +45,7 @@ mod limits;
 mod member;
 pub mod mixed;
 pub mod operator;
+pub mod out_of_service;
 mod parallel;
 mod script;
 pub mod sequences;

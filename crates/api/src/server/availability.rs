@@ -124,7 +124,8 @@ impl Server {
 }
 
 /// Whether operators need `method` to examine a member or to bring it back.
-fn is_for_operators(method: Method) -> bool {
+#[must_use]
+pub fn is_for_operators(method: Method) -> bool {
     matches!(method, Method::Authenticate | Method::AuthStatus | Method::Compact)
         || matches!(method.service(), "etcdserverpb.Maintenance" | "etcdserverpb.Cluster")
         || is_extension(method)

@@ -6,7 +6,7 @@
 mod auditing;
 mod auth;
 mod authorize;
-mod availability;
+pub(crate) mod availability;
 mod browse;
 mod cluster;
 mod downgrade;

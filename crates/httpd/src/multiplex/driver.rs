@@ -49,7 +49,7 @@ pub(crate) struct Signals {
 
 /// An HTTP/2 connection with its socket and its requests.
 pub(crate) struct Driver<E: Exchange> {
-    socket: Lingering<Stream>,
+    socket: Lingering,
     connection: Connection<E::Meaning>,
     open: Open<E>,
     http: HttpService,
@@ -70,6 +70,9 @@ pub(crate) struct Driver<E: Exchange> {
     out_of_service: Option<Signal>,
     /// Output is withheld until the server is in service or a request arrives.
     is_silent: bool,
+    /// Resets the connection if it is still silent.
+    first_request_timeout: Option<Signal>,
+    must_reset: bool,
     has_input_ended: bool,
     /// TLS may hold written bytes back until a flush.
     needs_flush: bool,
@@ -78,12 +81,14 @@ pub(crate) struct Driver<E: Exchange> {
 impl<E: Exchange> Driver<E> {
     /// Takes over a socket from which the preface has been read.
     pub(crate) fn new(
-        socket: Lingering<Stream>,
+        socket: Lingering,
         config: Config,
         (http, open): (HttpService, Open<E>),
         Signals { availability, stop }: Signals,
     ) -> Self {
         let (now, woken) = (Instant::now(), WokenList::default());
+        let is_tls = matches!(socket.get_ref(), Stream::Tls(_));
+        let first_request_timeout = availability.clone().first_request_timeout(is_tls);
         let mut driver = Self {
             socket,
             connection: Connection::new(config, now),
@@ -100,6 +105,8 @@ impl<E: Exchange> Driver<E> {
             out_of_service: None,
             availability,
             is_silent: true,
+            first_request_timeout: Some(Box::pin(first_request_timeout)),
+            must_reset: false,
             has_input_ended: false,
             needs_flush: false,
         };
@@ -136,6 +143,9 @@ impl<E: Exchange> Driver<E> {
         let is_input_drained =
             INPUT.with_borrow_mut(|input| self.read(context, ReadBuf::uninit(input), now))?;
         self.collect_woken();
+        if self.must_reset {
+            return Poll::Ready(Err(self.socket.reset.arm()));
+        }
         if self.connection.closed().is_none() {
             self.scheduler.run(&mut self.connection);
         }
@@ -165,7 +175,7 @@ impl<E: Exchange> Driver<E> {
         mut buffer: ReadBuf<'_>,
         now: Instant,
     ) -> io::Result<bool> {
-        while buffer.remaining() > 0 && self.connection.wants_input() {
+        while buffer.remaining() > 0 && self.connection.wants_input() && !self.must_reset {
             let start = buffer.filled().len();
             if Pin::new(&mut self.socket).poll_read(context, &mut buffer)?.is_pending() {
                 return Ok(true);
@@ -185,6 +195,10 @@ impl<E: Exchange> Driver<E> {
                 Event::Request { stream, end } => {
                     self.is_silent = false;
                     let head = self.connection.head();
+                    if self.in_service.is_some() && self.availability.resets_http2(head) {
+                        self.must_reset = true;
+                        return;
+                    }
                     let handler = match (self.open)(head) {
                         Some(exchange) => Handler::Direct(exchange),
                         None => Handler::Boxed(Box::new(Bridge::new(head, end, &self.http))),
@@ -222,9 +236,11 @@ impl<E: Exchange> Driver<E> {
         };
         if has_resolved(&mut self.in_service) {
             self.is_silent = false;
+            self.first_request_timeout = None;
             let availability = std::mem::take(&mut self.availability);
             self.out_of_service = Some(Box::pin(availability.out_of_service()));
         }
+        self.must_reset |= self.is_silent && has_resolved(&mut self.first_request_timeout);
         if has_resolved(&mut self.stop) || has_resolved(&mut self.out_of_service) {
             // SETTINGS would invite calls, so a silent connection is just closed.
             self.has_input_ended |= self.is_silent;

@@ -1,6 +1,5 @@
 //! A member whose repair takes long: it stays alive, gives its reason, and is avoided.
 
-use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 use e2e::clusters::started;
@@ -18,9 +17,7 @@ fn a_repairing_member_is_alive_and_the_proxies_avoid_it() {
     let (endpoint, address) = (cluster.member(0).endpoint(), cluster.member(0).address.client);
     gateway_client::put(&endpoint, "k", "v");
     cluster.member(0).terminate().unwrap();
-    let database = cluster.member(0).options.data_dir.join("member/snap/db");
-    let file = std::fs::OpenOptions::new().write(true).open(database).unwrap();
-    file.write_all_at(&[b'#'; 8192], 0).unwrap();
+    e2e::out_of_service::corrupt_database(&cluster.member(0).options.data_dir);
     // The repair waits for the only other copy, for a multiple of the election timeout.
     cluster.member(1).pause().unwrap();
     cluster.member(0).options.arguments.push("--election-timeout=50000".to_owned());
