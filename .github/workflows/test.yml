@@ -36,7 +36,10 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
-      - run: apt-get update && apt-get install --yes iproute2 python3-pip python3-venv strace
+      - run: apt-get update && apt-get install --yes default-jdk-headless iproute2 maven python3-pip python3-venv strace
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
       - run: rustup component add clippy rustfmt
       - uses: mamba-org/setup-micromamba@v2
         with:

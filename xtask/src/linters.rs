@@ -1,4 +1,5 @@
-//! Third-party checks: cargo-deny for the dependencies, and actionlint for the hosted workflows.
+//! Third-party checks: cargo-deny for the dependencies, actionlint for the hosted workflows, and
+//! the linters and type checkers for test clients in other languages.
 
 use crate::process::succeed;
 use anyhow::Result;
@@ -22,6 +23,34 @@ pub fn workflows() -> Result<()> {
         actionlint.arg(entry?.path());
     }
     succeed(actionlint)
+}
+
+/// Checks `testing/e2e/clients`: oxlint and tsc, ruff and mypy, Checkstyle and javac.
+pub fn clients() -> Result<()> {
+    // The tools write beside the sources, so they get a copy.
+    let copy = harness::target_folder().join("tools/lint-clients");
+    std::fs::create_dir_all(&copy)?;
+    for entry in std::fs::read_dir(crate::workspace::root().join("testing/e2e/clients"))? {
+        let entry = entry?;
+        std::fs::copy(entry.path(), copy.join(entry.file_name()))?;
+    }
+    let python = || Command::new("python3");
+    for (mut command, arguments) in [
+        (Command::new("npm"), "install --ignore-scripts --no-audit"),
+        (Command::new("npm"), "run lint"),
+        (
+            python(),
+            "-m pip install --no-compile --upgrade --target=python ruff==0.17.8 mypy==2.5.0",
+        ),
+        (Command::new(copy.join("python/bin/ruff")), "check client.py"),
+        (python(), "-m mypy --strict --ignore-missing-imports client.py"),
+        (harness::maven(), "dependency:copy-dependencies checkstyle:check"),
+        (Command::new("javac"), "-Xlint:all -Werror -cp jars/* JetcdClient.java"),
+    ] {
+        command.args(arguments.split(' ')).current_dir(&copy).env("PYTHONPATH", "python");
+        succeed(command)?;
+    }
+    Ok(())
 }
 
 fn deny(checks: &[&str]) -> Result<()> {

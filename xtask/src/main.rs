@@ -29,6 +29,7 @@ const USAGE: &str = "Usage: cargo xtask <command>
     --portable with the fallbacks that replace Linux's system calls on macOS
     --full     adds all other tests, lints and longer runs; needs Debian and root
   advisories   checks the dependencies against the RustSec database
+  lint-clients runs the linters and type checkers of the test clients in other languages
   seeds N M    runs M simulator seeds, starting at N, in an optimized build
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
   dist         writes tarballs, Debian packages and images to target/dist; name amd64 or arm64 for one
@@ -53,6 +54,7 @@ fn command(arguments: &[&str]) -> Result<()> {
         ["test"] => test_command::run(Tier::Quick, &[]),
         ["test", "--portable"] => test_command::run(Tier::Quick, &["--features=env/portable"]),
         ["test", "--full"] => test_command::run(Tier::Full, &[]),
+        ["lint-clients"] => linters::clients(),
         ["advisories"] => linters::advisories(),
         ["seeds", first, count] => {
             let mut sim = workspace::cargo(&["run", "--profile=simulator", "--package=sim", "--"]);

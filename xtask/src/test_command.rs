@@ -108,6 +108,7 @@ impl Report {
         }
         self.step("cargo-deny", linters::dependencies);
         self.step("actionlint", linters::workflows);
+        self.step("lint the test clients", linters::clients);
         self.step("clippy without test features", || {
             let arguments = ["clippy", "--quiet", "--workspace", "--", "-D", "warnings"];
             succeed(workspace::cargo(&arguments))

@@ -69,6 +69,7 @@ const EXCLUSIVE: &[&str] = &[
     "e2e cluster load",
     "e2e cluster mixed",
     "e2e startup process_limits",
+    "e2e third_party outages",
     "etcdctl check",
 ];
 

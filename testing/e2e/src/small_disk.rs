@@ -44,6 +44,11 @@ impl SmallDisk {
         format!("nsenter --mount=/proc/{}/ns/mnt", self.holder.id())
     }
 
+    /// The path of the mount point for processes outside its namespace.
+    pub fn outside_path(&self) -> PathBuf {
+        format!("/proc/{}/root{}", self.holder.id(), self.dir.display()).into()
+    }
+
     /// Writes a script that runs `program` in this disk's mount namespace.
     pub fn program(&self, program: &Path, script: &Path) -> PathBuf {
         let text = format!("#!/bin/sh\nexec {} {} \"$@\"\n", self.inside(), program.display());

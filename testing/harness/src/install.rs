@@ -89,6 +89,19 @@ pub fn conda_package(package: &str, prefix: &Path) -> Result<()> {
     Ok(())
 }
 
+/// A Maven command that keeps its downloads under `target/`.
+#[must_use]
+pub fn maven() -> Command {
+    let repository = crate::target_folder().join("third-party/maven");
+    let mut maven = Command::new("mvn");
+    maven.args([
+        "--quiet",
+        "--batch-mode",
+        &format!("-Dmaven.repo.local={}", repository.display()),
+    ]);
+    maven
+}
+
 /// The mirror and keyring from the machine's `debian.sources`, or the defaults.
 fn mirror() -> (String, String) {
     let text = std::fs::read_to_string("/etc/apt/sources.list.d/debian.sources");

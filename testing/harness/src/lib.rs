@@ -39,7 +39,7 @@ mod this_test;
 pub use cluster::{Cluster, ClusterOptions, Member, Network};
 pub use folder::{Folder, target_folder, workspace_folder};
 pub use http::{HttpReply, http_get, http_get_at};
-pub use install::conda_package;
+pub use install::{conda_package, maven};
 pub use log_line::{LogLine, read_log};
 pub use mask::{Mask, Masks};
 pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route, Tool};
