@@ -1,6 +1,6 @@
-//! Whatever chooses a member passes over one that is diverged.
+//! Whatever chooses a member passes over one that is out of service.
 
-use e2e::clusters::stopped;
+use e2e::clusters::{started, stopped};
 use harness::{Cluster, Folder, poll};
 
 use super::agreement::{snapshots, start_from};
@@ -79,4 +79,26 @@ fn resync_without_from_takes_no_copy_from_a_source_that_has_diverged_since() {
     let metrics = page_with(endpoint, "/metrics", &["oxetcd_repairs_total"]);
     assert!(metrics.contains("oxetcd_repairs_total{cause=\"resync\"} 0"));
     assert_eq!(succeed(endpoint, "get right"), "right\n2\n");
+}
+
+#[test]
+fn repair_copies_from_a_member_that_is_in_service() {
+    let mut cluster = started(vec![oxetcd(); 4], &[]);
+    succeed(&cluster.endpoints()[0], "put k 1");
+    let mut by_url = [0, 1, 2, 3];
+    by_url.sort_by_key(|position| cluster.members()[*position].peer_url());
+    let [not_ready, serving, corrupt, down] = by_url;
+    for position in [corrupt, not_ready, down] {
+        cluster.member(position).terminate().unwrap();
+    }
+    // Two of four are no quorum, so the restarted member does not become ready.
+    cluster.member(not_ready).spawn().unwrap();
+    page_with(&cluster.endpoints()[not_ready], "/metrics", &["not_ready\"} 1"]);
+    let database = cluster.member(corrupt).options.data_dir.join("member/snap/db");
+    std::fs::write(database, vec![7; 32 << 10]).unwrap();
+    cluster.member(corrupt).start().unwrap();
+    let is_source = [not_ready, serving].map(|position| {
+        cluster.member(position).log().iter().any(|line| line.message.contains("fetches a copy"))
+    });
+    assert_eq!(is_source, [false, true]);
 }
