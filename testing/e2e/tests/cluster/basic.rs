@@ -302,7 +302,7 @@ fn followers_notice_a_killed_leader_by_its_closed_port() {
 #[test]
 fn followers_replace_a_removed_leader_before_their_election_timeout() {
     for size in [2, 3] {
-        let flags = ["--strict-reconfig-check=false"];
+        let flags = ["--strict-reconfig-check=false", "--election-timeout=3000"];
         let mut cluster = e2e::clusters::stopped(vec![oxetcd_server(); size], &flags);
         for position in 1..size {
             cluster.member(position).options.arguments.push("--election-timeout=50000".to_owned());

@@ -307,3 +307,36 @@ fn forwarded_proposal_buffer_is_bounded() {
     let sent = forwarded(member.round(Monotonic(0), [heartbeat()].into_iter()));
     assert_eq!(sent.len(), 15, "of 1 MiB and a little each");
 }
+
+#[test]
+fn follower_campaigns_after_its_leaders_removal_and_again_after_a_split_vote() {
+    let failover = Failover::new(Duration::from_millis(100), Duration::from_secs(5));
+    let mut member = member_in_term(&[1, 2, 3], 1).replacing_leaders(Some(failover), None);
+    let message = |message_type, from, term, reject| {
+        RaftEvent::Message(Box::new(Message {
+            message_type,
+            from,
+            to: 1,
+            term,
+            reject,
+            ..Message::default()
+        }))
+    };
+    let heartbeat = || message(MessageType::Heartbeat, 3, 1, false);
+    let change_type = proto::raftpb::ConfChangeType::RemoveNode;
+    let change =
+        Some(ConfChangeEntry::V1(ConfChange { change_type, node_id: 3, ..ConfChange::default() }));
+    let conf_state = ConfState { voters: vec![1, 2], ..ConfState::default() };
+    let removal = RaftEvent::ConfChange { index: Index(11), change, conf_state };
+    member.round(Monotonic(0), [heartbeat(), removal].into_iter());
+    // This one was still queued.
+    member.round(Monotonic(0), [heartbeat()].into_iter());
+    for term in [2, 3] {
+        let now = member.due().unwrap();
+        assert!(now < Monotonic(0) + Duration::from_millis(200));
+        let appended = stored(member.round(now, std::iter::empty()));
+        assert_eq!(vote_requests(&member.round(now, appended.into_iter())), 1);
+        assert_eq!((member.status().term, member.due()), (Term(term), None));
+        member.round(now, [message(MessageType::VoteResp, 2, term, true)].into_iter());
+    }
+}

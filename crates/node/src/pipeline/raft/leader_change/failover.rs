@@ -31,10 +31,33 @@ pub struct Failover {
 #[derive(Debug)]
 struct Campaigns {
     term: Term,
-    /// `None` once this member has yielded to another candidate.
+    /// `None` while this member is a candidate, and once it has yielded to another.
     next: Option<Monotonic>,
-    interval: Duration,
+    /// This member's position among the voters that take turns, and their number.
+    turn: u32,
+    turns: u32,
+    stagger: Duration,
     end: Monotonic,
+}
+
+impl Campaigns {
+    /// Returns whether the campaigns go on in raft's term. Followers that start at different times can
+    /// split the vote. The losers then take turns again, twice as far apart.
+    fn follow_term(&mut self, now: Monotonic, raw: &RawNode<MemoryStorage>) -> bool {
+        if self.term == raw.term() {
+            return true;
+        }
+        let state = raw.soft_state();
+        if state.lead != MemberId(0) || raw.hard_state().vote != raw.status().id.get() {
+            return false;
+        }
+        self.next = None;
+        if state.role == Role::Follower {
+            (self.term, self.stagger) = (raw.term(), 2 * self.stagger);
+            self.next = Some(now + self.stagger * (self.turn + 1));
+        }
+        true
+    }
 }
 
 impl Failover {
@@ -90,8 +113,8 @@ impl Failover {
         let (turn, turns) =
             others.fold((0, 0), |(turn, turns), id| (turn + u32::from(id < me), turns + 1));
         let next = Some(now + FIRST_TURN + self.stagger * turn);
-        let (interval, end) = (self.stagger * turns, now + self.period);
-        self.campaigns = Some(Campaigns { term, next, interval, end });
+        let (stagger, end) = (self.stagger, now + self.period);
+        self.campaigns = Some(Campaigns { term, next, turn, turns, stagger, end });
         true
     }
 
@@ -117,10 +140,10 @@ impl Failover {
             tracing::info!("leader-member-id" = %removed,
                 "the leader was removed from the cluster; starting an early pre-vote");
         }
-        self.campaigns.take_if(|it| it.term != raw.term() || now >= it.end);
+        self.campaigns.take_if(|it| now >= it.end || !it.follow_term(now, raw));
         let Some(campaigns) = &mut self.campaigns else { return };
         if campaigns.next.is_some_and(|next| now >= next) {
-            campaigns.next = Some(now + campaigns.interval);
+            campaigns.next = Some(now + campaigns.stagger * campaigns.turns);
             if raw.soft_state().lead == MemberId(0) {
                 raw.campaign();
             }
