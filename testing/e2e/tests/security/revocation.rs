@@ -31,7 +31,7 @@ fn add_user(shell: &Shell, words: &str) {
 
 #[test]
 fn revocation_covers_earlier_certificates_and_doctor_follows_the_list() {
-    let (shell, ports, _members) = start(&["a", "b"], "", |_| ());
+    let (shell, ports, _members) = start(&["a", "b", "c"], "", |_| ());
     add_user(&shell, "alice");
     shell.ok("cp -r pki/users/alice first; etcdutl cert renew --dir=pki");
     let watch = format!("exec etcdctl --endpoints={} watch /alice/k", url(&ports[0]));
@@ -51,7 +51,7 @@ fn revocation_covers_earlier_certificates_and_doctor_follows_the_list() {
     shell.ok("etcdctl put /alice/k secret");
     shell.wait_for("cat root.out", |events| events.contains("secret"));
     shell.wait_for("etcdctl doctor", |it| it.contains("b: has an older client list than a"));
-    shell.deploy("b/tls");
+    shell.deploy("[bc]/tls");
     shell.wait_for_green(doctor);
     assert!(!shell.run("cat alice.out").out().contains("secret"));
     assert_eq!(shell.run(CLOSED).out(), "1\n");
@@ -126,7 +126,7 @@ fn rotation_locks_out_a_certificate_that_an_earlier_release_did_not_record() {
 
 #[test]
 fn rotation_accepts_the_new_jwt_key_then_signs_with_it_then_drops_the_old() {
-    let (shell, ports, _members) = start(&["a", "b"], "", |_| ());
+    let (shell, ports, _members) = start(&["a", "b", "c"], "", |_| ());
     shell.ok("etcdctl user add admin:secret; etcdctl user grant-role admin root");
     // A member's certificate has no common name, as the gateway requires.
     let (curl, [a, b]) = (curl("pki/a/tls/server"), [0, 2].map(|it| url(&ports[it])));
@@ -150,7 +150,7 @@ fn rotation_accepts_the_new_jwt_key_then_signs_with_it_then_drops_the_old() {
     shell.wait_for_unsafe(&members[0], "b: presents a certificate");
     let new = login();
     assert_eq!([accepted(&old), accepted(&new)], [[true; 2]; 2]);
-    shell.deploy("b/tls");
+    shell.deploy("[bc]/tls");
     shell.wait_for_green(&members[0]);
 
     let retire = shell.ok(&members[1]);
@@ -162,7 +162,7 @@ fn rotation_accepts_the_new_jwt_key_then_signs_with_it_then_drops_the_old() {
     shell
         .wait_for("cat background.log", |log| log.contains("must hold the public key of priv-key"));
     assert_eq!([accepted(&old), accepted(&new)], [[false, true], [true; 2]]);
-    shell.deploy("b/tls");
+    shell.deploy("[bc]/tls");
     shell.wait_for_green(&retire[0]);
     assert_eq!([accepted(&old), accepted(&new)], [[false; 2], [true; 2]]);
 }
@@ -195,13 +195,13 @@ fn json_client_logs_in_at_a_further_server_name_and_a_rotation_waits_for_it() {
 
 #[test]
 fn further_member_has_the_settings_of_the_others() {
-    let (shell, mut ports, _members) = start(&["a"], "", |shell| {
-        shell.ok("echo 'max-txn-ops: 500' >>pki/a/etcd.yaml");
-        shell.ok("sed -i 's/ES256/ES256,ttl=1h/; s/retention: 1h/retention: 2h/' pki/a/etcd.yaml");
+    let (shell, mut ports, _members) = start(&["a", "b"], "", |shell| {
+        shell.ok("echo 'max-txn-ops: 500' | tee -a pki/?/etcd.yaml");
+        shell.ok("sed -i 's/ES256/ES256,ttl=1h/; s/retention: 1h/retention: 2h/' pki/?/etcd.yaml");
     });
-    let printed = shell.ok(&format!("etcdutl cert member {} --dir=pki", member("b", &mut ports)));
-    shell.deploy("b");
+    let printed = shell.ok(&format!("etcdutl cert member {} --dir=pki", member("c", &mut ports)));
+    shell.deploy("c");
     let _further = shell.start(&printed[0]);
-    shell.wait_for("etcdctl member list", |list| list.matches(", false").count() == 2);
+    shell.wait_for("etcdctl member list", |list| list.matches(", false").count() == 3);
     shell.wait_for_green("etcdctl doctor");
 }

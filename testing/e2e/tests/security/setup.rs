@@ -40,7 +40,7 @@ impl Load {
 
 fn renew_and_rotate(shell: &Shell, load: &Load) {
     let printed = shell.ok("etcdutl cert renew --dir=pki");
-    shell.ok("for f in pki/{[abc],users/alice}/tls/*.key; do cmp -s $f \"my hosts/$f\" && exit 1; done; true");
+    shell.ok("for f in pki/{[abc]/tls/{server,peer,join},users/alice/tls/client}.key; do cmp -s $f \"my hosts/$f\" && exit 1; done; true");
     ["a", "users/alice", "[bc]"].iter().for_each(|holders| load.deploy(shell, holders));
     shell.wait_for_green(&printed[0]);
     shell.ok("cp -r pki/users/alice old");
