@@ -82,8 +82,7 @@ enum ReadError {
     Stopped,
 }
 
-/// Keeps a stream open. Returns when the inbound queue is stopped, or when the peer reports that
-/// this member was removed.
+/// Keeps a stream open. Returns when the inbound queue is stopped.
 pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
     let failure = |action| Failure { source: kind.name(), action };
     let shared = &peer_status.shared;
@@ -106,9 +105,9 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
             Err(DialError::Unsupported) => continue,
             Err(error) => {
                 peer_status.deactivate(failure("dial"), &error.to_string());
-                // Removal is permanent, so no retry can succeed.
+                // The member exits, unless the peer predates a restore and will be resynced.
                 if matches!(error, DialError::Removed) {
-                    return;
+                    tokio::time::sleep(shared.read_timeout).await;
                 }
                 let is_recent =
                     lost_at.is_some_and(|at| shared.now().since(at) < EXIT_REPORT_PERIOD);

@@ -102,7 +102,8 @@ impl Server {
             return self.wait_until_in_service().await;
         }
         // It has no leader to wait for.
-        if !is_report(method) && self.node.outages().has(Outage::Superseded) {
+        let needs_leader = caller.requires_leader || !is_report(method);
+        if needs_leader && self.node.outages().has(Outage::Superseded) {
             return Err(Outage::Superseded.into());
         }
         // With a leader the auth state is about to be recovered, so waiting beats a refusal.

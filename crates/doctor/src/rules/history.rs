@@ -85,16 +85,11 @@ fn resyncs(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> String {
 }
 
 pub fn restore_incomplete(facts: &Facts) -> Finding {
-    let mut own =
-        facts.observed().filter_map(|(_, it)| it.check.agreement.as_ref()?.histories.first());
-    let was_restored = own.any(|it| it.directory != 0 && !it.is_original);
-    // A member that was added later has no name until it starts.
+    let own = facts.observed().filter_map(|(_, it)| it.check.agreement.as_ref()?.histories.first());
+    let restored = Vec::from_iter(own.flat_map(|it| it.restored_members.iter().copied()));
     let absent = facts.members.iter().filter(|member| {
         let info = &member.info;
-        was_restored
-            && !info.name.is_empty()
-            && info.client_urls.is_empty()
-            && !is_shut_out(facts, info.id)
+        restored.contains(&info.id) && info.client_urls.is_empty() && !is_shut_out(facts, info.id)
     });
     Finding {
         name: "restore-incomplete",

@@ -47,10 +47,11 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let histories = check.ok().and_then(|it| it.agreement).unwrap_or_default().histories;
     let history = |id: u64| histories.iter().find(|it| it.member == id);
     let mut members = list.members;
-    // A restore clears the client URLs until a member joins.
+    // After a restore, a member has no client URLs, and perhaps no name, until it joins.
     for member in members.iter_mut().filter(|it| it.client_urls.is_empty()) {
-        member.client_urls =
-            history(member.id).map(|it| it.client_urls.clone()).unwrap_or_default();
+        if let Some(it) = history(member.id) {
+            (member.name, member.client_urls) = (it.name.clone(), it.client_urls.clone());
+        }
     }
     let member = find(&members, &context.arguments.argument(0))?;
     let from = context.arguments.get(FROM);

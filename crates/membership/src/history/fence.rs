@@ -105,11 +105,13 @@ impl Fence {
         let record = match start {
             Start::Empty => Record::default(),
             Start::Restored(directory) if stored.directory == 0 || stored.is_original => {
-                Record { directory, ..Record::default() }
+                let members = cluster.members().map(|member| member.id.0).collect();
+                Record { directory, members, ..Record::default() }
             }
             Start::Restored(_) | Start::Used => stored.clone(),
         };
         (own.directory, own.restore) = (record.directory, record.restore);
+        own.restored_members = record.members;
         (own.is_original, own.is_superseded) = (record.is_original, record.is_superseded);
         let unchecked =
             cluster.members().filter(|it| start != Start::Empty && it.id.0 != own.member);
@@ -221,15 +223,15 @@ impl Fence {
     /// Whether nothing is left to find out.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.own.has_run && self.peers.values().all(|peer| peer.is_settled(&self.own))
+        self.peers.values().all(|peer| peer.is_settled(&self.own))
     }
 
     /// The record to store, if it has changed.
     #[must_use]
     pub fn unstored(&self) -> Option<Record> {
         let History { directory, is_original, is_superseded, .. } = self.own;
-        let restore = self.own.restore.clone();
-        Some(Record { directory, restore, is_original, is_superseded })
+        let (restore, members) = (self.own.restore.clone(), self.own.restored_members.clone());
+        Some(Record { directory, restore, members, is_original, is_superseded })
             .filter(|it| *it != self.stored)
     }
 

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Record {
     pub(super) directory: u64,
+    pub(super) members: Vec<u64>,
     pub(super) restore: Vec<u64>,
     pub(super) is_original: bool,
     /// A quorum of the voters has confirmed another history.
@@ -17,13 +18,13 @@ impl Record {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let value: Value = serde_json::from_str(text).ok()?;
+        let numbers = |key: &str| -> Option<Vec<u64>> {
+            value[key].as_array()?.iter().map(Value::as_u64).collect()
+        };
         Some(Self {
             directory: value["directory"].as_u64()?,
-            restore: value["restore"]
-                .as_array()?
-                .iter()
-                .map(Value::as_u64)
-                .collect::<Option<_>>()?,
+            restore: numbers("restore")?,
+            members: numbers("members")?,
             is_original: value["original"].as_bool()?,
             is_superseded: value["superseded"].as_bool()?,
         })
@@ -34,6 +35,7 @@ impl Record {
     pub fn text(&self) -> String {
         let value = json!({
             "directory": self.directory,
+            "members": self.members,
             "restore": self.restore,
             "original": self.is_original,
             "superseded": self.is_superseded,

@@ -106,6 +106,7 @@ impl AgreementService {
     pub(crate) async fn check_histories(self) {
         let (mut pending, mut logged) = (FuturesUnordered::new(), None::<(Monotonic, bool)>);
         loop {
+            let was_ready = self.lifecycle.is_ready();
             let mut connected = self.state.other_members();
             connected.retain(|it| self.peers.transport().active_since(it.id).is_some());
             let (now, mut due) = (self.context.now(), Vec::new());
@@ -120,7 +121,7 @@ impl AgreementService {
             if self.context.fence().is_removed(now) {
                 self.lifecycle.set_removed();
             }
-            let is_settled = self.context.fence().is_settled();
+            let is_settled = was_ready && self.context.fence().is_settled();
             let pause = if is_settled { INTERVAL } else { self.context.settings().tick };
             let step = async {
                 self.store_record().await;

@@ -37,12 +37,15 @@ fn age_and_stop(cluster: &mut Cluster) {
         poll::until("it leads", || etcdctl(&all, &format!("move-leader {name} {ROOT}")).code == 0);
     }
     run(cluster, 2, "put k old");
-    (0..3).for_each(|it| _ = cluster.member(it).terminate().unwrap());
+    (0..3).for_each(|it| cluster.member(it).kill().unwrap());
 }
 
 /// Three stopped members, and their snapshot, in which `k` is `saved`.
 fn disaster(program: PathBuf, commands: &[&str]) -> Cluster {
-    let mut cluster = started(vec![program; 3], &[]);
+    save_and_stop(started(vec![program; 3], &[]), commands)
+}
+
+fn save_and_stop(mut cluster: Cluster, commands: &[&str]) -> Cluster {
     let save = format!("snapshot save {}", cluster.folder().join("snapshot").display());
     for line in commands.iter().chain(&["put k saved", &*save]) {
         run(&cluster, 0, line);
@@ -117,6 +120,9 @@ fn restore_stays_and_so_does_a_second_one() {
 #[test]
 fn restore_by_go_stays_across_restarts_and_resync_needs_no_login_at_the_old_member() {
     let mut cluster = disaster(go(), &["user add root:secret", "auth enable"]);
+    let wal = cluster.folder().join("wal");
+    fs::rename(directory(&cluster, 2).join("member/wal"), &wal).unwrap();
+    cluster.member(2).options.arguments.push(format!("--wal-dir={}", wal.display()));
     restore_two_and_return_the_third(&mut cluster, &go());
     (0..3).for_each(|it| _ = cluster.member(it).terminate().unwrap());
     cluster.member(2).spawn().unwrap();
@@ -124,6 +130,30 @@ fn restore_by_go_stays_across_restarts_and_resync_needs_no_login_at_the_old_memb
     start(&mut cluster, &[0, 1]);
     mismatch(&cluster, 0, "m3: from before the restore");
     succeed(&cluster.endpoints()[0], &format!("member resync m3 {ROOT}"));
+    assert!(wal.join("replaced-1/0000000000000000-0000000000000000.wal").exists());
+    assert_all_serve(&cluster, "new");
+}
+
+/// The restore gives m1 and m3 the IDs that the old cluster has removed.
+#[test]
+fn restore_stays_if_the_old_cluster_had_replaced_members() {
+    let mut cluster = started(vec![oxetcd(); 3], &["--strict-reconfig-check=false"]);
+    for (position, name) in [(0, "m1"), (2, "m3")] {
+        cluster.member(position).terminate().unwrap();
+        cluster.member(position).wipe().unwrap();
+        let url = cluster.member(position).peer_url();
+        run(&cluster, 1, &format!("member remove {name}"));
+        run(&cluster, 1, &format!("member add {name} --peer-urls={url}"));
+        run(&cluster, 2 - position, "get k");
+        cluster.member(position).options.arguments.push("--initial-cluster-state=existing".into());
+        start(&mut cluster, &[position]);
+    }
+    let mut cluster = save_and_stop(cluster, &[]);
+    restore_two_and_return_the_third(&mut cluster, &oxetcd());
+    mismatch(&cluster, 1, "is no member of the first history");
+    cluster.member(2).terminate().unwrap();
+    restore(&cluster, &oxetcd(), &[2]);
+    start(&mut cluster, &[2]);
     assert_all_serve(&cluster, "new");
 }
 
