@@ -43,6 +43,8 @@ pub(crate) async fn status(
     let mut problems: Vec<_> = server.node.outages().all().map(service::Outage::text).collect();
     let disk = server.node.maintenance().disk_problem().filter(|it| !problems.contains(it));
     problems.extend(disk);
+    problems
+        .extend(raft.has_conflict.then_some("log conflict: the leader lacks a committed entry"));
     let downgrade = view.cluster.downgrade();
     Ok(pb::StatusResponse {
         header: server.header(view.read.revision()),

@@ -259,12 +259,13 @@ fn of_former_members(context: &Context, timelines: &[Timeline]) -> io::Result<Op
 
 /// The cluster's newest timeline up to `generation`, unless the member's history contradicts it, as
 /// after a start without data. The survivor of a lost quorum may lack its last requests, and after a
-/// long outage of the store the WAL has none of them.
+/// long outage of the store the WAL has none of them. An older timeline counts only if the WAL proves it.
 fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>> {
     let mut timelines = Timeline::list(&*context.store)?;
     timelines.sort_by_key(|timeline| (Reverse(timeline.generation), timeline.id));
     let node = &context.source.node;
     let (cluster, revision) = (node.ids().0.get(), node.view().read.revision());
+    let mut is_newest = true;
     for timeline in timelines.into_iter().filter(|it| it.generation <= generation) {
         let head = match usable_head(context, timeline)? {
             Some((head, _)) if head.cluster == cluster => head,
@@ -277,11 +278,11 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
             [head.log, Some(full), catalog.objects().next().copied()].into_iter().flatten()
         {
             let is_shared = has_link(context, &Head { link: object.link, ..head })?;
-            if is_shared.unwrap_or(object.revision <= revision) {
+            if is_shared.unwrap_or(is_newest && object.revision <= revision) {
                 return Ok(Some(timeline));
             }
         }
-        break;
+        is_newest = false;
     }
     Ok(None)
 }

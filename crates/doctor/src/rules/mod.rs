@@ -16,6 +16,7 @@ mod links;
 mod quotas;
 mod restart;
 mod revocation;
+mod rollback;
 mod rotation;
 mod security;
 mod space;
@@ -34,6 +35,7 @@ use crate::{Cause, Facts, Finding, Report, State, Unchecked};
 const RULES: &[fn(&Facts) -> Finding] = &[
     consistency::separate_clusters,
     history::history_mismatch,
+    rollback::quorum_rolled_back,
     agreement::data_mismatch,
     security::certificate_expiring,
     security::certificate_rejected,

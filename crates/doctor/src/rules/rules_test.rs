@@ -398,3 +398,18 @@ fn quotas_are_findings_only_if_nearly_used_uncompacted_or_different() {
     assert_eq!(found(0, 0, ["a", "a"]), "quota-without-compaction");
     assert_eq!(["b", ""].map(|it| found(0, 1, ["a", it])), ["quotas-differ"; 2]);
 }
+
+#[test]
+fn a_log_conflict_or_an_unready_member_ahead_of_its_leader_shows_a_rollback() {
+    let is_reported = |commit_index, errors: &[&str]| {
+        let (mut facts, mut report) = (Facts { commit_index, ..facts_of(&healthy()) }, healthy());
+        status(&mut report).raft_index = 6000;
+        status(&mut report).errors = errors.iter().map(ToString::to_string).collect();
+        let observation = Observation::of_report(&report, Ok(SelfCheckResponse::default()));
+        facts.members[1].state = State::Observed(Box::new(observation));
+        names(&facts).contains("quorum-rolled-back!")
+    };
+    let unready = [proto::outage::Outage::NotReady.text()];
+    assert!(is_reported(6000, &unready) && is_reported(5000, &["log conflict: x"]));
+    assert!(!is_reported(5000, &unready) && !is_reported(6000, &[]));
+}

@@ -34,6 +34,8 @@ pub struct RaftStatus {
     pub committed: Index,
     /// The term and index of the last entry in the raft log.
     pub last: (Term, Index),
+    /// Whether the leader's log contradicts a committed entry, so that no append can succeed.
+    pub has_conflict: bool,
 }
 
 /// The current leader, and when it last changed.

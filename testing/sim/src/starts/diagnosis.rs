@@ -2,7 +2,7 @@
 
 use backup::layout::Timeline;
 use backup::newest;
-use doctor::{Cause, Facts, Finding, Member, Observation, State};
+use doctor::{Cause, Facts, Finding, Member, Observation, State, View};
 use join::Joiner;
 use proto::oxetcd::v1::{ReportRequest, ReportResponse, SelfCheckRequest, SelfCheckResponse};
 use service::{Caller, Service as _};
@@ -12,7 +12,8 @@ use crate::network::number_of;
 use crate::tasks::SimTasks;
 
 /// The findings that say that there is, or was, another history.
-const FORKS: [&str; 6] = [
+const FORKS: [&str; 7] = [
+    "quorum-rolled-back",
     "separate-clusters",
     "history-mismatch",
     "data-mismatch",
@@ -54,8 +55,11 @@ impl Diagnosis {
 
 /// Examines the cluster of the member on machine `number`.
 pub(super) fn of(site: &mut Site, number: usize) -> Diagnosis {
+    let indexes =
+        Vec::from_iter(site.all().map(|it| Some(site.sim.node(it)?.raft().committed.get())));
     let Some(own) = query(site, number) else { return Diagnosis::default() };
     let (cluster, mut members) = (own.0.header.unwrap_or_default().cluster_id, Vec::new());
+    let (mut views, mut commit_index) = (Vec::new(), 0);
     for info in own.0.members.clone() {
         let is_listed = |at: &usize| {
             site.sim
@@ -63,17 +67,23 @@ pub(super) fn of(site: &mut Site, number: usize) -> Diagnosis {
                 .is_some_and(|it| (it.ids().0.get(), it.ids().1.get()) == (cluster, info.id))
         };
         let at = info.peer_urls.first().and_then(|url| number_of(url)).filter(is_listed);
+        let at = at.filter(|at| *at == number || !info.client_urls.is_empty());
         let state = match at
             .and_then(|at| if at == number { Some(own.clone()) } else { query(site, at) })
         {
             Some((report, check)) => {
+                let (status, members) =
+                    (report.status.clone().unwrap_or_default(), report.members.clone());
+                views.push(View { endpoint: info.name.clone(), status, members, started: None });
                 State::Observed(Box::new(Observation::of_report(&report, Ok(check))))
             }
             None => State::Unreachable(Cause::Other, "it does not respond".to_owned()),
         };
+        commit_index = commit_index.max(at.and_then(|at| indexes[at]).unwrap_or(0));
         members.push(Member { info, state });
     }
-    let diagnosis = Diagnosis(doctor::examine(&Facts::new(members)).findings);
+    let diagnosis =
+        Diagnosis(doctor::examine(&Facts { views, commit_index, ..Facts::new(members) }).findings);
     site.sim
         .kernel
         .trace(&site.sim.machines[number].name(), format_args!("doctor: {:?}", diagnosis.names()));

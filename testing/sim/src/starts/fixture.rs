@@ -7,6 +7,7 @@ use env::Monotonic;
 use offline::error::failure;
 use offline::restore::NewCluster;
 use simenv::SimDisk;
+use types::ClusterId;
 
 use super::case::{Cluster, Directory, Shape};
 use super::diagnosis;
@@ -26,6 +27,7 @@ pub(super) struct Fixture {
     pub end: Monotonic,
     /// Whether `doctor` warned that `auto` would not restore.
     pub was_warned: bool,
+    pub cluster_id: Option<ClusterId>,
 }
 
 impl Fixture {
@@ -55,8 +57,15 @@ impl Fixture {
         }
         write(&mut site, &CURRENT)?;
         let was_warned = diagnosis::of(&mut site, 0).has("auto-restore-blocked");
+        let cluster_id = site.sim.node(0).map(|node| node.ids().0);
         disks.extend(site.all().map(|number| ((number, Directory::Current), site.image(number))));
-        Ok(Self { disks, objects: site.bucket.objects(), end: site.sim.kernel.now(), was_warned })
+        Ok(Self {
+            disks,
+            objects: site.bucket.objects(),
+            end: site.sim.kernel.now(),
+            was_warned,
+            cluster_id,
+        })
     }
 }
 

@@ -10,8 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use join::Policy;
 use node::data_dir::{Paths, is_first_start};
+use node::peer_api::Incoming;
 use node::{Node, Options, Settings};
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
+use proto::outage::Outage;
 use simenv::{Latency, SimDisk};
 use tokio::sync::oneshot;
 
@@ -217,7 +219,9 @@ impl Site {
         if let Some(node) = self.sim.node(number) {
             let (term, index) = node.raft().last;
             self.hosts[number].last_entry = Some((term.get(), index.get()));
-            if self.dial_peers(&node) || is_done(node.removed()) {
+            node.outages().set(Outage::NotReady, !is_done(node.ready()));
+            self.dial_peers(&node);
+            if is_done(node.removed()) {
                 // A member that has served was removed on purpose.
                 let removed = (!is_done(node.ready())).then(|| node.ids().1);
                 self.sim.terminate(number, Exit::Killed);
@@ -233,18 +237,17 @@ impl Site {
         }
     }
 
-    /// Opens a member's streams. Returns whether a peer responds that the member was removed.
-    fn dial_peers(&self, node: &Node) -> bool {
-        let ((cluster, id), view, mut is_removed) = (node.ids(), node.view(), false);
+    /// Has the effects of a member's attempts to open its streams.
+    fn dial_peers(&self, node: &Node) {
+        let ((cluster, id), view) = (node.ids(), node.view());
         let urls = view.cluster.members().flat_map(|member| &member.peer_urls);
         for peer in urls.filter_map(|url| self.sim.node(number_of(url)?)) {
-            if peer.ids().0 == cluster {
-                is_removed |= peer.view().cluster.is_removed(id);
-            } else {
+            if peer.ids().0 != cluster {
                 peer.agreement().note_foreign_request(cluster, id);
+            } else if peer.view().cluster.is_removed(id) {
+                node.receive(Incoming::Removed);
             }
         }
-        is_removed
     }
 
     /// Runs a request to its end; `None` after a timeout.

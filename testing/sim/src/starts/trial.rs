@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::outage::Outage;
 
 use super::case::{Case, Directory};
 use super::fixture::{CURRENT, Fixture, OLDER};
@@ -62,15 +63,7 @@ pub(super) fn run(
         return Err(format!("the rehearsal was wrong; it warned: {}", fixture.was_warned));
     }
     if case.comes_back {
-        let wrong = Vec::from_iter(all.filter(|it| trial.mounted[*it] != Directory::Current));
-        for &number in &wrong {
-            trial.site.mount(number, &fixture.disks[&(number, Directory::Current)]);
-            trial.unmounted.append(&mut trial.held[number]);
-            (trial.mounted[number], trial.held[number]) =
-                (Directory::Current, keys_of(Directory::Current));
-        }
-        trial.site.sim.kernel.trace("all", format_args!("the current directories are back"));
-        trial.start(&wrong)?;
+        trial.bring_back(fixture)?;
     }
     operator::repair(&mut trial.site)?;
     Ok(trial.site.events)
@@ -100,6 +93,22 @@ impl Trial<'_> {
         self.check_nothing_is_overwritten()?;
         self.check_forks_are_reported(&served)?;
         self.check_waits_are_explained()
+    }
+
+    fn bring_back(&mut self, fixture: &Fixture) -> Result<(), String> {
+        self.site.sim.kernel.trace("all", format_args!("the current directories are back"));
+        let wrong =
+            Vec::from_iter(self.site.all().filter(|it| self.mounted[*it] != Directory::Current));
+        for &number in &wrong {
+            // If the member has gone on in the original history, what returns is an older copy by now.
+            let has_gone_on = self.held[number].contains(&CURRENT)
+                && self.site.sim.node(number).map(|node| node.ids().0) == fixture.cluster_id;
+            self.mounted[number] = if has_gone_on { Directory::Older } else { Directory::Current };
+            self.site.mount(number, &fixture.disks[&(number, Directory::Current)]);
+            self.unmounted
+                .extend(std::mem::replace(&mut self.held[number], keys_of(Directory::Current)));
+        }
+        self.start(&wrong)
     }
 
     fn write(&mut self) {
@@ -217,11 +226,12 @@ impl Trial<'_> {
         let site = &mut self.site;
         for number in site.all() {
             let is_explained = |site: &mut Site| match site.sim.node(number) {
-                // These are the errors of its status and of its requests.
+                Some(_) if site.serving(number).is_some() => true,
+                // Its status has these errors, of which "not ready" alone explains nothing.
                 Some(node) => {
-                    site.serving(number).is_some()
-                        || node.outages().current().is_some()
-                        || !node.has_leader()
+                    !node.has_leader()
+                        || node.outages().current().is_some_and(|it| it != Outage::NotReady)
+                        || diagnosis::of(site, number).fork().is_some()
                 }
                 None => !site.log(number).is_empty(),
             };

@@ -5,7 +5,8 @@ use sim::{number, try_starts};
 /// Cases that have each shown a fault.
 const KNOWN: &str = "sole/auto/e/together/back,sole/unset/o/together/stay,sole/unset/e/together/back,\
                      grown/auto/ecc/early1/back,grown-join/auto/eee/together/stay,\
-                     static/unset/ssc/late3/stay";
+                     static/unset/ssc/late3/stay,static/unset/cee/late1/stay,\
+                     static/unset/coo/late1/stay,grown/unset/eoo/early1/back";
 
 fn assert_pass(selection: &str) {
     let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);

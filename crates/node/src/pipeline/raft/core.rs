@@ -67,8 +67,16 @@ pub struct RaftCore<R> {
     compact_to: Index,
     /// The index of a pending [`RaftEvent::TrimLog`].
     pub(super) trim_to: Option<Index>,
+    pub(super) faults: LogFaults,
+}
+
+/// What leaders have shown to be wrong with the raft log.
+#[derive(Default)]
+pub(super) struct LogFaults {
     /// The term whose leader has shown that the log lacks acknowledged entries.
     pub(super) lost_entries_in: Option<Term>,
+    /// The term whose leader has another entry at the commit index, and that index.
+    pub(super) conflict: Option<(Term, Index)>,
 }
 
 impl<R> RaftCore<R> {
@@ -102,7 +110,7 @@ impl<R> RaftCore<R> {
             in_flight: InFlight::default(),
             compact_to: Index(0),
             trim_to: None,
-            lost_entries_in: None,
+            faults: LogFaults::default(),
         }
     }
 
@@ -167,6 +175,7 @@ impl<R> RaftCore<R> {
             term: self.raw.term(),
             committed: Index(state.commit),
             last: self.last(),
+            has_conflict: self.faults.conflict == Some((self.raw.term(), Index(state.commit))),
         }
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use env::Monotonic;
 use proto::raftpb::{Message, MessageType};
-use types::{MemberId, Term};
+use types::{Index, MemberId, Term};
 
 use super::BOOTSTRAP_TERM;
 use super::core::RaftCore;
@@ -103,12 +103,28 @@ impl<R> RaftCore<R> {
         self.raw.soft_state().lead != MemberId(0) && !self.raw.is_transferring()
     }
 
+    /// Raft rejects such an append like any other mismatch, but can never resolve it.
+    fn note_conflict(&mut self, append: &Message) {
+        let (term, index) = (Term(append.term), Index(append.index));
+        if (term, append.index) == (self.raw.term(), self.raw.hard_state().commit)
+            && self.raw.log_term(index).is_ok_and(|own| own != Term(append.log_term))
+            && self.faults.conflict.replace((term, index)) != Some((term, index))
+        {
+            tracing::error!(leader = %MemberId(append.from), index = append.index,
+                "the leader's log contradicts a committed entry, so a quorum has started from old or \
+                 empty data directories; run `etcdctl doctor`");
+        }
+    }
+
     fn step(&mut self, message: Message, actions: &mut Vec<RaftAction<R>>) {
         let (from, kind) = (MemberId(message.from), message.message_type);
         let term = Term(message.term);
         // Even a rejection would keep that leader in office, with its wrong match index.
-        if kind == MessageType::App && self.lost_entries_in == Some(term) {
+        if kind == MessageType::App && self.faults.lost_entries_in == Some(term) {
             return;
+        }
+        if kind == MessageType::App {
+            self.note_conflict(&message);
         }
         match self.raw.step(message) {
             Ok(()) => {}
@@ -116,7 +132,7 @@ impl<R> RaftCore<R> {
                 actions.push(RaftAction::LogLost);
             }
             Err(raft::Error::LogLost { .. }) => {
-                self.lost_entries_in = Some(term);
+                self.faults.lost_entries_in = Some(term);
                 let voters = self.raw.config().conf_state().voters;
                 let is_one_of_two = voters.len() == 2 && voters.contains(&self.me.get());
                 actions.push(RaftAction::RolledBack { term, is_one_of_two });

@@ -186,3 +186,26 @@ fn a_wiped_voter_waits_while_the_silent_ones_could_form_a_quorum() {
     assert_eq!(restored.code, 0, "{}", restored.err());
     assert_keys(&cluster, 1, 2);
 }
+
+#[test]
+fn a_current_member_beside_a_quorum_that_started_empty_is_reported_without_a_backup() {
+    let mut cluster = stopped(vec![oxetcd().unwrap().join("etcd"); 3], &[]);
+    cluster.start().unwrap();
+    // The empty members' last entry then has another term than the one at its index here.
+    let original = poll::until("a higher term", || {
+        let status = json(&cluster, 0, "endpoint status")[0]["Status"].take();
+        let all = cluster.endpoints().join(",");
+        for name in ["m1", "m2"] {
+            run(cluster.folder(), &format!("etcdctl --endpoints={all} move-leader {name}"));
+        }
+        status["raftTerm"].as_u64().filter(|term| *term >= 12)
+    });
+    json(&cluster, 2, "put a original");
+    cluster.member(2).terminate().unwrap();
+    restart_empty(&mut cluster, 2);
+    assert!(json(&cluster, 0, "put b other")["header"]["raft_term"].as_u64() < Some(original));
+    (0..8).for_each(|_| drop(json(&cluster, 1, "put b other")));
+    spawn(cluster.member(2));
+    let found = await_finding(&cluster, "quorum-rolled-back");
+    assert!(found["command"].as_str().unwrap().contains("# on m3"), "{found}");
+}

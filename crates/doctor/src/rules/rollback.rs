@@ -1,0 +1,58 @@
+//! A quorum that started from old or empty directories, beside a member that has kept its own.
+
+use proto::outage::Outage;
+
+use crate::{Facts, Finding, Member, Observation, Remedy, Severity, quote, shell};
+
+/// Whether an unready member has committed more than its leader.
+fn is_ahead(facts: &Facts, own: &Observation, leader: &Observation) -> bool {
+    let is_established = leader.outage().is_none()
+        && (leader.status.leader, leader.status.raft_term)
+            == (own.status.leader, own.status.raft_term);
+    // Only the first of these was read before the leader's index.
+    let committed = facts.commit_index.min(own.status.raft_index);
+    is_established && committed > leader.status.raft_index && own.outage() == Some(Outage::NotReady)
+}
+
+/// Raft never truncates committed entries, so a member cannot follow a leader that lacks them.
+pub fn quorum_rolled_back(facts: &Facts) -> Finding {
+    let (mut evidence, mut plans, mut joins) = (Vec::new(), Vec::new(), Vec::new());
+    for (member, own) in facts.observed() {
+        // Members that started empty know no client URL of such a leader, so it may not be observed.
+        let leader = facts.members.iter().find(|it| it.info.id == own.status.leader);
+        let observed = leader.and_then(Member::observation);
+        let has_conflict = own.status.errors.iter().any(|error| error.starts_with("log conflict:"));
+        if !has_conflict && !observed.is_some_and(|its| is_ahead(facts, own, its)) {
+            continue;
+        }
+        evidence.push(format!(
+            "{}, at revision {}, has committed entries that its leader {} lacks",
+            member.label(),
+            own.status.header.unwrap_or_default().revision,
+            facts.label_of(own.status.leader)
+        ));
+        for member in leader.into_iter().chain([member]) {
+            let known = member.self_check().map(|it| &*it.data_dir).filter(|dir| !dir.is_empty());
+            let dir = quote(known.unwrap_or("DATA_DIR"));
+            plans.push(member.on_host(&format!("etcdutl recover plan {dir}")));
+        }
+        let serving = leader.filter(|_| observed.is_some_and(|it| it.outage().is_none()));
+        let urls = serving.map(|leader| quote(&leader.info.client_urls.join(",")));
+        joins.extend(urls.map(|urls| member.etcd(&format!("--join={urls}"))));
+    }
+    Finding {
+        name: "quorum-rolled-back",
+        severity: Severity::Critical,
+        summary: "A quorum started from old or empty directories, so the members' logs conflict."
+            .to_owned(),
+        evidence,
+        advice: "Stop all members. If their right volumes exist, mount those and start again. Otherwise \
+                 choose the member whose data is right, and follow only its plan.",
+        command: shell::lines(plans),
+        last_resort: (!joins.is_empty()).then(|| Remedy {
+            advice: "If the leader has a quorum and the right data, start only the other member with \
+                     an empty data directory.",
+            command: shell::lines(joins),
+        }),
+    }
+}
