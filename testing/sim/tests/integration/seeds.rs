@@ -48,6 +48,7 @@ fn assert_minimum_activity(summary: &Summary) {
         ("watch events checked", 500),
         ("compared: states at an index", 500),
         ("compared: acknowledged writes", 100),
+        ("compared: audit lines", 100),
         ("messages sent", 5000),
     ];
     for (name, each) in floors {
