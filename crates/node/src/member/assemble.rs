@@ -25,7 +25,7 @@ use crate::peer_api::Identity;
 use crate::pipeline::apply::{ApplyCore, ApplyDriver};
 use crate::pipeline::commit::{CommitCore, CommitDriver};
 use crate::pipeline::raft::{
-    DataLossGuard, Failover, Handover, READ_RETRY_INTERVAL, RaftCore, RaftDriver, RaftLogger,
+    DataLossGuard, Failover, READ_RETRY_INTERVAL, RaftCore, RaftDriver, RaftLogger,
 };
 use crate::pipeline::wal::{WalDriver, WalWriter};
 use crate::pipeline::watch::WatchDriver;
@@ -200,7 +200,8 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     let read_retry = options.settings.scaled(READ_RETRY_INTERVAL);
     let (tick, election) = (options.tick, options.settings.election);
     let failover = options.pre_vote.then(|| Failover::new(tick, election));
-    let handover = options.slow_leader_handover.then(|| Handover::new(tick, election));
+    let handover =
+        options.slow_leader_handover.then(|| fitness::SlowDiskDetector::new(tick, election));
     let core = core.replacing_leaders(failover, handover).noticing_freezes(election);
     Ok(core.bootstrapped_with(initial_members).retrying_reads_after(read_retry))
 }

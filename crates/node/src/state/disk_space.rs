@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use fitness::Standing;
+use fitness::{Allowance, Standing};
 use flow::Condition;
 use proto::error::{Code, Status};
 use proto::raftpb::{Entry, EntryType};
@@ -26,17 +26,6 @@ const BATCHES_MAX: usize = 1024;
 const GRACE_BYTES: u64 = 64 << 10;
 /// A v2 value is in a snapshot up to three times: in its node, and in two events of the history.
 const V2_COPIES: u64 = 3;
-
-/// Bytes of entries that may follow the settled ones.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Allowance {
-    /// For this member's clients.
-    pub(crate) clients: u64,
-    /// For entries from other members.
-    pub(crate) peers: u64,
-    /// For entries that a full member needs in order to recover.
-    pub(crate) essential: u64,
-}
 
 /// The count of appended bytes, and its limits.
 pub(crate) struct DiskSpace {

@@ -18,8 +18,8 @@ mod token_table;
 
 pub(crate) use self::context::Context;
 pub(crate) use self::deadlines::LeaseDeadlines;
+pub(crate) use self::disk_space::DiskSpace;
 pub use self::disk_space::Reservation;
-pub(crate) use self::disk_space::{Allowance, DiskSpace};
 pub(crate) use self::gauges::register_gauges;
 pub(crate) use self::held_pages::needs_held_pages;
 pub use self::outages::Outages;
@@ -27,6 +27,5 @@ pub(crate) use self::peers::KnownPeers;
 pub(crate) use self::published::PublishedState;
 pub use self::published::{Leadership, RaftStatus};
 pub(crate) use self::request_id::RequestIds;
-pub(crate) use self::signals::Signals;
 pub(crate) use self::token_table::TokenTable;
-pub(crate) use fitness::Standing;
+pub(crate) use fitness::{Allowance, Standing};

@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use env::Monotonic;
-use fitness::{Conclusions, Own, Reason, Resignation};
+use fitness::{Cause, Conclusions, Own, Reason, Resignation, SlowDisk};
 use tokio::sync::{Notify, watch};
-use types::{MemberId, locked};
+use types::{MemberId, Term, locked};
 
 /// The pending requests, the speed of the member's disk, and the core's conclusions.
 #[derive(Default)]
@@ -24,16 +24,13 @@ pub(crate) struct Signals {
 /// The fields of [`Own`] that components set. A stop has a slot of its own, so that it is never lost.
 #[derive(Default)]
 pub(crate) struct Requests {
-    pub(crate) stop: Option<Resignation>,
-    pub(crate) slow_disk: Option<Resignation>,
+    stop: Option<Resignation>,
+    slow_disk: Option<Resignation>,
     pub(crate) resync: Option<Vec<MemberId>>,
     pub(crate) is_prompted: bool,
 }
 
 impl Signals {
-    /// The election timeouts for which a disk still counts as slow.
-    pub(crate) const COOLDOWN: u32 = 300;
-
     /// Makes the core step, because one of its inputs has changed.
     pub(crate) fn wake(&self) {
         self.wake.notify_one();
@@ -84,8 +81,15 @@ impl Signals {
         let _ = self.conclusions.subscribe().changed().await;
     }
 
+    /// Requests one attempt to hand over, which is void after `term`.
+    pub(crate) fn resign(&self, term: Term, SlowDisk { faster, own, others }: SlowDisk) {
+        let cause = Cause::SlowDisk(own, others);
+        self.request(|it| it.slow_disk = Some(Resignation { term, cause, candidates: faster }));
+    }
+
+    /// Keeps a priority from moving the leadership here during the cooldown.
     pub(crate) fn mark_slow(&self, now: Monotonic, election: Duration) {
-        *locked(&self.slow_until) = now + election * Self::COOLDOWN;
+        *locked(&self.slow_until) = now + election * fitness::SLOW_COOLDOWN;
     }
 
     pub(crate) fn is_slow(&self, now: Monotonic) -> bool {

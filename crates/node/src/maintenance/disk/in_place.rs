@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use backend::Committer;
+use fitness::Volume;
 use proto::error::Status;
 use types::{Revision, locked};
 
-use super::volume::Volume;
 use crate::maintenance::MaintenanceService;
 use crate::state::Standing;
 

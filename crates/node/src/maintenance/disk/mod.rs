@@ -3,14 +3,13 @@
 //! This module measures the free space and sets the limits of [`DiskSpace`]. As space runs out,
 //! puts wait (`admit`) and the WAL is trimmed (`trim`). The `fitness` core then decides whether the
 //! member raises NOSPACE (`alarm`), or leaves the writes and at last its clients to the members that
-//! have room. `volume` has the thresholds.
+//! have room. [`Volume`] has the thresholds.
 
 mod admit;
 mod alarm;
 mod backup_hold;
 mod in_place;
 mod trim;
-mod volume;
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -18,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::Disk;
+use fitness::{Volume, allowance_of, tombstone_bytes};
 use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
 use tokio::sync::Notify;
@@ -26,7 +26,6 @@ use types::locked;
 use self::alarm::Claim;
 use self::backup_hold::BackupHold;
 use self::trim::Trims;
-use self::volume::{Volume, tombstone_bytes};
 use super::MaintenanceService;
 use crate::data_dir::Paths;
 use crate::options::Options;
@@ -89,16 +88,6 @@ fn query(disk: &dyn Disk, directory: &Path) -> (u64, (u64, u64), u64) {
     let (id, size) = disk.volume(directory).map_or((0, u64::MAX), |it| (it.id, it.size));
     let inodes = disk.available_inodes(directory).unwrap_or(u64::MAX);
     (id, (size, disk.available(directory).unwrap_or(u64::MAX)), inodes)
-}
-
-/// What all volumes allow.
-fn allowance_of(volumes: impl Iterator<Item = Volume>) -> Allowance {
-    let unlimited = Allowance { clients: u64::MAX, peers: u64::MAX, essential: u64::MAX };
-    volumes.map(|volume| volume.allowance()).fold(unlimited, |least, next| Allowance {
-        clients: least.clients.min(next.clients),
-        peers: least.peers.min(next.peers),
-        essential: least.essential.min(next.essential),
-    })
 }
 
 impl MaintenanceService {

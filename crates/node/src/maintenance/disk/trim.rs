@@ -8,11 +8,11 @@
 
 use std::time::Duration;
 
+use fitness::Volume;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use tokio::sync::oneshot;
 use types::{Index, locked};
 
-use super::volume::Volume;
 use crate::maintenance::MaintenanceService;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::raft::RaftEvent;

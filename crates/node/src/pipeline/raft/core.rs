@@ -20,7 +20,7 @@ use types::{Index, MemberId, Term};
 use super::events::{RaftAction, RaftEvent};
 use super::forwarded::ForwardedProposals;
 use super::in_flight::InFlight;
-use super::leader_change::{Contacts, Failover, Handover, Orphans, Thaw};
+use super::leader_change::{Contacts, Failover, Orphans, Replication, Thaw};
 use super::read_index::Reads;
 use crate::pipeline::wal::Append;
 use crate::state::{RaftStatus, RequestIds};
@@ -48,7 +48,7 @@ pub struct RaftCore<R> {
     /// `None` without pre-vote.
     failover: Option<Failover>,
     /// `None` if a slow leader stays.
-    handover: Option<Handover>,
+    handover: Option<fitness::SlowDiskDetector>,
     thaw: Option<Thaw>,
     /// The leader as of the last `Ready`.
     lead: MemberId,
@@ -131,7 +131,11 @@ impl<R> RaftCore<R> {
 
     /// Sets how the member reacts to a leader that exits, and to its own slow disk while it leads.
     #[must_use]
-    pub fn replacing_leaders(self, failover: Option<Failover>, handover: Option<Handover>) -> Self {
+    pub fn replacing_leaders(
+        self,
+        failover: Option<Failover>,
+        handover: Option<fitness::SlowDiskDetector>,
+    ) -> Self {
         Self { failover, handover, ..self }
     }
 
@@ -364,7 +368,9 @@ impl<R> RaftCore<R> {
 
     fn hand_over_if_slow(&mut self, now: Monotonic, actions: &mut Vec<RaftAction<R>>) {
         let Some(handover) = &mut self.handover else { return };
-        actions.extend(handover.update(now, self.me, &self.raw).map(RaftAction::HandOver));
+        actions.extend(
+            handover.update(now, self.me, &Replication(&self.raw)).map(RaftAction::HandOver),
+        );
     }
 
     fn appended(&mut self, append: Append, actions: &mut Vec<RaftAction<R>>) {

@@ -250,7 +250,11 @@ impl RaftDriver {
                     self.pending.proposals().complete(id, ProposalOutcome::Orphaned);
                 }
             }
-            RaftAction::HandOver(slow) => slow.resign(&self.context, &self.state),
+            RaftAction::HandOver(slow) => {
+                let signals = self.context.signals();
+                signals.mark_slow(self.context.now(), self.context.settings().election);
+                signals.resign(self.state.raft_status().term, slow);
+            }
             RaftAction::Progress(id, progress) => self.pending.progress().complete(id, progress),
             RaftAction::Entry(id, entry) => self.pending.entries().complete(id, entry),
             RaftAction::StatusJson(id, state) => self.pending.status_json().complete(id, state),

@@ -6,7 +6,6 @@ use raft::SnapshotStatus;
 use raft::confchange::ConfChangeEntry;
 use types::{Index, MemberId, Term};
 
-use super::leader_change::SlowDisk;
 use crate::pipeline::wal::Append;
 
 /// Input to the raft core. `R` is a waiting read.
@@ -120,7 +119,7 @@ pub enum RaftAction<R> {
     /// These proposals went to an earlier leader, and are not in the new leader's log.
     Orphaned(Vec<u64>),
     /// This leader should transfer its leadership, because its disk is slow.
-    HandOver(SlowDisk),
+    HandOver(fitness::SlowDisk),
     /// The response to [`RaftEvent::Progress`]; `None` if this member is not the leader.
     Progress(u64, Option<Vec<(MemberId, Index)>>),
     /// The response to [`RaftEvent::GetStatusJson`].

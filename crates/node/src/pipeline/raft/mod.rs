@@ -17,7 +17,7 @@ pub(crate) use self::core::RaftCore;
 pub(crate) use self::data_loss::DataLossGuard;
 pub(crate) use self::driver::RaftDriver;
 pub(crate) use self::events::RaftEvent;
-pub(crate) use self::leader_change::{Failover, Handover};
+pub(crate) use self::leader_change::Failover;
 pub(crate) use self::logger::RaftLogger;
 pub(crate) use self::read_index::READ_RETRY_INTERVAL;
 

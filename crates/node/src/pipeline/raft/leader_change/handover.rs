@@ -1,201 +1,24 @@
-//! Detects that a leader should hand over for its slow disk (`--slow-leader-handover`).
-//!
-//! Followers commit without the leader's disk, but its own clients and all lease renewals wait for
-//! it. The leader therefore samples how long each voter takes to persist an entry. It hands over if
-//! a quorum of the other voters is much faster in most samples of a window. Since the test is
-//! relative, disks that are slow together cause no transfer.
-//!
-//! Invariant: a member hands over at most once per [`Signals::COOLDOWN`], in case the slowness
-//! follows the leadership.
+//! Shows raft's progress to the detector of a slow leader (`fitness::SlowDiskDetector`).
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use env::Monotonic;
-use fitness::{Cause, Resignation};
 use raft::{MemoryStorage, RawNode};
 use types::{Index, MemberId, Term};
 
-use crate::state::{Context, PublishedState, Signals};
+pub(crate) struct Replication<'a>(pub(crate) &'a RawNode<MemoryStorage>);
 
-/// How many times faster the other voters must be. On equal disks, an append that waits for another
-/// sync and starts a WAL segment takes four times as long as one that does neither.
-const FASTER_FACTOR: u32 = 5;
-/// The least length of a window, in election timeouts and in samples.
-const WINDOW: u32 = 4;
-const WINDOW_SAMPLES_MIN: u32 = 4;
-
-/// The reason for a handover, from the last sample.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SlowDisk {
-    /// The voters that were much faster, the fastest first.
-    pub faster: Vec<MemberId>,
-    /// How long this member took to persist the entry.
-    pub own: Duration,
-    /// How long a quorum of the other voters took, including the network.
-    pub others: Duration,
-}
-
-impl SlowDisk {
-    /// Requests the handover, and keeps a priority from undoing it during the cooldown.
-    pub(crate) fn resign(self, context: &Context, state: &PublishedState) {
-        context.signals().mark_slow(context.now(), context.settings().election);
-        let (term, cause) = (state.raft_status().term, Cause::SlowDisk(self.own, self.others));
-        let resignation = Resignation { term, cause, candidates: self.faster };
-        context.signals().request(|it| it.slow_disk = Some(resignation));
-    }
-}
-
-/// Compares the leader's disk with the other voters'.
-#[derive(Debug)]
-pub struct Handover {
-    tick: Duration,
-    election: Duration,
-    /// The term of the sample and the window.
-    term: Term,
-    /// The log's last index at the previous update.
-    last: Index,
-    sample: Option<Sample>,
-    next_sample: Monotonic,
-    window: Option<Window>,
-}
-
-/// The timing of one entry, until the leader has persisted it.
-#[derive(Debug)]
-struct Sample {
-    index: Index,
-    began: Monotonic,
-    /// The other voters, with their times once they have persisted the entry.
-    others: BTreeMap<MemberId, Option<Duration>>,
-}
-
-#[derive(Debug)]
-struct Window {
-    began: Monotonic,
-    samples: u32,
-    slow: u32,
-}
-
-impl Handover {
-    /// Creates the state for a member with this heartbeat interval and election timeout.
-    #[must_use]
-    pub fn new(tick: Duration, election: Duration) -> Self {
-        let (term, last, next_sample) = Default::default();
-        Self { tick, election, term, last, sample: None, next_sample, window: None }
+impl fitness::Replication for Replication<'_> {
+    fn steady_term(&self) -> Option<Term> {
+        (!self.0.is_transferring()).then(|| self.0.term())
     }
 
-    /// Follows raft's progress after a round's events. Returns a reason if the leader should hand
-    /// over now.
-    pub(crate) fn update(
-        &mut self,
-        now: Monotonic,
-        me: MemberId,
-        raw: &RawNode<MemoryStorage>,
-    ) -> Option<SlowDisk> {
-        let has_grown = std::mem::replace(&mut self.last, raw.last_index()) < self.last;
-        let persisted = raw.match_index(me)?;
-        if std::mem::replace(&mut self.term, raw.term()) != self.term || raw.is_transferring() {
-            (self.sample, self.window) = (None, None);
-            return None;
-        }
-        let Some(sample) = &mut self.sample else {
-            if has_grown && now >= self.next_sample {
-                let others = raw.config().voters.ids().into_iter().filter(|id| *id != me);
-                let others = others.map(|id| (id, None)).collect();
-                self.sample = Some(Sample { index: self.last, began: now, others });
-                self.next_sample = now + self.tick;
-            }
-            return None;
-        };
-        let elapsed = now.since(sample.began);
-        for (id, took) in &mut sample.others {
-            if took.is_none() && raw.match_index(*id) >= Some(sample.index) {
-                *took = Some(elapsed);
-            }
-        }
-        let sample = self.sample.take_if(|sample| persisted >= sample.index)?;
-        // A faster disk is good enough, however fast the others are.
-        let slow = sample.compare(elapsed).filter(|_| elapsed >= self.tick / 2);
-        self.record(now, slow)
+    fn last_index(&self) -> Index {
+        self.0.last_index()
     }
 
-    /// Adds a sample to the window. Returns it if it completes a window of mostly slow samples.
-    fn record(&mut self, now: Monotonic, slow: Option<SlowDisk>) -> Option<SlowDisk> {
-        if slow.is_none() && self.window.is_none() {
-            return None;
-        }
-        let window = self.window.get_or_insert(Window { began: now, samples: 0, slow: 0 });
-        window.samples += 1;
-        window.slow += u32::from(slow.is_some());
-        let is_mostly_slow = 3 * window.slow >= 2 * window.samples;
-        let is_complete = now.since(window.began) >= self.election * WINDOW;
-        if !is_complete || window.samples < WINDOW_SAMPLES_MIN || is_mostly_slow && slow.is_none() {
-            return None;
-        }
-        self.window = None;
-        if !is_mostly_slow {
-            return None;
-        }
-        env::cover!("raft: a slow leader hands over");
-        self.next_sample = now + self.election * Signals::COOLDOWN;
-        slow
-    }
-}
-
-impl Sample {
-    /// Returns the comparison if a quorum without the leader was much faster than its `own` time.
-    fn compare(self, own: Duration) -> Option<SlowDisk> {
-        let voters = self.others.len() + 1;
-        let times = self.others.into_iter().filter_map(|(id, took)| Some((took?, id)));
-        let mut times: Vec<_> = times.collect();
-        times.sort_unstable();
-        let (others, _) = *times.get(voters / 2)?;
-        let faster = times.iter().filter(|(took, _)| *took * FASTER_FACTOR <= own);
-        let faster = faster.map(|(_, id)| *id).collect();
-        (others * FASTER_FACTOR <= own).then_some(SlowDisk { faster, own, others })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MILLI: Duration = Duration::from_millis(1);
-    const SLOW: SlowDisk =
-        SlowDisk { faster: Vec::new(), own: Duration::from_millis(300), others: MILLI };
-
-    /// The transferee, if the leader takes 300 ms and members 2 and up take these times.
-    fn transferee(millis: &[Option<u32>]) -> Option<u64> {
-        let others = (2..).zip(millis).map(|(id, took)| (MemberId(id), took.map(|it| MILLI * it)));
-        let sample = Sample { index: Index(1), began: Monotonic(0), others: others.collect() };
-        sample.compare(SLOW.own).map(|slow| slow.faster[0].get())
+    fn match_index(&self, id: MemberId) -> Option<Index> {
+        self.0.match_index(id)
     }
 
-    #[test]
-    fn leader_is_slow_only_beside_a_much_faster_quorum() {
-        assert_eq!(transferee(&[]), None);
-        assert_eq!(transferee(&[Some(1)]), None);
-        assert_eq!(transferee(&[Some(1), None]), None);
-        assert_eq!(transferee(&[Some(1), Some(61)]), None);
-        assert_eq!(transferee(&[Some(60), Some(1)]), Some(3));
-        assert_eq!(transferee(&[Some(1), Some(2), None, Some(300)]), None);
-        assert_eq!(transferee(&[Some(1), Some(2), None, Some(3)]), Some(2));
-    }
-
-    /// The first of 100 samples, 500 ms apart, that causes a handover.
-    fn hands_over_at(is_slow: impl Fn(u32) -> bool) -> Option<u32> {
-        let mut handover = Handover::new(100 * MILLI, 1000 * MILLI);
-        (0..100).find(|number| {
-            let now = Monotonic(0) + 500 * MILLI * *number;
-            handover.record(now, is_slow(*number).then_some(SLOW)).is_some()
-        })
-    }
-
-    #[test]
-    fn only_lasting_slowness_causes_a_handover() {
-        assert_eq!(hands_over_at(|_| true), Some(8));
-        assert_eq!(hands_over_at(|number| number % 4 != 0), Some(9));
-        assert_eq!(hands_over_at(|number| number % 2 == 0), None);
-        assert_eq!(hands_over_at(|number| number % 20 < 4), None);
+    fn voters(&self) -> Vec<MemberId> {
+        self.0.config().voters.ids().into_iter().collect()
     }
 }

@@ -8,6 +8,6 @@ mod thaw;
 
 pub(crate) use self::contact::Contacts;
 pub(crate) use self::failover::Failover;
-pub(crate) use self::handover::{Handover, SlowDisk};
+pub(crate) use self::handover::Replication;
 pub(crate) use self::orphans::Orphans;
 pub(crate) use self::thaw::Thaw;

@@ -1,4 +1,4 @@
-//! What the free space of a file system permits. This module does no I/O.
+//! What the free space of a file system permits.
 //!
 //! ```text
 //! free space                      the member
@@ -8,8 +8,6 @@
 //! reserve / 4                     stores no put from a peer that could end below this
 //! reserve / 16                    stores no entry from a peer that could end below this
 //! ```
-
-use crate::state::Allowance;
 
 /// The reserve is this part of a volume, within bounds.
 const RESERVE_PART: u64 = 8;
@@ -26,28 +24,52 @@ const RESERVE_INODES: u64 = 16;
 /// The inodes for the next WAL segment and snapshot file.
 const FLOOR_INODES: u64 = 4;
 
+/// Bytes of entries that may follow the settled ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Allowance {
+    /// For this member's clients.
+    pub clients: u64,
+    /// For entries from other members.
+    pub peers: u64,
+    /// For entries that a full member needs in order to recover.
+    pub essential: u64,
+}
+
+/// What all volumes allow.
+pub fn allowance_of(volumes: impl Iterator<Item = Volume>) -> Allowance {
+    let unlimited = Allowance { clients: u64::MAX, peers: u64::MAX, essential: u64::MAX };
+    volumes.map(|volume| volume.allowance()).fold(unlimited, |least, next| Allowance {
+        clients: least.clients.min(next.clients),
+        peers: least.peers.min(next.peers),
+        essential: least.essential.min(next.essential),
+    })
+}
+
 /// A file system that holds the database, the WAL or both. Sizes are in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Volume {
-    pub(super) available: u64,
+pub struct Volume {
+    /// The free space.
+    pub available: u64,
     /// The space for reads, deletes, compactions and restarts, apart from the tombstones.
-    pub(super) reserve: u64,
+    pub reserve: u64,
     /// The free space below which the volume is nearly full.
-    pub(super) threshold: u64,
-    pub(super) has_database: bool,
-    pub(super) has_wal: bool,
+    pub threshold: u64,
+    /// Whether `member/snap` is on it.
+    pub has_database: bool,
+    /// Whether the WAL directory is on it.
+    pub has_wal: bool,
     /// The number of files that can still be created.
-    pub(super) inodes: u64,
+    pub inodes: u64,
 }
 
 /// The bytes that deleting all keys adds to the database.
-pub(super) const fn tombstone_bytes(keys: u64, key_bytes: u64) -> u64 {
+pub const fn tombstone_bytes(keys: u64, key_bytes: u64) -> u64 {
     (40 * keys + key_bytes) / 4 * 5
 }
 
 impl Volume {
     /// A volume of `size` bytes. `tombstones` is `None` if it does not hold the database.
-    pub(super) fn new(
+    pub fn new(
         (size, available): (u64, u64),
         reserve_max: u64,
         tombstones: Option<u64>,
@@ -67,13 +89,13 @@ impl Volume {
     }
 
     /// The volume after the WAL has shrunk by `bytes`.
-    pub(super) const fn after_trim(self, bytes: u64) -> Self {
+    pub const fn after_trim(self, bytes: u64) -> Self {
         let available = self.available.saturating_add(if self.has_wal { bytes } else { 0 });
         Self { available, ..self }
     }
 
     /// The free space that no other member's put may use.
-    pub(super) const fn floor(&self) -> u64 {
+    pub const fn floor(&self) -> u64 {
         self.reserve / 4
     }
 
@@ -81,12 +103,13 @@ impl Volume {
         self.inodes < RESERVE_INODES
     }
 
-    pub(super) const fn can_create_files(&self) -> bool {
+    /// Whether the next WAL segment and snapshot file have inodes.
+    pub const fn can_create_files(&self) -> bool {
         self.inodes >= FLOOR_INODES
     }
 
     /// The bytes of entries that fit.
-    pub(super) fn allowance(&self) -> Allowance {
+    pub fn allowance(&self) -> Allowance {
         let growth = DATABASE_GROWTH * u64::from(self.has_database) + u64::from(self.has_wal);
         let above = |bytes| self.available.saturating_sub(bytes) / growth;
         Allowance {
@@ -98,20 +121,20 @@ impl Volume {
 
     /// Whether the volume is nearly full soon, given the `unsettled` bytes, some of which are
     /// already written. One that `was_low` needs more room to count as recovered.
-    pub(super) fn is_low(&self, unsettled: u64, was_low: bool) -> bool {
+    pub fn is_low(&self, unsettled: u64, was_low: bool) -> bool {
         let coming = if self.has_database { unsettled / 2 } else { 0 };
         let margin = if was_low { self.reserve / 8 } else { 0 };
         self.lacks_inodes() || self.available < self.threshold + coming + margin
     }
 
     /// Whether the volume is close to its threshold.
-    pub(super) const fn is_short(&self) -> bool {
+    pub const fn is_short(&self) -> bool {
         self.available < self.threshold + self.reserve
     }
 
     /// Whether a trim that frees `bytes` of the WAL is due. Trims become more frequent towards the
     /// threshold.
-    pub(super) fn wants_trim(&self, bytes: u64) -> bool {
+    pub fn wants_trim(&self, bytes: u64) -> bool {
         let spare = self.available.saturating_sub(self.threshold);
         self.has_wal && self.is_short() && bytes >= spare.max(self.reserve / 8)
     }
