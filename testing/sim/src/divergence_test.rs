@@ -80,6 +80,27 @@ fn leases_do_not_age_while_no_voter_is_in_service() {
 }
 
 #[test]
+fn leases_age_as_soon_as_a_voter_serves_again() {
+    let sim = &mut cluster(1);
+    let node = nodes(sim).remove(0);
+    let calls = async move {
+        node.outages().set(Outage::Repairing, true);
+        node.sleep(ELECTION).await;
+        let lease_grant = Some(pb::LeaseGrantRequest { id: 7, ttl: 10 });
+        node.propose_as_root(InternalRaftRequest { lease_grant, ..Default::default() }).await?;
+        for expected in [10, 9] {
+            node.sleep(Duration::from_millis(5)).await;
+            let request = pb::LeaseTimeToLiveRequest { id: 7, keys: false };
+            let response = node.leases().time_to_live(request, &|_| Ok(())).await?;
+            assert_eq!(response.unwrap().ttl, expected);
+            node.outages().set(Outage::Repairing, false);
+        }
+        Ok(())
+    };
+    call(sim, calls).unwrap();
+}
+
+#[test]
 fn outage_ends_by_itself_when_the_value_is_overwritten() {
     let sim = &mut cluster(3);
     diverge(sim, Part::Value);

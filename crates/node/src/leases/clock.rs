@@ -58,7 +58,7 @@ impl LeaseService {
             let is_stalled = applied < committed && self.state.applied() == applied
                 || unconfirmed >= self.context.settings().election / 2;
             if self.context.signals().conclusions().pauses_leases() {
-                self.deadlines.lock().run_for(self.context.now(), Duration::ZERO);
+                self.pause_clock().await;
                 continue;
             }
             let must_stop = is_stalled && stopped < STALL_MAX;
@@ -73,5 +73,16 @@ impl LeaseService {
             }
             stopped = Duration::ZERO;
         }
+    }
+
+    /// Stops the clock until a voter serves, and no longer, since clients can then read their TTLs.
+    async fn pause_clock(&self) {
+        let mut is_paused = true;
+        while is_paused {
+            self.deadlines.lock().run_for(self.context.now(), Duration::ZERO);
+            let resumed = self.context.signals().leases_resumed();
+            is_paused = self.context.timeout(POLL_INTERVAL, resumed).await.is_err();
+        }
+        self.deadlines.lock().run_for(self.context.now(), POLL_GAP_MAX);
     }
 }

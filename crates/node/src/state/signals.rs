@@ -88,6 +88,11 @@ impl Signals {
     }
 
     /// Keeps a priority from moving the leadership here during the cooldown.
+    /// Resolves once the core lets leases age.
+    pub(crate) async fn leases_resumed(&self) {
+        let _ = self.conclusions.subscribe().wait_for(|it| !it.pauses_leases()).await;
+    }
+
     pub(crate) fn mark_slow(&self, now: Monotonic, election: Duration) {
         *locked(&self.slow_until) = now + election * fitness::SLOW_COOLDOWN;
     }
