@@ -25,7 +25,7 @@ pub struct Admission {
     /// The peers that were restored and unconfirmed when they last responded to this empty member.
     restored_peers: Vec<MemberId>,
     /// From the last round: whether a quorum agreed, the diverged peers, and the other voters that
-    /// differed, each with whether it was confirmed.
+    /// differed, or else had no digest, each with whether it was confirmed.
     has_quorum: bool,
     diverged_peers: Vec<MemberId>,
     differing: Vec<(MemberId, bool)>,
@@ -138,6 +138,11 @@ impl Admission {
         self.diverged_peers = votes.peers().filter(|it| it.is_diverged).map(|it| it.id).collect();
         let differing = votes.differing().filter(|peer| peer.is_voter && !peer.is_diverged);
         self.differing = differing.map(|peer| (peer.id, !peer.is_unconfirmed)).collect();
+        if self.differing.is_empty() {
+            // A divergence outlasts the others' return to Go etcd, and then one of those must lead.
+            let unknown = votes.peers().filter(|it| it.is_voter && it.vote == Vote::Unsupported);
+            self.differing.extend(unknown.map(|peer| (peer.id, false)));
+        }
         if !self.has_votes(now, votes) {
             self.contested_since = None;
             return false;
