@@ -42,10 +42,15 @@ impl Reason {
         }
     }
 
-    /// False if the outage or the alarm has its own line in the log.
+    /// False if the outage or the alarm has its own line in the log, or the member is only starting.
     #[must_use]
-    pub const fn is_logged(self) -> bool {
-        !matches!(self, Self::Diverged | Self::Unconfirmed | Self::DiskFull | Self::NoQuorumHasRoom)
+    pub const fn is_logged(self, is_starting: bool) -> bool {
+        match self {
+            // It needs an operator, and may date from an earlier run.
+            Self::Diverged => true,
+            Self::Unconfirmed | Self::DiskFull | Self::NoQuorumHasRoom => false,
+            _ => !is_starting,
+        }
     }
 
     /// A sentence without its subject, which is the member.

@@ -129,7 +129,7 @@ impl Driver {
         member.update_peers(&mut self.peers);
         let actions = self.core.step(member.context.now(), &own, &self.peers);
         for reason in signals.publish(self.core.conclusions()) {
-            if !own.outage.is_some_and(proto::outage::Outage::is_startup) && reason.is_logged() {
+            if reason.is_logged(own.outage.is_some_and(proto::outage::Outage::is_startup)) {
                 tracing::warn!("this member {}", reason.text(&|id| id.to_string()));
             }
         }

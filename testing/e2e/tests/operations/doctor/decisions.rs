@@ -52,6 +52,26 @@ fn diverged_member_stays_out_when_a_healthy_one_is_removed() {
 }
 
 #[test]
+fn last_voter_that_is_diverged_logs_the_flag_that_readmits_it() {
+    const FLAG: &str = "--enforce-agreement=false";
+    let mut cluster = started(vec![oxetcd()], &[]);
+    let endpoint = &cluster.endpoints()[0];
+    succeed(endpoint, "put k 1");
+    cluster.member(0).terminate().unwrap();
+    let marker = cluster.member(0).options.data_dir.join("member/diverged");
+    std::fs::write(&marker, "").unwrap();
+    cluster.member(0).spawn().unwrap();
+    poll::until("the log names the flag", || log(&cluster, 0).contains(FLAG));
+    page_with(endpoint, "/metrics", &[DIVERGED]);
+
+    cluster.member(0).terminate().unwrap();
+    cluster.member(0).options.arguments.push(FLAG.to_owned());
+    cluster.member(0).start().unwrap();
+    assert_eq!(succeed(endpoint, "get k"), "k\n1\n");
+    poll::until("the next start needs no flag", || !marker.exists());
+}
+
+#[test]
 #[ignore = "full tier: long run"]
 fn member_that_differs_does_not_wait_for_a_rare_hash_check() {
     let cluster = with_wrong_member("--corrupt-check-time=4h");
