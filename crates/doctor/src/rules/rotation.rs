@@ -42,7 +42,7 @@ struct Side<'a> {
 }
 
 /// `None` for a CA that `etcdutl` did not make.
-fn generation(subject: &str) -> Option<u32> {
+pub fn generation(subject: &str) -> Option<u32> {
     subject.strip_prefix("CN=oxetcd ")?.split(' ').nth(2)?.parse().ok()
 }
 
@@ -117,11 +117,21 @@ pub fn is_rotating_token_key(facts: &Facts) -> bool {
     facts.trials().any(|(_, trial)| trial.token_keys.len() > 1)
 }
 
+/// Whether a member has a JWT key of the kind that `etcdutl` writes, and never reloads it.
+fn has_fixed_token_key(trial: &Trial) -> bool {
+    let provider = trial.settings.get("auth-token");
+    trial.token_keys.is_empty() && provider.is_some_and(|it| it.starts_with("jwt, ES256 with key"))
+}
+
 /// The JWT keys of each member, if they differ during a rotation or an old one outlasts it.
 fn lagging_token_keys(facts: &Facts) -> Vec<String> {
     let distinct = BTreeSet::from_iter(facts.trials().map(|(_, trial)| &trial.token_keys));
     let is_settled = distinct.len() == 1 && facts.rotation_step != Some(RotationStep::Retire);
-    if is_settled || !is_rotating_token_key(facts) {
+    // After a revocation, members that all keep the old key must not pass for rotated ones.
+    let keeps_key = facts.rotation_step.is_some()
+        && facts.revocation_list.is_some()
+        && facts.trials().any(|(_, trial)| has_fixed_token_key(trial));
+    if !keeps_key && (is_settled || !is_rotating_token_key(facts)) {
         return Vec::new();
     }
     let lines = facts.trials().map(|(member, trial)| {
@@ -148,6 +158,7 @@ pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
     let mut command = "doctor".to_owned();
     if let Some(step) = expected {
         command += &format!(" --after-rotation-step={}", RotationStep::NAMES[step as usize]);
+        command.extend(facts.revocation_list.map(|it| format!(" --revocation-list={it}")));
         if !facts.revoked_users.is_empty() {
             command += &format!(" --revoked-users={}", quote(&facts.revoked_users.join(",")));
         }

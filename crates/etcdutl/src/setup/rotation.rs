@@ -14,7 +14,7 @@ use offline::error::{Result, failure};
 use super::authority::Authority;
 use super::folders::{Folders, word};
 use super::inventory::{Inventory, Step};
-use super::ledger::MEMBERS;
+use super::ledger::{MEMBERS, USERS};
 
 const SIDES: &[&str] = &["both", "client", "peer"];
 const CA: Flag<String> =
@@ -164,6 +164,16 @@ fn check_command(inventory: &Inventory) -> String {
     command
 }
 
+/// What to do if a revoked holder of root's name keeps a connection open, and so fails the check.
+fn revoked_root_hint(inventory: &Inventory) -> &'static str {
+    let is_root = |it: &str| it.starts_with(MEMBERS) || it.strip_prefix(USERS) == Some("root");
+    if inventory.step == Step::Trust || !inventory.awaiting_rotation().any(is_root) {
+        return "";
+    }
+    "\nA revoked certificate may still be connected as root. If the check lists root only at addresses\n\
+     that should lose access, add --revoked-users=root to it.\n"
+}
+
 fn instructions(folders: &Folders) -> Result<String> {
     let step = folders.inventory.step;
     let (done, holders) = match step {
@@ -189,6 +199,7 @@ fn instructions(folders: &Folders) -> Result<String> {
     if step == Step::Retire {
         text += &outstanding(folders)?;
     } else {
+        text += revoked_root_hint(&folders.inventory);
         let (next, dir) = (name(next_step(&folders.inventory)), word(&folders.dir)?);
         text +=
             &format!("\nWhen it is safe to go on:\n\n  etcdutl cert rotate {next} --dir={dir}\n");

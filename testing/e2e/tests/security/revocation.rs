@@ -125,6 +125,60 @@ fn rotation_locks_out_a_certificate_that_an_earlier_release_did_not_record() {
 }
 
 #[test]
+fn unrecorded_certificate_of_a_revoked_member_cannot_hold_up_the_rotation() {
+    let (shell, _ports, _members) = start(&["a"], "", |shell| {
+        shell.ok(&format!("etcdutl cert member {} --dir=pki", member("b", &mut Vec::new())));
+        shell.ok("cp -r pki/b/tls first; etcdutl cert renew --dir=pki");
+        downgrade(shell);
+        shell.ok("etcdutl cert revoke b --dir=pki");
+    });
+    let watch = "ETCDCTL_CERT=first/join.crt ETCDCTL_KEY=first/join.key exec etcdctl watch k";
+    let _watcher = shell.watch(watch, "k", "out");
+    shell.ok("etcdutl cert rotate trust --dir=pki");
+    shell.deploy("a/tls");
+
+    let (step, flag) = ("etcdutl cert rotate users --dir=pki", "--revoked-users=root");
+    assert!(shell.run(step).out().contains(flag));
+    let doctor = &shell.ok(step)[0];
+    shell.wait_for_unsafe(doctor, "root at 127.0.0.1 is connected");
+    shell.wait_for_green(&format!("{doctor} {flag}"));
+}
+
+#[test]
+fn rotation_is_unsafe_if_no_member_reloads_its_jwt_key() {
+    let (shell, _ports, _members) = start(&["a"], "", |shell| {
+        downgrade(shell);
+        shell.ok("sed -i 's|=jwt.key|=./jwt.key|' pki/a/etcd.yaml; etcdutl cert upgrade --dir=pki");
+    });
+    let doctor = &shell.ok("etcdutl cert rotate trust --dir=pki")[0];
+    shell.deploy("a/tls");
+    shell.wait_for_unsafe(doctor, "a: cannot accept a second JWT key");
+    shell.wait_for_unsafe(doctor, &format!("$ {doctor}\n"));
+}
+
+#[test]
+fn doctor_reports_a_go_member_once_a_certificate_is_revoked() {
+    let (mut shell, mut ports) = (Shell::default(), Vec::new());
+    let members = ["a", "b"].map(|name| member(name, &mut ports)).join(",");
+    let printed = shell.ok(&format!("etcdutl init --members={members} --out=pki"));
+    // With `join`, a new cluster waits until all of its initial members have that setting.
+    shell.ok("sed -i '/^join/d' pki/a/etcd.yaml");
+    let go = harness::reference().unwrap().program("etcd");
+    let _members = [
+        shell.spawn(&format!("exec {}", printed[0])),
+        shell.spawn(&format!("cd pki/b; exec '{}' --config-file=etcd.yaml", go.display())),
+    ];
+    shell.setup.clone_from(&printed[2]);
+    shell.wait_for_health();
+    assert!(!shell.run("etcdctl doctor").out().contains("revocation-list-outdated"));
+
+    shell.ok("etcdutl cert user alice --dir=pki; etcdutl cert revoke alice --dir=pki");
+    let accepted = [0, 2].map(|port| accepts(&shell, &ports[port], "pki/users/alice"));
+    assert_eq!(accepted, [false, true]);
+    shell.wait_for("etcdctl doctor", |it| it.contains("b: runs Go etcd or an older release"));
+}
+
+#[test]
 fn rotation_accepts_the_new_jwt_key_then_signs_with_it_then_drops_the_old() {
     let (shell, ports, _members) = start(&["a", "b", "c"], "", |_| ());
     shell.ok("etcdctl user add admin:secret; etcdctl user grant-role admin root");
