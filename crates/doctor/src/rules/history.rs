@@ -62,11 +62,23 @@ pub fn history_mismatch(facts: &Facts) -> Finding {
                  member's former database and WAL in its data directory. To give all members the \
                  history that is listed first, run:",
         command: sides.first().map(|kept| resyncs(facts, &sides, kept[0])).unwrap_or_default(),
-        last_resort: sides.get(1).map(|kept| Remedy {
+        last_resort: sides.get(1).map(|kept| keep_second(facts, &sides, kept[0])),
+    }
+}
+
+fn keep_second(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> Remedy {
+    // A member copies only from a peer whose URL it knows.
+    if sides[0].iter().all(|it| lists(kept, it) && lists(it, kept)) {
+        return Remedy {
             advice: "To give all members the history that is listed second, run this instead. Then \
                      restart the clients that have cached the other data, such as kube-apiserver.",
-            command: resyncs(facts, &sides, kept[0]),
-        }),
+            command: resyncs(facts, sides, kept),
+        };
+    }
+    Remedy {
+        advice: "The history that is listed second has other members, so a resync cannot return to it. \
+                 To keep it instead, stop all members, and follow the plan for its data directories.",
+        command: "etcdutl recover plan DATA_DIR".to_owned(),
     }
 }
 

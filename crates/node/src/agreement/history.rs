@@ -114,8 +114,13 @@ impl AgreementService {
                 due = fence.queries(local, |id| connected.iter().any(|it| it.id == id));
             });
             pending.extend(due.into_iter().map(|id| self.query_history(id, own.clone())));
+            let shut_out =
+                own.shut_out.iter().copied().map(MemberId).find(|id| self.is_present(*id));
+            if shut_out.is_none() && !own.is_superseded && logged.take().is_some() {
+                tracing::info!("no peer has another history any more");
+            }
             logged.take_if(|(at, was)| now.since(*at) >= LOG_INTERVAL || *was != own.is_superseded);
-            if logged.is_none() && log_mismatch(&own) {
+            if logged.is_none() && log_mismatch(&own, shut_out) {
                 logged = Some((now, own.is_superseded));
             }
             if self.context.fence().is_removed(now) {
@@ -137,6 +142,13 @@ impl AgreementService {
                 () = step => {}
             }
         }
+    }
+
+    /// Whether `id` is a member, or has reported lately. Any other peer stays shut out in silence.
+    fn is_present(&self, id: MemberId) -> bool {
+        let sides = self.context.fence().sides(self.context.now());
+        sides.iter().any(|it| it.member == id.get())
+            || self.state.view().cluster.member(id).is_some()
     }
 
     async fn store_record(&self) {
@@ -186,17 +198,17 @@ impl AgreementService {
 }
 
 /// Returns whether there was anything to log.
-fn log_mismatch(own: &History) -> bool {
+fn log_mismatch(own: &History, shut_out: Option<MemberId>) -> bool {
     if own.is_superseded {
         tracing::error!(
             "a quorum of the voters has another history, because of a restore; to take it, and set \
              this member's database and WAL aside, run: etcdctl member resync {:x}",
             own.member
         );
-    } else if let Some(peer) = own.shut_out.first() {
-        tracing::warn!("remote-peer-id" = %MemberId(*peer),
+    } else if let Some(peer) = shut_out {
+        tracing::warn!("remote-peer-id" = %peer,
             "exchanging no raft messages with a peer, because only one of the two was restored; \
              etcdctl doctor shows both sides and the commands to choose one");
     }
-    own.is_superseded || !own.shut_out.is_empty()
+    own.is_superseded || shut_out.is_some()
 }

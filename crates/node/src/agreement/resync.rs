@@ -72,6 +72,12 @@ impl AgreementService {
         };
         let mut members = self.state.other_members();
         members.retain(|member| sources.contains(&member.id.get()));
+        if members.is_empty() {
+            return Err(refuse(
+                "the source is not in this member's member list; stop this member, move its data \
+                 directory away, and replace it like one that lost its data",
+            ));
+        }
         let mut urls: Vec<_> = members.into_iter().flat_map(|member| member.peer_urls).collect();
         let is_majority = change.as_ref().map_or(request.from == 0, |it| it.has_quorum);
         urls.extend(is_majority.then(|| MAJORITY_LINE.to_owned()));

@@ -43,7 +43,13 @@ impl RepairClient<'_> {
         let files = paths.state_files(disk);
         files.write(StateFile::Unconfirmed, "")?;
         files.write(StateFile::History, record)?;
-        for outdated in [StateFile::Resynced, StateFile::DiskAlarm, StateFile::RestoredAlarms] {
+        for outdated in [
+            StateFile::Resynced,
+            StateFile::DiskAlarm,
+            StateFile::RestoredAlarms,
+            StateFile::RestoredFrom,
+            StateFile::Origin,
+        ] {
             files.remove(outdated)?;
         }
         self.install(None, me, copy)?;

@@ -150,11 +150,18 @@ fn restore_stays_if_the_old_cluster_had_replaced_members() {
     }
     let mut cluster = save_and_stop(cluster, &[]);
     restore_two_and_return_the_third(&mut cluster, &oxetcd());
-    mismatch(&cluster, 1, "is no member of the first history");
+    let found = mismatch(&cluster, 1, "is no member of the first history");
+    assert_eq!(found["last_resort"]["command"], "etcdutl recover plan DATA_DIR");
+    let refused = etcdctl(&cluster.endpoints()[2], "member resync m2 --from=m3");
+    assert!(refused.err().contains("not in this member's member list"), "{}", refused.err());
     cluster.member(2).terminate().unwrap();
     restore(&cluster, &oxetcd(), &[2]);
     start(&mut cluster, &[2]);
     assert_all_serve(&cluster, "new");
+    poll::until("the warning ends", || {
+        let log = cluster.members()[1].log();
+        log.iter().any(|line| line.message == "no peer has another history any more")
+    });
 }
 
 #[test]
@@ -190,6 +197,8 @@ fn one_restored_and_one_old_member_wait_for_a_choice() {
         for position in [0, 2] {
             assert_eq!(run(&cluster, position, "get k"), format!("k\n{value}\n"));
         }
+        let has_note = directory(&cluster, 0).join("member/restored-from").exists();
+        assert_eq!(has_note, value == "saved");
     }
 }
 
