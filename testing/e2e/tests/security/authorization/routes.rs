@@ -45,7 +45,7 @@ const ROUTES: &[Row] = &[
     ("/raft/probing", "GET /raft/probing", PEER, Access::Anyone(200)),
     ("/raft/stream/", "POST /raft/stream/message/1", PEER, Access::Anyone(405)),
     ("/members/promote/", "POST /members/promote/1", PEER, Access::RootToken),
-    ("/members/status", "POST /members/status", PEER, Access::Anyone(412)),
+    ("/members/status", "POST /members/status", PEER, Access::Anyone(200)),
     ("/members/history", "POST /members/history", PEER, Access::Anyone(412)),
     ("/members/space", "GET /members/space", PEER, Access::Anyone(200)),
     ("/members/rank", "GET /members/rank", PEER, Access::Anyone(200)),
