@@ -62,9 +62,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let is_relayed = from == 0
         && history(member.id).is_some_and(|it| it.is_superseded && histories[0].has_quorum);
     let url = member.client_urls.iter().find(|url| !dialer.would_expose_credentials(url));
-    let (client, endpoint) = match (link_alone(context, &dialer, member).await, url) {
-        (Err(_), Some(url)) if is_relayed => (first, url.clone()),
-        (link, _) => link.map(|link| (link.client, link.endpoint))?,
+    let (client, endpoint) = match url.filter(|_| is_relayed && dialer.config.user.is_some()) {
+        Some(url) => (first, url.clone()),
+        None => link_alone(context, &dialer, member).await.map(|it| (it.client, it.endpoint))?,
     };
     let request = ResyncRequest { member: member.id, from };
     let response =

@@ -49,6 +49,8 @@ impl RepairClient<'_> {
             StateFile::RestoredAlarms,
             StateFile::RestoredFrom,
             StateFile::Origin,
+            StateFile::RestoredFrom,
+            StateFile::Origin,
         ] {
             files.remove(outdated)?;
         }

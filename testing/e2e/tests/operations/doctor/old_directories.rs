@@ -8,7 +8,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::agreement::{ROOT, assert_all_serve, restore_with};
-use super::{diagnose, etcdctl, follow, go, named, oxetcd, page_with, succeed, tool};
+use super::{
+    diagnose, etcdctl, etcdctl_may_time_out, follow, go, named, oxetcd, page_with, succeed, tool,
+};
 
 const SUPERSEDED: &str = "oxetcd_out_of_service{reason=\"superseded\"} 1";
 
@@ -102,9 +104,14 @@ fn restore_stays_and_so_does_a_second_one() {
     let mut cluster = disaster(oxetcd(), &[]);
     for (round, examined) in [(1, 0), (2, 2)] {
         restore_two_and_return_the_third(&mut cluster, &oxetcd());
-        let refused =
-            etcdctl(&cluster.endpoints()[2], "get k --consistency=s --command-timeout=1s");
-        assert!(refused.err().contains("has another history"), "{}", refused.err());
+        poll::until("m3 gives its reason", || {
+            let refused = etcdctl_may_time_out(
+                &cluster.endpoints()[2],
+                "get k --consistency=s --command-timeout=1s",
+            );
+            assert_ne!(refused.code, 0, "{}", refused.out());
+            refused.err().contains("has another history")
+        });
         follow(&mismatch(&cluster, examined, "m1, m2 (a quorum): from restore"));
         assert_all_serve(&cluster, "new");
 

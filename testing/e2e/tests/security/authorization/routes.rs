@@ -46,7 +46,7 @@ const ROUTES: &[Row] = &[
     ("/raft/stream/", "POST /raft/stream/message/1", PEER, Access::Anyone(405)),
     ("/members/promote/", "POST /members/promote/1", PEER, Access::RootToken),
     ("/members/status", "POST /members/status", PEER, Access::Anyone(200)),
-    ("/members/history", "POST /members/history", PEER, Access::Anyone(412)),
+    ("/members/history", "POST /members/history", PEER, Access::Anyone(200)),
     ("/members/space", "GET /members/space", PEER, Access::Anyone(200)),
     ("/members/rank", "GET /members/rank", PEER, Access::Anyone(200)),
     // The repair routes, which oxetcd adds.
