@@ -28,12 +28,14 @@ pub(crate) fn stamp(disk: &dyn Disk, paths: &Paths) {
     }
 }
 
-/// Removes the newer side files of a sole voter's copy. Returns whether there were any.
-pub(super) fn discard_newer_files(disk: &dyn Disk, options: &Options) -> Result<bool, Error> {
+/// Whether the directory is a copy that no peer can repair. The database must be closed.
+pub(super) fn is_sole_voters_copy(disk: &dyn Disk, options: &Options) -> bool {
     let paths = &options.paths;
-    if !wal::copies::is_copy(disk, &paths.wal, &reference(paths)) || !is_sole_voter(disk, options) {
-        return Ok(false);
-    }
+    wal::copies::is_copy(disk, &paths.wal, &reference(paths)) && is_sole_voter(disk, options)
+}
+
+/// Removes the newer side files of a sole voter's copy. Returns whether there were any.
+pub(super) fn discard_newer_files(disk: &dyn Disk, paths: &Paths) -> Result<bool, Error> {
     let newer = newer_files(disk, paths);
     for path in &newer {
         tracing::info!(path = %path.display(), "removing a side file that is newer than the copied data");

@@ -119,7 +119,8 @@ impl BootContext<'_> {
             data_dir::check_log(disk, paths)?;
             database::discard_outdated_checksums(disk, self.options)?;
         }
-        let is_live_copy = has_wal && copied::discard_newer_files(disk, self.options)?;
+        let is_copy = has_wal && copied::is_sole_voters_copy(disk, self.options);
+        let is_live_copy = is_copy && copied::discard_newer_files(disk, paths)?;
         let has_database = disk
             .exists(&paths.database())
             .map_err(|source| Error::io("look for", &paths.database(), source))?;
@@ -129,7 +130,7 @@ impl BootContext<'_> {
             data_dir::sync_names(disk, paths)?;
             return self.first_start(backend, committer).await;
         }
-        let booted = self.restart(backend, committer, has_database).await?;
+        let booted = self.restart(backend, committer, has_database, is_copy).await?;
         if is_live_copy {
             copied::warn_of_missing_writes(booted.storage.last_index());
         }

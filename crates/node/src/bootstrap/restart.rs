@@ -27,18 +27,24 @@ use crate::{database, snapshot};
 
 impl BootContext<'_> {
     /// Restarts from the existing WAL. `has_database` is whether the database file existed before
-    /// this start opened it.
+    /// this start opened it, and `is_copy` whether the directory is a sole voter's copy.
     pub(super) async fn restart(
         &self,
         mut backend: Backend,
         mut committer: Committer,
         has_database: bool,
+        is_copy: bool,
     ) -> Result<Booted, Error> {
         check_schema(&backend)?;
         let (disk, paths) = (&self.env.disk, &self.options.paths);
         let mut store_loader = StoreLoader::start(&backend, disk, paths);
         let applied = backend.last_committed().position().index;
-        let base = self.base_snapshot_of(&backend)?;
+        let mut base = self.base_snapshot_of(&backend)?;
+        // A snapshot that was taken during the copy has only its WAL record, and the WAL still has
+        // the entries before it. A member with peers may have received it in place of those entries.
+        if is_copy && applied.get() < base.metadata.index && !self.options.force_new_cluster {
+            base = self.base_snapshot(true, applied)?;
+        }
         let index = Index(base.metadata.index);
         if applied < index {
             drop((store_loader, backend, committer));

@@ -9,7 +9,7 @@ use e2e::corruption::cases::flip;
 use e2e::corruption::template::{DATABASE, SEGMENT, copy};
 use e2e::gateway_client::{Server, call, metric, put, start};
 use e2e::{Member, runtime, server_under_test};
-use harness::poll::DEADLINE;
+use harness::poll::{self, DEADLINE};
 use serde_json::json;
 
 const END: &str = "member/wal/end.tmp";
@@ -72,6 +72,29 @@ fn sole_members_copy_starts_with_side_files_of_another_moment() {
         member.start();
         assert_eq!(keys(&member), expected, "{late:?}");
         assert!(expected == 2.0 || member.server().log().contains(WARNING), "{late:?}");
+    }
+}
+
+#[test]
+fn copy_starts_if_a_snapshot_fell_between_its_database_and_its_wal() {
+    let mut member = start("copied", &["--backend-batch-interval=1h", "--snapshot-count=20"]);
+    // Without a storage version, a start ignores every snapshot that has no file.
+    poll::until("the storage version is set", || {
+        call(&member, "/v3/maintenance/hash", &json!({}));
+        call(&member, "/v3/maintenance/status", &json!({}))["storageVersion"] == "3.7.0"
+    });
+    let data = member.options.data_dir.clone();
+    let target = copy_live(&member, &data, &[]);
+    (0..20).for_each(|number| put_and_commit(&member, &format!("key {number}")));
+    poll::until("a snapshot is saved", || member.server().log().contains("saved snapshot"));
+    put_and_commit(&member, "after the snapshot's record");
+    [SEGMENT, END].iter().for_each(|name| copy(&data.join(name), &target.join(name)));
+    member.options.data_dir = target;
+    // At the second start, the directory is no longer a copy.
+    for _ in 0..2 {
+        member.terminate();
+        member.start();
+        assert_eq!(keys(&member), 23.0);
     }
 }
 
