@@ -80,7 +80,6 @@ fn move_files(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use backend::state_file::StateFile;
     use env::OpenMode;
     use node::data_dir::sync_names;
     use simenv::SimDisk;
