@@ -57,7 +57,7 @@ fn has_reverse_name(
 ) -> Pin<Box<dyn Future<Output = io::Result<bool>> + Send>> {
     Box::pin(async move {
         let is_listed = |name: &str| patterns.iter().any(|it| matches_reverse_name(it, name));
-        if is_listed(&resolve(move || Ok(dns_lookup::lookup_addr(&address)?)).await?) {
+        if is_listed(&resolve(move || dns_lookup::lookup_addr(&address)).await?) {
             return Ok(true);
         }
         let _permit = LOOKUPS.acquire().await.map_err(io::Error::other)?;
