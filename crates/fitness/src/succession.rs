@@ -1,4 +1,4 @@
-//! Decides who should lead. Elections ignore it, so any voter leads when it must.
+//! Chooses the leader. Elections ignore the choice, so any voter leads when it must.
 //!
 //! Members are ranked by [`Fitness`], by their links, and then by `--leader-priority`. A leader with a
 //! trouble hands over at once. Otherwise it does so only to a voter with a higher priority that has

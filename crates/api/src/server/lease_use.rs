@@ -1,5 +1,5 @@
-//! Measures the leases, and names the clients that leak them. The database does not record who
-//! granted a lease, so each member remembers its own latest grants.
+//! Measures the leases, and names the clients that leak them. The database does not record which
+//! client granted a lease, so each member remembers its own latest grants.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
