@@ -167,6 +167,12 @@ pub trait Disk: Send + Sync + 'static {
         Ok(Volume { id: 0, size: u64::MAX })
     }
 
+    /// Whether the file system that holds a path is known to sync an overwritten block more cheaply
+    /// than a preallocated one. That is false with copy-on-write, and in memory.
+    fn has_cheap_overwrites(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// The target of a symbolic link, which need not exist. The default is a disk without links.
     ///
     /// # Errors

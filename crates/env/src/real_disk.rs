@@ -127,6 +127,10 @@ impl Disk for RealDisk {
         Ok(if is_known { stat.f_favail } else { u64::MAX })
     }
 
+    fn has_cheap_overwrites(&self, path: &Path) -> bool {
+        os::has_cheap_overwrites(path)
+    }
+
     fn volume(&self, path: &Path) -> io::Result<Volume> {
         let stat = rustix::fs::statvfs(path)?;
         let size = Some(stat.f_blocks.saturating_mul(stat.f_frsize)).filter(|size| *size > 0);

@@ -28,6 +28,7 @@ use crate::name::{self, SegmentName};
 use crate::options::Options;
 use crate::positions::Positions;
 use crate::segment::{self, Segment};
+use crate::zeros::ZerosAhead;
 use crate::{clean_shutdown, durable_offsets};
 
 const FIRST: SegmentName = SegmentName { sequence: 0, first: Index(0) };
@@ -98,6 +99,7 @@ impl Wal {
             last_index: Index(0),
             positions: Positions::default(),
             next: NextSegment::None,
+            zeros: ZerosAhead::default(),
             poisoned: false,
             durable_offsets: None,
         };

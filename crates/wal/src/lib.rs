@@ -63,6 +63,7 @@ mod repair;
 mod scan;
 mod segment;
 mod snapshots;
+mod zeros;
 
 pub use check::CheckJob;
 pub use clean_shutdown::is_written_by_another;

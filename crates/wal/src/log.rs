@@ -27,7 +27,8 @@ use crate::error::{Context, Error, Result};
 use crate::options::{Durability, Options};
 use crate::positions::{self, Positions};
 use crate::record::Position;
-use crate::segment::{Fill, PrepareJob, Prepared, Segment};
+use crate::segment::{self, Fill, PREALLOCATION_SEGMENTS, PrepareJob, Prepared, Segment};
+use crate::zeros::{BLOCK_BYTES, ZerosAhead};
 
 /// Whether a flush has to make everything durable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,6 +72,7 @@ pub struct Wal {
     pub(crate) last_index: Index,
     pub(crate) positions: Positions,
     pub(crate) next: NextSegment,
+    pub(crate) zeros: ZerosAhead,
     pub(crate) poisoned: bool,
     pub(crate) durable_offsets: Option<DurableOffsets>,
 }
@@ -349,11 +351,32 @@ impl Wal {
         let must_sync = sync == Sync::Required || self.sync_due;
         env::planted!("ack-before-sync", must_sync = sync == Sync::Required);
         if must_sync {
+            self.write_zeros_ahead(done.bytes)?;
             env::fail_point!("walBeforeSync");
             self.sync(&mut done)?;
             env::fail_point!("walAfterSync");
         }
         Ok(done)
+    }
+
+    /// Writes a step of zeros if one is due before the sync of `bytes` of records.
+    fn write_zeros_ahead(&mut self, bytes: u64) -> Result<()> {
+        if bytes == 0 || !self.is_synced() || self.options.fill == Fill::Zeros {
+            return Ok(());
+        }
+        let len = self.options.segment_bytes;
+        let Some(step) = self.zeros.next_step(self.end(), bytes, len) else { return Ok(()) };
+        let room = len.saturating_mul(PREALLOCATION_SEGMENTS);
+        if !self.disk.has_cheap_overwrites(&self.dir)
+            || !segment::has_room(&*self.disk, &self.dir, room)
+        {
+            return Ok(());
+        }
+        let (tail, zeros) = (self.tail(), [0; BLOCK_BYTES as usize]);
+        step.clone().step_by(zeros.len()).try_for_each(|offset| {
+            let count = (step.end - offset).min(BLOCK_BYTES) as usize;
+            tail.file.write_at(&zeros[..count], offset).context("write", &tail.path)
+        })
     }
 
     /// Finishes the tail and starts the next segment. This is crash-safe: the new segment gets its

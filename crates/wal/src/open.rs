@@ -19,6 +19,7 @@ use crate::record::{Records, TailState};
 use crate::repair::{Repaired, repair};
 use crate::scan::{self, Contents, Scan};
 use crate::segment::{self, Segment};
+use crate::zeros::ZerosAhead;
 
 impl Wal {
     /// Opens the WAL at a snapshot that it has a record of (index and term 0 for the beginning) and
@@ -78,6 +79,7 @@ impl Wal {
             last_index,
             positions,
             next: NextSegment::None,
+            zeros: ZerosAhead::default(),
             poisoned: false,
             durable_offsets,
         };
@@ -121,6 +123,10 @@ impl Wal {
         let mut done = Flushed::default();
         self.unsynced = true;
         self.sync(&mut done)?;
+        // Reading the unused part has cached it in large pages, which each append would dirty whole.
+        if self.is_synced() {
+            self.tail().file.forget_cached(0, self.options.segment_bytes);
+        }
         if self.offset == 0 {
             self.push_header();
             self.write(&mut done)?;

@@ -28,12 +28,11 @@ const ZEROS_BYTES: usize = 1024 * 1024;
 /// How a segment is preallocated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Fill {
-    /// Reserve the space, as etcd does. The first sync after a write to reserved space must also
-    /// persist the file system metadata that marks it as used.
+    /// Reserve the space, as etcd does. A sync into reserved space must also persist file system
+    /// metadata, so the writer puts zeros ahead of small appends where that helps.
     #[default]
     Reserve,
-    /// Write zeros. Each byte of the WAL is then written twice, but a WAL sync changes no metadata
-    /// and takes about half the time.
+    /// Write all of a prepared segment as zeros, on any file system and under any load.
     Zeros,
 }
 

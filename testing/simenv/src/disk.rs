@@ -486,6 +486,10 @@ impl Disk for SimDisk {
         state.sync((path, id), Operation::SyncDir)
     }
 
+    fn has_cheap_overwrites(&self, _path: &Path) -> bool {
+        true
+    }
+
     fn available(&self, _path: &Path) -> io::Result<u64> {
         let state = self.state();
         Ok(match state.capacity {

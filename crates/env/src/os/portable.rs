@@ -36,6 +36,10 @@ pub(crate) fn allocate(file: &File, len: u64) -> io::Result<()> {
     extend(file, len)
 }
 
+pub(crate) fn has_cheap_overwrites(_: &Path) -> bool {
+    false
+}
+
 pub(crate) fn punch_hole(_: &File, _offset: u64, _len: u64) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }

@@ -10,3 +10,4 @@ mod in_place;
 mod mutation;
 mod support;
 mod writing;
+mod zeros;

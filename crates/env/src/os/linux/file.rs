@@ -25,6 +25,10 @@ pub(crate) fn counts_inodes(path: &Path) -> io::Result<bool> {
     Ok(matches!(rustix::fs::statfs(path)?.f_type, EXT4 | XFS | TMPFS | OVERLAY))
 }
 
+pub(crate) fn has_cheap_overwrites(path: &Path) -> bool {
+    rustix::fs::statfs(path).is_ok_and(|stat| matches!(stat.f_type, EXT4 | XFS))
+}
+
 pub(crate) fn allocate(file: &File, len: u64) -> io::Result<()> {
     match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), 0, len)) {
         Err(Errno::OPNOTSUPP | Errno::NOSYS) => extend(file, len),
