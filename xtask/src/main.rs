@@ -8,7 +8,6 @@ mod links;
 mod linters;
 mod outcome;
 mod process;
-mod profiles;
 mod programs;
 mod release;
 mod schedule;

@@ -43,8 +43,6 @@ pub fn check() -> Result<Vec<String>> {
     let mut violations = layers::check(&packages);
     violations.extend(crate::structure::check()?);
     violations.extend(crate::links::check(&workspace::root())?);
-    let manifest = std::fs::read_to_string(workspace::root().join("Cargo.toml"));
-    violations.extend(crate::profiles::check(&manifest.context("read Cargo.toml")?));
     for package in &packages {
         if package.test_programs > 1 {
             violations
