@@ -51,6 +51,7 @@ const STORAGE: [&str; 2] = ["bolt", "wal"];
 /// Crates that may depend on any crate and are used only by tests.
 const TEST_CRATES: &[&str] = &[
     "backend-fixtures",
+    "protogen",
     "checker",
     "simenv",
     "sim",

@@ -79,7 +79,7 @@ fn dependency(value: &Value) -> Dependency {
     Dependency { name: value["name"].as_str().unwrap_or_default().to_owned(), kind }
 }
 
-/// All Rust files under `folder`, sorted, excluding build output.
+/// All Rust files under `folder`, sorted, excluding build output and generated code.
 pub fn rust_files(folder: &Path) -> Result<Vec<PathBuf>> {
     files(folder, "rs")
 }
@@ -93,7 +93,7 @@ pub fn files(folder: &Path, extension: &str) -> Result<Vec<PathBuf>> {
         for entry in entries.with_context(|| format!("list {}", folder.display()))? {
             let path = entry?.path();
             if path.is_dir() {
-                if !path.ends_with("target") && !path.ends_with(".git") {
+                if !["target", ".git", "generated"].iter().any(|name| path.ends_with(name)) {
                     folders.push(path);
                 }
             } else if path.extension().is_some_and(|found| found == extension) {

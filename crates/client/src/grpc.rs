@@ -4,21 +4,21 @@
 
 /// Package `etcdserverpb`.
 pub mod etcdserverpb {
-    tonic::include_proto!("etcdserverpb");
+    include!("../generated/etcdserverpb.rs");
 }
 /// Package `v3lockpb`.
 pub mod v3lockpb {
-    tonic::include_proto!("v3lockpb");
+    include!("../generated/v3lockpb.rs");
 }
 /// Package `v3electionpb`.
 pub mod v3electionpb {
-    tonic::include_proto!("v3electionpb");
+    include!("../generated/v3electionpb.rs");
 }
 /// Package `grpc.health.v1`.
 pub mod health {
-    tonic::include_proto!("grpc.health.v1");
+    include!("../generated/grpc.health.v1.rs");
 }
 /// Package `oxetcd.v1`.
 pub mod oxetcd {
-    tonic::include_proto!("oxetcd.v1");
+    include!("../generated/oxetcd.v1.rs");
 }

@@ -6,7 +6,7 @@ use prost_reflect::{DescriptorPool, MethodDescriptor};
 use service::Method;
 
 static DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
-    DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("the build compiled the descriptors")
+    DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("the generated descriptors are valid")
 });
 
 /// A path of the gateway. Every route takes `POST`, or `GET` with a WebSocket upgrade.

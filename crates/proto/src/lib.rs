@@ -42,13 +42,13 @@ pub use kind::RequestKind;
 pub use nesting::{NESTING_MAX, decode, decode_request};
 pub use wire::DecodeError;
 
-/// Defines a module with the messages that `build.rs` generated for a package.
+/// Defines a module with the generated messages of a package.
 macro_rules! package {
     ($(#[$doc:meta])* $name:ident, $file:literal) => {
         $(#[$doc])*
         #[allow(missing_docs, clippy::all, clippy::pedantic)]
         pub mod $name {
-            include!(concat!(env!("OUT_DIR"), "/", $file, ".rs"));
+            include!(concat!("../generated/", $file, ".rs"));
         }
     };
 }
@@ -94,4 +94,4 @@ pub mod grpc {
 
 /// The encoded `google.protobuf.FileDescriptorSet` of all `.proto` files here, their imports
 /// included, with the names as etcd spells them.
-pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("../generated/descriptors.bin");

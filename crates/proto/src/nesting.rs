@@ -18,7 +18,7 @@ use prost::{Message, Name};
 use crate::DecodeError;
 use crate::varint;
 
-include!(concat!(env!("OUT_DIR"), "/field_table.rs"));
+include!("../generated/field_table.rs");
 
 /// The maximum nesting depth of messages and groups, including the outermost message.
 ///

@@ -6,7 +6,7 @@ macro_rules! package {
     ($name:ident) => {
         #[allow(missing_docs, dead_code, clippy::all, clippy::pedantic)]
         pub mod $name {
-            include!(concat!(env!("OUT_DIR"), "/", stringify!($name), ".rs"));
+            include!(concat!("../generated/", stringify!($name), ".rs"));
         }
     };
 }

@@ -1,8 +1,10 @@
 //! Generates the client side of etcd's gRPC services over the messages of crate `proto`.
 
-use std::error::Error;
+use std::path::Path;
 
 use prost_build::{Config, Method, Service, ServiceGenerator};
+
+use crate::{PROTO_DIR, Result};
 
 /// The files that declare services.
 const SERVICES: [&str; 10] = [
@@ -22,16 +24,18 @@ const SERVICES: [&str; 10] = [
 const PACKAGES: [&str; 7] =
     ["authpb", "etcdserverpb", "mvccpb", "v3electionpb", "v3lockpb", "oxetcd.v1", "grpc.health.v1"];
 
-fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed=../proto/proto");
-    let descriptors = protox::compile(SERVICES, ["../proto/proto"])?;
+pub fn generate(out_dir: &Path) -> Result {
+    let descriptors = protox::compile(SERVICES, [PROTO_DIR])?;
     let clients = tonic_prost_build::configure().build_server(false).service_generator();
     let mut config = Config::new();
     for package in PACKAGES {
         config
             .extern_path(format!(".{package}"), format!("::proto::{}", package.replace('.', "::")));
     }
-    config.service_generator(Box::new(Generator(clients))).compile_fds(descriptors)?;
+    config
+        .out_dir(out_dir)
+        .service_generator(Box::new(Generator(clients)))
+        .compile_fds(descriptors)?;
     Ok(())
 }
 

@@ -1,22 +1,14 @@
 //! Compiles the `.proto` files in `proto/` without protoc. Generates the messages, the encoded
-//! descriptors, and the table of sub-message fields for `src/nesting.rs`.
+//! descriptors, and the table of sub-message fields for `nesting.rs`.
 
-use std::error::Error;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use protox::prost_reflect::prost_types::FileDescriptorSet;
 
-#[path = "build/field_table.rs"]
-mod field_table;
+use crate::{PROTO_DIR, Result, field_table};
 
-const PROTO_DIR: &str = "proto";
-
-fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed={PROTO_DIR}");
-    println!("cargo::rerun-if-changed=build");
-    let out_dir = PathBuf::from(env::var("OUT_DIR")?);
-
+pub fn generate(out_dir: &Path) -> Result {
     let mut compiler = protox::Compiler::new([PROTO_DIR])?;
     compiler.include_imports(true).include_source_info(true);
     compiler.open_files(proto_files(Path::new(PROTO_DIR))?)?;
@@ -27,6 +19,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(out_dir.join("field_table.rs"), field_table::render(&descriptors))?;
     rename_url_fields(&mut descriptors);
     prost_build::Config::new()
+        .out_dir(out_dir)
         .prost_path("crate::runtime")
         .bytes(["."])
         .btree_map(["."])
