@@ -16,6 +16,16 @@ pub fn start(name: &str, flags: &[&str]) -> Member {
     Member::started(name, harness::oxetcd().unwrap().join("etcd"), flags)
 }
 
+/// Waits until the storage version is 3.7. A member sets it with a commit of its own, which may come
+/// after it is ready. That follows its first commit, and the snapshot of an upgrade.
+pub fn wait_for_storage_version(member: &impl Server) {
+    let request = serde_json::json!({});
+    poll::until("the storage version is set", || {
+        call(member, "/v3/maintenance/hash", &request);
+        call(member, "/v3/maintenance/status", &request)["storageVersion"] == "3.7.0"
+    });
+}
+
 /// One request on its own connection.
 pub struct Exchange {
     stream: BufReader<TcpStream>,

@@ -5,6 +5,8 @@ use std::process::Command;
 
 use harness::{Background, Finished, Folder, Port, Run, poll};
 
+use crate::STABLE_LEADER;
+
 /// An operator's shell, whose set-up is in `pki`. The folders in use are copies in `my hosts/pki`.
 pub struct Shell {
     /// The working directory.
@@ -55,6 +57,12 @@ impl Shell {
         self.spawn(&format!("cd 'my hosts'; exec {line}"))
     }
 
+    /// Gives the members of the set-up [`STABLE_LEADER`], since an election can fail a write.
+    pub fn keep_leader(&self) {
+        let setting = STABLE_LEADER.trim_start_matches('-').replace('=', ": ");
+        self.ok(&format!("echo '{setting}' | tee -a pki/?/etcd.yaml"));
+    }
+
     /// Copies paths of the set-up into use.
     pub fn deploy(&self, paths: &str) {
         self.ok(&format!("mkdir -p 'my hosts'; cp -r --parents pki/{paths} 'my hosts'"));
@@ -93,6 +101,9 @@ impl Shell {
     ) -> Vec<Background> {
         let printed = self.ok(&format!("etcdutl init {init_flags} --out=pki"));
         let [starts @ .., setup, enable, _] = &printed[..] else { panic!("{printed:?}") };
+        if starts.len() > 1 {
+            self.keep_leader();
+        }
         prepare(self);
         self.deploy("?");
         let members = Vec::from_iter(starts.iter().map(|line| self.start(line)));

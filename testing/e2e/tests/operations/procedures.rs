@@ -3,7 +3,9 @@
 use std::process::Command;
 
 use e2e::clusters::started;
-use e2e::gateway_client::{Exchange, base64, call, metric, post, put, start};
+use e2e::gateway_client::{
+    Exchange, base64, call, metric, post, put, start, wait_for_storage_version,
+};
 use e2e::{ETCDCTL_TIMEOUTS, Member, runtime};
 use env::RealDisk;
 use harness::pki::{Ca, Profile};
@@ -59,6 +61,7 @@ fn upgrade_from_3_5_leaves_no_v2_entry_after_the_last_snapshot() {
     member.options.arguments.push("--max-cluster-version=3.7".to_owned());
     member.start();
     wait_for_version(&member, "3.7");
+    wait_for_storage_version(&member);
     member.terminate();
     assert_eq!(v2_entries(&member), 0);
 }
@@ -104,6 +107,7 @@ fn learner_forwards_a_v2_membership_change() {
 /// A member at revision 6, whose writes are only in the WAL.
 fn with_uncommitted_writes() -> Member {
     let member = start("uncommitted", &["--backend-batch-interval=1h"]);
+    wait_for_storage_version(&member);
     call(&member, "/v3/maintenance/hash", &json!({}));
     (1..=5).for_each(|number| put(&member, "k", &number.to_string()));
     member

@@ -34,6 +34,8 @@ fn revocation_covers_earlier_certificates_and_doctor_follows_the_list() {
     let (shell, ports, _members) = start(&["a", "b", "c"], "", |_| ());
     add_user(&shell, "alice");
     shell.ok("cp -r pki/users/alice first; etcdutl cert renew --dir=pki");
+    // A watch is checked against the member's own state. The read waits until that has alice's role.
+    shell.ok(&format!("etcdctl --endpoints={} get /alice/k", url(&ports[0])));
     let watch = format!("exec etcdctl --endpoints={} watch /alice/k", url(&ports[0]));
     let _alice = shell.watch(&format!(". first/alice.env; {watch}"), "/alice/k", "alice.out");
     let _root = shell.watch(&watch, "/alice/k", "root.out");

@@ -79,6 +79,7 @@ fn seven_commands_make_a_secure_cluster_that_rotates_its_cas_under_load() {
     let members = ["a", "b", "c"].map(|name| member(name, &mut ports)).join(",");
     let printed = shell.ok(&format!("etcdutl init --members={members} --out=pki"));
     let [a, b, c, setup, enable, doctor] = &printed[..] else { panic!("{printed:?}") };
+    shell.keep_leader();
     shell.deploy("[abc]");
     let _members = [a, b, c].map(|line| shell.start(line));
     shell.setup.clone_from(setup);
@@ -114,6 +115,7 @@ fn seven_commands_make_a_secure_cluster_that_rotates_its_cas_under_load() {
 fn audited_pair(shell: &mut Shell, ports: &mut Vec<Port>) -> ([Background; 2], [String; 2]) {
     let members = ["a", "b"].map(|name| member(name, ports)).join(",");
     let printed = shell.ok(&format!("etcdutl init --members={members} --out=pki"));
+    shell.keep_leader();
     shell.ok("echo 'enable-ui: true\naudit-log: data/audit.log' | tee -a pki/[ab]/etcd.yaml");
     shell.ok("echo 'audit-reads: /s' >>pki/a/etcd.yaml");
     let members = [0, 1].map(|it| shell.spawn(&format!("exec {}", printed[it])));

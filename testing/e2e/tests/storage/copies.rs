@@ -7,7 +7,7 @@ use std::process::Command;
 use e2e::clusters::{started, wait_for_leader};
 use e2e::corruption::cases::flip;
 use e2e::corruption::template::{DATABASE, SEGMENT, copy};
-use e2e::gateway_client::{Server, call, metric, put, start};
+use e2e::gateway_client::{Server, call, metric, put, start, wait_for_storage_version};
 use e2e::{Member, runtime, server_under_test};
 use harness::poll::{self, DEADLINE};
 use serde_json::json;
@@ -39,6 +39,8 @@ fn copy_live(server: &impl Server, data: &Path, late: &[&str]) -> PathBuf {
 /// A stopped sole member, and a [live copy](copy_live) of its directory.
 fn sole_member(late: &[&str]) -> (Member, PathBuf) {
     let mut member = start("copied", &["--backend-batch-interval=1h"]);
+    // No commit may fall between the copies of two files.
+    wait_for_storage_version(&member);
     let target = copy_live(&member, &member.options.data_dir, late);
     member.terminate();
     (member, target)
@@ -79,10 +81,7 @@ fn sole_members_copy_starts_with_side_files_of_another_moment() {
 fn copy_starts_if_a_snapshot_fell_between_its_database_and_its_wal() {
     let mut member = start("copied", &["--backend-batch-interval=1h", "--snapshot-count=20"]);
     // Without a storage version, a start ignores every snapshot that has no file.
-    poll::until("the storage version is set", || {
-        call(&member, "/v3/maintenance/hash", &json!({}));
-        call(&member, "/v3/maintenance/status", &json!({}))["storageVersion"] == "3.7.0"
-    });
+    wait_for_storage_version(&member);
     let data = member.options.data_dir.clone();
     let target = copy_live(&member, &data, &[]);
     (0..20).for_each(|number| put_and_commit(&member, &format!("key {number}")));

@@ -52,6 +52,10 @@ fn save_and_stop(mut cluster: Cluster, commands: &[&str]) -> Cluster {
     for line in commands.iter().chain(&["put k saved", &*save]) {
         run(&cluster, 0, line);
     }
+    for member in cluster.members().iter().filter(|it| it.options.program == oxetcd()) {
+        let history = member.options.data_dir.join("member/history");
+        poll::until("the history is recorded", || history.exists());
+    }
     age_and_stop(&mut cluster);
     (0..3).for_each(|it| cluster.member(it).options.program = oxetcd());
     cluster
