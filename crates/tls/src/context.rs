@@ -1,7 +1,7 @@
 //! The loaded files of one set of [`Options`], shared by its listeners and dials.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use env::{Clock, Disk};
@@ -13,7 +13,7 @@ use crate::reload::{Content, Reloading};
 use crate::revocation::Connections;
 use crate::suites::Protocols;
 use crate::x509::{Certificate, RevocationList, format_serial};
-use crate::{Error, Options, expiry, pem_file};
+use crate::{Error, Options, Pem, expiry, pem_file};
 
 /// Certificates, keys, trusted roots and the revocation list, kept current with their files.
 pub struct Context {
@@ -50,6 +50,20 @@ impl Context {
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
     ) -> Result<Arc<Self>, Error> {
+        Self::load_with_pem(options, Pem::default(), disk, clock)
+    }
+
+    /// As [`load`](Self::load), but the content of `pem` takes precedence over the CA file and the
+    /// certificate that dials present.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load), or if a part of `pem` is unusable.
+    pub fn load_with_pem(
+        options: Options,
+        pem: Pem,
+        disk: Arc<dyn Disk>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Arc<Self>, Error> {
         let Options { allowed_common_names: names, allowed_hostnames: hosts, .. } = &options;
         if !names.is_empty() && !hosts.is_empty() {
             return Err(Error::Options(format!(
@@ -58,16 +72,27 @@ impl Context {
         }
         let identity =
             load_identity(&*disk, "KeyFile and CertFile", &options.cert_file, &options.key_file)?;
-        let client_identity = load_identity(
-            &*disk,
-            "ClientKeyFile and ClientCertFile",
-            &options.client_cert_file,
-            &options.client_key_file,
-        )?;
-        let roots = options
-            .trusted_ca_file
-            .clone()
-            .map(|path| Reloading::load(&*disk, [path], parse_roots));
+        let client_identity = match pem.identity {
+            Some((chain, key)) => {
+                let contents = [(Path::new("<certificate>"), chain), (Path::new("<key>"), key)];
+                Some(Reloading::fixed(contents, parse_identity)?)
+            }
+            None => load_identity(
+                &*disk,
+                "ClientKeyFile and ClientCertFile",
+                &options.client_cert_file,
+                &options.client_key_file,
+            )?,
+        };
+        let roots = match pem.roots {
+            Some(roots) => {
+                Some(Reloading::fixed([(Path::new("<trusted CA>"), roots)], parse_roots))
+            }
+            None => options
+                .trusted_ca_file
+                .clone()
+                .map(|path| Reloading::load(&*disk, [path], parse_roots)),
+        };
         let crl = options.crl_file.clone().map(|path| {
             Reloading::load(&*disk, [path], |[(path, file)]| {
                 pem_file::revocation_list(&file).map_err(|why| Error::content(path, why))

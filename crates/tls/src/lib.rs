@@ -40,7 +40,7 @@ pub use context::Context;
 pub use defects::Defect;
 pub use error::{Error, describe};
 pub use expiry::{Expiry, register_metrics};
-pub use options::{Options, Version};
+pub use options::{Options, Pem, Version};
 pub use revocation::{Revocable, Revocations, serial_number};
 pub use suites::is_cipher_suite;
 pub use tokio_rustls::client::TlsStream as ClientStream;

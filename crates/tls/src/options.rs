@@ -45,3 +45,33 @@ pub enum Version {
     /// TLS 1.3.
     Tls13,
 }
+
+/// A client's certificates in memory, in PEM format.
+#[derive(Clone, Default)]
+#[must_use]
+pub struct Pem {
+    pub(crate) roots: Option<Vec<u8>>,
+    /// The certificate chain and its private key.
+    pub(crate) identity: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Pem {
+    /// Trusts only these CA certificates.
+    pub fn trusted_ca(mut self, certificates: impl Into<Vec<u8>>) -> Self {
+        self.roots = Some(certificates.into());
+        self
+    }
+
+    /// Presents this certificate chain, whose private key is `key`.
+    pub fn identity(mut self, chain: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
+        self.identity = Some((chain.into(), key.into()));
+        self
+    }
+}
+
+/// Omits the private key.
+impl std::fmt::Debug for Pem {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Pem").finish_non_exhaustive()
+    }
+}

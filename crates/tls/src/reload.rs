@@ -25,6 +25,8 @@ pub type Content<'a> = (&'a Path, Vec<u8>);
 pub struct Reloading<T, const N: usize> {
     paths: [PathBuf; N],
     parse: fn([Content<'_>; N]) -> Result<T, Error>,
+    /// The content came from memory, and `paths` are only labels.
+    is_fixed: bool,
     state: Mutex<State<T>>,
 }
 
@@ -46,7 +48,18 @@ impl<T, const N: usize> Reloading<T, N> {
         let (contents, digest) = read_all(disk, &paths)?;
         let last_good = Arc::new(parse(contents)?);
         let state = State { last_good, digest: Some(digest), failure: None, warned_at: None };
-        Ok(Self { paths, parse, state: Mutex::new(state) })
+        Ok(Self { paths, parse, is_fixed: false, state: Mutex::new(state) })
+    }
+
+    /// A value that is parsed from memory and never reloaded.
+    pub fn fixed(
+        contents: [Content<'_>; N],
+        parse: fn([Content<'_>; N]) -> Result<T, Error>,
+    ) -> Result<Self, Error> {
+        let paths = contents.each_ref().map(|(label, _)| label.to_path_buf());
+        let last_good = Arc::new(parse(contents)?);
+        let state = State { last_good, digest: None, failure: None, warned_at: None };
+        Ok(Self { paths, parse, is_fixed: true, state: Mutex::new(state) })
     }
 
     /// The first file, which names the value in logs and metrics.
@@ -58,6 +71,9 @@ impl<T, const N: usize> Reloading<T, N> {
     pub fn reload(&self, disk: &dyn Disk) -> (Arc<T>, Option<String>) {
         // Reading under the lock keeps older content from overwriting newer content.
         let mut state = self.lock();
+        if self.is_fixed {
+            return (state.last_good.clone(), None);
+        }
         let (digest, parsed) = match read_all(disk, &self.paths) {
             Ok((_, digest)) if state.digest.as_ref() == Some(&digest) => {
                 return (state.last_good.clone(), state.failure.clone());
