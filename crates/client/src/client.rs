@@ -13,13 +13,15 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::AuthenticateRequest;
+use tokio::task::JoinSet;
 use tonic::client::Grpc;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
 use crate::connect::{Channel, Options};
 use crate::error::Error;
 use crate::namespace::Namespace;
-use crate::pool::{Dialer, Pool};
+use crate::pool::{Dialer, Generation, Pool, SharedPool};
 use crate::retry::{RetryRules, Safety};
 use crate::secure::Tls;
 use crate::unary::{self, UnaryRequest};
@@ -61,8 +63,12 @@ pub struct Config {
 /// [timeout](Self::with_timeout).
 #[derive(Clone, Debug)]
 pub struct Client {
-    dialer: Arc<Dialer>,
-    pool: Arc<Pool>,
+    /// Has the settings, the token and the initial endpoints.
+    pub(crate) dialer: Arc<Dialer>,
+    pub(crate) pool: SharedPool,
+    /// Aborts the task that follows the member list when the last clone is dropped.
+    pub(crate) _auto_sync: Option<Arc<JoinSet<()>>>,
+    requires_leader: bool,
     pub(crate) namespace: Namespace,
     timeout: Option<Duration>,
     response_bytes_max: usize,
@@ -74,7 +80,7 @@ struct Attempts {
     tries: u32,
     renewals: u32,
     /// The generation of the latest attempt's connection.
-    in_flight: Option<u64>,
+    in_flight: Option<Generation>,
 }
 
 /// Where a request is sent.
@@ -117,8 +123,10 @@ impl Client {
     pub(crate) async fn start(dialer: Arc<Dialer>, pool: Pool) -> Result<Self, Error> {
         let namespace = Namespace::default();
         let client = Self {
+            pool: SharedPool::new(Arc::clone(&dialer), pool),
             dialer,
-            pool: Arc::new(pool),
+            _auto_sync: None,
+            requires_leader: false,
             namespace,
             timeout: None,
             response_bytes_max: usize::MAX,
@@ -169,7 +177,18 @@ impl Client {
         Self { response_bytes_max: bytes, ..self.clone() }
     }
 
-    /// The configured endpoints.
+    /// Returns a client whose requests and watches fail with [`EtcdError::NoLeader`] instead of
+    /// waiting for an election or reading stale data, as with clientv3's `WithRequireLeader`. Reads
+    /// and watches first make as many attempts as there are endpoints.
+    ///
+    /// This does not apply to lease renewals, snapshots, logins or [`call`](Self::call).
+    #[must_use]
+    pub fn with_require_leader(&self) -> Self {
+        Self { requires_leader: true, ..self.clone() }
+    }
+
+    /// The endpoints that the client was created with. See also
+    /// [`current_endpoints`](Self::current_endpoints).
     #[must_use]
     pub fn endpoints(&self) -> &[String] {
         &self.config().endpoints
@@ -235,7 +254,11 @@ impl Client {
         let request = Bytes::from(request);
         let send = move |channel| {
             let grpc = Grpc::new(channel).max_decoding_message_size(self.response_bytes_max);
-            unary::exchange(grpc, path, Request::new(request.clone()))
+            let mut request = Request::new(request.clone());
+            if self.requires_leader {
+                request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+            }
+            unary::exchange(grpc, path, request)
         };
         match route {
             Route::Pool(safety) => self.call(safety, send).boxed(),
@@ -257,7 +280,7 @@ impl Client {
         let retries = async {
             loop {
                 let (channel, generation) = self.connected().await?;
-                attempts.in_flight = Some(generation);
+                attempts.in_flight = Some(generation.clone());
                 let error = match send(channel).await {
                     Ok(response) => return Ok(response.into_inner()),
                     Err(status) => Error::from(status),
@@ -282,7 +305,7 @@ impl Client {
         &'a self,
         safety: Safety,
         error: Error,
-        generation: u64,
+        generation: Generation,
         attempts: &'a mut Attempts,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
@@ -297,7 +320,10 @@ impl Client {
             if self.is_transient(&error) {
                 self.fail_over(generation).await;
             }
-            if !self.rules().may_repeat(safety, &error) || attempts.tries >= READ_TRIES_MAX {
+            if !self.rules().may_repeat(safety, &error)
+                || attempts.tries >= READ_TRIES_MAX
+                || self.lacks_required_leader(&error, attempts.tries)
+            {
                 return Err(error);
             }
             self.backoff(attempts.tries).await;
@@ -392,8 +418,16 @@ impl Client {
         self.rules().is_transient(error)
     }
 
+    /// Whether to return `error` after `tries` attempts, rather than wait for a leader.
+    pub(crate) fn lacks_required_leader(&self, error: &Error, tries: u32) -> bool {
+        self.requires_leader
+            && error.known() == Some(EtcdError::NoLeader)
+            && tries as usize >= self.rules().endpoints
+    }
+
     fn rules(&self) -> RetryRules {
-        RetryRules { endpoints: self.endpoints().len(), is_balanced: self.pool.is_balanced() }
+        let endpoints = self.pool.dialer().config.endpoints.len();
+        RetryRules { endpoints, is_balanced: self.pool.is_balanced() }
     }
 
     fn config(&self) -> &Config {
@@ -401,17 +435,17 @@ impl Client {
     }
 
     /// Returns the connection for the next request and its generation. May wait for one.
-    pub(crate) fn connected(&self) -> BoxFuture<'_, Result<(Channel, u64), Error>> {
-        self.pool.pick(&self.dialer).boxed()
+    pub(crate) fn connected(&self) -> BoxFuture<'_, Result<(Channel, Generation), Error>> {
+        self.pool.pick().boxed()
     }
 
     /// Stops using the connection of `generation` after a failed call.
-    pub(crate) async fn fail_over(&self, generation: u64) {
+    pub(crate) async fn fail_over(&self, generation: Generation) {
         self.pool.discard(generation).await;
     }
 
     /// Sleeps before attempt number `tries`.
     pub(crate) async fn backoff(&self, tries: u32) {
-        self.dialer.backoff(tries).await;
+        self.pool.dialer().backoff(tries).await;
     }
 }

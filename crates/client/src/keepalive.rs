@@ -16,6 +16,7 @@ use types::LeaseId;
 use crate::client::Client;
 use crate::error::Error;
 use crate::grpc::etcdserverpb::lease_client::LeaseClient;
+use crate::pool::Generation;
 
 /// The TTL assumed until the server's first response (clientv3's default).
 const INITIAL_TTL: Duration = Duration::from_secs(5);
@@ -34,7 +35,7 @@ pub struct KeepAlive {
     /// When the lease expires unless it is renewed.
     deadline: Instant,
     /// The generation of the connection that the stream is open on, or is being opened on.
-    generation: Option<u64>,
+    generation: Option<Generation>,
     expired: bool,
     timed_out: bool,
 }

@@ -42,6 +42,21 @@ impl<'a> Mutex<'a> {
         }
     }
 
+    /// Acquires the lock `name` unless another session holds it, in which case it returns `None`.
+    ///
+    /// A session has one place in a lock's queue. As in clientv3, this succeeds if the session
+    /// already holds the lock, and gives up its place if it is waiting in [`lock`](Self::lock).
+    ///
+    /// # Errors
+    /// If a request fails. The session may then stay in the queue until it is closed.
+    pub async fn try_lock(session: &'a Session, name: &[u8]) -> Result<Option<Self>, Error> {
+        let store = ClientStore(session.client().clone());
+        match lock::enqueue(&store, Bytes::copy_from_slice(name), session.lease().0).await? {
+            (entry, Some(header)) => Ok(Some(Self { session, entry, header })),
+            (entry, None) => entry.remove(&store).await.map(|_| None),
+        }
+    }
+
     /// The lock key, which exists for as long as the lock is held.
     #[must_use]
     pub fn key(&self) -> &Bytes {

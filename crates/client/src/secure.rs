@@ -26,12 +26,26 @@ impl Tls {
     ///
     /// # Errors
     /// Names the file that cannot be used, and the reason.
-    pub fn load(mut options: tls::Options) -> Result<Self, tls::Error> {
+    pub fn load(options: tls::Options) -> Result<Self, tls::Error> {
+        Self::from_pem(tls::Pem::default(), options)
+    }
+
+    /// As [`load`](Self::load), with certificates from memory. They take precedence over the files
+    /// of `options`, and are never reloaded.
+    ///
+    /// # Errors
+    /// Names the part of `pem` or the file that cannot be used, and the reason.
+    pub fn from_pem(pem: tls::Pem, mut options: tls::Options) -> Result<Self, tls::Error> {
         if options.insecure_skip_verify {
             // Scripts pass a placeholder such as /dev/null, which Go accepts.
             options.trusted_ca_file.take_if(|path| path.metadata().is_ok_and(|it| it.len() == 0));
         }
-        let context = tls::Context::load(options, Arc::new(RealDisk), Arc::new(RealClock::new()))?;
+        let context = tls::Context::load_with_pem(
+            options,
+            pem,
+            Arc::new(RealDisk),
+            Arc::new(RealClock::new()),
+        )?;
         Ok(Self { context, failures: Arc::default() })
     }
 

@@ -19,6 +19,7 @@ use tonic::{Request, Status, Streaming};
 use crate::client::{Client, RENEWALS_MAX};
 use crate::error::Error;
 use crate::grpc::etcdserverpb::watch_client::WatchClient;
+use crate::pool::Generation;
 
 /// Capacity of the request queue, which holds the create request and progress requests.
 const REQUESTS_MAX: usize = 16;
@@ -54,7 +55,7 @@ pub struct Watch {
 struct OpenStream {
     requests: Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
-    generation: u64,
+    generation: Generation,
 }
 
 impl OpenStream {
@@ -137,7 +138,7 @@ impl Watch {
         while !self.canceled {
             let idle_time = self.idle_time;
             let open = self.open(&mut tries).await?;
-            let generation = open.generation;
+            let generation = open.generation.clone();
             match open.message(idle_time).await {
                 Ok(Some(response)) if self.is_canceled_for_token(&response) => {
                     self.client.authenticate().await?;
@@ -159,6 +160,9 @@ impl Watch {
                         return Err(error);
                     }
                     self.reconnect(generation, &mut tries).await;
+                    if self.client.lacks_required_leader(&error, tries) {
+                        return Err(error);
+                    }
                 }
             }
         }
@@ -206,7 +210,7 @@ impl Watch {
         }
     }
 
-    async fn reconnect(&mut self, generation: u64, tries: &mut u32) {
+    async fn reconnect(&mut self, generation: Generation, tries: &mut u32) {
         self.stream = None;
         *tries += 1;
         self.client.fail_over(generation).await;
@@ -217,7 +221,7 @@ impl Watch {
     async fn open(&mut self, tries: &mut u32) -> Result<&mut OpenStream, Error> {
         while self.stream.is_none() {
             let (channel, generation) = self.client.connected().await?;
-            match self.create(channel, generation).await {
+            match self.create(channel, generation.clone()).await {
                 Ok(open) => self.stream = Some(open),
                 Err(error) if self.may_renew(&error) => {
                     self.client.authenticate().await?;
@@ -225,6 +229,9 @@ impl Watch {
                 }
                 Err(error) if error.is_interruption() || self.client.is_transient(&error) => {
                     self.reconnect(generation, tries).await;
+                    if self.client.lacks_required_leader(&error, *tries) {
+                        return Err(error);
+                    }
                 }
                 Err(error) => return Err(error),
             }
@@ -235,7 +242,7 @@ impl Watch {
     async fn create(
         &self,
         connection: crate::Channel,
-        generation: u64,
+        generation: Generation,
     ) -> Result<OpenStream, Error> {
         let (requests, receiver) = channel(REQUESTS_MAX);
         let create =

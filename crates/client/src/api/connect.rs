@@ -1,6 +1,7 @@
 //! Creates a balancing client.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Pending;
 use crate::client::{Client, Config, User};
@@ -18,7 +19,11 @@ impl Client {
     /// timeout, or if the user is rejected.
     pub fn connect(endpoints: impl IntoIterator<Item = impl Into<String>>) -> Connect {
         let endpoints = endpoints.into_iter().map(Into::into).collect();
-        Connect { config: Config { endpoints, options: Options::default(), user: None }, tls: None }
+        Connect {
+            config: Config { endpoints, options: Options::default(), user: None },
+            tls: None,
+            sync_interval: Duration::ZERO,
+        }
     }
 }
 
@@ -28,6 +33,7 @@ impl Client {
 pub struct Connect {
     config: Config,
     tls: Option<Tls>,
+    sync_interval: Duration,
 }
 
 impl Connect {
@@ -40,6 +46,13 @@ impl Connect {
     /// Uses these certificates, for every endpoint but `http://` ones.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
+        self
+    }
+
+    /// Calls [`Client::sync_endpoints`] in the background, after connecting and then at this
+    /// interval. Zero, the default, turns that off.
+    pub fn auto_sync(mut self, interval: Duration) -> Self {
+        self.sync_interval = interval;
         self
     }
 
@@ -58,7 +71,11 @@ impl IntoFuture for Connect {
         Box::pin(async move {
             let dialer = Arc::new(Dialer::new(self.config, self.tls)?);
             let balancer = Balancer::start(&dialer).await?;
-            Client::start(dialer, Pool::Balanced(balancer)).await
+            let mut client = Client::start(dialer, Pool::Balanced(balancer)).await?;
+            if !self.sync_interval.is_zero() {
+                client.start_auto_sync(self.sync_interval);
+            }
+            Ok(client)
         })
     }
 }

@@ -55,6 +55,15 @@ impl Dialer {
         Ok(dialer)
     }
 
+    /// A dialer for other endpoints, which shares this one's token.
+    pub(crate) fn with_endpoints(&self, endpoints: Vec<String>) -> Result<Self, Error> {
+        // A client that started with `https://` keeps TLS for endpoints without a scheme.
+        let keeps_tls = self.is_tls_by_default || self.uses_tls(&self.config.endpoints[0]);
+        let tls = if keeps_tls { self.tls.clone() } else { None };
+        let dialer = Self::new(Config { endpoints, ..self.config.clone() }, tls)?;
+        Ok(Self { credentials: self.credentials.clone(), ..dialer })
+    }
+
     /// Whether a configured endpoint has stopped responding, while another one responds.
     pub(crate) fn is_hung(&self, endpoint: &str) -> bool {
         self.probers[endpoint].member.is_hung()
@@ -90,7 +99,7 @@ impl Dialer {
         Box::pin(connect_as(endpoint, &self.config.options, tuning, tls, credentials))
     }
 
-    fn uses_tls(&self, endpoint: &str) -> bool {
+    pub(crate) fn uses_tls(&self, endpoint: &str) -> bool {
         match Security::in_list(endpoint, &self.config.endpoints[0]) {
             Security::Required => true,
             Security::Off => false,

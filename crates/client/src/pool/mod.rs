@@ -6,10 +6,12 @@
 mod balancer;
 mod dialer;
 mod prober;
+mod shared;
 mod sticky;
 
 pub(crate) use balancer::Balancer;
 pub(crate) use dialer::Dialer;
+pub(crate) use shared::{Generation, SharedPool};
 
 use crate::connect::Channel;
 use crate::error::Error;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use client::messages::PermissionType;
-use client::{Client, EtcdError, Keys, StreamExt, Tls, TlsOptions};
+use client::{Client, EtcdError, Keys, StreamExt, Tls, TlsOptions, TlsPem};
 use harness::Port;
 use harness::pki::{Ca, Profile};
 
@@ -119,4 +119,21 @@ async fn client_certificates(program: &Path) {
     root.user_grant_role("bot", "root").await.unwrap();
     bot.put("k", "").await.unwrap();
     assert_fails(login("bot").user("bot", "").await, EtcdError::NoPasswordUser);
+
+    // The same user, with certificates from memory.
+    let issued = ca.issue("memory", &Profile::client("bot")).unwrap();
+    let bytes = |path: &Path| std::fs::read(path).unwrap();
+    let from_memory = |trusted: &Ca, key: &Path| {
+        let pem = TlsPem::default().trusted_ca(bytes(&trusted.cert_file));
+        Tls::from_pem(pem.identity(bytes(&issued.cert_file), bytes(key)), TlsOptions::default())
+    };
+    let tls = from_memory(&ca, &issued.key_file).unwrap();
+    write(&connect(cluster.endpoints()).tls(tls).await.unwrap(), "k=1").await;
+    let error = from_memory(&ca, &server.key_file).unwrap_err().to_string();
+    assert!(error.contains("does not match public key of <certificate>"), "{error}");
+    let other = Ca::new(cluster.folder(), "other").unwrap();
+    let tls = from_memory(&other, &issued.key_file).unwrap();
+    let refused = Box::pin(client::connect_tls(&url, &crate::support::options(), &tls)).await;
+    let error = refused.unwrap_err().to_string();
+    assert!(error.contains("unknown authority"), "{error}");
 }

@@ -24,7 +24,9 @@ macro_rules! on_both_servers {
 mod admin;
 mod auth;
 mod balancing;
+mod endpoints;
 mod keys;
+mod locks;
 mod namespaces;
 mod resume;
 mod retries;

@@ -1,0 +1,68 @@
+//! The pool that a client's clones share. A change of endpoints replaces it as a whole.
+//!
+//! Invariant: a replacement interrupts no call or stream, and wakes the calls that wait for a
+//! connection.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::{Balancer, Dialer, Pool};
+use crate::connect::Channel;
+use crate::error::Error;
+
+#[derive(Clone, Debug)]
+pub(crate) struct SharedPool(watch::Sender<(Arc<Dialer>, Arc<Pool>)>);
+
+/// Identifies a connection among those of the current pool and of the replaced ones.
+#[derive(Clone, Debug)]
+pub(crate) struct Generation {
+    /// Also keeps the connection's member monitored after the pool has been replaced.
+    dialer: Arc<Dialer>,
+    number: u64,
+}
+
+impl SharedPool {
+    pub(crate) fn new(dialer: Arc<Dialer>, pool: Pool) -> Self {
+        Self(watch::Sender::new((dialer, Arc::new(pool))))
+    }
+
+    /// The dialer of the current endpoints.
+    pub(crate) fn dialer(&self) -> Arc<Dialer> {
+        Arc::clone(&self.0.borrow().0)
+    }
+
+    pub(crate) fn is_balanced(&self) -> bool {
+        self.0.borrow().1.is_balanced()
+    }
+
+    /// Switches to the endpoints of `dialer` once one of them responds.
+    pub(crate) async fn replace(&self, dialer: Arc<Dialer>) -> Result<(), Error> {
+        let balancer = Balancer::start(&dialer).await?;
+        let pool = if self.is_balanced() { Pool::Balanced(balancer) } else { Pool::sticky() };
+        self.0.send_replace((dialer, Arc::new(pool)));
+        Ok(())
+    }
+
+    /// As [`Pool::pick`].
+    pub(crate) async fn pick(&self) -> Result<(Channel, Generation), Error> {
+        let mut replacements = self.0.subscribe();
+        loop {
+            let (dialer, pool) = replacements.borrow_and_update().clone();
+            let (channel, number) = tokio::select! {
+                biased;
+                picked = pool.pick(&dialer) => picked?,
+                _ = replacements.changed() => continue,
+            };
+            return Ok((channel, Generation { dialer, number }));
+        }
+    }
+
+    /// As [`Pool::discard`]. Does nothing for a connection of a replaced pool.
+    pub(crate) async fn discard(&self, generation: Generation) {
+        let (dialer, pool) = self.0.borrow().clone();
+        if Arc::ptr_eq(&dialer, &generation.dialer) {
+            pool.discard(generation.number).await;
+        }
+    }
+}
