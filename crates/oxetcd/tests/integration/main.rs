@@ -7,6 +7,15 @@ mod dependencies;
 mod embedded;
 #[cfg(feature = "server")]
 mod example;
+#[cfg(feature = "server")]
+#[path = "../../examples/embedded_test.rs"]
+mod example_embedded_test;
+#[cfg(feature = "server")]
+#[path = "../../examples/lock.rs"]
+mod example_lock;
+#[cfg(feature = "server")]
+#[path = "../../examples/service_discovery.rs"]
+mod example_service_discovery;
 
 #[test]
 fn manual_shows_the_example_that_runs() {
