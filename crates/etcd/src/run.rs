@@ -32,8 +32,7 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
         Ok(None) => ExitCode::SUCCESS,
         Err(error) => {
             let message = match error {
-                // Go's text for every failed start, whether or not discovery is involved.
-                Error::Start(_) => "discovery failed",
+                Error::Start(ref reason) => start_failure_message(reason),
                 Error::Discovery(cause) => {
                     discovery::log_failure(&config, &cause);
                     return ExitCode::FAILURE;
@@ -47,6 +46,27 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
             }
         }
     }
+}
+
+/// The log message of a failed start. Tools match Go's, which is the same for every cause, so only
+/// the errors that Go lacks name their subject. [`Error::Start`] is a stable type that holds only a
+/// text, so they are recognized by that.
+fn start_failure_message(reason: &str) -> &'static str {
+    const DATA_DIR: &str = "cannot use the data directory";
+    const OWN_ERRORS: &[(&str, &str)] = &[
+        ("--quota-file: ", "cannot load the quota file"),
+        ("--audit-log: ", "cannot open the audit log"),
+        ("--force-new-cluster needs", DATA_DIR),
+        ("is a symbolic link to", DATA_DIR),
+        ("is an unfinished restore", DATA_DIR),
+        ("member/format", DATA_DIR),
+        ("another process created a WAL", DATA_DIR),
+        ("is empty and belongs to member", DATA_DIR),
+        ("was started before", "the member has lost its data"),
+        ("upgrade all members to etcd 3.5", "another member's version is too old"),
+    ];
+    let own = OWN_ERRORS.iter().find(|(part, _)| reason.contains(part));
+    own.map_or("discovery failed", |(_, message)| *message)
 }
 
 /// Returns the signal that stopped the server, if there was one.

@@ -10,7 +10,7 @@ use node::Node;
 use telemetry::Registry;
 
 use crate::Error;
-use crate::config_file::{CONFIG_FILE_BYTES_MAX, read_config_file};
+use crate::config_file::read_config_file;
 
 /// A change counts once two reads in a row have seen it, since an editor first empties the file.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,11 +61,7 @@ impl QuotaFile {
 
 fn parse(path: &str, content: &Content) -> Result<Vec<Quota>, String> {
     let content = content.as_ref().map_err(|error| format!("--quota-file: {error}"))?;
-    let quotas = match content.len() as u64 {
-        CONFIG_FILE_BYTES_MAX.. => Err(format!("it must be below {CONFIG_FILE_BYTES_MAX} bytes")),
-        _ => config::parse_quotas(content),
-    };
-    quotas.map_err(|error| format!("--quota-file: {path}: {error}"))
+    config::parse_quotas(content).map_err(|error| format!("--quota-file: {path}: {error}"))
 }
 
 struct Watcher {

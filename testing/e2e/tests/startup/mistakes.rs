@@ -17,6 +17,13 @@ fn fails(member: &mut harness::Member) -> String {
     format!("{message} {fields}")
 }
 
+/// [`fails`] for a sole member with `--flag=path`.
+fn fails_with(flag: &str, path: &std::path::Path) -> String {
+    let mut cluster = clusters::stopped(vec![server_under_test()], &[]);
+    cluster.member(0).options.arguments.push(format!("--{flag}={}", path.display()));
+    fails(cluster.member(0))
+}
+
 fn put(endpoint: &str) {
     runtime().block_on(poll::until_async("a put", async || {
         e2e::Api::connect(endpoint, None).await.put(b"key", b"value").await
@@ -29,6 +36,38 @@ fn one_and_a_spare() -> Cluster {
     clusters::wait_for_any_version(cluster.members()[0].address.client.port());
     cluster.add(server_under_test()).unwrap();
     cluster
+}
+
+#[test]
+fn errors_that_go_lacks_name_their_subject() {
+    let folder = harness::Folder::new("subjects").unwrap();
+    let path = folder.path();
+    std::fs::write(path.join("quotas"), "- {prefix: a}").unwrap();
+    std::os::unix::fs::symlink("unmounted", path.join("link")).unwrap();
+    std::fs::create_dir_all(path.join("unfinished/member.restoring")).unwrap();
+    std::fs::create_dir_all(path.join("newer/member")).unwrap();
+    std::fs::write(path.join("newer/member/format"), "1000\n").unwrap();
+    for (flag, name, message) in [
+        ("quota-file", "quotas", "cannot load the quota file"),
+        ("audit-log", "quotas/audit.log", "cannot open the audit log"),
+        ("data-dir", "link", "cannot use the data directory"),
+        ("data-dir", "unfinished", "cannot use the data directory"),
+        ("data-dir", "newer", "cannot use the data directory"),
+    ] {
+        let error = fails_with(flag, &path.join(name));
+        assert!(error.starts_with(message), "{name}: {error}");
+    }
+}
+
+#[test]
+fn oversized_configuration_and_quota_files_are_refused() {
+    let folder = harness::Folder::new("oversized").unwrap();
+    let path = folder.path().join("large.yaml");
+    std::fs::File::create(&path).unwrap().set_len((1 << 20) + 1).unwrap();
+    for flag in ["config-file", "quota-file"] {
+        let error = fails_with(flag, &path);
+        assert!(error.contains("large.yaml: it must not exceed 1048576 bytes"), "{error}");
+    }
 }
 
 #[test]
