@@ -58,7 +58,7 @@ pub fn help(root: &Spec, path: &[&str]) -> String {
     )
 }
 
-/// The usage of the command at `path`: its syntax, subcommands and flags.
+/// The usage of the command at `path`: its syntax, examples, subcommands and flags.
 pub fn usage(root: &Spec, path: &[&str]) -> String {
     let spec = find(root, path);
     let full = std::iter::once(root.name).chain(path.iter().copied());
@@ -70,7 +70,13 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
         out.push_str(&format!("  {full}{space}{arguments} [flags]\n"));
     }
     if !spec.commands.is_empty() {
-        out.push_str(&format!("  {full} [command]\n\nAvailable Commands:\n"));
+        out.push_str(&format!("  {full} [command]\n"));
+    }
+    if !spec.examples.is_empty() {
+        out.push_str(&format!("\nExamples:\n  {}\n", spec.examples.join("\n  ")));
+    }
+    if !spec.commands.is_empty() {
+        out.push_str("\nAvailable Commands:\n");
         let names = spec.commands.iter().map(|command| command.name.len());
         let width = names.max().unwrap_or(0).max(11);
         for command in &spec.commands {

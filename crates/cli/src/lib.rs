@@ -5,6 +5,7 @@
 //! This crate knows no specific command. A value is read through the [`Flag`] constant that
 //! declares it, so the compiler checks its name and type.
 
+mod additions;
 pub mod completion;
 pub mod failure;
 mod flag;
@@ -17,6 +18,7 @@ pub mod signals;
 mod spec;
 mod table;
 
+pub use additions::help_omissions;
 pub use display::human_size;
 pub use flag::{Flag, FlagSpec, Kind, Value};
 pub use format::Format;

@@ -19,6 +19,8 @@ pub struct Spec {
     pub summary: &'static str,
     /// The long description for the command's own help; if empty, `summary` is used.
     pub details: &'static str,
+    /// Command lines for the command's own help. They need no quoting.
+    pub examples: &'static [&'static str],
     /// Flags of this command only.
     pub flags: Vec<FlagSpec>,
     /// Flags that the subcommands inherit.

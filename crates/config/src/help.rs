@@ -76,6 +76,7 @@ pub fn help_text() -> String {
         writeln!(out, "  {name}={is_on} ({stage})\n    {}.{remark}", gate.help())
             .expect("writing to a string cannot fail");
     }
+    out.push_str("\nGo etcd refuses the flags that are marked \"oxetcd only\".\n");
     out.push_str(
         "\nEach flag can also be set by a variable: --snapshot-count by ETCD_SNAPSHOT_COUNT.\n",
     );

@@ -105,3 +105,15 @@ fn check(path: &[&str], arguments: &Arguments) -> Result<(), String> {
     }
     Err(format!("required flag(s) {} not set", missing.join(", ")))
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn own_commands_have_examples_and_own_flags_are_marked() {
+        let rows =
+            include_str!("../testdata/commands.tsv").lines().map(|row| row.split('\t').skip(1));
+        let go: Vec<_> =
+            rows.map(|mut row| (row.next().unwrap(), row.next().unwrap_or_default())).collect();
+        assert_eq!(cli::help_omissions(&super::root(), &go), Vec::<String>::new());
+    }
+}

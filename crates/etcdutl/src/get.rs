@@ -33,6 +33,10 @@ pub fn spec() -> Spec {
         name: "get",
         arguments: "[options] <file, directory or url> <key> [range_end]",
         summary: "Shows keys of a snapshot, a stopped member or a continuous backup",
+        examples: &[
+            "etcdutl get backup.db /app/ --prefix --keys-only",
+            "etcdutl get file:///var/backups/etcd /app/config --to-time=15m",
+        ],
         flags: [kv_cli::get::flags(), flags![HEX], continuous::flags()].concat(),
         ..Spec::default()
     }

@@ -12,6 +12,9 @@ A boolean takes its value only after `=`, a duration needs a unit (`500ms`, `1h3
 comma-separated. See also the [configuration file](operations.md#configuration) and the
 [feature gates](operations.md#feature-gates).
 
+Go etcd refuses the flags that are marked *oxetcd only*, so remove them before you
+[go back](migration.md#go-back-to-go-etcd).
+
 Only oxetcd's own flags have the next two types. A *size* is a number of bytes, or has a unit: `k`, `M`,
 `G` and `T` are powers of 1,000, and `Ki`, `Mi`, `Gi` and `Ti` of 1,024, with or without `B` (`512MiB`,
 `100Mi`, `1.5 GB`). A *period* is a duration that may also have days and weeks (`7d`, `1d12h`, `2 weeks`).

@@ -126,3 +126,12 @@ fn names_are_unique_and_aliases_resolve() {
         }
     }
 }
+
+#[test]
+fn exactly_the_flags_that_go_lacks_are_marked() {
+    let go: Vec<&str> = listed().iter().map(|(_, flag)| flag.name).collect();
+    for flag in all() {
+        let is_marked = flag.help.ends_with("oxetcd only)");
+        assert_ne!(is_marked, go.contains(&flag.name), "--{}: {}", flag.name, flag.help);
+    }
+}

@@ -11,8 +11,10 @@ use proto::etcdserverpb::{
 
 use crate::context::Context;
 
-const CREATE_ROOT: Flag<bool> =
-    Flag::new("create-root", "first add the user root, whom the certificate in --cert identifies");
+const CREATE_ROOT: Flag<bool> = Flag::new(
+    "create-root",
+    "first add the user root, whom the certificate in --cert identifies (oxetcd only)",
+);
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {

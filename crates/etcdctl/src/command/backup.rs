@@ -23,6 +23,7 @@ pub fn spec() -> Spec {
             Spec {
                 name: "now",
                 summary: "Uploads a full snapshot from the first endpoint with --backup-url",
+                examples: &["etcdctl backup now --cluster"],
                 ..Spec::default()
             },
             Spec {
@@ -31,6 +32,7 @@ pub fn spec() -> Spec {
                 details: "Shows how recent the backup is, as each endpoint sees it. Fails if an \
                           endpoint does not respond, if none has a backup, or if a backup is stale, \
                           failing or replaced.",
+                examples: &["etcdctl backup status --cluster"],
                 ..Spec::default()
             },
         ],

@@ -173,3 +173,16 @@ async fn dispatch(
         other => unreachable!("{other:?} is declared and not dispatched"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn own_commands_have_examples_and_own_flags_are_marked() {
+        let rows = include_str!("../../testdata/commands.tsv").lines().map(|row| row.split('\t'));
+        let mut go: Vec<_> =
+            rows.map(|mut row| (row.next().unwrap(), row.next().unwrap_or_default())).collect();
+        // Go's v2 command of that name is unrelated.
+        go.retain(|row| row.0 != "backup");
+        assert_eq!(cli::help_omissions(&super::root(), &go), Vec::<String>::new());
+    }
+}

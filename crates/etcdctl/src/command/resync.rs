@@ -30,6 +30,7 @@ pub fn spec() -> Spec {
         summary: "Replaces a member's database with the majority's",
         details: "Makes a member restart and take a peer's database. Its own database is kept in \
                   its data directory. Waits until the member is back.",
+        examples: &["etcdctl member resync c"],
         flags: flags![FROM],
         ..Spec::default()
     }

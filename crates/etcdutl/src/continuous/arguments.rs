@@ -13,16 +13,24 @@ use std::time::Duration;
 
 use crate::flags::path_flag;
 
-pub const IDENTITY_FILE: Flag<Bytes> =
-    Flag::new("identity-file", "a file with the age private keys of an encrypted backup");
-pub const TIMELINE: Flag<String> =
-    Flag::new("timeline", "use only this timeline of the backup; `snapshot list` shows them");
+pub const IDENTITY_FILE: Flag<Bytes> = Flag::new(
+    "identity-file",
+    "a file with the age private keys of an encrypted backup (oxetcd only)",
+);
+pub const TIMELINE: Flag<String> = Flag::new(
+    "timeline",
+    "use only this timeline of the backup; `snapshot list` shows them (oxetcd only)",
+);
 pub const TO_REVISION: Flag<i64> =
-    Flag::new("to-revision", "restore a continuous backup to this revision");
-pub const TO_TIME: Flag<String> =
-    Flag::new("to-time", "restore it to this time: RFC 3339, or a duration ago such as 15m");
-pub const TO_INDEX: Flag<u64> =
-    Flag::new("to-index", "restore it to this raft index, as printed by an earlier restore");
+    Flag::new("to-revision", "restore a continuous backup to this revision (oxetcd only)");
+pub const TO_TIME: Flag<String> = Flag::new(
+    "to-time",
+    "restore it to this time: RFC 3339, or a duration ago such as 15m (oxetcd only)",
+);
+pub const TO_INDEX: Flag<u64> = Flag::new(
+    "to-index",
+    "restore it to this raft index, as printed by an earlier restore (oxetcd only)",
+);
 
 /// The target that the flags name.
 pub fn target(arguments: &Arguments) -> Result<Target> {

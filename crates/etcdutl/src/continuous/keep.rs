@@ -19,6 +19,7 @@ pub fn spec() -> Spec {
         details: "Records that --timeline is the cluster's history. An automatic restore then \
                   ignores the other timelines, and its members stop reporting them, unless a \
                   cluster writes to them again. No object is removed.",
+        examples: &["etcdutl snapshot keep file:///var/backups/etcd --timeline=1-19c1362a5c0e3f1"],
         flags: flags![TIMELINE],
         ..Spec::default()
     }

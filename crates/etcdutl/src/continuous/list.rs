@@ -32,6 +32,7 @@ pub fn spec() -> Spec {
         details: "Shows the restorable ranges of a continuous backup: the timeline, the cluster ID, \
                   the first and last revision, the first and last time, and the stored size. \
                   Between two ranges of a timeline is a gap.",
+        examples: &["etcdutl snapshot list file:///var/backups/etcd -w table"],
         flags: flags![TIMELINE],
         ..Spec::default()
     }

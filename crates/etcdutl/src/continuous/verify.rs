@@ -31,6 +31,7 @@ pub fn spec() -> Spec {
                   and compares its keys, leases, users and roles with hashes that a live member \
                   recorded. Shows the timeline, its number of objects, and the compared revision \
                   with its hash.",
+        examples: &["etcdutl snapshot verify s3://bucket/etcd --identity-file=backup.key"],
         flags: flags![TIMELINE, IDENTITY_FILE],
         ..Spec::default()
     }

@@ -25,6 +25,7 @@ pub fn spec() -> Spec {
         name: "plan",
         arguments: "<data dir>...",
         summary: "Chooses the best of the stopped members, and prints how to rebuild the cluster",
+        examples: &["etcdutl recover plan a.etcd b.etcd"],
         ..Spec::default()
     };
     let summary = "Helps to recover from a lost quorum";

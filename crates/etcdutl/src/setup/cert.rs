@@ -27,6 +27,7 @@ pub fn spec() -> Spec {
         inherited: flags![DIR],
         commands: vec![
             Spec {
+                examples: &["etcdutl cert member d=10.0.0.4 --dir=pki"],
                 flags: flags![SERVER_NAMES],
                 ..command(
                     "member",
@@ -35,13 +36,25 @@ pub fn spec() -> Spec {
                 )
             },
             Spec {
+                examples: &["etcdutl cert renew --dir=pki"],
                 flags: flags![DAYS, SERVER_NAMES],
                 ..command("renew", "", "Replaces the certificates of all members and users")
             },
-            command("revoke", "<name>", "Revokes all certificates of a user or a removed member"),
-            rotation::spec(),
-            command("upgrade", "", "Adds revocation and JWT key rotation to older folders"),
             Spec {
+                examples: &["etcdutl cert revoke alice --dir=pki"],
+                ..command(
+                    "revoke",
+                    "<name>",
+                    "Revokes all certificates of a user or a removed member",
+                )
+            },
+            rotation::spec(),
+            Spec {
+                examples: &["etcdutl cert upgrade --dir=pki"],
+                ..command("upgrade", "", "Adds revocation and JWT key rotation to older folders")
+            },
+            Spec {
+                examples: &["etcdutl cert user alice --dir=pki"],
                 flags: flags![WITH_PASSWORD],
                 ..command("user", "<name>", "Issues a client certificate for a user")
             },

@@ -26,6 +26,7 @@ pub fn spec() -> Spec {
     Spec {
         name: "init",
         summary: "Writes the certificates and configuration files of a new secure cluster",
+        examples: &["etcdutl init --members=a=10.0.0.1,b=10.0.0.2,c=10.0.0.3 --out=pki"],
         flags: flags![DAYS, MEMBERS, OUT, SERVER_NAMES],
         ..Spec::default()
     }

@@ -38,6 +38,7 @@ The steps, in order. Each prints what to copy, how to check it, and the next ste
   users    gives users the new client CA and a certificate from it
   members  gives members certificates from the new CAs, and the new JWT key to sign with
   retire   removes the old CAs and the old JWT key from all folders",
+        examples: &["etcdutl cert rotate trust --dir=pki"],
         flags: flags![CA, KEEP_JWT_KEY],
         ..Spec::default()
     }

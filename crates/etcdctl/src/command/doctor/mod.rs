@@ -55,6 +55,7 @@ Exit codes:
   11  a critical finding
   12  no finding, but a check failed or needs the root role
   2   no member could be reached, or logging in failed",
+        examples: &["etcdctl doctor", "etcdctl doctor --before-migration"],
         flags: flags![AFTER_ROTATION_STEP, BEFORE_MIGRATION, REVOCATION_LIST, REVOKED_USERS],
         ..Spec::default()
     }

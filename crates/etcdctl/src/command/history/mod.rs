@@ -50,6 +50,7 @@ A Kubernetes object is shown and compared as a tree of fields. A Secret's data i
 With --prefix, each change of a key with that prefix is one line. `revert` undoes changes.
 
 If the members run with --audit-log, root also sees the author and time of each change.",
+        examples: &["etcdctl history /app/config", "etcdctl history /app/ --prefix"],
         flags: flags![PREFIX, REV, SHOW_SECRETS],
         ..Spec::default()
     }

@@ -47,6 +47,11 @@ exists. The command is not atomic; after an interruption, run it again.
 
 If the revision is compacted, give a backup with --from, or a restored member with --from-endpoints.
 --to-revision then defaults to the newest revision there, and keys with a lease are never deleted.",
+        examples: &[
+            "etcdctl revert /app/ --prefix --to-revision=3",
+            "etcdctl revert /app/ --prefix --to-revision=3 --yes",
+            "etcdctl revert /app/ --prefix --deleted-only --from=backup.db --yes",
+        ],
         flags: [flags![PREFIX, TO_REVISION, YES, DELETED_ONLY, FROM, FROM_ENDPOINTS], url_flags()]
             .concat(),
         ..Spec::default()

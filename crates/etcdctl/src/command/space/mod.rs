@@ -48,6 +48,7 @@ history, leases and free pages, the largest prefixes, and the fullest quotas of 
 One member reads its whole database for this, a follower if possible. If all members run Go etcd,
 the live keys are downloaded instead, and the history is not measured.
 There is no timeout for that unless --command-timeout is given.",
+        examples: &["etcdctl space --depth=2 --limit=20"],
         flags: flags![DEPTH, LIMIT],
         commands: vec![reclaim::spec()],
         ..Spec::default()

@@ -36,6 +36,7 @@ alarm. Live keys are not changed. Old revisions can no longer be read or watched
 The command fails, and leaves the alarm active, if a member still uses 95% of its quota or no quorum
 has disk space. It also fails if a member is down, after it has done the rest. Compaction and
 defragmentation have no timeout unless --command-timeout is given.",
+        examples: &["etcdctl space reclaim --dry-run", "etcdctl space reclaim --keep=1000"],
         flags: flags![KEEP, DRY_RUN],
         ..Spec::default()
     }

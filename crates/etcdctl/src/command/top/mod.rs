@@ -40,6 +40,7 @@ pub fn spec() -> Spec {
         details: "Shows each member's requests of the last ten seconds, its lagging watchers and \
                   its latest slow requests. On a terminal the view is live until q or Ctrl-C; \
                   otherwise it is printed once. -w json prints one snapshot with all groupings.",
+        examples: &["etcdctl top --cluster", "etcdctl top --by=prefix"],
         flags: flags![BY, CLUSTER],
         ..Spec::default()
     }
