@@ -9,7 +9,7 @@ mod poll;
 use std::sync::Arc;
 
 use env::Monotonic;
-use fitness::{Action, Core, Job, Peer, Report};
+use fitness::{Action, Core, Job, Peer, Reason, Report};
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -49,6 +49,8 @@ struct Driver {
     core: Core,
     peers: Vec<Peer>,
     jobs: FuturesUnordered<BoxFuture<'static, (Job, Outcome)>>,
+    /// The current reasons that have a line in the log.
+    logged: Vec<Reason>,
 }
 
 impl Decisions {
@@ -86,7 +88,7 @@ impl Decisions {
         let (context, mut leadership) = (Arc::clone(&self.context), self.state.watch_leadership());
         let (mut outages, (core, peers, jobs)) =
             (context.outages().subscribe(), Default::default());
-        let mut driver = Driver { member: self, core, peers, jobs };
+        let mut driver = Driver { member: self, core, peers, jobs, logged: Vec::new() };
         driver.step();
         async move {
             loop {
@@ -128,8 +130,13 @@ impl Driver {
         own.disk.has_demand = member.maintenance.take_demand();
         member.update_peers(&mut self.peers);
         let actions = self.core.step(member.context.now(), &own, &self.peers);
-        for reason in signals.publish(self.core.conclusions()) {
-            if reason.is_logged(own.outage.is_some_and(proto::outage::Outage::is_startup)) {
+        let conclusions = self.core.conclusions();
+        signals.publish(conclusions);
+        let is_starting = own.outage.is_some_and(proto::outage::Outage::is_startup);
+        self.logged.retain(|reason| conclusions.reasons.contains(reason));
+        for &reason in &conclusions.reasons {
+            if reason.is_logged(is_starting) && !self.logged.contains(&reason) {
+                self.logged.push(reason);
                 tracing::warn!("this member {}", reason.text(&|id| id.to_string()));
             }
         }

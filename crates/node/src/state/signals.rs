@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use env::Monotonic;
-use fitness::{Cause, Conclusions, Own, Reason, Resignation, SlowDisk};
+use fitness::{Cause, Conclusions, Own, Resignation, SlowDisk};
 use tokio::sync::{Notify, watch};
 use types::{MemberId, Term, locked};
 
@@ -65,10 +65,8 @@ impl Signals {
         self.successor.send_replace(successor);
     }
 
-    /// Returns the reasons that are new.
-    pub(crate) fn publish(&self, conclusions: &Conclusions) -> Vec<Reason> {
-        let before = self.conclusions.send_replace(conclusions.clone()).reasons;
-        conclusions.reasons.iter().copied().filter(|reason| !before.contains(reason)).collect()
+    pub(crate) fn publish(&self, conclusions: &Conclusions) {
+        self.conclusions.send_replace(conclusions.clone());
     }
 
     pub(crate) fn conclusions(&self) -> Conclusions {
