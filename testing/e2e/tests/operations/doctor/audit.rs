@@ -297,6 +297,11 @@ async fn log_leaves_room_for_the_data_on_its_volume() {
         !client.authors(endpoint, &[revision]).await.unwrap().authors.is_empty()
     };
     poll::until_async("a put is logged", async || is_logged().await).await;
+    // The member preallocates it in the background, which would take from the space that is left.
+    let spare = disk.outside_path().join("member/wal/0.tmp");
+    poll::until("the next WAL segment is ready", || {
+        fs::metadata(&spare).is_ok_and(|it| it.len() == wal::SEGMENT_BYTES)
+    });
     // Below a quarter, and above the level at which the member trims its WAL.
     disk.leave(140);
     assert!(!is_logged().await);
