@@ -47,6 +47,7 @@ pub mod mixed;
 pub mod operator;
 pub mod out_of_service;
 mod parallel;
+pub mod power;
 mod script;
 pub mod sequences;
 mod small_disk;

@@ -24,6 +24,25 @@ impl SmallDisk {
         Self::mount_with(mount, dir, megabytes)
     }
 
+    /// Mounts the existing [image](Self::image_of) of `dir`.
+    pub(crate) fn mount_image(dir: &Path) -> Self {
+        Self::mount_with("mount -o loop \"$1.img\" \"$1\"", dir, 0)
+    }
+
+    /// The file that holds the file system of the mount point `dir`, unless that is a tmpfs.
+    pub(crate) fn image_of(dir: &Path) -> PathBuf {
+        format!("{}.img", dir.display()).into()
+    }
+
+    pub(crate) fn image(&self) -> PathBuf {
+        Self::image_of(&self.dir)
+    }
+
+    /// Unmounts and mounts an image, which replays its journal.
+    pub fn mount_again(&self) {
+        self.run("umount $0 && mount -o loop $0.img $0");
+    }
+
     fn mount_with(mount: &str, dir: &Path, megabytes: u32) -> Self {
         std::fs::create_dir_all(dir).unwrap();
         let script = format!("{mount} && echo mounted && exec cat");

@@ -3,16 +3,22 @@
 //! replay of the history, and the server restarts without intervention. Finally Go etcd opens the
 //! directory and must agree.
 //!
-//! `OXETCD_KILL_ROUNDS` sets the minimum number of rounds (200 for the full run), and
-//! `OXETCD_SEED` the seed.
+//! The same holds if each kill comes with a power cut, on ext4 and XFS.
+//!
+//! `OXETCD_KILL_ROUNDS` sets the minimum number of rounds (200 for the full run),
+//! `OXETCD_POWER_CUTS` that for each file system, and `OXETCD_SEED` the seed.
 
 use e2e::kill::ledger::{Ledger, Progress};
 use e2e::kill::load;
 use e2e::kill::model::Model;
 use e2e::kill::verify::{Verified, verify};
-use e2e::{Member, count, reference_is_under_test, runtime, server_under_test};
+use e2e::power::{FileSystem, PowerSwitch};
+use e2e::{Api, Member, SmallDisk, count, reference_is_under_test, runtime, server_under_test};
 use env::{Rng as _, SeededRng};
 use harness::poll::DEADLINE;
+use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
+use rustix::process::Signal;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -31,10 +37,12 @@ enum Moment {
     Defragmentation,
     /// The restart that follows a kill at any moment.
     Start,
+    /// The WAL moves to its next segment. Only with power cuts, since it takes 64 MB of writes.
+    SegmentCut,
 }
 
-const MOMENTS: [Moment; 4] =
-    [Moment::Any, Moment::Compaction, Moment::Defragmentation, Moment::Start];
+const MOMENTS: [Moment; 5] =
+    [Moment::Any, Moment::Compaction, Moment::Defragmentation, Moment::Start, Moment::SegmentCut];
 
 /// Waits for `writes` acknowledged writes, then for `moment`, then for `more` writes, so that the
 /// kill lands at varying points.
@@ -43,7 +51,7 @@ async fn until(ledger: &Ledger, writes: u64, moment: Moment, more: u64) {
     let reached = timeout(DEADLINE, progress.wait_for(|now| now.writes >= writes));
     let reached = *reached.await.expect("the writes go on").unwrap();
     let begun = |now: &Progress| match moment {
-        Moment::Any | Moment::Start => true,
+        Moment::Any | Moment::Start | Moment::SegmentCut => true,
         Moment::Compaction => now.compactions_sent > reached.compactions_sent,
         Moment::Defragmentation => now.defragmentations_sent > reached.defragmentations_sent,
     };
@@ -51,6 +59,30 @@ async fn until(ledger: &Ledger, writes: u64, moment: Moment, more: u64) {
     let begun = *begun.await.expect("compactions and defragmentations go on").unwrap();
     let met = timeout(DEADLINE, progress.wait_for(|now| now.writes >= begun.writes + more));
     met.await.expect("the writes go on").unwrap();
+}
+
+/// Fills the last segment with transactions that change nothing, until its cut begins.
+async fn until_segment_cut(api: &Api, wal: &Path) {
+    let files = std::fs::read_dir(wal).unwrap().map(|entry| entry.unwrap().path());
+    let tail = files.filter(|path| path.extension().is_some_and(|it| it == "wal")).max().unwrap();
+    let put = PutRequest { key: "k".into(), value: vec![1; 1 << 20].into(), ..Default::default() };
+    let failure = vec![RequestOp { request: Some(request_op::Request::RequestPut(put)) }];
+    let (mut kv, txn) = (api.kv.clone(), TxnRequest { failure, ..TxnRequest::default() });
+    let is_full = || std::fs::metadata(&tail).unwrap().len() > wal::SEGMENT_BYTES;
+    let full = async {
+        while !is_full() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let fill = async {
+        for _ in 0..=wal::SEGMENT_BYTES >> 20 {
+            kv.txn(txn.clone()).await.unwrap();
+        }
+    };
+    tokio::select! {
+        () = full => {}
+        () = fill => assert!(is_full(), "the transactions did not reach the WAL"),
+    }
 }
 
 /// The operation counts of all rounds.
@@ -77,6 +109,8 @@ impl Total {
 
 struct Rounds {
     member: Member,
+    /// Loses power with each kill under load.
+    disk: Option<SmallDisk>,
     ledger: Arc<Ledger>,
     model: Model,
     rng: SeededRng,
@@ -93,16 +127,27 @@ impl Rounds {
 
     /// Applies load, kills the server, restarts it and verifies its data.
     fn round(&mut self, number: u64) {
-        let moment = MOMENTS[(number % 4) as usize];
+        let moment = MOMENTS[number as usize % (MOMENTS.len() - usize::from(self.disk.is_none()))];
+        let power = self.disk.as_ref().map(|disk| (PowerSwitch::new(disk), disk));
         let (writes, more) = (50 + self.rng.below(600), self.rng.below(12));
         self.ledger.progress.send_replace(Progress::default());
         let runtime = runtime();
         let mut tasks = runtime.block_on(async {
-            let tasks = load::start(&self.member.api().await, &self.ledger, number);
+            let api = self.member.api().await;
+            let tasks = load::start(&api, &self.ledger, number);
             until(&self.ledger, writes, moment, more).await;
+            if let (Moment::SegmentCut, Some(disk)) = (moment, &self.disk) {
+                until_segment_cut(&api, &disk.outside_path().join("member/wal")).await;
+            }
             tasks
         });
+        if let Some((switch, disk)) = power {
+            // As in a real cut, a sync in progress may be torn, and the server does not see that.
+            self.member.server().signal(Signal::KILL).unwrap();
+            switch.cut(disk);
+        }
         self.member.kill();
+        self.disk.iter().for_each(SmallDisk::mount_again);
         self.ledger.progress.send_modify(|progress| progress.killed = true);
         runtime.block_on(async {
             while let Some(joined) = timeout(DEADLINE, tasks.join_next()).await.unwrap() {
@@ -129,7 +174,18 @@ impl Rounds {
 
 #[test]
 fn nothing_acknowledged_is_lost() {
-    let number = count("OXETCD_KILL_ROUNDS", 8);
+    run(count("OXETCD_KILL_ROUNDS", 8), None);
+}
+
+#[test]
+#[ignore = "full tier: needs root"]
+fn power_cuts_lose_nothing() {
+    for file_system in [FileSystem::Ext4, FileSystem::Xfs] {
+        run(count("OXETCD_POWER_CUTS", MOMENTS.len() as u64), Some(file_system));
+    }
+}
+
+fn run(number: u64, file_system: Option<FileSystem>) {
     let seed = count("OXETCD_SEED", 1);
     println!("seed {seed}");
     let mut member = Member::new("killed", server_under_test(), &FLAGS);
@@ -137,9 +193,19 @@ fn nothing_acknowledged_is_lost() {
         // So that the reference can open the directory at the end.
         member.options.arguments.push("--max-cluster-version=3.5".to_owned());
     }
-    member.start();
+    let disk = file_system.map(|it| it.mount(&member.options.data_dir, 2000));
+    let start = |member: &mut Member, disk: Option<&SmallDisk>, program| {
+        member.options.program = program;
+        if let Some(disk) = disk {
+            let script = member.folder().join("etcd");
+            member.options.program = disk.program(&member.options.program, &script);
+        }
+        member.start();
+    };
+    start(&mut member, disk.as_ref(), server_under_test());
     let mut rounds = Rounds {
         member,
+        disk,
         ledger: Arc::new(Ledger::new()),
         model: Model::default(),
         rng: SeededRng::new(seed),
@@ -153,14 +219,13 @@ fn nothing_acknowledged_is_lost() {
         rounds.round(round);
         round += 1;
     }
-    let Rounds { mut member, ledger, mut model, total, verified, .. } = rounds;
+    let Rounds { mut member, disk, ledger, mut model, total, verified, .. } = rounds;
     println!("{round} rounds; acknowledged: {total:?}");
     println!("after the restarts: {verified:?}");
     assert_eq!(verified.writes, total.writes, "every acknowledged write was looked for");
 
     member.kill();
     member.options.arguments.retain(|flag| !flag.starts_with("--max-cluster-version"));
-    member.options.program = harness::reference().unwrap().program("etcd");
-    member.start();
+    start(&mut member, disk.as_ref(), harness::reference().unwrap().program("etcd"));
     runtime().block_on(async { verify(&member.api().await, &ledger, &mut model).await });
 }

@@ -68,6 +68,18 @@ impl Tool {
         Ok(Self { program, libraries: Some(libraries) })
     }
 
+    /// Another program of the same package, in the same directory or the one without `/usr`.
+    #[must_use]
+    pub fn sibling(&self, name: &str) -> Self {
+        let beside = self.program.with_file_name(name);
+        let program = if beside.is_file() {
+            beside
+        } else {
+            self.program.with_file_name("../../sbin").join(name)
+        };
+        Self { program, libraries: self.libraries.clone() }
+    }
+
     /// A command that runs the tool, in `namespace` if one is given.
     pub fn command(&self, namespace: Option<&str>) -> Command {
         let mut command = match namespace {
