@@ -6,14 +6,15 @@
 //! - An HTTP/1 connection is closed after a response with status 503.
 //! - A connection that is half-closed without data gets [`OUT_OF_SERVICE`].
 //!
-//! A starting member lets requests wait. For any other reason it *looks dead*, because every client
-//! leaves a dead member, and few leave one that returns errors or stays silent:
+//! A starting member lets a connection or a data request wait for [`START_TIMEOUT`], and then resets
+//! it. For any other reason a member *looks dead* at once, because every client leaves a dead member,
+//! and few leave one that returns errors or stays silent:
 //!
 //! - A data request resets its connection, if that is HTTP/1 or a new HTTP/2 connection. oxetcd's
 //!   client gets the refusal instead, which allows it to repeat a write.
 //! - A new HTTP/2 connection is also reset if it sends no request.
 //!
-//! Invariant: the request that resets a connection reaches no handler.
+//! Invariant: a request that finds the member looking dead reaches no handler.
 
 use std::time::Duration;
 
@@ -30,6 +31,10 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
 /// With TLS, oxetcd's client waits this long for the server's first bytes before it sends a request.
 const TLS_CLIENT_DELAY: Duration = Duration::from_millis(200);
 
+/// Longer than an ordinary start, and short enough for a lease of 10 s to be renewed elsewhere.
+/// Immediate resets would raise the backoff of all clients while a whole cluster starts.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Whether the server of a listener is in service. The default always is.
 #[derive(Clone, Debug, Default)]
 pub struct Availability(Option<Member>);
@@ -38,6 +43,16 @@ pub struct Availability(Option<Member>);
 struct Member {
     outage: watch::Receiver<Option<Outage>>,
     is_data_path: fn(&[u8]) -> bool,
+}
+
+/// The effect of a request on its connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Admission {
+    /// The handler responds, or refuses.
+    Serve,
+    /// The handler waits for the start, and [`Availability::start_timeout`] resets the connection.
+    Wait,
+    Reset,
 }
 
 impl Availability {
@@ -55,20 +70,33 @@ impl Availability {
         self.0.as_ref().is_none_or(|member| member.outage.borrow().is_none())
     }
 
-    /// Whether a request for `path` resets its connection.
-    pub(crate) fn resets(&self, path: &[u8]) -> bool {
-        self.0.as_ref().is_some_and(|it| looks_dead(*it.outage.borrow()) && (it.is_data_path)(path))
+    /// The treatment of a request for `path`.
+    pub(crate) fn admit(&self, path: &[u8]) -> Admission {
+        let Some(member) = &self.0 else { return Admission::Serve };
+        let outage = *member.outage.borrow();
+        match outage.filter(|_| (member.is_data_path)(path)) {
+            None => Admission::Serve,
+            Some(outage) if outage.is_startup() => Admission::Wait,
+            Some(_) => Admission::Reset,
+        }
     }
 
-    /// Whether a request resets an HTTP/2 connection that has never found the server in service.
-    pub(crate) fn resets_http2<M>(&self, head: Head<'_, M>) -> bool {
+    /// The same for an HTTP/2 connection that has never found the server in service.
+    pub(crate) fn admit_http2<M>(&self, head: Head<'_, M>) -> Admission {
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
-        self.resets(path) && !is_from_oxetcd_client(head)
+        if is_from_oxetcd_client(head) { Admission::Serve } else { self.admit(path) }
+    }
+
+    /// Resolves after [`START_TIMEOUT`], unless the server enters service before.
+    pub(crate) async fn start_timeout(self) {
+        if tokio::time::timeout(START_TIMEOUT, self.in_service()).await.is_ok() {
+            std::future::pending().await
+        }
     }
 
     /// Resolves when a new HTTP/2 connection is reset, unless it has sent a request.
     pub(crate) async fn first_request_timeout(self, is_tls: bool) {
-        self.wait_until(looks_dead).await;
+        let _ = tokio::time::timeout(START_TIMEOUT, self.wait_until(looks_dead)).await;
         let delay = if is_tls { TLS_CLIENT_DELAY } else { Duration::ZERO };
         tokio::time::sleep(delay + FIRST_REQUEST_TIMEOUT).await;
     }

@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::availability::Availability;
+use crate::availability::{Admission, Availability};
 use crate::connection::{Connection, Security};
 use crate::limits;
 use crate::linger::{Lingering, Reset};
@@ -298,15 +298,23 @@ async fn serve_http1(
     let on_request = Arc::clone(&has_request);
     let service = service_fn(move |request: Request<Incoming>| {
         on_request.store(true, Ordering::Relaxed);
+        let admission = availability.admit(request.uri().path().as_bytes());
+        let waiting = (admission == Admission::Wait).then(|| (availability.clone(), reset.clone()));
         // hyper drops the stream without a response if its service fails.
-        let response = if availability.resets(request.uri().path().as_bytes()) {
+        let response = if admission == Admission::Reset {
             Err(reset.arm())
         } else {
             Ok(service(request.map(RequestBody::from)))
         };
         let is_in_service = availability.is_in_service();
         async move {
-            let mut response = response?.await;
+            let mut response = match (response?, waiting) {
+                (response, None) => response.await,
+                (response, Some((availability, reset))) => tokio::select! {
+                    response = response => response,
+                    () = Box::pin(availability.start_timeout()) => return Err(reset.arm()),
+                },
+            };
             if !is_in_service && response.status() == StatusCode::SERVICE_UNAVAILABLE {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }

@@ -16,7 +16,7 @@ use tokio::time::Sleep;
 use super::bridge::{Bridge, HttpService};
 use super::scheduler::{Handler, Scheduler, earlier};
 use super::wakers::{KeyedWaker, WokenList};
-use crate::availability::Availability;
+use crate::availability::{Admission, Availability};
 use crate::limits::LINGER_TIMEOUT;
 use crate::linger::Lingering;
 use crate::listener::Stream;
@@ -72,6 +72,8 @@ pub(crate) struct Driver<E: Exchange> {
     is_silent: bool,
     /// Resets the connection if it is still silent.
     first_request_timeout: Option<Signal>,
+    /// Resets the connection. Runs from the first request that waits for the start.
+    start_timeout: Option<Signal>,
     must_reset: bool,
     has_input_ended: bool,
     /// TLS may hold written bytes back until a flush.
@@ -106,6 +108,7 @@ impl<E: Exchange> Driver<E> {
             availability,
             is_silent: true,
             first_request_timeout: Some(Box::pin(first_request_timeout)),
+            start_timeout: None,
             must_reset: false,
             has_input_ended: false,
             needs_flush: false,
@@ -195,9 +198,17 @@ impl<E: Exchange> Driver<E> {
                 Event::Request { stream, end } => {
                     self.is_silent = false;
                     let head = self.connection.head();
-                    if self.in_service.is_some() && self.availability.resets_http2(head) {
-                        self.must_reset = true;
-                        return;
+                    match self.in_service.as_ref().map(|_| self.availability.admit_http2(head)) {
+                        Some(Admission::Reset) => {
+                            self.must_reset = true;
+                            return;
+                        }
+                        Some(Admission::Wait) if self.start_timeout.is_none() => {
+                            let timeout = self.availability.clone().start_timeout();
+                            self.start_timeout = Some(Box::pin(timeout));
+                            self.control.get().wake_by_ref();
+                        }
+                        _ => {}
                     }
                     let handler = match (self.open)(head) {
                         Some(exchange) => Handler::Direct(exchange),
@@ -236,11 +247,12 @@ impl<E: Exchange> Driver<E> {
         };
         if has_resolved(&mut self.in_service) {
             self.is_silent = false;
-            self.first_request_timeout = None;
+            (self.first_request_timeout, self.start_timeout) = (None, None);
             let availability = std::mem::take(&mut self.availability);
             self.out_of_service = Some(Box::pin(availability.out_of_service()));
         }
         self.must_reset |= self.is_silent && has_resolved(&mut self.first_request_timeout);
+        self.must_reset |= has_resolved(&mut self.start_timeout);
         if has_resolved(&mut self.stop) || has_resolved(&mut self.out_of_service) {
             // SETTINGS would invite calls, so a silent connection is just closed.
             self.has_input_ended |= self.is_silent;

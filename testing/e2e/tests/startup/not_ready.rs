@@ -1,8 +1,8 @@
 //! A member that restarts without a quorum: it serves operators at once, and makes clients wait.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use e2e::gateway_client::{self, Exchange, post};
 use e2e::{ETCDCTL_TIMEOUTS, clusters, runtime, server_under_test};
@@ -12,6 +12,8 @@ use harness::{Cluster, HttpReply, Port, Run, http_get_at};
 use serde_json::json;
 
 const STATUS: &str = "/v3/maintenance/status";
+/// How long a starting member lets a connection wait.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn two_members(flags: &[&str]) -> Cluster {
     e2e::require_oxetcd("Go etcd serves nothing before it is ready");
@@ -81,8 +83,14 @@ fn a_survivor_serves_health_checks_the_console_and_doctor() {
 #[test]
 fn clients_wait_until_the_member_is_ready() {
     let mut cluster = two_members(&["--enable-v2", "--election-timeout=1000"]);
+    poll::until("a start takes less than the timeout", || serves_waiting_clients(&mut cluster));
+}
+
+/// Returns `false` if the start took so long that the member had to reset a connection.
+fn serves_waiting_clients(cluster: &mut Cluster) -> bool {
     let endpoint = cluster.member(0).endpoint();
-    restart_alone(&mut cluster, 0);
+    restart_alone(cluster, 0);
+    let began = Instant::now();
 
     let post = |path: &str, body: &str| {
         format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n{body}", body.len())
@@ -116,8 +124,36 @@ fn clients_wait_until_the_member_is_ready() {
     for (mut stream, expected) in waiting {
         let mut response = vec![0; expected.len()];
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        stream.read_exact(&mut response).unwrap();
+        match stream.read_exact(&mut response).map_err(|error| error.kind()) {
+            Err(ErrorKind::ConnectionReset) if began.elapsed() >= START_TIMEOUT => return false,
+            read => read.unwrap(),
+        }
         assert_eq!(String::from_utf8_lossy(&response), expected);
+    }
+    true
+}
+
+#[test]
+fn waiting_connections_are_reset_if_the_member_stays_unready() {
+    let mut cluster = two_members(&[]);
+    let endpoint = cluster.member(0).endpoint();
+    restart_alone(&mut cluster, 0);
+    let http2 = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    let headers = "\0\x07:method\x04POST\0\x07:scheme\x04http\0\x05:path\x0a/v3/kv/put";
+    let requests = [
+        "POST /v3/lease/leases HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}".to_owned(),
+        http2.to_owned(),
+        format!("{http2}\0\0{}\x01\x04\0\0\0\x01{headers}", char::from(headers.len() as u8)),
+    ];
+    let streams = requests.map(|request| {
+        let mut stream = gateway_client::connect(&endpoint);
+        stream.write_all(request.as_bytes()).unwrap();
+        stream.set_read_timeout(Some(DEADLINE)).unwrap();
+        stream
+    });
+    for mut stream in streams {
+        let read = stream.read_to_end(&mut Vec::new());
+        assert_eq!(read.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
     }
 }
 
