@@ -17,7 +17,11 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
     }
     let mut waiting = Waiting::default();
     while node.is_learner() {
-        let Err(reason) = Box::pin(attempt(endpoints, node)).await else { break };
+        let Err(reason) = Box::pin(attempt(endpoints, node)).await else {
+            // This member refuses clients until it has applied the promotion.
+            let _ = Box::pin(node.linearize()).await;
+            break;
+        };
         if node.is_learner() {
             waiting.pause(&*endpoints.host, "waiting to be promoted", reason).await;
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use config::Config;
 use diagnostics::Tracer;
 use env::Disk;
+use futures_util::FutureExt as _;
 use httpd::{Availability, Limits};
 use node::{Member, Node};
 use service::Outage;
@@ -15,7 +16,7 @@ use tokio::task::JoinSet;
 use crate::audit_log::AuditLog;
 use crate::continuous_backup::{self, BackupFlags};
 use crate::deployment::Deployment;
-use crate::joining::Rehearsal;
+use crate::joining::{Rehearsal, promote};
 use crate::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
 use crate::peers::{PeerConnections, StartingPeers};
 use crate::quota_file::QuotaFile;
@@ -127,13 +128,13 @@ impl Instance {
         // Serve peers, then clients and metrics.
         let mut other_tasks = peers.serve(node.clone(), transport);
         let mut client_tasks = JoinSet::new();
-        let (close_clients, clients_closed) = watch::channel(false);
-        let serve =
-            clients.serve(routes.clone(), client_limits(config, &node), clients_closed.clone());
-        client_tasks.spawn(crate::joining::promote(joiner, node.clone(), clients_closed.clone()));
-        client_tasks.spawn(crate::unrestored::watch(unrestored, clients_closed.clone()));
-        let started = disarm_when_ready(node.clone(), Arc::clone(disk), config.member_dir());
-        client_tasks.spawn(serve_clients(node, started, serve, Arc::clone(&ready), clients_closed));
+        let (close_clients, closed) = watch::channel(false);
+        let serve = clients.serve(routes.clone(), client_limits(config, &node), closed.clone());
+        let promoted = promote(config, joiner, &node, &closed, &mut client_tasks);
+        client_tasks.spawn(crate::unrestored::watch(unrestored, closed.clone()));
+        let disarmed = disarm_when_ready(node.clone(), Arc::clone(disk), config.member_dir());
+        let started = disarmed.then(|()| promoted);
+        client_tasks.spawn(serve_clients(node, started, serve, Arc::clone(&ready), closed));
         other_tasks.spawn(metrics.serve_metrics(routes, listeners::limits(config), others_closed));
 
         let clients = Tasks { close: close_clients, running: client_tasks };

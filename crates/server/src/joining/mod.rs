@@ -14,7 +14,8 @@ use node::data_dir::Paths;
 use node::peer_api::Network;
 use node::{ClusterState, Node, Options};
 use telemetry::Registry;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinSet;
 use types::MemberId;
 
 use self::host::GrpcHost;
@@ -96,11 +97,26 @@ pub async fn prepare(
     Ok(())
 }
 
-/// With `--join`, has a learner promoted, unless `stop` turns true first.
-pub async fn promote(joiner: Option<Arc<Joiner>>, node: Node, stop: watch::Receiver<bool>) {
+/// With `--join`, has a learner promoted in one of `tasks`, unless `stop` turns true first.
+///
+/// The result waits for that, for at most the request timeout from its first poll. Clients are
+/// served only afterwards, because not all of them repeat a request that a learner has refused.
+pub fn promote(
+    config: &Config,
+    joiner: Option<Arc<Joiner>>,
+    node: &Node,
+    stop: &watch::Receiver<bool>,
+    tasks: &mut JoinSet<()>,
+) -> impl Future<Output = ()> + use<> {
+    let (running, finished) = oneshot::channel::<()>();
+    let (node, stop, timeout) = (node.clone(), stop.clone(), config.request_timeout());
     if let Some(joiner) = joiner {
-        unless_stopped(stop, joiner.promote(&node)).await;
+        tasks.spawn(async move {
+            unless_stopped(stop, joiner.promote(&node)).await;
+            drop(running);
+        });
     }
+    async move { _ = tokio::time::timeout(timeout, finished).await }
 }
 
 /// Refuses a database that has entries, as with a wrong `--wal-dir`, before its member is removed

@@ -52,3 +52,24 @@ fn a_learner_stays_one_and_clashes_change_nothing() {
     learner.spawn().unwrap();
     assert_eq!(runtime.block_on(voters(&client, &["m1", "m2", "m3"], None))["m2"], joined.id);
 }
+
+/// Go's gRPC proxy does not repeat a request that a learner has refused.
+#[test]
+fn joining_member_takes_clients_only_as_a_voter() {
+    let mut cluster = stopped(vec![oxetcd().unwrap().join("etcd"); 2], &[e2e::STABLE_LEADER]);
+    join_the_first(&mut cluster, "http");
+    cluster.member(0).start().unwrap();
+    let joining = cluster.member(1);
+    let ready = "ready to serve client requests";
+    // After this start, the learner's data is confirmed, so only its promotion delays the next one.
+    add_flags(joining, &["--join-as-learner".to_owned()]);
+    spawn(joining);
+    wait_for_log(joining, ready);
+    joining.terminate().unwrap();
+    joining.options.arguments.pop();
+    spawn(joining);
+    wait_for_log(joining, ready);
+    let log = super::log_text(joining);
+    assert!(log.split(ready).next().unwrap().contains("joined the cluster as a voter"), "{log}");
+    e2e::gateway_client::put(&joining.endpoint(), "k", "v");
+}
