@@ -20,10 +20,10 @@ impl Applier {
             return Ok(());
         }
         if let Some(op) = Op::in_entry(request) {
-            auth.check_op(identity, op, |lease| leases.keys(lease))?;
+            auth.check_op(identity, op, |id, from| leases.seek_key(id, from))?;
         }
         if let Some(revoke) = &request.lease_revoke {
-            auth.check_lease(identity, leases.keys(LeaseId(revoke.id)))?;
+            auth.check_lease(identity, |from| leases.seek_key(LeaseId(revoke.id), from))?;
         }
         Ok(auth.check_request(identity, request)?)
     }

@@ -70,20 +70,23 @@ impl View {
     /// Checks write permission for every key of a lease, which is required to revoke or renew the
     /// lease or to attach another key. An administrator always passes.
     ///
+    /// `seek_key` returns the lease's first key at or after its argument. The cost follows the number
+    /// of the user's ranges that hold such keys, not the number of keys.
+    ///
     /// # Errors
     /// As for [`Access::write`].
     pub fn check_lease<K: AsRef<[u8]>>(
         &self,
         identity: &Identity,
-        keys: impl IntoIterator<Item = K>,
+        seek_key: impl Fn(&[u8]) -> Option<K>,
     ) -> Result<(), Error> {
         let is_admin = self.check_admin(identity).is_ok();
         env::planted!("lease-needs-no-right", is_admin = true);
-        if is_admin {
+        // A lease without keys needs no valid identity.
+        if is_admin || seek_key(b"").is_none() {
             return Ok(());
         }
-        let access = self.access(identity);
-        keys.into_iter().try_for_each(|key| access.write_key(key.as_ref()))
+        self.access(identity).covers(|permissions| permissions.write.contain_all(&seek_key))
     }
 
     /// Checks read permission for every key, which is required to list the keys of a lease. An
@@ -104,16 +107,16 @@ impl View {
             .try_for_each(|key| access.read(&KeyRange::Key(Bytes::copy_from_slice(key.as_ref()))))
     }
 
-    /// Checks a request that reads or writes keys, including nested transactions. `lease_keys`
-    /// returns the keys attached to a lease, or none if the lease does not exist.
+    /// Checks a request that reads or writes keys, including nested transactions. `seek_key`
+    /// is as in [`check_lease`](Self::check_lease), and finds no key if the lease does not exist.
     ///
     /// # Errors
     /// As for [`Access::read`].
-    pub fn check_op<'a, K: AsRef<[u8]>, Keys: IntoIterator<Item = K>>(
+    pub fn check_op<'a, K: AsRef<[u8]>>(
         &self,
         identity: &Identity,
         op: impl Into<Op<'a>>,
-        lease_keys: impl Fn(LeaseId) -> Keys,
+        seek_key: impl Fn(LeaseId, &[u8]) -> Option<K>,
     ) -> Result<(), Error> {
         if !self.is_enabled() {
             return Ok(());
@@ -122,7 +125,7 @@ impl View {
         for key_access in accesses(op) {
             access.check(&key_access)?;
             if let Some(lease) = key_access.lease() {
-                self.check_lease(identity, lease_keys(lease))?;
+                self.check_lease(identity, |from| seek_key(lease, from))?;
             }
         }
         Ok(())
@@ -241,14 +244,6 @@ impl Access<'_> {
     /// As for [`read`](Self::read).
     pub fn write(&self, range: &KeyRange) -> Result<(), Error> {
         self.covers(|permissions| permissions.write.cover(range))
-    }
-
-    /// Checks write permission for one key.
-    ///
-    /// # Errors
-    /// As for [`read`](Self::read).
-    pub fn write_key(&self, key: &[u8]) -> Result<(), Error> {
-        self.covers(|permissions| permissions.write.contain(key))
     }
 
     /// Checks one read or write of a request.

@@ -53,6 +53,11 @@ fn as_user(user: &str) -> Identity {
     Identity { user: user.to_owned(), revision: REVISION }
 }
 
+/// The smallest of `keys` at or after `from`.
+fn seek<K: AsRef<[u8]>>(keys: &[K], from: &[u8]) -> Option<Vec<u8>> {
+    keys.iter().map(K::as_ref).filter(|key| *key >= from).min().map(<[u8]>::to_vec)
+}
+
 fn key(key: &str) -> KeyRange {
     KeyRange::Key(key.to_owned().into())
 }
@@ -66,7 +71,7 @@ fn nothing_is_rejected_while_authentication_is_off() {
     let request =
         InternalRaftRequest { auth_user_list: Some(AuthUserListRequest {}), ..Default::default() };
     assert_eq!(off.check_request(&anonymous, &request), Ok(()));
-    assert_eq!(off.check_lease(&anonymous, ["z"]), Ok(()));
+    assert_eq!(off.check_lease(&anonymous, |from| seek(&["z"], from)), Ok(()));
 }
 
 #[test]
@@ -150,13 +155,53 @@ fn users_may_get_their_own_account_and_roles() {
 #[test]
 fn lease_requires_write_permission_on_all_its_keys() {
     let view = view();
-    assert_eq!(view.check_lease(&as_user("writer"), ["b", "bz", "c"]), Ok(()));
-    assert_eq!(view.check_lease(&as_user("writer"), ["b", "d"]), Err(Error::PermissionDenied));
-    assert_eq!(view.check_lease(&as_user("reader"), ["b"]), Err(Error::PermissionDenied));
-    assert_eq!(view.check_lease(&as_user(ROOT), ["zzz"]), Ok(()));
-    assert_eq!(view.check_lease::<&str>(&as_user("nobody"), []), Ok(()), "a lease without keys");
+    assert_eq!(view.check_lease(&as_user("writer"), |from| seek(&["b", "bz", "c"], from)), Ok(()));
+    assert_eq!(
+        view.check_lease(&as_user("writer"), |from| seek(&["b", "d"], from)),
+        Err(Error::PermissionDenied)
+    );
+    assert_eq!(
+        view.check_lease(&as_user("reader"), |from| seek(&["b"], from)),
+        Err(Error::PermissionDenied)
+    );
+    assert_eq!(view.check_lease(&as_user(ROOT), |from| seek(&["zzz"], from)), Ok(()));
+    assert_eq!(
+        view.check_lease(&as_user("nobody"), |from| seek::<&str>(&[], from)),
+        Ok(()),
+        "a lease without keys"
+    );
     let old = Identity { revision: 1, ..as_user("writer") };
-    assert_eq!(view.check_lease(&old, ["b"]), Err(Error::AuthOldRevision));
+    assert_eq!(view.check_lease(&old, |from| seek(&["b"], from)), Err(Error::AuthOldRevision));
+}
+
+#[test]
+fn lease_check_equals_a_check_of_each_key() {
+    const KEYS: [&str; 9] = ["", "\0", "a", "a\0", "ab", "b", "b\0", "c", "d"];
+    let mut rng = SeededRng::new(1);
+    let mut pick = || KEYS[rng.below(KEYS.len() as u64) as usize];
+    let mut view = view();
+    for round in 0..3000 {
+        let granted = (0..round % 7).map(|_| permission(Type::Write, pick(), pick()));
+        let role = Role { name: "write".into(), key_permission: granted.collect() };
+        Arc::make_mut(&mut view.state).set_role("write", Some(role));
+        let keys: Vec<&str> = (0..round % 5).map(|_| pick()).collect();
+        let old = Identity { revision: 1, ..as_user("writer") };
+        for user in [as_user("writer"), as_user("nobody"), old, Identity::default()] {
+            let each = keys.iter().try_for_each(|it| view.access(&user).write(&key(it)));
+            assert_eq!(view.check_lease(&user, |from| seek(&keys, from)), each, "round {round}");
+        }
+    }
+}
+
+#[test]
+fn lease_check_skips_the_keys_within_a_granted_range() {
+    let keys: Vec<String> = (0..40_000).map(|number| format!("b{number}")).collect();
+    let seeks = std::cell::Cell::new(0);
+    let permitted = view().check_lease(&as_user("writer"), |from| {
+        seeks.set(seeks.get() + 1);
+        seek(&keys, from)
+    });
+    assert_eq!((permitted, seeks.get()), (Ok(()), 3));
 }
 
 #[test]
@@ -185,7 +230,9 @@ fn put_checks_permissions_for_prev_kv_and_lease() {
         LeaseId(2) => vec!["b", "z"],
         _ => vec![],
     };
-    let check = |user: &str, request: &PutRequest| view.check_op(&as_user(user), request, keys);
+    let check = |user: &str, request: &PutRequest| {
+        view.check_op(&as_user(user), request, |id, from| seek(&keys(id), from))
+    };
     assert_eq!(check("writer", &put("b", 0, false)), Ok(()));
     assert_eq!(check("writer", &put("b", 0, true)), Err(Error::PermissionDenied));
     assert_eq!(check("owner", &put("b", 0, true)), Ok(()));
@@ -201,7 +248,7 @@ fn put_checks_permissions_for_prev_kv_and_lease() {
 
 #[test]
 fn transaction_without_keys_needs_no_permission() {
-    let none = |_| Vec::<&str>::new();
+    let none = |_, _: &[u8]| None::<&str>;
     let empty = TxnRequest::default();
     assert_eq!(view().check_op(&Identity::default(), &empty, none), Ok(()));
 }
@@ -224,7 +271,7 @@ fn allowed(
             let lease = leases(put.lease);
             access.write(&key).is_ok()
                 && (!put.prev_kv || access.read(&key).is_ok())
-                && lease.iter().all(|key| access.write_key(key.as_bytes()).is_ok())
+                && lease.iter().all(|leased| access.write(&self::key(leased)).is_ok())
         }
         Some(Request::RequestDeleteRange(delete)) => {
             let range = range(&delete.key, &delete.range_end);
@@ -294,7 +341,7 @@ fn random_nested_transactions_agree_with_a_plain_walk() {
             2 => vec!["bz".to_owned(), "d".to_owned()],
             _ => vec![],
         };
-        let found = view.check_op(&user, &txn, |lease| leases(lease.0));
+        let found = view.check_op(&user, &txn, |id, from| seek(&leases(id.0), from));
         let expected = allowed(&view, &user, &txn, &leases);
         assert_eq!(found.is_ok(), expected, "seed {seed}, {user:?}, {txn:?}");
         permitted += u64::from(expected);

@@ -118,8 +118,22 @@ impl Ranges {
     /// Whether a key is in the set.
     #[must_use]
     pub fn contain(&self, key: &[u8]) -> bool {
-        let below = |interval: &Interval| interval.end.as_ref().is_none_or(|end| key < &end[..]);
-        self.before(key).is_some_and(below)
+        self.containing(key).is_some()
+    }
+
+    /// Whether the set contains every key of a sorted collection. `seek` returns the collection's
+    /// first key at or after its argument. Only one key of each interval is visited.
+    pub(crate) fn contain_all<K: AsRef<[u8]>>(&self, seek: impl Fn(&[u8]) -> Option<K>) -> bool {
+        let mut next = seek(b"");
+        while let Some(key) = next {
+            let Some(interval) = self.containing(key.as_ref()) else { return false };
+            next = interval.end.as_deref().and_then(&seek);
+        }
+        true
+    }
+
+    fn containing(&self, key: &[u8]) -> Option<&Interval> {
+        self.before(key).filter(|interval| interval.end.as_ref().is_none_or(|end| key < &end[..]))
     }
 
     /// The set as ascending, disjoint ranges.

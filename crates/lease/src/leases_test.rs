@@ -237,3 +237,16 @@ fn random_histories_agree_with_a_plain_model() {
         assert_eq!(stored, model.into_keys().collect::<Vec<_>>(), "seed {seed}");
     }
 }
+
+#[test]
+fn seek_finds_the_next_key_of_the_same_lease() {
+    let mut view = View::default();
+    for (id, key) in [(-1, "c"), (1, "b"), (1, "d"), (3, "a"), (3, "e")] {
+        view.keys.insert((LeaseId(id), key.as_bytes().into()), ());
+    }
+    for id in (-2..5).map(LeaseId) {
+        for from in ["", "a", "b", "b\0", "c", "d", "e", "f"].map(str::as_bytes) {
+            assert_eq!(view.seek_key(id, from), view.keys(id).find(|key| key[..] >= *from));
+        }
+    }
+}

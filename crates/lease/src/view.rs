@@ -104,6 +104,13 @@ impl View {
     pub fn keys(&self, id: LeaseId) -> Keys<'_> {
         Keys { id, entries: self.keys.iter_from(|(lease, _)| *lease >= id) }
     }
+
+    /// A lease's first key at or after `from`, in O(log n).
+    #[must_use]
+    pub fn seek_key(&self, id: LeaseId, from: &[u8]) -> Option<&Key> {
+        let entries = self.keys.iter_from(|(lease, key)| (*lease, &key[..]) >= (id, from));
+        Keys { id, entries }.next()
+    }
 }
 
 const fn fingerprint(id: LeaseId) -> Fingerprint {

@@ -102,11 +102,11 @@ enum KeyAccess {
 
 /// Checks that the user has this permission on every key of a lease.
 fn check_keys(view: &View, user: &Identity, id: LeaseId, access: KeyAccess) -> Result<(), Error> {
-    let keys = view.leases.keys(id);
     if access == KeyAccess::Write {
-        return Ok(view.auth.check_lease(user, keys).map_err(EtcdError::from)?);
+        let permitted = view.auth.check_lease(user, |from| view.leases.seek_key(id, from));
+        return Ok(permitted.map_err(EtcdError::from)?);
     }
-    Ok(view.auth.check_read_keys(user, keys).map_err(EtcdError::from)?)
+    Ok(view.auth.check_read_keys(user, view.leases.keys(id)).map_err(EtcdError::from)?)
 }
 
 pub(crate) async fn time_to_live(

@@ -200,7 +200,8 @@ impl Server {
         read: impl FnOnce(&ReadView) -> mvcc::Result<(T, Counts)>,
     ) -> Option<Result<T, Error>> {
         let view = self.node.view();
-        let permitted = view.auth.check_op(identity, request.op(), |lease| view.leases.keys(lease));
+        let permitted =
+            view.auth.check_op(identity, request.op(), |id, from| view.leases.seek_key(id, from));
         if let Err(refusal) = permitted {
             return Some(Err(EtcdError::from(refusal).into()));
         }

@@ -199,7 +199,8 @@ fn refusal(server: &Server, principal: &Principal, txn: &pb::TxnRequest) -> Opti
     if view.alarms.is_active(AlarmType::Nospace) && apply::txn_cost(txn, NestedCost::Counted) > 0 {
         return Some(EtcdError::NoSpace);
     }
-    let permitted = view.auth.check_op(&principal.identity, txn, |lease| view.leases.keys(lease));
+    let permitted =
+        view.auth.check_op(&principal.identity, txn, |id, from| view.leases.seek_key(id, from));
     permitted.err().map(EtcdError::from)
 }
 

@@ -41,7 +41,7 @@ pub(crate) async fn open(
     let view = server.node.view();
     let op = Op::from(&request);
     view.auth
-        .check_op(&principal.identity, op, |lease| view.leases.keys(lease))
+        .check_op(&principal.identity, op, |id, from| view.leases.seek_key(id, from))
         .map_err(EtcdError::from)?;
     principal.caller = principal.caller.for_stream().into();
     stream_login::record(&view, &principal.caller, &principal.identity);

@@ -179,7 +179,7 @@ impl Server {
     ) -> Result<Admitted<'a>, Error> {
         let check_permission = |principal: &Principal| {
             let view = self.node.view();
-            view.auth.check_op(&principal.identity, op, |lease| view.leases.keys(lease))
+            view.auth.check_op(&principal.identity, op, |id, from| view.leases.seek_key(id, from))
         };
         if check_permission(principal).is_err() {
             let refreshed = Box::pin(self.linearize(principal)).await?;
