@@ -42,7 +42,8 @@ backup:
   recipient: ""
   # A secret with the age private keys under the key "identity", so that members can restore.
   identitySecret: ""
-  # --restore-from-backup. Empty means auto, or wait with a recipient and no identitySecret.
+  # ETCD_RESTORE_FROM_BACKUP: auto, wait or never. Empty means auto, or wait with a recipient and no
+  # identitySecret. Ignored if extraArgs has the flag, or extraEnv the variable.
   restore: ""
   # A secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, ...
   credentialsSecret: ""
@@ -66,8 +67,9 @@ priorityClassName: ""
 serviceAccountName: ""
 podAnnotations: {}
 
-# A PodMonitor and a PrometheusRule, which need the Prometheus operator.
+# A PodMonitor and a PrometheusRule, which need the Prometheus operator, and a ConfigMap with the
+# dashboard for Grafana's sidecar.
 monitoring:
   enabled: false
-  # The labels by which your Prometheus selects them.
+  # The labels by which your Prometheus selects them. The ConfigMap also has grafana_dashboard: "1".
   labels: {}

@@ -63,8 +63,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- with .Values.backup.url }}
 - {{ printf "--backup-url=%s" . | quote }}
-{{- $canDecrypt := or (empty $.Values.backup.recipient) (not (empty $.Values.backup.identitySecret)) }}
-- --restore-from-backup={{ $.Values.backup.restore | default (ternary "auto" "wait" $canDecrypt) }}
 {{- end }}
 {{- if .Values.backup.identitySecret }}
 - --backup-identity-file=/etc/etcd/identity/identity
@@ -77,10 +75,41 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end -}}
 
+{{/*
+The value of ETCD_RESTORE_FROM_BACKUP. An older image exits on an unknown flag, but only warns about a
+variable. Empty if the user sets either, because etcd refuses a flag together with its variable.
+*/}}
+{{- define "oxetcd.restore" -}}
+{{- $isSet := false -}}
+{{- range .Values.extraArgs -}}
+{{- $isSet = or $isSet (regexMatch "^--?restore-from-backup(=|$)" (toString .)) -}}
+{{- end -}}
+{{- range .Values.extraEnv -}}
+{{- $isSet = or $isSet (eq .name "ETCD_RESTORE_FROM_BACKUP") -}}
+{{- end -}}
+{{- if and .Values.backup.url (not $isSet) -}}
+{{- $canDecrypt := or (empty .Values.backup.recipient) (not (empty .Values.backup.identitySecret)) -}}
+{{- .Values.backup.restore | default (ternary "auto" "wait" $canDecrypt) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Stopped pods remain voters. Without a StatefulSet, as during a recovery, any number passes. */}}
+{{- define "oxetcd.validateQuorum" -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $current := int .spec.replicas -}}
+{{- $wanted := int $.Values.replicas -}}
+{{- if le (mul 2 $wanted) $current -}}
+{{- fail (printf "going from %d replicas to %d would lose the quorum. Remove one member at a time, and keep at least 3 (see \"Scale\" in docs/kubernetes.md). If `etcdctl member list` shows none of the pods that would stop, first run: kubectl scale statefulset %s --namespace=%s --replicas=%d" $current $wanted $name $.Release.Namespace $wanted) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "oxetcd.validate" -}}
 {{- if and (lt (int .Values.replicas) 3) (ne (int .Values.replicas) 1) -}}
 {{- fail "replicas must be at least 3, or 1 for development" -}}
 {{- end -}}
+{{- include "oxetcd.validateQuorum" . -}}
 {{- if not (has (.Values.backup.restore | default "auto") (list "auto" "wait" "never")) -}}
 {{- fail "backup.restore must be auto, wait, never or empty" -}}
 {{- end -}}

@@ -79,6 +79,9 @@ spec:
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
+            {{- with include "oxetcd.restore" . }}
+            - {name: ETCD_RESTORE_FROM_BACKUP, value: {{ quote . }}}
+            {{- end }}
           {{- with .Values.backup.credentialsSecret }}
           envFrom:
             - secretRef:

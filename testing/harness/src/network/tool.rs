@@ -49,7 +49,7 @@ impl Tool {
         // One process installs; the others wait and reuse the result.
         let lock = std::fs::File::create(tools.join("lock")).context("make the lock file")?;
         lock.lock().context("wait for the lock file")?;
-        let folder = tools.join(name);
+        let folder = tools.join(package);
         if !folder.is_dir() {
             install::package(&folder, package)
                 .with_context(|| format!("{name} is missing and could not be installed"))?;
