@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Files of `packaging/`, and their paths in the package.
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 5] = [
     ("debian", "DEBIAN"),
     ("etcd.default", "etc/default/etcd"),
     ("etcd.service", "usr/lib/systemd/system/etcd.service"),
     // `postinst` restores the unit from this copy.
     ("etcd.service", "usr/share/oxetcd/etcd.service"),
+    ("helm/oxetcd/monitoring", "usr/share/oxetcd/monitoring"),
 ];
 
 /// Makes the package in `staging` from the programs in `binaries`, and returns its path.

@@ -34,8 +34,9 @@ fn packages_have_the_paths_of_go_etcd() {
     write_checksums(&folder.path().join("out")).unwrap();
     assert_eq!(run("cd out; sha256sum -c SHA256SUMS").lines().count(), 3);
     assert_eq!(run("ls tar"), format!("oxetcd-v{VERSION}-linux-{architecture}\n"));
-    let top = "ARCHITECTURE.md CONTRIBUTING.md Documentation LICENSE README-etcdctl.md \
-               README-etcdutl.md README.md SECURITY.md docs etcd etcdctl etcdutl\n";
+    let top = "ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Documentation LICENSE \
+               README-etcdctl.md README-etcdutl.md README.md SECURITY.md docs etcd etcdctl \
+               etcdutl monitoring\n";
     assert_eq!(run("cd tar/*; echo *"), top);
     assert_eq!(run("find tar -xtype l"), "", "dangling links");
 
@@ -59,6 +60,8 @@ fn packages_have_the_paths_of_go_etcd() {
         "usr/share/fish/vendor_completions.d/etcdctl.fish 644",
         "usr/share/fish/vendor_completions.d/etcdutl.fish 644",
         "usr/share/oxetcd/etcd.service 644",
+        "usr/share/oxetcd/monitoring/alerts.yaml 644",
+        "usr/share/oxetcd/monitoring/dashboard.json 644",
         "usr/share/zsh/vendor-completions/_etcdctl 644",
         "usr/share/zsh/vendor-completions/_etcdutl 644",
     ];
@@ -109,6 +112,17 @@ fn a_missing_program_is_named_and_leaves_no_package() {
     let error = package(folder.path(), &output).unwrap_err().to_string();
     assert!(error.contains(&folder.path().join("etcd").display().to_string()), "{error}");
     assert!(!output.exists());
+}
+
+#[test]
+fn the_chart_and_the_changelog_name_this_version() {
+    let read = |path: &str| std::fs::read_to_string(workspace::root().join(path)).unwrap();
+    let chart = read("packaging/helm/oxetcd/Chart.yaml");
+    assert!(
+        chart.contains(&format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n")),
+        "{chart}"
+    );
+    assert!(read("CHANGELOG.md").contains(&format!("\n## {VERSION}\n")));
 }
 
 #[test]

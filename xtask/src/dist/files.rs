@@ -33,8 +33,15 @@ pub fn copy(from: &Path, to: &Path) -> Result<()> {
 
 /// Copies the manual and the license into `folder`, keeping the links between the pages valid.
 pub fn copy_manual(folder: &Path) -> Result<()> {
-    let names =
-        ["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md", "LICENSE", "docs"];
+    let names = [
+        "README.md",
+        "ARCHITECTURE.md",
+        "CHANGELOG.md",
+        "CONTRIBUTING.md",
+        "SECURITY.md",
+        "LICENSE",
+        "docs",
+    ];
     names.iter().try_for_each(|name| copy(&workspace::root().join(name), &folder.join(name)))
 }
 

@@ -1,6 +1,7 @@
 //! The tarball, in the layout of etcd's releases: one directory with the programs and the manual.
 
 use super::{PROGRAMS, VERSION, files};
+use crate::workspace;
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,6 +21,8 @@ pub fn build(binaries: &Path, staging: &Path, architecture: &str) -> Result<Path
         files::copy(&binaries.join(program), &tree.join(program))?;
     }
     files::copy_manual(&tree)?;
+    let monitoring = workspace::root().join("packaging/helm/oxetcd/monitoring");
+    files::copy(&monitoring, &tree.join("monitoring"))?;
     for (link, target) in LINKS {
         std::os::unix::fs::symlink(target, tree.join(link))
             .with_context(|| format!("create the link {link}"))?;
