@@ -4,14 +4,13 @@
 
 use backend::Backend;
 use bytes::Bytes;
-use proto::authpb::{Permission, Role, User};
+use proto::authpb::{Permission, Role};
 use proto::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest,
     AuthRoleRevokePermissionRequest,
 };
 use types::KeyRange;
 
-use crate::view::has_role;
 use crate::{Effect, Error, NAME_BYTES_MAX, ROOT, Store};
 
 impl Store {
@@ -52,13 +51,7 @@ impl Store {
             return Err(Error::InvalidAuthMgmt);
         }
         self.role(&request.role)?;
-        let accounts = self.state().users.values();
-        let holders: Vec<User> = accounts
-            .map(|account| &account.user)
-            .filter(|user| has_role(user, &request.role))
-            .cloned()
-            .collect();
-        for mut user in holders {
+        for mut user in self.state().holders(request.role.as_bytes()) {
             user.roles.retain(|role| *role != request.role);
             self.put_user(backend, user);
         }

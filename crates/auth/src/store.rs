@@ -133,11 +133,12 @@ impl Store {
         let stored = load(backend).expect("the rows can be read");
         let state = self.state();
         assert!(stored.enabled == state.enabled && stored.revision == state.revision);
-        assert!(stored.roles == state.roles);
+        assert!(stored.roles.iter().eq(state.roles.iter()));
+        assert!(stored.grants.iter().eq(state.grants.iter()));
         assert!(self.view.digest() == self.view.recompute_digest());
-        assert!(stored.users.keys().eq(state.users.keys()));
-        for (stored, account) in stored.users.values().zip(state.users.values()) {
-            assert!(stored.user == account.user);
+        assert!(stored.users.len() == state.users.len());
+        for ((_, stored), (name, account)) in stored.users.iter().zip(state.users.iter()) {
+            assert!(stored.user == account.user && stored.user.name == name);
             assert!(stored.permissions == account.permissions);
             assert!(account.is_root == has_role(&account.user, ROOT));
         }
@@ -148,9 +149,7 @@ impl Store {
     }
 
     fn state_mut(&mut self) -> &mut State {
-        let state = Arc::make_mut(&mut self.view.state);
-        state.digest.take();
-        state
+        Arc::make_mut(&mut self.view.state)
     }
 
     fn set_enabled(&mut self, backend: &mut Backend, enabled: bool) {
@@ -173,18 +172,17 @@ impl Store {
 
     pub(crate) fn delete_user(&mut self, backend: &mut Backend, name: &str) {
         backend.delete(Bucket::AuthUsers, name.as_bytes().to_vec());
-        self.state_mut().users.remove(name.as_bytes());
+        self.state_mut().set_account(name.to_owned().into(), None);
     }
 
     pub(crate) fn put_role(&mut self, backend: &mut Backend, role: Role) {
         backend.put(Bucket::AuthRoles, role.name.clone(), schema::role::encode(&role));
-        let name = String::from_utf8_lossy(&role.name).into_owned();
-        self.state_mut().set_role(&name, Some(role));
+        self.state_mut().set_role(role.name.clone(), Some(role));
     }
 
     pub(crate) fn delete_role(&mut self, backend: &mut Backend, name: &str) {
         backend.delete(Bucket::AuthRoles, name.as_bytes().to_vec());
-        self.state_mut().set_role(name, None);
+        self.state_mut().set_role(name.to_owned(), None);
     }
 }
 
@@ -201,7 +199,7 @@ fn load(backend: &Backend) -> backend::Result<State> {
     env::planted!("auth-off-after-restore", { state.enabled = false });
     for (key, value) in backend.rows(Bucket::AuthRoles)? {
         let role = schema::role::decode(&key, &value).map_err(corrupted)?;
-        state.roles.insert(role.name.clone(), Arc::new(role));
+        state.set_role(role.name.clone(), Some(role));
     }
     for (key, value) in backend.rows(Bucket::AuthUsers)? {
         state.set_user(schema::user::decode(&key, &value).map_err(corrupted)?);

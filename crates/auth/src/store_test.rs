@@ -444,3 +444,22 @@ fn random_changes_keep_rows_and_memory_equal() {
         }
     }
 }
+
+#[test]
+fn change_copies_few_of_the_users_and_roles_that_a_view_shares() {
+    let role = |name: &str| Role { name: name.to_owned().into(), key_permission: Vec::new() };
+    let mut before = State::default();
+    for name in (0..3000).map(|number| number.to_string()) {
+        before.set_role(name.clone(), Some(role(&name)));
+        before.set_user(User { name: name.clone().into(), roles: vec![name], ..User::default() });
+    }
+    let mut after = before.clone();
+    after.set_role("new", Some(role("new")));
+    after.set_role("15", None);
+    after.set_account("27".into(), None);
+    let users = before.users.iter().map(|(_, account)| Arc::strong_count(account));
+    let roles = before.roles.iter().map(|(_, role)| Arc::strong_count(role));
+    let copied = users.chain(roles).filter(|owners| *owners > 1).count();
+    assert!(copied < 100, "{copied}");
+    assert_eq!((before.holders(b"27").len(), after.holders(b"27").len()), (1, 0));
+}

@@ -3,16 +3,17 @@
 //! Invariants: a view never changes once taken; an account's permissions are those of its roles;
 //! the role `root` allows everything, regardless of the permissions stored for it.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use backend::persistent_map::Map;
 use bytes::Bytes;
 use proto::authpb::permission::Type;
 use proto::authpb::{Permission, Role, User};
 use proto::etcdserverpb::AuthStatusResponse;
 
 use crate::password::{self, Cost};
-use crate::{Error, Permissions};
+use crate::{Error, Permissions, digest};
 
 /// The name of the user and of the role that have all permissions.
 pub const ROOT: &str = "root";
@@ -23,15 +24,18 @@ pub struct View {
     pub(crate) state: Arc<State>,
 }
 
-/// The auth state, written by [`crate::Store`] and read through [`View`].
+/// The auth state, written by [`crate::Store`] and read through [`View`]. Clones share their
+/// entries, so a change costs O(log n) for each user and role that it affects.
 #[derive(Clone, Default)]
 pub(crate) struct State {
     pub(crate) enabled: bool,
     pub(crate) revision: u64,
-    pub(crate) users: BTreeMap<Bytes, Arc<Account>>,
-    pub(crate) roles: BTreeMap<Bytes, Arc<Role>>,
-    /// The cached [`View::digest`], which every change clears.
-    pub(crate) digest: OnceLock<u64>,
+    pub(crate) users: Map<Bytes, Arc<Account>>,
+    pub(crate) roles: Map<Bytes, Arc<Role>>,
+    /// A role's name and a user's name, for each role of each user.
+    pub(crate) grants: Map<(Bytes, Bytes), ()>,
+    /// The wrapping sum of the digests of all users and roles.
+    pub(crate) digest: u64,
 }
 
 /// A user with the permissions derived from its roles.
@@ -57,21 +61,47 @@ impl State {
         let permissions = Permissions::merge(roles.flat_map(|role| &role.key_permission));
         let is_root = has_role(&user, ROOT);
         let name = user.name.clone();
-        self.users.insert(name, Arc::new(Account { user, is_root, permissions }));
+        self.set_account(name, Some(Account { user, is_root, permissions }));
+    }
+
+    /// Sets a user's account, or removes it if `account` is `None`.
+    pub(crate) fn set_account(&mut self, name: Bytes, account: Option<Account>) {
+        let users = [self.users.get(&name).map(|old| &**old), account.as_ref()];
+        let users = users.map(|account| account.map(|account| &account.user));
+        let [old, new] = users.map(|user| user.map_or(0, digest::of_user));
+        self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
+
+        let [old, new]: [BTreeSet<&String>; 2] =
+            users.map(|user| user.into_iter().flat_map(|user| &user.roles).collect());
+        let grant = |role: &str| (Bytes::copy_from_slice(role.as_bytes()), name.clone());
+        old.difference(&new).for_each(|role| self.grants.remove(&grant(role)));
+        new.difference(&old).for_each(|role| self.grants.insert(grant(role), ()));
+        match account {
+            Some(account) => self.users.insert(name, Arc::new(account)),
+            None => self.users.remove(&name),
+        }
     }
 
     /// Sets a role, or removes it if `role` is `None`, and recomputes the permissions of its users.
-    pub(crate) fn set_role(&mut self, name: &str, role: Option<Role>) {
+    pub(crate) fn set_role(&mut self, name: impl Into<Bytes>, role: Option<Role>) {
+        let name: Bytes = name.into();
+        let old = self.roles.get(&name).map_or(0, |old| digest::of_role(old));
+        let new = role.as_ref().map_or(0, digest::of_role);
+        self.digest = self.digest.wrapping_sub(old).wrapping_add(new);
         match role {
-            Some(role) => _ = self.roles.insert(role.name.clone(), Arc::new(role)),
-            None => _ = self.roles.remove(name.as_bytes()),
+            Some(role) => self.roles.insert(name.clone(), Arc::new(role)),
+            None => self.roles.remove(&name),
         }
-        let accounts = self.users.values();
-        let holders: Vec<User> = accounts
-            .filter(|account| has_role(&account.user, name))
-            .map(|account| account.user.clone())
-            .collect();
-        holders.into_iter().for_each(|user| self.set_user(user));
+        self.holders(&name).into_iter().for_each(|user| self.set_user(user));
+    }
+
+    /// The users that have a role, sorted by name.
+    pub(crate) fn holders(&self, role: &[u8]) -> Vec<User> {
+        let grants = self.grants.iter_from(|(granted, _)| granted[..] >= *role);
+        grants
+            .take_while(|((granted, _), ())| granted == role)
+            .map(|((_, name), ())| self.users.get(name).expect("a holder exists").user.clone())
+            .collect()
     }
 }
 
@@ -115,7 +145,7 @@ impl View {
     /// All users, sorted.
     #[must_use]
     pub fn user_list(&self) -> Vec<String> {
-        self.state.users.keys().map(text).collect()
+        self.state.users.iter().map(|(name, _)| text(name)).collect()
     }
 
     /// A role's permissions, sorted by key. For `root`, always the single permission for all keys.
@@ -135,7 +165,7 @@ impl View {
     /// All roles, sorted.
     #[must_use]
     pub fn role_list(&self) -> Vec<String> {
-        self.state.roles.keys().map(text).collect()
+        self.state.roles.iter().map(|(name, _)| text(name)).collect()
     }
 
     /// Whether a user has a role; false if there is no such user.

@@ -29,6 +29,7 @@ mod image;
 mod in_place;
 pub mod index_file;
 mod open;
+pub mod persistent_map;
 mod position;
 mod records;
 mod rows;

@@ -27,7 +27,6 @@ mod clock;
 mod deadlines;
 mod error;
 mod leases;
-mod map;
 mod view;
 
 pub use deadlines::{

@@ -5,9 +5,8 @@
 use std::sync::Arc;
 
 use backend::Fingerprint;
+use backend::persistent_map::{Iter, Map};
 use types::LeaseId;
-
-use crate::map::{Iter, Map};
 
 /// A reference-counted key.
 pub type Key = Arc<[u8]>;

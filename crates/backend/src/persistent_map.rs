@@ -1,4 +1,5 @@
 //! A persistent ordered map: cloning is O(1), and a later change copies one path from the root.
+//! `lease` and `auth` keep their buckets' decoded rows in it, so that views share them.
 //!
 //! It is a weight-balanced tree (Adams 1993) with the parameters (3, 2), which Hirai and Yamamoto
 //! (2011) prove correct.
@@ -6,6 +7,7 @@
 //! Invariants: keys ascend from left to right; for every node, with `weight = size + 1`, neither
 //! subtree's weight is more than 3 times the other's.
 
+use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -28,7 +30,7 @@ struct Node<K, V> {
 
 /// An ordered map whose clones share their nodes.
 #[derive(Clone)]
-pub(crate) struct Map<K, V> {
+pub struct Map<K, V> {
     root: Link<K, V>,
 }
 
@@ -40,13 +42,20 @@ impl<K, V> Default for Map<K, V> {
 
 impl<K, V> Map<K, V> {
     /// The number of entries.
-    pub(crate) fn len(&self) -> usize {
+    #[must_use]
+    pub fn len(&self) -> usize {
         size(&self.root)
+    }
+
+    /// Whether there are no entries.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.root.is_none()
     }
 
     /// Iterates from the first key for which `reached` is true. `reached` must then be true for all
     /// greater keys.
-    pub(crate) fn iter_from(&self, reached: impl Fn(&K) -> bool) -> Iter<'_, K, V> {
+    pub fn iter_from(&self, reached: impl Fn(&K) -> bool) -> Iter<'_, K, V> {
         let mut path = Vec::new();
         let mut link = &self.root;
         while let Some(node) = link {
@@ -61,17 +70,20 @@ impl<K, V> Map<K, V> {
     }
 
     /// All entries in order.
-    pub(crate) fn iter(&self) -> Iter<'_, K, V> {
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.iter_from(|_| true)
     }
 }
 
 impl<K: Ord, V> Map<K, V> {
     /// The value at a key.
-    pub(crate) fn get(&self, key: &K) -> Option<&V> {
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
         let mut link = &self.root;
         while let Some(node) = link {
-            link = match key.cmp(&node.key) {
+            link = match key.cmp(node.key.borrow()) {
                 Ordering::Less => &node.left,
                 Ordering::Greater => &node.right,
                 Ordering::Equal => return Some(&node.value),
@@ -83,12 +95,12 @@ impl<K: Ord, V> Map<K, V> {
 
 impl<K: Ord + Clone, V: Clone> Map<K, V> {
     /// Sets a key's value.
-    pub(crate) fn insert(&mut self, key: K, value: V) {
+    pub fn insert(&mut self, key: K, value: V) {
         insert(&mut self.root, key, value);
     }
 
     /// Removes a key, if present.
-    pub(crate) fn remove(&mut self, key: &K) {
+    pub fn remove(&mut self, key: &K) {
         // The descent copies shared nodes, so check first that the key exists.
         if self.get(key).is_some() {
             remove(&mut self.root, key);
@@ -97,7 +109,7 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
 }
 
 /// An in-order iterator over a map's entries.
-pub(crate) struct Iter<'a, K, V> {
+pub struct Iter<'a, K, V> {
     /// A stack of the nodes still to visit. Each node's right subtree is also unvisited.
     path: Vec<&'a Node<K, V>>,
 }
