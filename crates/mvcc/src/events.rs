@@ -2,9 +2,12 @@
 
 use backend::Records;
 use bytes::Bytes;
-use types::{RecordKey, Revision};
+use types::{KeyRange, RecordKey, Revision};
 
 use crate::{Error, ReadView, Result, record};
+
+/// The number of scattered records whose reads are started at once.
+const READ_AHEAD_RECORDS: usize = 64;
 
 /// The type of an event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,6 +63,35 @@ impl ReadView {
         let end = to.min(self.revision).saturating_add(1);
         let records = self.records.records(Revision::new(from.max(0), 0), Revision::new(end, 0));
         Events { view: self, records, failed: false }
+    }
+
+    /// The revisions of a range's events from main revision `from` on, in no particular order. Reads
+    /// only the index, and takes one of `steps_left` for each key and event.
+    ///
+    /// Returns `None` if the steps run out, or unless `from` is above the compact revision: the index
+    /// is compacted before the records, so it may lack events that [`events`](Self::events) has.
+    pub fn event_revisions(
+        &self,
+        range: &KeyRange,
+        from: i64,
+        steps_left: &mut usize,
+    ) -> Option<Vec<Revision>> {
+        if from <= self.compact_revision {
+            return None;
+        }
+        self.index.revisions_since(range, from, steps_left)
+    }
+
+    /// The events at ascending revisions from [`event_revisions`](Self::event_revisions).
+    pub fn events_at(&self, revisions: &[Revision]) -> impl Iterator<Item = Result<Event>> {
+        revisions.chunks(READ_AHEAD_RECORDS).flat_map(move |chunk| {
+            let failure = self.records.read_ahead(chunk.iter().copied()).err();
+            let events = chunk.iter().flat_map(move |at| {
+                let records = self.records.records(*at, Revision::new(at.main, at.sub + 1));
+                Events { view: self, records, failed: false }.take(1)
+            });
+            failure.map(|error| Err(error.into())).into_iter().chain(events)
+        })
     }
 }
 

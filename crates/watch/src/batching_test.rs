@@ -143,6 +143,16 @@ impl History for Counted {
         Ok(read)
     }
 
+    fn locate(&self, range: &KeyRange, from: i64, steps_left: &mut usize) -> Option<Vec<Revision>> {
+        self.list.locate(range, from, steps_left)
+    }
+
+    fn changes_at(&self, at: &[Revision], through: i64, max: usize) -> Result<Changes, Infallible> {
+        let read = self.list.changes_at(at, through, max)?;
+        self.read.set(self.read.get() + read.changes.len());
+        Ok(read)
+    }
+
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Infallible> {
         self.list.value_at(key, revision)
     }
@@ -155,6 +165,46 @@ impl History for Counted {
         self.ahead.borrow_mut().push(changes.iter().map(|change| change.revision).collect());
         Ok(())
     }
+}
+
+/// Resumes watches on 1,000 writes, of which those at revisions 2, 502 and 902 change `k0`. Returns
+/// the revisions in each response, and the number of changes read.
+fn resume(compacted: i64, watches: &[(KeyRange, i64)]) -> (Vec<Vec<i64>>, usize) {
+    let mut list = List { compacted, removed: compacted, ..List::empty() };
+    for revision in 2..1002 {
+        match revision {
+            2 | 902 => list.commit(Kind::Put, [0], 10),
+            502 => list.commit(Kind::Delete, [0], 0),
+            _ => list.commit(Kind::Put, [1], 10),
+        }
+    }
+    let view = Counted { list, read: Rc::default(), ahead: Rc::default() };
+    let mut hub = Hub::new(view.clone(), SERVER_LIMITS);
+    hub.handle(Event::Open(StreamId(0))).unwrap();
+    for (range, from) in watches {
+        hub.handle(Event::Create(StreamId(0), create(range.clone(), 0, *from))).unwrap();
+    }
+    let actions = hub.catch_up().unwrap();
+    assert!(!hub.needs_catch_up());
+    (actions.iter().map(|Action::Send(_, it)| revisions(it)).collect(), view.read.get())
+}
+
+#[test]
+fn resumed_watch_of_a_quiet_range_reads_only_its_changes() {
+    let (key, prefix) = (KeyRange::Key("k0".into()), KeyRange::Range("k0".into(), "k1".into()));
+    assert_eq!(resume(0, &[(key.clone(), 903)]), (vec![], 0));
+    assert_eq!(resume(0, &[(key, 1), (prefix, 503)]), (vec![vec![2, 502, 902], vec![902]], 3));
+}
+
+#[test]
+fn resumed_watch_of_a_quiet_key_gets_the_delete_at_the_compact_revision() {
+    assert_eq!(resume(502, &[(KeyRange::Key("k0".into()), 502)]), (vec![vec![502, 902]], 2));
+}
+
+#[test]
+fn busy_watch_reads_all_changes_only_from_its_own_position() {
+    let resumed = resume(0, &[(KeyRange::Key("k0".into()), 1), (KeyRange::All, 902)]);
+    assert_eq!(resumed, (vec![vec![2, 502, 902], (902..1002).collect()], 102));
 }
 
 /// What is read ahead for a watcher of `k1` while `k0` and `k1` are put in turn, up to revision 601.

@@ -3,7 +3,8 @@
 //! A watcher joins when the scan reaches its position. A stream leaves, with all its watchers at
 //! the same revision, when its room runs out, so that they share the next scan too. The scan stops
 //! when no stream is left. History is read in growing chunks, so the cost of a step is proportional
-//! to the events delivered and not to the length of the backlog.
+//! to the events delivered and not to the length of the backlog. A [`ReadPlan`] skips the changes
+//! of other keys where it can.
 
 use crate::batch::{Batch, Matcher};
 use crate::change::History;
@@ -12,6 +13,7 @@ use crate::hub::Limits;
 use crate::id_map::IdMap;
 use crate::index::Index;
 use crate::read_ahead::ReadAhead;
+use crate::read_plan::ReadPlan;
 use crate::views::Views;
 use crate::watcher::Watcher;
 
@@ -76,6 +78,8 @@ impl<'a> Scan<'a> {
         (from, last): (i64, i64),
         limits: Limits,
     ) -> Result<Scanned, H::Error> {
+        let watchers = self.waiting.iter().map(|(_, id)| &self.watchers[id]);
+        let plan = ReadPlan::new(views.newest(), watchers, last);
         let mut batch = Batch::new(from, limits);
         let mut read_bytes = 0;
         'scan: while batch.through < last && read_bytes <= limits.read_bytes_max {
@@ -84,7 +88,7 @@ impl<'a> Scan<'a> {
             let fitting = room.saturating_mul(read_bytes) / batch.bytes().max(read_bytes).max(1);
             let chunk_bytes = fitting.min(read_bytes).max(FIRST_READ_BYTES);
             let chunk_bytes = chunk_bytes.min(limits.read_bytes_max - read_bytes);
-            let (view, read) = views.changes(batch.through + 1, last, chunk_bytes)?;
+            let (view, read) = plan.changes(views, (batch.through + 1, last), chunk_bytes)?;
             let ahead = &ReadAhead::new(&read.changes);
             for changes in read.revisions() {
                 let revision = changes[0].revision;

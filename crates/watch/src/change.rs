@@ -1,6 +1,7 @@
 //! The hub's input: changes to keys, ordered by revision.
 
 use bytes::Bytes;
+use types::{KeyRange, Revision};
 
 /// The type of a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +32,7 @@ pub struct Change {
 pub struct Changes {
     /// The changes in revision order.
     pub changes: Vec<Change>,
-    /// The last revision covered. All of its changes are included.
+    /// The last revision covered. All of its requested changes are included.
     pub through: i64,
 }
 
@@ -71,6 +72,32 @@ pub trait History: Clone {
         through: i64,
         bytes_max: usize,
     ) -> Result<Changes, Self::Error>;
+
+    /// The revisions of a range's changes from `from` on, which is above the compact revision, in
+    /// any order. Each key and change takes one of `steps_left`. Returns `None` if they run out, or
+    /// if the history has no key index.
+    fn locate(
+        &self,
+        _range: &KeyRange,
+        _from: i64,
+        _steps_left: &mut usize,
+    ) -> Option<Vec<Revision>> {
+        None
+    }
+
+    /// Like [`changes`](Self::changes), but may leave out all changes other than those at
+    /// `revisions`, which come from [`locate`](Self::locate), ascend, and do not exceed `through`.
+    ///
+    /// # Errors
+    /// If the backend cannot be read.
+    fn changes_at(
+        &self,
+        revisions: &[Revision],
+        through: i64,
+        bytes_max: usize,
+    ) -> Result<Changes, Self::Error> {
+        self.changes(revisions.first().map_or(through, |first| first.main), through, bytes_max)
+    }
 
     /// The encoded `mvccpb.KeyValue` of a key at a revision. `None` if the key did not exist then
     /// or the revision is compacted.

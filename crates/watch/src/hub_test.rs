@@ -8,7 +8,7 @@ use bytes::Bytes;
 use env::{Rng, SeededRng};
 use prost::Message;
 use proto::mvccpb;
-use types::KeyRange;
+use types::{KeyRange, Revision};
 
 use super::*;
 use crate::Filter;
@@ -70,6 +70,22 @@ impl History for List {
             read.changes.push(change.clone());
         }
         Ok(read)
+    }
+
+    /// A change's sub-revision is its position in the list.
+    fn locate(&self, range: &KeyRange, from: i64, steps_left: &mut usize) -> Option<Vec<Revision>> {
+        assert!(from > self.compacted, "{from} is not indexed");
+        let found = self.changes.iter().zip(0..);
+        let found = found.filter(|(it, _)| it.revision >= from && range.contains(&it.key));
+        let found: Vec<_> = found.map(|(it, at)| Revision::new(it.revision, at)).collect();
+        *steps_left = steps_left.checked_sub(found.len())?;
+        Some(found)
+    }
+
+    fn changes_at(&self, at: &[Revision], through: i64, max: usize) -> Result<Changes, Infallible> {
+        assert!(at.iter().all(|at| at.main <= through));
+        let changes = Rc::new(at.iter().map(|at| self.changes[at.sub as usize].clone()).collect());
+        Self { changes, ..*self }.changes(self.compacted, through, max)
     }
 
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Infallible> {

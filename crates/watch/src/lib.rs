@@ -21,6 +21,7 @@ mod index;
 mod interval;
 mod mvcc_history;
 mod read_ahead;
+mod read_plan;
 mod response;
 mod stream;
 mod sweep;

@@ -1,7 +1,8 @@
 //! Implements [`History`] for the MVCC store's read views.
 
 use bytes::Bytes;
-use mvcc::{Error, EventKind, Events, ReadView};
+use mvcc::{Error, Event, EventKind, ReadView};
+use types::{KeyRange, Revision};
 
 use crate::change::{Change, Changes, History, Kind};
 
@@ -24,6 +25,19 @@ impl History for ReadView {
         read(self.all_events(from, through), through, bytes_max)
     }
 
+    fn locate(&self, range: &KeyRange, from: i64, steps_left: &mut usize) -> Option<Vec<Revision>> {
+        self.event_revisions(range, from, steps_left)
+    }
+
+    fn changes_at(
+        &self,
+        revisions: &[Revision],
+        through: i64,
+        bytes_max: usize,
+    ) -> Result<Changes, Error> {
+        read(self.events_at(revisions), through, bytes_max)
+    }
+
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Error> {
         self.prev_kv(key, revision + 1)
     }
@@ -37,7 +51,11 @@ impl History for ReadView {
     }
 }
 
-fn read(events: Events<'_>, through: i64, bytes_max: usize) -> Result<Changes, Error> {
+fn read(
+    events: impl Iterator<Item = Result<Event, Error>>,
+    through: i64,
+    bytes_max: usize,
+) -> Result<Changes, Error> {
     let mut read = Changes { changes: Vec::new(), through };
     let mut bytes = 0;
     let mut last = None;

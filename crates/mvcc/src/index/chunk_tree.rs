@@ -4,6 +4,7 @@
 //! Invariants: all chunks are at the same depth; revisions ascend from left to right; a node has 1
 //! to 32 children and is immutable.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use super::history::Chunk;
@@ -116,6 +117,17 @@ impl ChunkTree {
             Children::Trees(trees) => trees.iter().map(|tree| tree.heap_bytes() + 8).sum(),
         };
         super::ARC_BYTES + size_of::<Self>() + below
+    }
+
+    /// Visits the chunks, newest first, until `visit` breaks.
+    pub(super) fn try_for_each(
+        &self,
+        visit: &mut dyn FnMut(&Chunk) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        match &self.children {
+            Children::Chunks(chunks) => chunks.iter().rev().try_for_each(|chunk| visit(chunk)),
+            Children::Trees(trees) => trees.iter().rev().try_for_each(|it| it.try_for_each(visit)),
+        }
     }
 
     /// Visits the chunks that have an entry with `main <= at`.

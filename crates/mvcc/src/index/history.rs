@@ -6,6 +6,7 @@
 //! Invariants: a history is not empty; entries descend by revision; the main revision that
 //! superseded each entry is known; a chunk is immutable.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use types::Revision;
@@ -60,6 +61,16 @@ impl History {
             return self.newest.newest_at(at);
         }
         self.older.as_ref()?.find(at)?.newest_at(at)
+    }
+
+    /// Visits the entries, newest first, until `visit` breaks.
+    pub(super) fn try_for_each(
+        &self,
+        visit: &mut dyn FnMut(Entry) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let mut each = |chunk: &Chunk| chunk.iter().try_for_each(|(entry, _)| visit(entry));
+        each(&self.newest)?;
+        self.older.as_ref().map_or(ControlFlow::Continue(()), |older| older.try_for_each(&mut each))
     }
 
     /// The part of the history that survives a compaction at a revision below the key's current

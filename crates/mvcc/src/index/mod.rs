@@ -144,7 +144,8 @@ impl Index {
     ) -> Vec<Vec<u8>> {
         let (mut keys, mut bytes) = (Vec::new(), 0);
         let bounds = Bounds { start: Some(start), end: None };
-        let _ = walk::visit_stored(&self.root, bounds, &mut |key| {
+        let _ = walk::visit_stored(&self.root, bounds, &mut |leaf, slot| {
+            let key = leaf.key(slot);
             bytes += key.len();
             let key = key.to_vec();
             let has_more = bytes < bytes_max && key.starts_with(prefix);
@@ -152,6 +153,41 @@ impl Index {
             if has_more { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
         keys
+    }
+
+    /// The revisions of a range's entries with `main >= from`, tombstones included, in no particular
+    /// order. Each visited entry takes one of `steps_left`. Returns `None` if they run out.
+    pub(crate) fn revisions_since(
+        &self,
+        range: &KeyRange,
+        from: i64,
+        steps_left: &mut usize,
+    ) -> Option<Vec<Revision>> {
+        let mut revisions = Vec::new();
+        let mut add_row = |row: leaf::Row<'_>| {
+            let mut add = |entry: Entry| {
+                *steps_left = steps_left.saturating_sub(1);
+                if *steps_left == 0 || entry.revision.main < from {
+                    return ControlFlow::Break(());
+                }
+                revisions.push(entry.revision);
+                ControlFlow::Continue(())
+            };
+            if add(row.head).is_continue()
+                && let Some(history) = row.history
+            {
+                let _ = history.try_for_each(&mut add);
+            }
+            if *steps_left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        // Unlike a read of all keys, a watch of all keys includes the empty key.
+        let bounds = if *range == KeyRange::All { Some(Bounds::NONE) } else { bounds(range) };
+        if let Some(bounds) = bounds {
+            let _ = walk::visit_stored(&self.root, bounds, &mut |leaf, at| add_row(leaf.row(at)));
+        } else if let Some((_, row)) = walk::find(&self.root.node, range.start()) {
+            let _ = add_row(row);
+        }
+        (*steps_left > 0).then_some(revisions)
     }
 
     /// Calls `visitor` with each key that has entries, in order, and with its entries, oldest first.

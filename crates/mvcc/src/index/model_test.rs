@@ -442,3 +442,23 @@ fn length_of_the_live_keys_is_estimated_from_all_parts_of_the_index() {
     }
     assert!((400_000..600_000).contains(&index.live_key_bytes()), "{}", index.live_key_bytes());
 }
+
+#[test]
+fn revisions_since_visits_only_the_new_entries_of_the_range() {
+    let mut index = Index::default();
+    index.put(b"quiet", Revision::new(1, 0));
+    // Three entries for each main revision, so that some revisions span two chunks.
+    let busy: Vec<_> = (6..3000).map(|at| Revision::new(at / 3, at % 3)).collect();
+    for revision in &busy {
+        index.put(b"busy", *revision);
+    }
+    index.delete(&[b"quiet"], Revision::new(1000, 0));
+    let quiet = index.revisions_since(&KeyRange::From("q".into()), 2, &mut 3);
+    assert_eq!(quiet, Some(vec![Revision::new(1000, 0)]));
+    let key = KeyRange::Key("busy".into());
+    for from in (1..1000).step_by(11) {
+        let new: Vec<_> = busy.iter().rev().copied().filter(|at| at.main >= from).collect();
+        assert_eq!(index.revisions_since(&key, from, &mut (new.len() - 1)), None);
+        assert_eq!(index.revisions_since(&key, from, &mut (new.len() + 2)), Some(new));
+    }
+}

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use super::branch::{Bounds, Child};
 use super::entry::Entry;
-use super::leaf::Row;
+use super::leaf::{Leaf, Row};
 use super::node::Node;
 use super::{Direction, Key};
 
@@ -84,18 +84,18 @@ pub(super) fn visit<'a>(
     }
 }
 
-/// Calls `visitor` with each key that has an entry, live or not, in ascending order.
+/// Calls `visitor` with the leaf and slot of each key, live or not, in ascending order.
 pub(super) fn visit_stored(
     child: &Child,
     bounds: Bounds<'_>,
-    visitor: &mut dyn FnMut(Key<'_>) -> ControlFlow<()>,
+    visitor: &mut dyn FnMut(&Leaf, usize) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
     match &*child.node {
         Node::Branch(branch) => branch
             .overlapping(bounds)
             .try_for_each(|(child, bounds)| visit_stored(child, bounds, visitor)),
         Node::Leaf(leaf) => {
-            leaf.slots(bounds.start, bounds.end).try_for_each(|slot| visitor(leaf.key(slot)))
+            leaf.slots(bounds.start, bounds.end).try_for_each(|slot| visitor(leaf, slot))
         }
     }
 }

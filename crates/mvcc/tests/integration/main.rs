@@ -3,6 +3,7 @@
 
 mod cold;
 mod compaction;
+mod events;
 mod golden;
 mod index_file;
 mod inspect;

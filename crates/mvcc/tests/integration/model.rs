@@ -351,6 +351,9 @@ impl Run {
         }
         let below = self.model.compacted - 1;
         assert!(matches!(view.events(below, to), Err(mvcc::Error::Compacted)));
+        if let (Some(first), Some(last)) = (events.first(), events.last()) {
+            crate::events::assert_index_matches_scan(&view, from, &first.key, &last.key);
+        }
     }
 
     fn compact(&mut self) {

@@ -1,0 +1,83 @@
+//! Chooses the records that a scan reads. The key index locates the changes of quiet, narrow ranges,
+//! so their watchers do not pay for writes to other keys.
+//!
+//! All records are read from the position of the first watcher whose range is busy or has many keys.
+//! So are those through the compact revision, of which the index may lack some.
+//!
+//! Invariant: within `from..=through`, the plan has every change that a watcher of the scan needs.
+
+use std::collections::HashSet;
+
+use types::Revision;
+
+use crate::change::{Changes, History};
+use crate::views::Views;
+use crate::watcher::Watcher;
+
+/// The index entries that a plan may visit, plus [`STEPS_PER_WATCHER`] for each watcher. This bounds
+/// the plan's size, and the work that a scan wastes on a wide range.
+const STEPS_MAX: usize = 8192;
+const STEPS_PER_WATCHER: usize = 32;
+/// The index entries that a watcher may visit for each revision that it lags.
+const STEPS_PER_REVISION: usize = 32;
+/// A range with fewer revisions for each of its changes is busy: a sequential read is cheaper.
+const REVISIONS_PER_CHANGE_MIN: usize = 2;
+
+/// The changes that a scan needs of the revisions `from..=through`, which may be an empty range.
+pub(crate) struct ReadPlan {
+    from: i64,
+    through: i64,
+    /// Ascending, without duplicates.
+    revisions: Vec<Revision>,
+}
+
+impl ReadPlan {
+    /// Plans a scan through revision `last` for `watchers`, whose positions ascend.
+    pub(crate) fn new<'a>(
+        newest: &impl History,
+        watchers: impl ExactSizeIterator<Item = &'a Watcher>,
+        last: i64,
+    ) -> Self {
+        let (from, mut through, mut revisions) = (newest.compacted() + 1, last, Vec::new());
+        let mut steps = STEPS_MAX + STEPS_PER_WATCHER * watchers.len();
+        // The first watcher of a range needs every change that later ones do.
+        let mut ranges = HashSet::new();
+        for watcher in watchers.filter(|watcher| ranges.insert(&watcher.range)) {
+            let next = watcher.next.max(from);
+            let Ok(lag @ 1..) = usize::try_from(last + 1 - next) else { break };
+            let allowed = steps.min(lag.saturating_mul(STEPS_PER_REVISION));
+            let mut left = allowed;
+            match newest.locate(&watcher.range, next, &mut left) {
+                Some(found) if found.len() * REVISIONS_PER_CHANGE_MIN <= lag => {
+                    revisions.extend(found)
+                }
+                _ => {
+                    through = next - 1;
+                    break;
+                }
+            }
+            steps -= allowed - left;
+        }
+        revisions.retain(|revision| revision.main <= through);
+        revisions.sort_unstable();
+        revisions.dedup();
+        Self { from, through, revisions }
+    }
+
+    /// Like [`Views::changes`], but may leave out changes that no watcher of the scan needs.
+    pub(crate) fn changes<'v, H: History>(
+        &self,
+        views: &'v Views<H>,
+        (from, last): (i64, i64),
+        bytes_max: usize,
+    ) -> Result<(&'v H, Changes), H::Error> {
+        if from.max(self.from) > self.through {
+            return views.changes(from, last, bytes_max);
+        }
+        if from < self.from {
+            return views.changes(from, self.from - 1, bytes_max);
+        }
+        let rest = &self.revisions[self.revisions.partition_point(|at| at.main < from)..];
+        Ok((views.newest(), views.newest().changes_at(rest, self.through, bytes_max)?))
+    }
+}
