@@ -19,7 +19,7 @@ pub type Reached = [u64; MARKS.len()];
 pub const ARE_COUNTED: bool = cfg!(feature = "planted-bugs");
 
 /// All coverage marks, sorted.
-pub const MARKS: [&str; 23] = [
+pub const MARKS: [&str; 25] = [
     "apply: the write buffer is full",
     "compaction: found unfinished at a start",
     "compaction: the index is done in slices",
@@ -38,10 +38,12 @@ pub const MARKS: [&str; 23] = [
     "raft: the leader's exit is noticed",
     "raft: too many bytes are not stored",
     "snapshot: installed during a compaction",
+    "wal: zeros are written ahead",
     "watch: a response is split",
     "watch: a stream is full",
     "watch: batch size limit is reached",
     "watch: history is read in chunks",
+    "watch: history is read through the key index",
     "watch: no room for a lagging watcher",
 ];
 

@@ -372,6 +372,7 @@ impl Wal {
         {
             return Ok(());
         }
+        env::cover!("wal: zeros are written ahead");
         let (tail, zeros) = (self.tail(), [0; BLOCK_BYTES as usize]);
         step.clone().step_by(zeros.len()).try_for_each(|offset| {
             let count = (step.end - offset).min(BLOCK_BYTES) as usize;

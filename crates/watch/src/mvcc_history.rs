@@ -35,6 +35,9 @@ impl History for ReadView {
         through: i64,
         bytes_max: usize,
     ) -> Result<Changes, Error> {
+        if !revisions.is_empty() {
+            env::cover!("watch: history is read through the key index");
+        }
         read(self.events_at(revisions), through, bytes_max)
     }
 
