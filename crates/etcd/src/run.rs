@@ -32,13 +32,15 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
         Ok(None) => ExitCode::SUCCESS,
         Err(error) => {
             let message = match error {
-                Error::Start(ref reason) => start_failure_message(reason),
+                // Go's text for every failed start, whether or not discovery is involved.
+                Error::Start(_) => "discovery failed",
                 Error::Discovery(cause) => {
                     discovery::log_failure(&config, &cause);
                     return ExitCode::FAILURE;
                 }
                 Error::Fatal(_) | Error::Stopped => "the server has to stop",
             };
+            let message = own_message(&error.to_string()).unwrap_or(message);
             tracing::error!("zap-level" = "fatal", %error, "{message}");
             match HAS_PANICKED.load(Ordering::SeqCst) {
                 true => ExitCode::from(PANIC_EXIT_CODE),
@@ -48,10 +50,9 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
     }
 }
 
-/// The log message of a failed start. Tools match Go's, which is the same for every cause, so only
-/// the errors that Go lacks name their subject. [`Error::Start`] is a stable type that holds only a
-/// text, so they are recognized by that.
-fn start_failure_message(reason: &str) -> &'static str {
+/// The log message of a start-up error that Go lacks. Go's errors keep Go's message, which tools
+/// match. [`Error`] is a stable type that holds only a text, so the errors are recognized by that.
+fn own_message(reason: &str) -> Option<&'static str> {
     const DATA_DIR: &str = "cannot use the data directory";
     const OWN_ERRORS: &[(&str, &str)] = &[
         ("--quota-file: ", "cannot load the quota file"),
@@ -65,8 +66,7 @@ fn start_failure_message(reason: &str) -> &'static str {
         ("was started before", "the member has lost its data"),
         ("upgrade all members to etcd 3.5", "another member's version is too old"),
     ];
-    let own = OWN_ERRORS.iter().find(|(part, _)| reason.contains(part));
-    own.map_or("discovery failed", |(_, message)| *message)
+    OWN_ERRORS.iter().find(|(part, _)| reason.contains(part)).map(|(_, message)| *message)
 }
 
 /// Returns the signal that stopped the server, if there was one.
