@@ -1,7 +1,9 @@
 //! Runs the manual's cluster commands verbatim: the three in `docs/operations.md` that start a
-//! cluster, and those in `docs/migration.md` that swap a Go member for oxetcd and back.
+//! cluster, and those in `docs/migration.md` that try a learner, and swap a Go member and back.
 //!
 //! The commands use fixed ports, so each test runs in a private network. Needs root.
+
+mod tutorial;
 
 use e2e::server_under_test;
 use harness::poll::{self, DEADLINE};
@@ -140,9 +142,13 @@ impl Fixture {
         }
     }
 
+    /// Runs a command that may fail.
+    fn run(&self, line: &str) -> harness::Finished {
+        run(Run { command: self.shell(line), stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+    }
+
     fn etcdctl(&self, arguments: &str) -> String {
-        let command = self.shell(&format!("target/release/etcdctl {arguments}"));
-        let finished = run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+        let finished = self.run(&format!("target/release/etcdctl {arguments}"));
         assert_eq!(finished.code, 0, "{arguments}: {}", finished.err());
         finished.out()
     }
@@ -223,4 +229,35 @@ fn a_go_member_is_swapped_for_oxetcd_and_back() {
     fixture.wait_ready();
     assert_eq!(Fixture::version(PORTS[0]), real);
     fixture.check("3");
+}
+
+#[test]
+#[ignore = "full tier: needs root"]
+fn a_learner_is_tried_beside_go_members_and_removed() {
+    if e2e::reference_is_under_test() {
+        return;
+    }
+    let trial = Section::read("migration.md", "Try a learner first");
+    let [start, status, doctor, remove] = ["--join=", "endpoint status", "doctor", "member remove"]
+        .map(|part| trial.command("target/release/", part));
+    let mut fixture = Fixture::new();
+    for line in Commands::read().members {
+        fixture.start(&line.replace("target/release/etcd ", "etcd "));
+    }
+    let put = "target/release/etcdctl --endpoints=127.0.0.1:12379 put key value";
+    poll::until("the cluster serves", || fixture.run(put).code == 0);
+    let learner = fixture.start(&start);
+    poll::until("the learner responds", || fixture.run(&status).out().contains(":42379"));
+    poll::until("doctor compares the learner", || {
+        let report = fixture.run(&doctor).out();
+        let is_expected = report.contains("version-skew") && !report.contains("hash");
+        is_expected.then_some(()).ok_or(report)
+    });
+    fixture.stop(learner);
+    // A removal whose response is lost has still happened, so the list decides.
+    poll::until("only the Go members are listed", || {
+        fixture.run(&remove);
+        let listed = fixture.run(&status);
+        listed.code == 0 && listed.out().matches("127.0.0.1:").count() == 3
+    });
 }
