@@ -107,6 +107,22 @@ fn parent(process: Pid) -> Option<Pid> {
     Pid::from_raw(number.trim().parse().ok()?)
 }
 
+/// The same command under Linux's idle scheduling policy, so that it yields to every other process.
+pub fn when_idle(command: &Command) -> Command {
+    let mut idle = Command::new("chrt");
+    idle.args(["--idle", "0"]).arg(command.get_program()).args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => idle.env(name, value),
+            None => idle.env_remove(name),
+        };
+    }
+    if let Some(dir) = command.get_current_dir() {
+        idle.current_dir(dir);
+    }
+    idle
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@
 //! `N passed, N failed, N skipped`.
 
 use crate::outcome::{Counts, Outcome};
-use crate::process::succeed;
+use crate::process::{succeed, when_idle};
 use crate::programs::{self, Build, Warnings};
 use crate::schedule::{self, Job};
 use crate::tier::Tier;
@@ -14,6 +14,7 @@ use signal_hook::consts::SIGINT;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The number of slowest jobs that the summary names.
@@ -84,6 +85,16 @@ fn build_quick(tier: Tier, features: &[&str]) -> Result<Build> {
     programs::build(cargo(tier, "test", &[features, &QUICK_TARGETS].concat()), warnings)
 }
 
+/// Builds the simulator with optimization, in the CPU time that waiting tests leave unused.
+fn build_simulator() -> Result<Build> {
+    let arguments = ["test", "--profile=simulator", "--package=sim", "--features=planted-bugs"];
+    programs::build(when_idle(&workspace::cargo(&arguments)), Warnings::Deny)
+}
+
+fn join<T>(thread: JoinHandle<T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
 impl Report {
     fn quick(&mut self, features: &[&str]) {
         let jobs = || Tier::Quick.jobs(&build_quick(Tier::Quick, features)?);
@@ -100,9 +111,8 @@ impl Report {
         let tests = cargo(Tier::Full, "test", &EVERYTHING);
         let build = self.step("build", || programs::build(tests, Warnings::Deny));
         self.step("build the quick tier", || build_quick(Tier::Full, &[]));
-        self.step("reference", || {
-            reference.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        });
+        self.step("reference", || join(reference));
+        let simulator = std::thread::spawn(build_simulator);
         if let Some(build) = build {
             self.workspace_tests(&build);
         }
@@ -118,7 +128,10 @@ impl Report {
             doc.args(EVERYTHING).env("RUSTDOCFLAGS", "-Dwarnings");
             succeed(doc)
         });
-        self.optimized_simulator();
+        let jobs = self.step("build simulator", || Tier::simulator_jobs(&join(simulator)?));
+        if let Some(jobs) = jobs {
+            self.run_jobs("simulator", jobs);
+        }
     }
 
     /// Runs a step that is not a test. It is counted only if it fails.
@@ -142,16 +155,6 @@ impl Report {
         let plain = workspace::cargo(&["test", "--workspace", "--test=production"]);
         jobs.push(Job::new("env without test features", plain));
         self.run_jobs("tests", jobs);
-    }
-
-    /// Runs the simulator's tests with their full counts, in an optimized build.
-    fn optimized_simulator(&mut self) {
-        let arguments = ["test", "--profile=simulator", "--package=sim", "--features=planted-bugs"];
-        let jobs = || {
-            Tier::simulator_jobs(&programs::build(workspace::cargo(&arguments), Warnings::Deny)?)
-        };
-        let Some(jobs) = self.step("build simulator", jobs) else { return };
-        self.run_jobs("simulator", jobs);
     }
 
     fn run_jobs(&mut self, name: &str, jobs: Vec<Job>) {

@@ -47,6 +47,7 @@ const FULL_COUNTS: &[(&str, &str)] = &[
 /// The longest jobs, which start first. Names of jobs that a tier does not have are ignored.
 const FIRST: &[&str] = &[
     "e2e third_party clients",
+    "e2e operations doctor",
     "e2e third_party patroni",
     "e2e third_party kubernetes",
     "e2e api everyday",

@@ -2,6 +2,7 @@
 //!
 //! Invariant: only one search runs at a time, because a bug is planted process-wide.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::PoisonError;
@@ -63,8 +64,15 @@ pub fn hunt(name: &'static str, first: u64, limit: Duration, jobs: usize) -> Hun
     let found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
     let (tries, took) = (next.into_inner() - first, start.elapsed());
     // A failure that also occurs without the bug does not count.
-    let found = found.filter(|(number, _)| attempt(*number).is_none()).map(|(_, message)| message);
+    let found = found.filter(|(number, _)| passes(*number)).map(|(_, message)| message);
     Hunt { name, found, took, tries }
+}
+
+/// Whether an attempt finds nothing while no bug is planted. Many bugs are found by the same one.
+fn passes(number: u64) -> bool {
+    static KNOWN: Mutex<BTreeMap<u64, bool>> = Mutex::new(BTreeMap::new());
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    *known.entry(number).or_insert_with(|| attempt(number).is_none())
 }
 
 /// Runs one seed, or some crash images of each workload.
