@@ -1,9 +1,41 @@
 //! A process's CPU time and memory, read from `/proc`.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+
 use anyhow::{Context, Result};
 
 /// Clock ticks of `/proc/<pid>/stat` per second, on every Linux that etcd runs on.
 const TICKS_PER_SECOND: f64 = 100.0;
+
+/// A reading of a process's CPU clocks.
+pub struct CpuTime {
+    /// The whole process, in steps of one tick.
+    pub seconds: f64,
+    /// The nanoseconds of each live thread by its ID, if the kernel has `schedstat`.
+    threads: BTreeMap<OsString, u64>,
+}
+
+impl CpuTime {
+    pub fn read(pid: u32) -> Result<Self> {
+        let seconds = cpu_seconds(pid)?;
+        let threads =
+            std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten().filter_map(|task| {
+                let stat = std::fs::read_to_string(task.path().join("schedstat")).ok()?;
+                Some((task.file_name(), stat.split(' ').next()?.parse().ok()?))
+            });
+        Ok(Self { seconds, threads: threads.collect() })
+    }
+
+    /// Uses the threads' clocks, unless the ticks show that they miss a thread that has exited.
+    pub fn seconds_since(&self, before: &Self) -> f64 {
+        let start = |id| before.threads.get(id).copied().unwrap_or(0);
+        let nanos: u64 = self.threads.iter().map(|(id, now)| now.saturating_sub(start(id))).sum();
+        let (fine, coarse) = (nanos as f64 / 1e9, self.seconds - before.seconds);
+        // User and system time are each rounded to a tick.
+        if nanos > 0 && coarse - fine <= 2.0 / TICKS_PER_SECOND { fine } else { coarse }
+    }
+}
 
 /// CPU seconds (user and system) that a process has used.
 pub fn cpu_seconds(pid: u32) -> Result<f64> {
@@ -38,6 +70,13 @@ fn status_bytes(pid: u32, field: &str) -> Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ticks_replace_thread_clocks_that_miss_time() {
+        let time = |seconds, nanos| CpuTime { seconds, threads: [("1".into(), nanos)].into() };
+        assert_eq!(time(1.01, 3_000_000).seconds_since(&time(1.0, 1_000_000)), 0.002);
+        assert_eq!(time(1.5, 3_000_000).seconds_since(&time(1.0, 1_000_000)), 0.5);
+    }
 
     #[test]
     fn own_memory_and_cpu_time_are_readable() {

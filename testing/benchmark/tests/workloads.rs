@@ -199,3 +199,17 @@ fn server_decodes_the_headers_of_clientv3() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn requests_beside_unrelated_state_succeed() -> Result<()> {
+    for request in ["lease-put", "lease-renew", "role-add"] {
+        let flags = |_| ["--max-txn-ops=500", "--bcrypt-cost=4"].map(str::to_owned).into();
+        let etcd = Reference::start(flags, &[])?;
+        if request == "lease-put" {
+            assert_eq!(etcd.run("--total=3 unrelated resume-together --size=501")?["requests"], 3);
+        }
+        assert_eq!(etcd.run(&format!("--total=1 unrelated {request} --size=3"))?["requests"], 1);
+        assert!(etcd.run("--total=1 put").is_err(), "{request} ran without authentication");
+    }
+    Ok(())
+}

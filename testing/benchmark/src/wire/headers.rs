@@ -29,10 +29,17 @@ pub enum Method {
     LeaseGrant,
     LeaseKeepAlive,
     Watch,
+    AuthEnable,
+    Authenticate,
+    UserAdd,
+    UserGrantRole,
+    RoleAdd,
+    RoleDelete,
+    RoleGrantPermission,
 }
 
 /// The paths, in the order of [`Method`].
-const PATHS: [&str; 7] = [
+const PATHS: [&str; 14] = [
     "/etcdserverpb.KV/Put",
     "/etcdserverpb.KV/Range",
     "/etcdserverpb.KV/RangeStream",
@@ -40,6 +47,13 @@ const PATHS: [&str; 7] = [
     "/etcdserverpb.Lease/LeaseGrant",
     "/etcdserverpb.Lease/LeaseKeepAlive",
     "/etcdserverpb.Watch/Watch",
+    "/etcdserverpb.Auth/AuthEnable",
+    "/etcdserverpb.Auth/Authenticate",
+    "/etcdserverpb.Auth/UserAdd",
+    "/etcdserverpb.Auth/UserGrantRole",
+    "/etcdserverpb.Auth/RoleAdd",
+    "/etcdserverpb.Auth/RoleDelete",
+    "/etcdserverpb.Auth/RoleGrantPermission",
 ];
 
 impl Method {
@@ -124,6 +138,7 @@ pub struct Encoder {
     /// The fields between the path and the timeout.
     constants: [Field; 4],
     timeout: Field,
+    token: Option<Field>,
     api_version: Field,
     calls: u64,
 }
@@ -142,9 +157,14 @@ impl Encoder {
                 field("te", 0, "trailers"),
             ],
             timeout: field("grpc-timeout", 0, ""),
+            token: None,
             api_version: field("client-api-version", 0, "3.7"),
             calls: 0,
         }
+    }
+
+    pub fn set_token(&mut self, token: &str) {
+        self.token = Some(field("token", 0, token));
     }
 
     /// Applies the server's `SETTINGS_HEADER_TABLE_SIZE`.
@@ -172,6 +192,9 @@ impl Encoder {
             self.timeout.value = format!("{}u", TIMEOUT_MICROS - 1 - self.calls % TIMEOUTS);
             self.calls += 1;
             self.table.put_literal(out, &mut self.timeout, name_index);
+        }
+        if let Some(token) = &mut self.token {
+            self.table.put(out, token);
         }
         self.table.put(out, &mut self.api_version);
     }

@@ -5,7 +5,7 @@
 //! no task or header map per call. The server's work per call stays that of a real client: see
 //! [`headers`] and [`flow`].
 //!
-//! Authentication, compression and retries are not supported. Any status but OK aborts the run,
+//! Token renewal, compression and retries are not supported. Any status but OK aborts the run,
 //! unless the workload handles it.
 
 mod flow;

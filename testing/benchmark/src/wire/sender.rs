@@ -73,6 +73,11 @@ impl Sender {
         }
     }
 
+    /// Sends an authentication token with all later calls.
+    pub fn set_token(&mut self, token: &str) {
+        self.encoder.set_token(token);
+    }
+
     /// Starts a call with its first request, which is the only one unless it is bidirectional.
     pub fn call(&mut self, method: Method, caller: usize, request: &impl Message) -> Call {
         let call = Call { stream: self.next_stream, method, caller };

@@ -16,11 +16,11 @@ use crate::stopwatch::Stopwatch;
 use crate::wire::{Call, Handler, Method, Pool, Response, Sender};
 
 /// Long enough that no lease expires during a run.
-const TTL_SECONDS: i64 = 3600;
+pub const TTL_SECONDS: i64 = 3600;
 
 // The tags of `LeaseGrantResponse` and `LeaseKeepAliveResponse`.
 const ID: u64 = 2;
-const TTL: u64 = 3;
+pub const TTL: u64 = 3;
 
 /// The parameters of the keep-alive workload.
 #[derive(Args, Clone, Debug)]

@@ -11,6 +11,7 @@ mod lease;
 mod pages;
 mod probe;
 mod range;
+mod unrelated;
 mod watch;
 
 use anyhow::Result;
@@ -42,6 +43,9 @@ pub enum Workload {
     Flood(flood::Options),
     /// Starts one list per client, and then reads pages of one key on the first connection.
     PagesAfterLists(pages::Options),
+    /// Builds a large state on an empty server with --max-txn-ops=500, and then sends 21 batches of
+    /// --total requests from one client. Reports the batch with the median server CPU time.
+    Unrelated(unrelated::Options),
     /// Creates the objects of the Kubernetes load, in random key order and 16 to a transaction.
     KubernetesFill(kubernetes::fill::Options),
     /// Updates random objects at a fixed rate, with one watch per connection. No other client may
@@ -69,6 +73,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         Workload::Probe(options) => probe::measure(arguments, pool, options),
         Workload::Flood(options) => flood::measure(arguments, pool, options),
         Workload::PagesAfterLists(options) => pages::measure(arguments, pool, options),
+        Workload::Unrelated(options) => unrelated::measure(arguments, pool, options),
         Workload::KubernetesFill(options) => kubernetes::fill::measure(arguments, pool, options),
         Workload::KubernetesUpdates(options) => {
             kubernetes::updates::measure(arguments, pool, options)

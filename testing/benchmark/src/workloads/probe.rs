@@ -6,7 +6,7 @@
 use std::io::Write;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Context, Error, Result, anyhow};
 use clap::Args;
 use proto::etcdserverpb::PutRequest;
 
@@ -20,8 +20,11 @@ use crate::wire::{Call, Handler, Method, Pool, Response, Sender};
 #[derive(Args, Clone, Debug)]
 pub struct Options {
     /// Minimum time between the starts of two puts.
+    #[arg(long, default_value_t = 5.0)]
+    interval_ms: f64,
+    /// Value size in bytes.
     #[arg(long, default_value_t = 5)]
-    interval_ms: u32,
+    val_size: usize,
     /// Cancel a put after this time and send the next, instead of waiting for its response.
     #[arg(long)]
     retry_after_ms: Option<u32>,
@@ -57,7 +60,10 @@ impl Handler for Probe {
 /// Sends `--total` puts, and reports those that succeeded.
 pub fn measure(arguments: &Arguments, pool: &mut Pool, options: &Options) -> Result<Report> {
     let millis = |count: u32| Duration::from_millis(count.into());
-    let request = PutRequest { key: "probe".into(), value: "value".into(), ..Default::default() };
+    let interval =
+        Duration::try_from_secs_f64(options.interval_ms / 1000.0).context("--interval-ms")?;
+    let value = vec![b'v'; options.val_size].into();
+    let request = PutRequest { key: "probe".into(), value, ..Default::default() };
     let (mut probe, stopwatch) = (Probe::default(), Stopwatch::start(&arguments.pids)?);
     for _ in 0..arguments.total {
         let (start, unix_start) = (Instant::now(), UNIX_EPOCH.elapsed()?.as_secs_f64());
@@ -74,7 +80,7 @@ pub fn measure(arguments: &Arguments, pool: &mut Pool, options: &Options) -> Res
         }
         let outcome = outcome.map_or_else(|error| error.to_string(), |()| "ok".to_owned());
         writeln!(std::io::stdout(), "{unix_start:.6} {:.6} {outcome}", latency.as_secs_f64())?;
-        std::thread::sleep(millis(options.interval_ms).saturating_sub(start.elapsed()));
+        std::thread::sleep(interval.saturating_sub(start.elapsed()));
     }
     let (cost, tally) = (stopwatch.stop()?, probe.tally);
     Ok(Report { requests: tally.latencies.count(), cost, drain: None, tally })
