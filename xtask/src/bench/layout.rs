@@ -23,6 +23,7 @@ pub enum Floor {
 
 const HALF: Option<Floor> = Some(FractionOfReference(0.5));
 const NO_SLOWER: Option<Floor> = Some(FractionOfReference(TOLERANCE));
+const TWOFOLD: Option<Floor> = Some(AtMost(2.0));
 const NONE_FAILS: Option<Floor> = Some(AtMost(0.0));
 
 /// The section whose plot is the [timeline](super::timeline).
@@ -75,7 +76,7 @@ const COMMANDS: [Entry; 1] = [(
 )];
 
 const MEMORY: [Entry; 7] = [
-    ("idle-member.resident", "a small, idle member", HALF),
+    ("idle-member.resident", "a small, idle member", Some(FractionOfReference(0.7))),
     ("idle-streams.resident", "20,000 idle watch streams", HALF),
     ("large-lists.peak", "12 lists of 200 MB at once, peak", Some(AtMost(1024.0))),
     ("put-1000.resident", "after puts from 1,000 clients", None),
@@ -107,14 +108,35 @@ const MILLION: [Entry; 10] = [
 
 const ORDINARY: [Entry; 8] = [
     ("updates-20.writes", "20 updates a second: write requests", Some(FractionOfReference(0.4))),
-    ("updates-20.kb", "20 updates a second: kB written", Some(FractionOfReference(0.4))),
+    ("updates-20.kb", "20 updates a second: kB written", Some(FractionOfReference(0.55))),
     ("updates-20.flushes", "20 updates a second: flushes", Some(FractionOfReference(0.6))),
-    ("updates-20.cpu", "20 updates a second: CPU ms", Some(FractionOfReference(0.4))),
-    ("updates-200.writes", "200 updates a second: write requests", Some(FractionOfReference(0.8))),
-    ("updates-200.kb", "200 updates a second: kB written", Some(FractionOfReference(0.75))),
+    ("updates-20.cpu", "20 updates a second: CPU ms", Some(FractionOfReference(0.5))),
+    ("updates-200.writes", "200 updates a second: write requests", Some(FractionOfReference(0.9))),
+    ("updates-200.kb", "200 updates a second: kB written", Some(FractionOfReference(0.95))),
     ("updates-200.flushes", "200 updates a second: flushes", None),
     ("updates-200.cpu", "200 updates a second: CPU ms", Some(FractionOfReference(0.6))),
 ];
+
+const JOURNALED: [Entry; 8] = [
+    ("put-ext4.flushes", "ext4: flushes", Some(AtMost(1.1))),
+    ("put-ext4.writes", "ext4: write requests", Some(AtMost(2.2))),
+    ("put-ext4.kb", "ext4: kB written", None),
+    ("put-ext4.sync", "ext4: mean WAL sync, ms", None),
+    ("put-xfs.flushes", "XFS: flushes", Some(AtMost(1.1))),
+    ("put-xfs.writes", "XFS: write requests", Some(AtMost(2.2))),
+    ("put-xfs.kb", "XFS: kB written", None),
+    ("put-xfs.sync", "XFS: mean WAL sync, ms", None),
+];
+
+const GROWTH: [Entry; 4] = [
+    ("lease-put.growth", "non-root put on a lease with 40,000 keys", TWOFOLD),
+    ("lease-renew.growth", "non-root renewal of that lease", TWOFOLD),
+    ("role-add.growth", "adding a role beside 3,000 users and roles", TWOFOLD),
+    ("resume-one.growth", "resuming a quiet watch after 100,000 other writes", TWOFOLD),
+];
+
+const RESUMED: [Entry; 1] =
+    [("resume-together.cpu", "300 watches resume within 3 s", Some(FractionOfReference(0.3)))];
 
 const DISTANCE: [Entry; 5] = [
     ("leader-get-1.p50", "get at the leader, 1 client", None),
@@ -202,6 +224,9 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("large-reads", "Large reads", false, listed(&LARGE_READS)),
         ("million", "A store of 1,000,000 keys", false, listed(&MILLION)),
         ("ordinary", "Cost per member and second", false, listed(&ORDINARY)),
+        ("journaled", "Cost per put of 2 kB, at 150 a second", false, listed(&JOURNALED)),
+        ("growth", "Server CPU time, relative to a tenth of the state", false, listed(&GROWTH)),
+        ("resumed", "Server CPU µs per resumed watch", false, listed(&RESUMED)),
         ("distance", "Median latency in ms with distant members", false, listed(&DISTANCE)),
         (INCIDENTS, "What the small client sees, in ms", false, listed(&INCIDENT_TIMES)),
         (

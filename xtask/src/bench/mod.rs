@@ -7,7 +7,9 @@
 
 mod command;
 mod distance;
+mod growth;
 mod incidents;
+mod journaled;
 mod kubernetes;
 mod layout;
 mod loads;
@@ -84,6 +86,9 @@ fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Vec<&'sta
             Task::OneKey => million::one_key(run, *round),
             Task::Ordinary(rows) => ordinary::measure(run, rows),
             Task::DistantReads(rows) => distance::reads(run, rows),
+            Task::Journaled(row) => journaled::measure(run, row),
+            Task::Growth(request) => growth::measure(run, *request),
+            Task::ResumeTogether => growth::resume_together(run),
             Task::FarLeader => distance::far_leader(run),
             Task::Incident(incident, rows) => incidents::measure(run, *incident, rows),
         };

@@ -55,7 +55,7 @@ pub fn measure(run: &mut Run, rows: &[&str]) -> Result<()> {
 }
 
 /// The write requests, written kB and flushes of the block device that holds `folder`.
-fn device_counters(folder: &File) -> Result<[f64; 3]> {
+pub fn device_counters(folder: &File) -> Result<[f64; 3]> {
     let device = folder.metadata()?.dev() as Dev;
     let path = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
     let stat = std::fs::read_to_string(&path)

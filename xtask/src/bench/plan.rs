@@ -6,7 +6,7 @@ use super::incidents::{self, Incident};
 use super::loads::{LOADS, Setup, Workload};
 use super::results::Side;
 use super::subject::{Scale, order};
-use super::{command, distance, ordinary};
+use super::{command, distance, growth, journaled, ordinary};
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
 const ROUNDS: usize = 5;
@@ -17,12 +17,19 @@ const SHORT_ROUNDS_MAX: usize = 3;
 const INCIDENTS: &str = "incidents";
 
 /// The tasks other than the request workloads and the incidents, each with its part.
-fn other_tasks() -> [(&'static str, Task); 10] {
+fn other_tasks() -> [(&'static str, Task); 17] {
     [
         ("commands", Task::Command),
         ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
         ("distance", Task::DistantReads(distance::READS.map(|(row, ..)| row).into())),
         ("distance", Task::FarLeader),
+        ("journaled", Task::Journaled(journaled::EXT4)),
+        ("journaled", Task::Journaled(journaled::XFS)),
+        ("growth", Task::Growth(growth::LEASE_PUT)),
+        ("growth", Task::Growth(growth::LEASE_RENEW)),
+        ("growth", Task::Growth(growth::ROLE_ADD)),
+        ("growth", Task::Growth(growth::RESUME_ONE)),
+        ("growth", Task::ResumeTogether),
         ("memory", Task::IdleMember),
         ("memory", Task::IdleStreams),
         ("memory", Task::LargeLists),
@@ -46,6 +53,9 @@ pub enum Task {
     Ordinary(Vec<&'static str>),
     DistantReads(Vec<&'static str>),
     FarLeader,
+    Journaled(&'static str),
+    Growth(growth::Request),
+    ResumeTogether,
     Incident(Incident, Vec<&'static str>),
 }
 
@@ -59,6 +69,9 @@ impl Task {
             }
             Self::Command => command::ROW,
             Self::FarLeader => distance::FAR_LEADER,
+            Self::Journaled(row) => row,
+            Self::Growth(request) => request.row,
+            Self::ResumeTogether => growth::RESUME_TOGETHER.row,
             Self::IdleMember => "idle-member",
             Self::IdleStreams => "idle-streams",
             Self::LargeLists => "large-lists",
@@ -73,11 +86,11 @@ impl Task {
         match (self, side) {
             (Self::Loads(..) | Self::Command | Self::Incident(..), _)
             | (Self::OneKey, Side::Oxetcd) => rounds,
-            (Self::IdleMember | Self::Ordinary(_) | Self::DistantReads(_) | Self::FarLeader, _) => {
-                rounds.min(SHORT_ROUNDS_MAX)
-            }
-            // The reference has no RangeStream.
-            (Self::RangeStream, Side::Reference) => 0,
+            (Self::IdleMember | Self::Ordinary(_) | Self::DistantReads(_) | Self::FarLeader, _)
+            | (Self::Journaled(_) | Self::ResumeTogether, _)
+            | (Self::Growth(_), Side::Oxetcd) => rounds.min(SHORT_ROUNDS_MAX),
+            // The reference has no RangeStream, and growth compares oxetcd with itself.
+            (Self::RangeStream | Self::Growth(_), Side::Reference) => 0,
             _ => 1,
         }
     }

@@ -281,8 +281,10 @@ impl Subject {
             "benchmark {workload} failed; the server's log ends with\n{}",
             log_tail(&members[0].server()?.log())
         );
-        let results: Value =
-            serde_json::from_slice(&output.stdout).context("parse the benchmark output")?;
+        // `probe` prints a line for each put before its results.
+        let last = output.stdout.trim_ascii_end().rsplit(|byte| *byte == b'\n').next();
+        let results: Value = serde_json::from_slice(last.unwrap_or_default())
+            .context("parse the benchmark output")?;
         figures(&results).context("the benchmark output lacks a field")
     }
 
@@ -315,7 +317,7 @@ pub fn log_tail(log: &str) -> String {
 pub struct Figures {
     pub seconds: f64,
     pub per_second: f64,
-    /// The number of failed requests, which only `flood` tolerates.
+    /// The number of failed requests, which only `flood` and `probe` tolerate.
     pub failures: f64,
     pub p50_ms: f64,
     pub p99_ms: f64,
