@@ -75,6 +75,15 @@ fn cargo(tier: Tier, subcommand: &str, arguments: &[&str]) -> Command {
     command
 }
 
+/// A cargo command without the tests' features, which fails on any warning of clippy or rustdoc.
+/// `doc` reuses the output of `check`.
+fn lint(arguments: &[&str]) -> Command {
+    let mut command = workspace::cargo(arguments);
+    command.args(["--quiet", "--workspace"]).env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+    command.env("CLIPPY_ARGS", "-Dwarnings").env("RUSTDOCFLAGS", "-Dwarnings");
+    command
+}
+
 /// Builds the three programs and the quick tier's tests. The full tier reuses all of it.
 fn build_quick(tier: Tier, features: &[&str]) -> Result<Build> {
     let binaries = ["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"];
@@ -119,14 +128,9 @@ impl Report {
         self.step("cargo-deny", linters::dependencies);
         self.step("actionlint", linters::workflows);
         self.step("lint the test clients", linters::clients);
-        self.step("clippy without test features", || {
-            let arguments = ["clippy", "--quiet", "--workspace", "--", "-D", "warnings"];
-            succeed(workspace::cargo(&arguments))
-        });
+        self.step("clippy without test features", || succeed(lint(&["check"])));
         self.step("rustdoc", || {
-            let mut doc = cargo(Tier::Full, "doc", &["--quiet", "--no-deps", "--lib"]);
-            doc.args(EVERYTHING).env("RUSTDOCFLAGS", "-Dwarnings");
-            succeed(doc)
+            succeed(lint(&["doc", "--no-deps", "--lib", "--features=oxetcd/server"]))
         });
         let jobs = self.step("build simulator", || Tier::simulator_jobs(&join(simulator)?));
         if let Some(jobs) = jobs {
