@@ -331,7 +331,7 @@ impl LeaseService {
         Ok(pb::LeaseTimeToLiveResponse {
             header: None,
             id: request.id,
-            ttl: remaining.as_secs() as i64,
+            ttl: reported_ttl(remaining, lease.ttl),
             granted_ttl: lease.ttl,
             keys: keys.into_iter().flatten().map(|key| Bytes::copy_from_slice(key)).collect(),
         })
@@ -346,5 +346,26 @@ impl LeaseService {
         }
         drop(deadlines);
         self.state.view().leases.iter().map(|lease| lease.id).collect()
+    }
+}
+
+/// Whole seconds, rounded down. In Go some time has always passed since a new leader extended a lease,
+/// so the default extension of one second never shows. Here the lease clock may have been stopped.
+fn reported_ttl(remaining: Duration, granted: i64) -> i64 {
+    let seconds = remaining.as_secs() as i64;
+    seconds - i64::from(seconds > granted && remaining.subsec_nanos() == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stopped_clock_does_not_show_the_extension_of_one_second() {
+        let reported = |millis| reported_ttl(Duration::from_millis(millis), 10);
+        assert_eq!(
+            [0, 9_999, 10_000, 10_999, 11_000, 14_500].map(reported),
+            [0, 9, 10, 10, 10, 14]
+        );
     }
 }
