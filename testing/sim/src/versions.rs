@@ -40,8 +40,11 @@ fn advertised_version(machine: &Machine, cluster: Version) -> Version {
     machine.options.settings.max_cluster_version.ceiling(Some(cluster))
 }
 
-/// Requests a downgrade.
+/// Requests a downgrade, unless a member has yet to join: as in Go, the downgrade would refuse it.
 fn request_downgrade(sim: &mut Sim, number: usize, target: Version) {
+    if crate::joining::is_pending(sim) {
+        return;
+    }
     let Some(handle) = sim.servers.get(number) else { return };
     sim.injected.downgrades += 1;
     let (kernel, name) = (sim.kernel.clone(), sim.machines[number].name());
