@@ -240,6 +240,11 @@ fn usable_head(context: &Context, timeline: Timeline) -> io::Result<Option<(Head
     }
 }
 
+/// Whether a timeline has a full snapshot. Its uploader may have stopped before the head named it.
+fn has_full(context: &Context, timeline: Timeline, head: &Head) -> io::Result<bool> {
+    Ok(head.full.is_some() || !context.store.list(&timeline.path("full"))?.is_empty())
+}
+
 /// The newest backup whose head was written by a member of the restored database.
 fn of_former_members(context: &Context, timelines: &[Timeline]) -> io::Result<Option<Timeline>> {
     let former = &context.source.settings.former_members;
@@ -248,8 +253,8 @@ fn of_former_members(context: &Context, timelines: &[Timeline]) -> io::Result<Op
     }
     for timeline in timelines.iter().rev() {
         if let Some((head, _)) = usable_head(context, *timeline)?
-            && head.full.is_some()
             && former.contains(&head.member)
+            && has_full(context, *timeline, &head)?
         {
             return Ok(Some(*timeline));
         }
@@ -271,11 +276,12 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
             Some((head, _)) if head.cluster == cluster => head,
             _ => continue,
         };
-        let Some(full) = head.full else { continue };
+        if !has_full(context, timeline, &head)? {
+            continue;
+        }
         // The head may be ahead of a survivor even with its full snapshot.
         let catalog = Catalog::load(&*context.store, timeline)?;
-        for object in
-            [head.log, Some(full), catalog.objects().next().copied()].into_iter().flatten()
+        for object in [head.log, head.full, catalog.objects().next().copied()].into_iter().flatten()
         {
             let is_shared = has_link(context, &Head { link: object.link, ..head })?;
             if is_shared.unwrap_or(is_newest && object.revision <= revision) {

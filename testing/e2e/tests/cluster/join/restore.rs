@@ -304,11 +304,26 @@ fn the_printed_command_restores_to_an_existing_wal_directory() {
 
 #[test]
 fn a_cluster_that_was_recovered_from_a_database_restores_itself() {
+    recover_from_a_database_and_restore(|_| {});
+}
+
+/// The member stopped between the upload of its first snapshot and that of the next head.
+#[test]
+fn a_recovered_cluster_continues_a_timeline_whose_head_names_no_snapshot() {
+    recover_from_a_database_and_restore(|store| {
+        let timeline = Timeline::list(store).unwrap()[0];
+        let head = Head::read(store, timeline).unwrap();
+        Head { full: None, hash: None, ..head }.write(store, timeline).unwrap();
+    });
+}
+
+fn recover_from_a_database_and_restore(after_stop: fn(&Remote)) {
     let mut cluster = sole_member();
     set(&mut cluster, AUTO);
     cluster.start().unwrap();
     put(&cluster, "a");
     cluster.member(0).terminate().unwrap();
+    after_stop(&Remote::new(Location::parse(&url(&cluster)).unwrap(), Box::new(|| None)).unwrap());
     let restore =
         "etcdutl snapshot restore old/member/snap/db --skip-hash-check --data-dir=m1/data";
     let peer = format!("http://{}", cluster.member(0).address.advertised_peer);
