@@ -139,7 +139,8 @@ fn kubernetes_runs_share_a_store() -> Result<()> {
     let updates = etcd.run_with("--conns=2 kubernetes-updates --seconds=0.125", &with_file)?;
     assert_eq!((&updates["requests"], &updates["newest_revision"]), (&250.into(), &260.into()));
     assert_eq!(updates["events"], 500.0);
-    assert!(updates["watch_p99_ms"].as_f64() > Some(0.0));
+    assert!(updates["watch_p50_ms"].as_f64() > Some(0.0));
+    assert!(updates["watch_p99_ms"].as_f64() >= updates["watch_p50_ms"].as_f64());
 
     let refused = etcd.run("kubernetes-updates --rate=1000 --seconds=0.002 --val-size=1800000")?;
     assert_eq!((&refused["requests"], &refused["failures"]), (&0.into(), &2.into()));

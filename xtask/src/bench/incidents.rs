@@ -1,8 +1,8 @@
-//! What a small client sees while the leader fails, its disk is slow, or other clients overload the
+//! What a small client sees while the leader fails, a disk is slow, or other clients overload the
 //! member or the connection.
 //!
 //! Each incident has fresh servers, and none overlaps with another. The durations keep five rounds
-//! of all of them within 12 minutes.
+//! of all of them within 15 minutes.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use harness::{LinkDelay, Port, Proxy, Route};
 
 use super::probe::{History, Probe, now};
 use super::subject::{Load, Run, Subject};
-use super::timeline;
+use super::{slow_follower, timeline};
 
 /// The consecutive successful puts, half a second's worth, after which a client has recovered.
 const RECOVERY_PUTS: usize = 100;
 const RETRY_AFTER_MS: u32 = 100;
 
-const SYNC_DELAY: Duration = Duration::from_millis(300);
+pub const SYNC_DELAY: Duration = Duration::from_millis(300);
 /// The period in which puts are measured, in seconds after the disk became slow.
 const SLOW_DISK_PERIOD: [f64; 2] = [12.0, 14.0];
 
@@ -42,6 +42,7 @@ pub enum Incident {
     LeaderFrozen,
     LeaderStopped,
     SlowDisk,
+    SlowFollower,
     ManyPuts,
     LargePuts,
     SlowLink,
@@ -51,12 +52,13 @@ pub enum Incident {
 const RETRYING_ROW: &str = "leader-killed-retry";
 
 /// The rows. Those of one incident have a client each, and share the event.
-pub const ROWS: [(&str, Incident); 8] = [
+pub const ROWS: [(&str, Incident); 9] = [
     (RETRYING_ROW, Incident::LeaderKilled),
     ("leader-killed", Incident::LeaderKilled),
     ("leader-frozen", Incident::LeaderFrozen),
     ("leader-stopped", Incident::LeaderStopped),
     ("slow-disk", Incident::SlowDisk),
+    ("slow-follower", Incident::SlowFollower),
     ("slow-link", Incident::SlowLink),
     ("many-puts", Incident::ManyPuts),
     // Last, because deleting its gigabyte can delay the syncs of the next row.
@@ -74,6 +76,7 @@ pub fn measure(run: &mut Run, incident: Incident, rows: &[&str]) -> Result<()> {
             lose_leader(run, incident, rows)
         }
         Incident::SlowDisk => slow_disk(run, rows[0]),
+        Incident::SlowFollower => slow_follower::measure(run, rows[0]),
         Incident::SlowLink => slow_link(run, rows[0]),
         Incident::ManyPuts => flood(run, rows[0], load(20_000, 20, 2_000_000), 256, 5),
         // One burst. Its puts arrive side by side, so a short time limit would expire before the
@@ -83,7 +86,7 @@ pub fn measure(run: &mut Run, incident: Incident, rows: &[&str]) -> Result<()> {
 }
 
 /// Starts three members. Returns them with the positions of the leader and of a follower.
-fn start_cluster(run: &Run) -> Result<(Subject, usize, usize)> {
+pub fn start_cluster(run: &Run) -> Result<(Subject, usize, usize)> {
     let subject = run.subjects.start_three(run.side)?;
     let leader = run.subjects.leader(&subject)?;
     Ok((subject, leader, (leader + 1) % 3))

@@ -37,7 +37,7 @@ pub fn measure(run: &mut Run, row: &str) -> Result<()> {
     subject.load(Load::new(1, 1, puts / 10), WORKLOAD)?;
     // The writes of the start must not count.
     disk.sync_all()?;
-    let counters = || anyhow::Ok([&device_counters(&disk)?[..], &wal_syncs(&subject)?].concat());
+    let counters = || anyhow::Ok([&device_counters(&disk)?[..], &wal_syncs(&subject, 0)?].concat());
     let before = counters()?;
     ensure!(subject.load(Load::new(1, 1, puts), WORKLOAD)?.failures == 0.0, "puts failed");
     let after = counters()?;
@@ -77,10 +77,10 @@ fn start(run: &Run, row: &str, folder: &Folder) -> Result<(Subject, File)> {
     Ok((subject, root))
 }
 
-/// The total seconds and the number of the member's WAL syncs.
-fn wal_syncs(subject: &Subject) -> Result<[f64; 2]> {
+/// The total seconds and the number of the WAL syncs of the member at `position`.
+pub fn wal_syncs(subject: &Subject, position: usize) -> Result<[f64; 2]> {
     let mut metrics =
-        harness::http_get_at(subject.cluster.endpoints()[0].parse()?, "/metrics")?.body;
+        harness::http_get_at(subject.cluster.endpoints()[position].parse()?, "/metrics")?.body;
     // In a chunked body, sizes and chunks alternate.
     if metrics.contains("\r\n") {
         metrics = metrics.split("\r\n").skip(1).step_by(2).collect();

@@ -22,6 +22,7 @@ pub enum Floor {
 }
 
 const HALF: Option<Floor> = Some(FractionOfReference(0.5));
+const TENTH: Option<Floor> = Some(FractionOfReference(0.1));
 const NO_SLOWER: Option<Floor> = Some(FractionOfReference(TOLERANCE));
 const TWOFOLD: Option<Floor> = Some(AtMost(2.0));
 const NONE_FAILS: Option<Floor> = Some(AtMost(0.0));
@@ -146,13 +147,13 @@ const DISTANCE: [Entry; 5] = [
     ("far-leader.p50", "put, 15 s after a far member was elected", Some(FractionOfReference(0.15))),
 ];
 
-const INCIDENT_TIMES: [Entry; 9] = [
+const INCIDENT_TIMES: [Entry; 12] = [
     (
         "leader-killed-retry.gap",
         "leader killed, retrying client: longest gap",
         Some(FractionOfReference(0.2)),
     ),
-    ("leader-killed.gap", "leader killed: longest gap", Some(FractionOfReference(0.1))),
+    ("leader-killed.gap", "leader killed: longest gap", TENTH),
     ("leader-frozen.gap", "leader frozen: longest gap", Some(FractionOfReference(0.3))),
     ("leader-stopped.gap", "leader stopped with SIGTERM: longest gap", Some(ReferencePlus(30.0))),
     (
@@ -160,7 +161,10 @@ const INCIDENT_TIMES: [Entry; 9] = [
         "the leader's syncs take 300 ms: median put",
         Some(FractionOfReference(0.03)),
     ),
-    ("many-puts.gap", "beside 20,000 puts: longest gap", Some(FractionOfReference(0.1))),
+    ("slow-follower.put", "the follower's syncs take 300 ms: median put", TENTH),
+    ("slow-follower.get", "the follower's syncs take 300 ms: median get", TENTH),
+    ("slow-follower.watch", "the follower's syncs take 300 ms: median watch delay", TENTH),
+    ("many-puts.gap", "beside 20,000 puts: longest gap", TENTH),
     ("many-puts.p50", "beside 20,000 puts: median put", Some(AtMost(34.0))),
     ("large-puts.gap", "beside 1,000 puts of 500 kB: longest gap", Some(AtMost(735.0))),
     (

@@ -21,6 +21,7 @@ mod plan;
 mod plot;
 mod probe;
 mod results;
+mod slow_follower;
 mod subject;
 mod table;
 mod timeline;

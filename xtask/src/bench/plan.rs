@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn incidents_can_be_selected_singly_and_without_go() {
         let all = steps(&["--rounds", "1", "--only", "incidents"]);
-        assert_eq!((all.len(), all[0].as_str()), (14, "Go leader-killed-retry,leader-killed"));
+        assert_eq!((all.len(), all[0].as_str()), (16, "Go leader-killed-retry,leader-killed"));
         let one = ["--only", "leader-killed", "--skip-go"];
         assert_eq!(steps(&one), ["oxetcd leader-killed"; ROUNDS]);
         assert!(!Plan::parse(&one).unwrap().is_publishable());

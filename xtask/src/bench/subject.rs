@@ -128,6 +128,11 @@ impl Subjects {
         bail!("no member is the leader")
     }
 
+    /// The raft term of the member at `position`.
+    pub fn term(&self, subject: &Subject, position: usize) -> Result<u64> {
+        self.status(subject, position)?["raftTerm"].as_u64().context("the status has no term")
+    }
+
     /// Makes the member at `position` the leader.
     pub fn move_leader(&self, subject: &Subject, position: usize) -> Result<()> {
         let id = self.status(subject, position)?["header"]["member_id"].as_u64();

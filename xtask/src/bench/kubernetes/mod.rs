@@ -20,7 +20,7 @@ use super::subject::Subjects;
 use figures::Figures;
 use options::{Build, Options, Row};
 use rows::Run;
-pub use store::Store;
+pub use store::{Generator, Store};
 
 /// Runs the benchmark, prints its table and writes it to `target/bench-kubernetes.md`.
 pub fn run(arguments: &[&str]) -> Result<()> {

@@ -50,11 +50,17 @@ pub struct Generator {
 }
 
 impl Generator {
-    fn start(mut command: Command) -> Result<Self> {
+    pub fn start(mut command: Command) -> Result<Self> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().context("run benchmark")?;
         let lines = BufReader::new(child.stdout.take().context("the output is piped")?).lines();
         Ok(Self { process: Background(child), lines })
+    }
+
+    /// Waits until updates that have no set length have started.
+    pub fn started(mut self) -> Result<Self> {
+        ensure!(self.line()? == "started", "the updates did not start");
+        Ok(self)
     }
 
     fn line(&mut self) -> Result<String> {
@@ -136,11 +142,8 @@ impl Store {
         let mut command = self.generator("kubernetes-updates")?;
         command.args(&self.objects).arg(format!("--rate={rate}"));
         command.arg(seconds.map_or("--until-eof".to_owned(), |it| format!("--seconds={it}")));
-        let mut generator = Generator::start(command)?;
-        if seconds.is_none() {
-            ensure!(generator.line()? == "started", "the updates did not start");
-        }
-        Ok(generator)
+        let generator = Generator::start(command)?;
+        if seconds.is_none() { generator.started() } else { Ok(generator) }
     }
 
     /// Lists the objects in pages of `limit`, until the end or for `period`.

@@ -280,6 +280,7 @@ pub fn measure(arguments: &Arguments, pool: &mut Pool, options: &Options) -> Res
     let times = [
         ("typical_p99_ms", latencies.typical_p99()),
         ("max_ms", latencies.all.quantile(1.0)),
+        ("watch_p50_ms", delays.all.quantile(0.5)),
         ("watch_typical_p99_ms", delays.typical_p99()),
         ("watch_p99_ms", delays.all.quantile(0.99)),
         ("watch_max_ms", delays.all.quantile(1.0)),
