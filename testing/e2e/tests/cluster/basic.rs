@@ -312,7 +312,13 @@ fn followers_replace_a_removed_leader_before_their_election_timeout() {
         let id: u64 = status(&endpoints, "/Status/header/member_id")[0].parse().unwrap();
         let id = format!("{id:x}");
         etcdctl(&endpoints[leader(&endpoints)], &["move-leader", &id]);
-        etcdctl(&endpoints[1], &["member", "remove", &id]);
+        // An attempt that the change of leader interrupts may have taken effect.
+        poll::until("the leader is removed", || {
+            match try_etcdctl(&endpoints[1], &["member", "remove", &id]) {
+                Err(error) if !error.contains("member not found") => Err(error),
+                _ => Ok(()),
+            }
+        });
         // No follower's timer can expire within this time.
         poll::within(std::time::Duration::from_secs(30), "a follower leads", || {
             let leaders = status(&endpoints[1..], "/Status/leader");

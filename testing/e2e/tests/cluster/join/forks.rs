@@ -14,13 +14,16 @@ use super::{add_flags, initial_members, join_flag, join_the_first, run, spawn, w
 
 const REPLACED: &str = "history-replaced";
 const BLOCKED: &str = "auto-restore-blocked";
+const KEEP: &str = "etcdutl snapshot keep";
 
-fn finding(cluster: &Cluster, name: &str) -> Option<Value> {
-    json(cluster, 0, "doctor")["findings"].as_array()?.iter().find(|it| it["name"] == name).cloned()
-}
-
-fn await_finding(cluster: &Cluster, name: &str) -> Value {
-    poll::until(name, || finding(cluster, name))
+/// Waits until a finding contains `text`. Its evidence changes as the member learns more.
+fn await_finding(cluster: &Cluster, name: &str, text: &str) -> Value {
+    poll::until(&format!("{name} has {text:?}"), || {
+        let report = json(cluster, 0, "doctor");
+        let mut findings = report["findings"].as_array().unwrap().iter();
+        let found = findings.find(|it| it["name"] == name && it.to_string().contains(text));
+        found.cloned().ok_or_else(|| report.to_string())
+    })
 }
 
 fn await_no_fork(cluster: &Cluster) {
@@ -68,7 +71,7 @@ fn start_once_without_volumes(cluster: &mut Cluster) -> Value {
     put(cluster, "b");
     swap_volumes(cluster);
     assert_keys(cluster, cluster.members().len(), 1);
-    await_finding(cluster, REPLACED)
+    await_finding(cluster, REPLACED, KEEP)
 }
 
 #[test]
@@ -82,7 +85,7 @@ fn a_volume_that_returns_after_an_automatic_restore_is_critical_until_it_is_kept
     let metrics =
         harness::http_get_at(cluster.member(0).endpoint().parse().unwrap(), "/metrics").unwrap();
     assert!(metrics.body.contains("oxetcd_backup_replaced 1"));
-    assert!(await_finding(&cluster, BLOCKED).to_string().contains("unrelated timelines"));
+    await_finding(&cluster, BLOCKED, "unrelated timelines");
     let revision = put(&cluster, "c")["revision"].take();
 
     for (flags, error) in [("", "and --timeline"), ("--timeline=9-9", "has no timeline")] {
@@ -121,8 +124,8 @@ fn a_frozen_member_and_its_replacement_both_serve_and_both_are_critical() {
     assert_keys(&replacement, 1, 1);
     await_no_fork(&replacement);
     original.member(0).resume().unwrap();
-    await_finding(&original, REPLACED);
-    let found = await_finding(&replacement, REPLACED);
+    await_finding(&original, REPLACED, KEEP);
+    let found = await_finding(&replacement, REPLACED, KEEP);
     put(&original, "b");
     original.member(0).kill().unwrap();
     follow(&replacement, &found);
@@ -137,7 +140,7 @@ fn a_start_from_an_old_copy_is_critical() {
     cluster.start().unwrap();
     put(&cluster, "b");
     swap_volumes(&mut cluster);
-    assert!(await_finding(&cluster, REPLACED).to_string().contains("an old copy"));
+    await_finding(&cluster, REPLACED, "an old copy");
 }
 
 /// Three voters, of which the first has no `--join`.
@@ -161,7 +164,7 @@ fn a_grown_cluster_that_would_not_restore_itself_is_warned_and_logs_the_command(
     first.address.initial_cluster.clear();
     add_flags(first, &[join]);
     spawn(first);
-    let found = await_finding(&cluster, BLOCKED);
+    let found = await_finding(&cluster, BLOCKED, "--initial-cluster=");
 
     restart_empty(&mut cluster, 3);
     wait_for_log(cluster.member(1), "The store has a backup");
@@ -206,6 +209,6 @@ fn a_current_member_beside_a_quorum_that_started_empty_is_reported_without_a_bac
     assert!(json(&cluster, 0, "put b other")["header"]["raft_term"].as_u64() < Some(original));
     (0..8).for_each(|_| drop(json(&cluster, 1, "put b other")));
     spawn(cluster.member(2));
-    let found = await_finding(&cluster, "quorum-rolled-back");
+    let found = await_finding(&cluster, "quorum-rolled-back", "# on m3");
     assert!(found["command"].as_str().unwrap().contains("# on m3"), "{found}");
 }

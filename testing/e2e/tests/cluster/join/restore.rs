@@ -2,7 +2,9 @@
 
 use std::fs;
 
+use backup::Target;
 use backup::layout::{Head, Timeline};
+use backup::newest::{Listing, choose};
 use backup::store::{Location, Remote};
 use e2e::ETCDCTL_TIMEOUTS;
 use e2e::clusters::stopped;
@@ -20,6 +22,10 @@ const IDENTITY: &str = "AGE-SECRET-KEY-1KGDLX4W73GT89HY5K68UDC8WMY56UT7UUEUC022D
 
 pub(super) fn url(cluster: &Cluster) -> String {
     format!("file://{}/backup", cluster.folder().display())
+}
+
+fn store(cluster: &Cluster) -> Remote {
+    Remote::new(Location::parse(&url(cluster)).unwrap(), Box::new(|| None)).unwrap()
 }
 
 pub(super) fn set(cluster: &mut Cluster, flag: &str) {
@@ -51,14 +57,20 @@ pub(super) fn json(cluster: &Cluster, position: usize, words: &str) -> Value {
     })
 }
 
-/// Writes a key, and waits until the backup has it. Returns the response's header.
+/// Writes a key, and waits until the head of the first member's timeline covers it. Members compare
+/// histories by their heads, which are written after the objects. Returns the response's header.
 pub(super) fn put(cluster: &Cluster, key: &str) -> Value {
     let header = json(cluster, 0, &format!("put {key} value"))["header"].take();
+    let store = store(cluster);
     poll::until("the backup has the key", || {
-        let list =
-            run(cluster.folder(), &format!("etcdutl snapshot list {} -w json", url(cluster)));
-        let ranges: Vec<Value> = serde_json::from_str(&list.out()).unwrap_or_default();
-        ranges.iter().any(|range| range["lastRevision"] == header["revision"])
+        let status = json(cluster, 0, "backup status");
+        let own = Timeline::parse(status[0]["backup"]["timeline"].as_str()?)?;
+        // Members that start at once may each begin a timeline, of which only one is restored.
+        let mut twins = Listing::load(&store).ok()?.catalogs;
+        twins.retain(|it| it.timeline.generation == own.generation);
+        let chosen = choose(&twins, None).ok()?.filter(|it| it.timeline == own)?;
+        let head = chosen.head.as_ref().ok().filter(|it| it.full.is_some())?;
+        chosen.plan(Target::Newest).filter(|_| header["revision"] == head.revision)
     });
     header
 }
@@ -323,7 +335,7 @@ fn recover_from_a_database_and_restore(after_stop: fn(&Remote)) {
     cluster.start().unwrap();
     put(&cluster, "a");
     cluster.member(0).terminate().unwrap();
-    after_stop(&Remote::new(Location::parse(&url(&cluster)).unwrap(), Box::new(|| None)).unwrap());
+    after_stop(&store(&cluster));
     let restore =
         "etcdutl snapshot restore old/member/snap/db --skip-hash-check --data-dir=m1/data";
     let peer = format!("http://{}", cluster.member(0).address.advertised_peer);
@@ -360,7 +372,7 @@ fn an_abandoned_timeline_with_the_same_cluster_id_is_not_restored() {
     wipe(&mut cluster, 1);
 
     // As if the original had run for two more minutes.
-    let store = Remote::new(Location::parse(&url(&cluster)).unwrap(), Box::new(|| None)).unwrap();
+    let store = store(&cluster);
     let original = Timeline::list(&store).unwrap()[0];
     let head = Head::read(&store, original).unwrap();
     Head { time_ms: head.time_ms + 120_000, ..head }.write(&store, original).unwrap();
