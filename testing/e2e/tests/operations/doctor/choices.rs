@@ -74,7 +74,7 @@ fn resync_without_from_takes_no_copy_from_a_source_that_has_diverged_since() {
     cluster.member(1).terminate().unwrap();
     let (url, dir) = (cluster.member(0).peer_url(), cluster.member(1).options.data_dir.clone());
     std::fs::write(dir.join("member/resync"), format!("{url}\nmajority")).unwrap();
-    cluster.member(1).spawn().unwrap();
+    cluster.member(1).start().unwrap();
     let endpoint = &cluster.endpoints()[1];
     let metrics = page_with(endpoint, "/metrics", &["oxetcd_repairs_total"]);
     assert!(metrics.contains("oxetcd_repairs_total{cause=\"resync\"} 0"));

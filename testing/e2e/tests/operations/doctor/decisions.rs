@@ -9,7 +9,7 @@ use harness::{Cluster, ClusterOptions, Namespaces, Network, poll};
 
 use super::agreement::{assert_all_serve, snapshots, start_from};
 use super::full_disk::log;
-use super::{diagnose, etcdctl, finding, follow, named, oxetcd, page_with, succeed};
+use super::{diagnose_texts, etcdctl, follow, named, oxetcd, page_with, succeed};
 
 const DIVERGED: &str = "diverged\"} 1";
 /// Longer than the waits before a readmission and before a hand-over for priority.
@@ -45,8 +45,9 @@ fn diverged_member_stays_out_when_a_healthy_one_is_removed() {
     let serves = || !page_with(&endpoints[0], "/metrics", &[]).contains(DIVERGED);
     assert!(poll::within(WATCH, "m1 serves", serves).is_err(), "m1 serves its wrong data again");
 
-    let (_, report) = diagnose(&endpoints[1], "", &["data-mismatch", "member-out-of-service"]);
-    assert!(finding(&report, "member-out-of-service").contains("m1 stays out"), "{report}");
+    let expected =
+        [("data-mismatch", "member resync m1"), ("member-out-of-service", "m1 stays out")];
+    let (_, report) = diagnose_texts(&endpoints[1], "", &expected);
     follow(named(&report, "data-mismatch"));
     poll::until("m1 has the data of m2", || etcdctl(&endpoints[0], "get k").out() == "k\n1\n");
 }
@@ -77,7 +78,9 @@ fn member_that_differs_does_not_wait_for_a_rare_hash_check() {
     let cluster = with_wrong_member("--corrupt-check-time=4h");
     poll::until("m1 knows", || log(&cluster, 0).contains("has other data than this member"));
     page_with(&cluster.endpoints()[0], "/metrics", &[DIVERGED]);
-    assert!(log(&cluster, 0).contains("after 30 s without a CORRUPT alarm"));
+    poll::until("the reason is logged", || {
+        log(&cluster, 0).contains("after 30 s without a CORRUPT alarm")
+    });
 }
 
 #[test]
@@ -99,9 +102,8 @@ fn preferred_member_does_not_take_over_while_it_lacks_a_link() {
     let handed_over = poll::within(WATCH + Duration::from_secs(5), "a hand-over", hands_over);
     assert!(handed_over.is_err(), "the leader hands over");
     endpoints.iter().for_each(|endpoint| _ = succeed(endpoint, "put k 1"));
-    let (_, report) = diagnose(&endpoints[leader], "", &["action-waiting"]);
     let reason = format!("has a higher priority, does not reach m{}", other + 1);
-    assert!(finding(&report, "action-waiting").contains(&reason), "{report}");
+    diagnose_texts(&endpoints[leader], "", &[("action-waiting", &reason)]);
 }
 
 #[test]

@@ -10,7 +10,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{connect, diagnose, etcdctl, etcdctl_may_time_out, finding, go, oxetcd, succeed, tool};
+use super::{
+    connect, diagnose, diagnose_texts, etcdctl, etcdctl_may_time_out, finding, go, oxetcd, succeed,
+    tool,
+};
 
 /// For clusters that must have no finding: `slow-fsync` would report a busy disk for five minutes.
 const NO_FSYNC: &str = "--unsafe-no-fsync";
@@ -37,8 +40,7 @@ fn healthy_cluster_then_elections_and_members_down() {
 
     cluster.member(2).kill().unwrap();
     let all = endpoints.join(",");
-    let (_, report) = diagnose(&all, "", &["member-down", "no-failure-tolerated"]);
-    assert!(finding(&report, "member-down").contains("m3 (ID "), "{report}");
+    diagnose_texts(&all, "", &[("member-down", "m3 (ID "), ("no-failure-tolerated", "")]);
     poll::until("the text names the member", || {
         let text = etcdctl_may_time_out(&all, "doctor").out();
         text.contains("WARNING member-down: A member is down.\n  - m3").then_some(()).ok_or(text)
@@ -123,10 +125,9 @@ fn members_restored_from_different_data_and_the_corrupt_alarm() {
         let mut api = Api::connect(endpoint, None).await;
         api.maintenance.alarm(AlarmRequest { action, member_id: id, alarm }).await.unwrap();
     });
-    let (code, report) =
-        diagnose(endpoint, "", &["data-mismatch", "hash-mismatch", "alarm-corrupt"]);
     let resync = "etcdctl member resync m3";
-    assert!(code == 11 && finding(&report, "data-mismatch").contains(resync), "{report}");
+    let expected = [("data-mismatch", resync), ("hash-mismatch", ""), ("alarm-corrupt", "")];
+    assert_eq!(diagnose_texts(endpoint, "", &expected).0, 11);
 }
 
 /// A learner, because the leader commits without it however slow the link between them is.

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{
-    diagnose, etcdctl, etcdctl_may_time_out, finding, follow, go, json, named, oxetcd, succeed,
+    diagnose, diagnose_texts, etcdctl, etcdctl_may_time_out, finding, follow, go, json, named,
+    oxetcd, succeed,
 };
 
 pub(super) const MB: usize = 1 << 20;
@@ -253,8 +254,7 @@ fn leader_on_a_small_volume_leaves_the_writes_to_the_others() {
         let health = harness::http_get_at(small.parse().unwrap(), "/health").ok()?;
         health.body.contains("disk full").then_some(())
     });
-    let (_, report) = diagnose(&large[0], "", &["disk-nearly-full"]);
-    assert!(finding(&report, "disk-nearly-full").contains("stores no more entries"), "{report}");
+    diagnose_texts(&large[0], "", &[("disk-nearly-full", "stores no more entries")]);
     assert!(succeed(&large[0], "space reclaim").contains("Enlarge the volume"));
 
     disk.resize(200);

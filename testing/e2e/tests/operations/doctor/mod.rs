@@ -82,6 +82,18 @@ fn diagnose(endpoint: &str, flags: &str, expected: &[&str]) -> (i32, Value) {
     })
 }
 
+/// Like [`diagnose`], until each named finding contains its text. A finding can appear before its
+/// evidence is complete, for example while a member's self-check times out.
+#[track_caller]
+fn diagnose_texts(endpoint: &str, flags: &str, expected: &[(&str, &str)]) -> (i32, Value) {
+    let names = Vec::from_iter(expected.iter().map(|(name, _)| *name));
+    poll::until(&format!("doctor reports {expected:?}"), || {
+        let (code, report) = diagnose(endpoint, flags, &names);
+        let fits = expected.iter().all(|(name, text)| finding(&report, name).contains(text));
+        if fits { Ok((code, report)) } else { Err(report) }
+    })
+}
+
 /// A finding of a report, as JSON text.
 fn finding(report: &Value, name: &str) -> String {
     named(report, name).to_string()

@@ -8,9 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::agreement::{ROOT, assert_all_serve, restore_with};
-use super::{
-    diagnose, etcdctl, etcdctl_may_time_out, follow, go, named, oxetcd, page_with, succeed, tool,
-};
+use super::{diagnose, etcdctl, etcdctl_may_time_out, follow, go, named, oxetcd, page_with, tool};
 
 const SUPERSEDED: &str = "oxetcd_out_of_service{reason=\"superseded\"} 1";
 
@@ -39,6 +37,8 @@ fn age_and_stop(cluster: &mut Cluster) {
         poll::until("it leads", || etcdctl(&all, &format!("move-leader {name} {ROOT}")).code == 0);
     }
     run(cluster, 2, "put k old");
+    // m3 may respond before its WAL shows the entry as committed. A snapshot commits its database.
+    run(cluster, 2, &format!("snapshot save {}", cluster.folder().join("unused").display()));
     (0..3).for_each(|it| cluster.member(it).kill().unwrap());
 }
 
@@ -140,7 +140,8 @@ fn restore_by_go_stays_across_restarts_and_resync_needs_no_login_at_the_old_memb
     page_with(&cluster.endpoints()[2], "/metrics", &[SUPERSEDED]);
     start(&mut cluster, &[0, 1]);
     mismatch(&cluster, 0, "m3: from before the restore");
-    succeed(&cluster.endpoints()[0], &format!("member resync m3 {ROOT}"));
+    // m1 relays the request only once it has heard from both peers itself.
+    run(&cluster, 0, "member resync m3");
     assert!(wal.join("replaced-1/0000000000000000-0000000000000000.wal").exists());
     assert_all_serve(&cluster, "new");
 }

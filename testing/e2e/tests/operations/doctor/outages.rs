@@ -1,11 +1,12 @@
 //! Members that hang or are lost, and the remedies for them, followed as they are printed.
 
 use e2e::clusters::{started, wait_for_leader};
+use e2e::gateway_client::call;
 use e2e::http_client::HttpClient;
 use e2e::runtime;
 use harness::{Cluster, poll};
 
-use super::{diagnose, finding, follow, json, named, oxetcd, page_with, succeed};
+use super::{diagnose, diagnose_texts, finding, follow, json, named, oxetcd, page_with, succeed};
 
 const FLAGS: [&str; 3] = ["--enable-ui", "--unsafe-no-fsync", "--bcrypt-cost=4"];
 
@@ -46,12 +47,18 @@ fn without_quorum_the_dead_are_named_and_the_remedy_works() {
     let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
     let endpoint = &cluster.endpoints()[0];
     succeed(endpoint, "put k kept");
+    // m1 may respond before its own WAL has the entry. A hash commits the database, which waits for that.
+    call(endpoint, "/v3/maintenance/hash", &serde_json::json!({}));
     (1..3).for_each(|position| cluster.member(position).kill().unwrap());
-    let (_, report) = diagnose(endpoint, "", &["no-leader", "member-down"]);
+    let (down, data_dir) =
+        ("voters down: m2, m3", cluster.member(0).options.data_dir.display().to_string());
+    let expected =
+        [("no-leader", down), ("no-leader", &*data_dir), ("member-down", "2 members are down")];
+    let (_, report) = diagnose_texts(endpoint, "", &expected);
     let start = format!("--name=m2 --initial-advertise-peer-urls={}", cluster.member(1).peer_url());
-    for text in [report.to_string(), page_with(endpoint, "/ui/", &["no-leader"])] {
+    for text in [report.to_string(), page_with(endpoint, "/ui/", &["no-leader", down, &start])] {
         assert!(!text.contains("member remove"), "{text}");
-        assert!(text.contains("voters down: m2, m3") && text.contains(&start), "{text}");
+        assert!(text.contains(down) && text.contains(&start), "{text}");
     }
     let command = named(&report, "no-leader")["last_resort"]["command"].as_str().unwrap();
     let words = command.strip_prefix("etcdutl ").unwrap().strip_suffix("  # on m1").unwrap();

@@ -3,7 +3,7 @@
 use std::net::{TcpListener, TcpStream};
 
 use e2e::clusters::stopped;
-use harness::Cluster;
+use harness::{Cluster, poll};
 
 use super::{diagnose, finding, oxetcd};
 
@@ -21,8 +21,11 @@ fn members_may_all_advertise_one_loopback_url() {
     let (code, report) = diagnose(&endpoint, "", &[]);
     assert!(code == 0 && report["unchecked"].to_string().contains("TLS of m3"), "{report}");
     cluster.member(2).kill().unwrap();
-    let down = finding(&diagnose(&endpoint, "", &["member-down"]).1, "member-down");
-    assert!(down.contains("m3 (ID") && !down.contains("m2 (ID"), "{down}");
+    // A stalled m2 is reported too, until it responds to its peer again.
+    poll::until("only m3 is down", || {
+        let down = finding(&diagnose(&endpoint, "", &["member-down"]).1, "member-down");
+        (down.contains("m3 (ID") && !down.contains("m2 (ID")).then_some(()).ok_or(down)
+    });
 }
 
 #[test]
