@@ -109,11 +109,19 @@ impl Shell {
         let members = Vec::from_iter(starts.iter().map(|line| self.start(line)));
         self.setup.clone_from(setup);
         self.wait_for_health();
-        self.ok(enable);
+        self.change_auth(enable);
         members
     }
 
-    /// Waits until all endpoints are healthy.
+    /// Runs commands that change the auth state, and waits until every member has applied them. A
+    /// member identifies its callers and authorizes watches by its own state.
+    #[track_caller]
+    pub fn change_auth(&self, lines: &str) {
+        self.ok(lines);
+        self.wait_for_health();
+    }
+
+    /// Waits until all endpoints are healthy, which takes a linearizable read on each.
     #[track_caller]
     pub fn wait_for_health(&self) {
         self.wait_for("etcdctl endpoint health 2>&1; echo all", |it| it.ends_with("all\n"));

@@ -40,7 +40,10 @@ impl SmallDisk {
 
     /// Unmounts and mounts an image, which replays its journal.
     pub fn mount_again(&self) {
-        self.run("umount $0 && mount -o loop $0.img $0");
+        // The kernel releases a loop device in the background, and other tests compete for them.
+        for script in ["umount $0", "mount -o loop $0.img $0"] {
+            harness::poll::until(script, || self.succeeds(script));
+        }
     }
 
     fn mount_with(mount: &str, dir: &Path, megabytes: u32) -> Self {
@@ -98,9 +101,12 @@ impl SmallDisk {
 
     /// Runs a script in the namespace, with the mount point as `$0`.
     fn run(&self, script: &str) {
+        assert!(self.succeeds(script), "{script} on {}", self.dir.display());
+    }
+
+    fn succeeds(&self, script: &str) -> bool {
         let command = format!("{} sh -c '{script}' {}", self.inside(), self.dir.display());
-        let status = Command::new("sh").args(["-c", &command]).status().unwrap();
-        assert!(status.success(), "{command}");
+        Command::new("sh").args(["-c", &command]).status().unwrap().success()
     }
 }
 

@@ -69,7 +69,8 @@ async fn members_leave_and_rejoin_the_rotation(program: &Path) {
 }
 
 async fn watches_resume_after_a_leader_failure(program: &Path) {
-    let (mut cluster, root) = start(program, 3, &[]).await;
+    // The writes below are not retried, so only the kill may cause an election.
+    let (mut cluster, root) = start(program, 3, &["--election-timeout=3000"]).await;
     until_async("three members serve", async || spread(&root, 3).await == [1, 1, 1]).await;
     let client = root.with_namespace("n/");
     // One watch on each member.

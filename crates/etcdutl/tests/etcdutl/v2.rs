@@ -80,7 +80,7 @@ fn assert_boots(dir: &Path, flags: &[&str], server: Etcd, (v2, v3): (&[&str], u6
 
 #[test]
 fn backup_of_one_of_three_go_members_boots_alone() {
-    let mut cluster = started(Etcd::Go, 3, &["--snapshot-count=8"]);
+    let mut cluster = started(Etcd::Go, 3, &["--snapshot-count=8", "--election-timeout=3000"]);
     set_v2(&cluster, "early");
     put_v3(&cluster, 9);
     set_v2(&cluster, "late");

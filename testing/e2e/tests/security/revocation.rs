@@ -8,7 +8,11 @@ use serde_json::Value;
 
 const CLOSED: &str = "grep -c 'certificate or CA is revoked' background.log";
 
-fn start(names: &[&str], flags: &str, prepare: fn(&Shell)) -> (Shell, Vec<Port>, Vec<Background>) {
+fn start(
+    names: &[&str],
+    flags: &str,
+    prepare: impl FnOnce(&Shell),
+) -> (Shell, Vec<Port>, Vec<Background>) {
     let (mut shell, mut ports) = (Shell::default(), Vec::new());
     let members = Vec::from_iter(names.iter().map(|name| member(name, &mut ports))).join(",");
     let members = shell.start_cluster(&format!("--members={members} {flags}"), prepare);
@@ -26,7 +30,7 @@ fn accepts(shell: &Shell, port: &Port, folder: &str) -> bool {
 }
 
 fn add_user(shell: &Shell, words: &str) {
-    shell.ok(&shell.ok(&format!("etcdutl cert user {words} --dir=pki")).join("\n"));
+    shell.change_auth(&shell.ok(&format!("etcdutl cert user {words} --dir=pki")).join("\n"));
 }
 
 #[test]
@@ -34,8 +38,6 @@ fn revocation_covers_earlier_certificates_and_doctor_follows_the_list() {
     let (shell, ports, _members) = start(&["a", "b", "c"], "", |_| ());
     add_user(&shell, "alice");
     shell.ok("cp -r pki/users/alice first; etcdutl cert renew --dir=pki");
-    // A watch is checked against the member's own state. The read waits until that has alice's role.
-    shell.ok(&format!("etcdctl --endpoints={} get /alice/k", url(&ports[0])));
     let watch = format!("exec etcdctl --endpoints={} watch /alice/k", url(&ports[0]));
     let _alice = shell.watch(&format!(". first/alice.env; {watch}"), "/alice/k", "alice.out");
     let _root = shell.watch(&watch, "/alice/k", "root.out");
@@ -128,8 +130,9 @@ fn rotation_locks_out_a_certificate_that_an_earlier_release_did_not_record() {
 
 #[test]
 fn unrecorded_certificate_of_a_revoked_member_cannot_hold_up_the_rotation() {
+    let mut reserved = Vec::new();
     let (shell, _ports, _members) = start(&["a"], "", |shell| {
-        shell.ok(&format!("etcdutl cert member {} --dir=pki", member("b", &mut Vec::new())));
+        shell.ok(&format!("etcdutl cert member {} --dir=pki", member("b", &mut reserved)));
         shell.ok("cp -r pki/b/tls first; etcdutl cert renew --dir=pki");
         downgrade(shell);
         shell.ok("etcdutl cert revoke b --dir=pki");
@@ -183,7 +186,7 @@ fn doctor_reports_a_go_member_once_a_certificate_is_revoked() {
 #[test]
 fn rotation_accepts_the_new_jwt_key_then_signs_with_it_then_drops_the_old() {
     let (shell, ports, _members) = start(&["a", "b", "c"], "", |_| ());
-    shell.ok("etcdctl user add admin:secret; etcdctl user grant-role admin root");
+    shell.change_auth("etcdctl user add admin:secret; etcdctl user grant-role admin root");
     // A member's certificate has no common name, as the gateway requires.
     let (curl, [a, b]) = (curl("pki/a/tls/server"), [0, 2].map(|it| url(&ports[it])));
     let login = || {

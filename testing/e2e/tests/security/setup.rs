@@ -84,10 +84,10 @@ fn seven_commands_make_a_secure_cluster_that_rotates_its_cas_under_load() {
     let _members = [a, b, c].map(|line| shell.start(line));
     shell.setup.clone_from(setup);
     shell.wait_for("etcdctl endpoint health 2>&1", |it| it.matches("is healthy").count() == 3);
-    shell.ok(enable);
+    shell.change_auth(enable);
     shell.wait_for_green(doctor);
 
-    shell.ok(&shell.ok("etcdutl cert user alice --dir=pki").join("\n"));
+    shell.change_auth(&shell.ok("etcdutl cert user alice --dir=pki").join("\n"));
     shell.deploy("users/alice");
     assert!(shell.run(&format!("{AS_ALICE}; etcdctl get /b")).err().contains("permission denied"));
     let load = Load::default();
@@ -121,7 +121,7 @@ fn audited_pair(shell: &mut Shell, ports: &mut Vec<Port>) -> ([Background; 2], [
     let members = [0, 1].map(|it| shell.spawn(&format!("exec {}", printed[it])));
     shell.setup.clone_from(&printed[2]);
     shell.wait_for("etcdctl endpoint health 2>&1", |it| it.matches("is healthy").count() == 2);
-    shell.ok(&printed[3]);
+    shell.change_auth(&printed[3]);
     (members, [0, 2].map(|it| format!("https://127.0.0.1:{}", ports[it].number())))
 }
 
@@ -132,8 +132,6 @@ async fn root_with_a_certificate_picks_a_member_and_sees_all_authors() {
     shell.ok(&format!("etcdctl --endpoints={a} snapshot save saved.db"));
     assert!(shell.run("etcdctl --endpoints=unix://other:0 get k").err().contains("conflicting"));
 
-    // The reads wait until both members have auth on.
-    shell.ok(&format!("etcdctl --endpoints={a} get k; etcdctl --endpoints={b} get k"));
     shell.ok(&format!("etcdctl --endpoints={b} put k v"));
     let file = |name: &str| Some(shell.folder.path().join("pki/users/root/tls").join(name));
     let options = client::TlsOptions {

@@ -88,11 +88,15 @@ fn assert_looks_dead(cluster: &mut Cluster, outage: Outage) {
             assert_outcome(&request, Ok(()));
         }
 
-        let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-        command.args(["put", "k", "v", &format!("--endpoints={scheme}://{endpoint}")]);
-        command.args(ETCDCTL_TIMEOUTS).arg("--cacert").arg(&ca.cert_file);
-        let put = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
-        assert!(put.code != 0 && put.err().contains(outage.text()), "{scheme}: {}", put.err());
+        // A client that stalls before its first request is reset, and learns no reason.
+        poll::until(&format!("etcdctl gives the reason over {scheme}"), || {
+            let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
+            command.args(["put", "k", "v", &format!("--endpoints={scheme}://{endpoint}")]);
+            command.args(ETCDCTL_TIMEOUTS).arg("--cacert").arg(&ca.cert_file);
+            let put = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+            assert_ne!(put.code, 0, "{scheme}");
+            if put.err().contains(outage.text()) { Ok(()) } else { Err(put.err()) }
+        });
     }
 }
 

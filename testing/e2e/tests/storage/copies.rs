@@ -16,6 +16,7 @@ const END: &str = "member/wal/end.tmp";
 const SUMS: &str = "member/db.sums";
 const WARNING: &str = "any writes that it acknowledged after this index are missing";
 
+/// A commit waits for the WAL, so both have the key afterwards, also on a follower.
 fn put_and_commit(server: &impl Server, key: &str) {
     put(server, key, &format!("value of {key}"));
     call(server, "/v3/maintenance/hash", &json!({}));
@@ -24,6 +25,9 @@ fn put_and_commit(server: &impl Server, key: &str) {
 /// Copies a directory with one key. The files in `late` are copied after a second put.
 fn copy_live(server: &impl Server, data: &Path, late: &[&str]) -> PathBuf {
     let target = data.with_extension("copy");
+    // Its commit must not fall between the copies of two files. Without a storage version, a start
+    // also ignores every snapshot that has no file.
+    wait_for_storage_version(server);
     put_and_commit(server, "early");
     // The segment that is being prepared may vanish meanwhile.
     for dir in ["member", "member/snap", "member/wal"] {
@@ -39,8 +43,6 @@ fn copy_live(server: &impl Server, data: &Path, late: &[&str]) -> PathBuf {
 /// A stopped sole member, and a [live copy](copy_live) of its directory.
 fn sole_member(late: &[&str]) -> (Member, PathBuf) {
     let mut member = start("copied", &["--backend-batch-interval=1h"]);
-    // No commit may fall between the copies of two files.
-    wait_for_storage_version(&member);
     let target = copy_live(&member, &member.options.data_dir, late);
     member.terminate();
     (member, target)
@@ -80,8 +82,6 @@ fn sole_members_copy_starts_with_side_files_of_another_moment() {
 #[test]
 fn copy_starts_if_a_snapshot_fell_between_its_database_and_its_wal() {
     let mut member = start("copied", &["--backend-batch-interval=1h", "--snapshot-count=20"]);
-    // Without a storage version, a start ignores every snapshot that has no file.
-    wait_for_storage_version(&member);
     let data = member.options.data_dir.clone();
     let target = copy_live(&member, &data, &[]);
     (0..20).for_each(|number| put_and_commit(&member, &format!("key {number}")));

@@ -30,8 +30,13 @@ fn a_repairing_member_is_alive_and_the_proxies_avoid_it() {
         let reply = http_get_at(address, path).unwrap();
         assert!(reply.status == status && reply.body.contains("repairing"), "{path}: {reply:?}");
     }
-    let status = async { e2e::connect(vec![endpoint.clone()]).await.status(&endpoint).await };
-    assert_eq!(runtime().block_on(status).unwrap_err().outage(), Some(Outage::Repairing));
+    // A client that stalls before its first request is reset, and learns no reason.
+    let outage = poll::until("the status call gives a reason", || {
+        let status = async { e2e::connect(vec![endpoint.clone()]).await.status(&endpoint).await };
+        let error = runtime().block_on(status).unwrap_err();
+        error.outage().ok_or_else(|| error.to_string())
+    });
+    assert_eq!(outage, Outage::Repairing);
 
     // A proxy does not care which cluster its other endpoint belongs to.
     let other = started(vec![server_under_test()], &[]);
