@@ -68,7 +68,7 @@ pub struct Client {
     pub(crate) pool: SharedPool,
     /// Aborts the task that follows the member list when the last clone is dropped.
     pub(crate) _auto_sync: Option<Arc<JoinSet<()>>>,
-    requires_leader: bool,
+    pub(crate) requires_leader: bool,
     pub(crate) namespace: Namespace,
     timeout: Option<Duration>,
     response_bytes_max: usize,
@@ -181,7 +181,8 @@ impl Client {
     /// waiting for an election or reading stale data, as with clientv3's `WithRequireLeader`. Reads
     /// and watches first make as many attempts as there are endpoints.
     ///
-    /// This does not apply to lease renewals, snapshots, logins or [`call`](Self::call).
+    /// This does not apply to lease renewals, locks, campaigns, snapshots, logins or
+    /// [`call`](Self::call).
     #[must_use]
     pub fn with_require_leader(&self) -> Self {
         Self { requires_leader: true, ..self.clone() }

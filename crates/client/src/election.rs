@@ -26,7 +26,7 @@ impl<'a> Leadership<'a> {
     /// # Errors
     /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
     pub async fn campaign(session: &'a Session, name: &[u8], value: &[u8]) -> Result<Self, Error> {
-        let store = ClientStore(session.client().clone());
+        let store = ClientStore::for_session(session);
         let (name, value) = (Bytes::copy_from_slice(name), Bytes::copy_from_slice(value));
         let enqueued = election::enqueue(&store, name, session.lease().0, value).await?;
         let (entry, _) = enqueued.ok_or(Error::SessionExpired)?;
@@ -66,7 +66,7 @@ impl<'a> Leadership<'a> {
     }
 
     fn store(&self) -> ClientStore {
-        ClientStore(self.session.client().clone())
+        ClientStore::for_session(self.session)
     }
 }
 

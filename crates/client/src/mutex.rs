@@ -22,7 +22,7 @@ impl<'a> Mutex<'a> {
     /// # Errors
     /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
     pub async fn lock(session: &'a Session, name: &[u8]) -> Result<Self, Error> {
-        let store = ClientStore(session.client().clone());
+        let store = ClientStore::for_session(session);
         let name = Bytes::copy_from_slice(name);
         let (entry, header) = lock::enqueue(&store, name, session.lease().0).await?;
         if let Some(header) = header {
@@ -50,7 +50,7 @@ impl<'a> Mutex<'a> {
     /// # Errors
     /// If a request fails. The session may then stay in the queue until it is closed.
     pub async fn try_lock(session: &'a Session, name: &[u8]) -> Result<Option<Self>, Error> {
-        let store = ClientStore(session.client().clone());
+        let store = ClientStore::for_session(session);
         match lock::enqueue(&store, Bytes::copy_from_slice(name), session.lease().0).await? {
             (entry, Some(header)) => Ok(Some(Self { session, entry, header })),
             (entry, None) => entry.remove(&store).await.map(|_| None),
@@ -74,6 +74,6 @@ impl<'a> Mutex<'a> {
     /// # Errors
     /// If the request fails.
     pub async fn unlock(self) -> Result<(), Error> {
-        self.entry.remove(&ClientStore(self.session.client().clone())).await.map(drop)
+        self.entry.remove(&ClientStore::for_session(self.session)).await.map(drop)
     }
 }

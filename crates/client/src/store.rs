@@ -9,10 +9,22 @@ use proto::etcdserverpb::{
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::session::Session;
 use crate::watch::Watch;
 
 #[derive(Debug)]
 pub(crate) struct ClientStore(pub Arc<Client>);
+
+impl ClientStore {
+    /// The store of a session's locks and campaigns, which never requires a leader. A waiter that
+    /// failed for lack of one could not delete its key, which would then block the queue for as
+    /// long as the session lives.
+    pub(crate) fn for_session(session: &Session) -> Self {
+        let mut client = Client::clone(session.client());
+        client.requires_leader = false;
+        Self(Arc::new(client))
+    }
+}
 
 impl Store for ClientStore {
     type Error = Error;

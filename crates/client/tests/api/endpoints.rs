@@ -1,9 +1,10 @@
 //! Endpoints that change, and members that have no leader.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Config, Error, EtcdError, StreamExt};
+use client::{Client, Config, Error, EtcdError, Mutex, Session, StreamExt};
 use harness::poll::until_async;
 
 use crate::support::{assert_fails, connect, events, options, start};
@@ -49,6 +50,9 @@ async fn required_leader_fails_calls_and_watches(program: &Path) {
     let strict = plain.with_require_leader();
     until_async("a read", async || strict.get("k").await.is_ok()).await;
     let mut watch = until_async("a watch", async || strict.watch("k").await.ok()).await;
+    let shared = Arc::new(strict.clone());
+    let session =
+        until_async("a session", async || Session::new(Arc::clone(&shared), 600).await.ok()).await;
 
     cluster.member(1).kill().unwrap();
     assert_fails(watch.try_next().await, EtcdError::NoLeader);
@@ -57,4 +61,10 @@ async fn required_leader_fails_calls_and_watches(program: &Path) {
     assert_fails(strict.put("k", "").await, EtcdError::NoLeader);
     assert_fails(strict.watch("k").await, EtcdError::NoLeader);
     plain.get("k").serializable().await.unwrap();
+
+    // A lock waits, because it could not leave the queue without a leader.
+    let lock = Box::pin(Mutex::lock(&session, b"lock"));
+    if let Ok(result) = tokio::time::timeout(Duration::from_millis(200), lock).await {
+        assert_ne!(result.unwrap_err().known(), Some(EtcdError::NoLeader));
+    }
 }
