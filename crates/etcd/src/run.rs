@@ -65,6 +65,7 @@ fn own_message(reason: &str) -> Option<&'static str> {
         ("is empty and belongs to member", DATA_DIR),
         ("was started before", "the member has lost its data"),
         ("upgrade all members to etcd 3.5", "another member's version is too old"),
+        ("cannot join the cluster: ", "cannot join the cluster"),
     ];
     OWN_ERRORS.iter().find(|(part, _)| reason.contains(part)).map(|(_, message)| *message)
 }
