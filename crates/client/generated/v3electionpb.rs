@@ -112,7 +112,7 @@ pub mod election_client {
             req.extensions_mut().insert(GrpcMethod::new("v3electionpb.Election", "Campaign"));
             self.inner.unary(req, path, codec).await
         }
-        /// Tells who is elected.
+        /// Returns the leader.
         pub async fn leader(
             &mut self,
             request: impl tonic::IntoRequest<::proto::v3electionpb::LeaderRequest>,
@@ -129,7 +129,7 @@ pub mod election_client {
             req.extensions_mut().insert(GrpcMethod::new("v3electionpb.Election", "Leader"));
             self.inner.unary(req, path, codec).await
         }
-        /// Tells who is elected, each time it changes.
+        /// Returns the leader each time it changes.
         pub async fn observe(
             &mut self,
             request: impl tonic::IntoRequest<::proto::v3electionpb::LeaderRequest>,

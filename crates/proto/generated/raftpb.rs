@@ -126,7 +126,7 @@ impl crate::runtime::Name for HardState {
         "/raftpb.HardState".into()
     }
 }
-/// Who takes part.
+/// The voters and learners.
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
 pub struct ConfState {
