@@ -30,7 +30,12 @@ use crate::unary::{self, UnaryRequest};
 const READ_TRIES_MAX: u32 = 100;
 
 /// Maximum token renewals for one call.
-pub(crate) const RENEWALS_MAX: u32 = 3;
+const RENEWALS_MAX: u32 = 3;
+
+/// Each change of a user or role outdates a JWT, and a script makes many in a row.
+pub(crate) fn renewals_max(error: &Error) -> u32 {
+    if error.known() == Some(EtcdError::AuthOldRevision) { READ_TRIES_MAX } else { RENEWALS_MAX }
+}
 
 /// The user that a client authenticates as.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -310,7 +315,7 @@ impl Client {
         attempts: &'a mut Attempts,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            if attempts.renewals < RENEWALS_MAX && self.needs_new_token(&error) {
+            if attempts.renewals < renewals_max(&error) && self.needs_new_token(&error) {
                 attempts.renewals += 1;
                 return self.authenticate().await;
             }
@@ -351,7 +356,7 @@ impl Client {
                     Ok(response) => return Ok(response.into_inner()),
                     Err(status) => Error::from_maintenance(status),
                 };
-                if renewals == RENEWALS_MAX || !self.needs_new_token(&error) {
+                if renewals >= renewals_max(&error) || !self.needs_new_token(&error) {
                     return Err(error);
                 }
                 renewals += 1;

@@ -16,7 +16,7 @@ use tokio::sync::mpsc::{Sender, channel};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
 
-use crate::client::{Client, RENEWALS_MAX};
+use crate::client::{Client, renewals_max};
 use crate::error::Error;
 use crate::grpc::etcdserverpb::watch_client::WatchClient;
 use crate::pool::Generation;
@@ -190,7 +190,7 @@ impl Watch {
     }
 
     fn may_renew(&self, error: &Error) -> bool {
-        self.renewals < RENEWALS_MAX && self.client.needs_new_token(error)
+        self.renewals < renewals_max(error) && self.client.needs_new_token(error)
     }
 
     /// Updates the resume revision.
