@@ -4,8 +4,8 @@
 //! The driver passes in all queued tasks and delivers the results.
 //!
 //! Invariants: a task completes only after a sync that covers it; tasks take effect in order,
-//! except that snapshot records and purges follow the other tasks of their batch; nothing completes
-//! after an error.
+//! except that flushes, snapshot records and purges follow the other tasks of their batch; nothing
+//! completes after an error.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -153,7 +153,7 @@ impl WalWriter {
     pub fn run(&mut self, tasks: &mut Vec<WalTask>) -> Result<WalRound, WalWriterError> {
         let mut round = WalRound::default();
         let mut pending = Vec::new();
-        let mut sync = Sync::Skippable;
+        let (mut sync, mut must_write) = (Sync::Skippable, false);
         let (mut restored, mut to_record, mut corrupt) = (None, None, Vec::new());
         let (mut purges, mut shrinks) = (Vec::new(), Vec::new());
         for task in tasks.drain(..) {
@@ -176,7 +176,7 @@ impl WalWriter {
                     pending.push(WalDone::Appended(append));
                 }
                 WalTask::Commit(hard_state) => self.wal.append(Some(hard_state), &[])?,
-                WalTask::Flush => round.add(self.wal.flush(Sync::Skippable)?),
+                WalTask::Flush => must_write = true,
                 WalTask::Sync(index) => {
                     let commit = self.wal.hard_state().commit;
                     assert!(commit >= index.0, "a commit at {index} before the log's {commit}");
@@ -185,12 +185,7 @@ impl WalWriter {
                 }
                 WalTask::Snapshot(snapshot) => to_record = Some(snapshot),
                 WalTask::Release(index) => self.wal.release_to(index),
-                // Without a preallocated segment, the WAL creates one on demand.
-                WalTask::Prepared(outcome) => {
-                    if let Err(error) = self.wal.accept(*outcome) {
-                        tracing::warn!(%error, "failed to preallocate the next WAL segment");
-                    }
-                }
+                WalTask::Prepared(outcome) => self.accept(*outcome),
                 WalTask::Check => round.done.push(WalDone::Check(self.wal.check_jobs())),
                 WalTask::Corrupt(segment, error) => corrupt.push((segment, error)),
                 WalTask::Purge { applied } => purges.push(applied),
@@ -206,6 +201,9 @@ impl WalWriter {
             self.record_snapshot(snapshot, &mut pending, &mut round)?;
         }
         self.flush(sync, &mut pending, &mut round)?;
+        if must_write {
+            round.add(self.wal.flush(Sync::Skippable)?);
+        }
         if let Some(index) = restored {
             self.wal.release_to(index);
             env::fail_point!("raftAfterWALRelease");
@@ -219,6 +217,13 @@ impl WalWriter {
         corrupt.retain(|(segment, error)| !self.set_aside(*segment, error));
         round.done.extend(corrupt.into_iter().map(|(_, error)| WalDone::Corrupt(error)));
         Ok(round)
+    }
+
+    /// Without a preallocated segment, the WAL creates one on demand.
+    fn accept(&mut self, outcome: wal::Result<Prepared>) {
+        if let Err(error) = self.wal.accept(outcome) {
+            tracing::warn!(%error, "failed to preallocate the next WAL segment");
+        }
     }
 
     fn flush(
@@ -370,227 +375,5 @@ fn covering(known: HardState, snapshot: &Snapshot) -> HardState {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use env::{RealClock, RealDisk};
-    use proto::raftpb::ConfState;
-
-    use super::*;
-
-    fn entry(index: u64) -> Entry {
-        Entry { index, term: 2, data: vec![7; 700].into(), ..Entry::default() }
-    }
-
-    fn snapshot_at(index: u64) -> Box<Snapshot> {
-        let conf_state = ConfState { voters: vec![1], ..ConfState::default() };
-        let metadata = SnapshotMetadata { conf_state, index, term: 2 };
-        Box::new(Snapshot { data: vec![b'{', b'}'].into(), metadata })
-    }
-
-    fn received(index: u64) -> WalTask {
-        let hard_state = Some(HardState { term: 2, vote: 1, commit: index });
-        let snapshot = Some(snapshot_at(index));
-        WalTask::Append(Append { hard_state, snapshot, ..Append::default() })
-    }
-
-    fn new_log(dir: &Path) -> (WalWriter, Snapshots) {
-        let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
-        std::fs::create_dir_all(dir).unwrap();
-        let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
-        let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
-        let keep = Keep { wals: None, snapshots: None };
-        (WalWriter::new(disk, wal.unwrap(), snapshots.clone(), keep), snapshots)
-    }
-
-    #[test]
-    fn second_received_snapshot_keeps_the_database_of_the_first() {
-        let dir = std::env::temp_dir().join(format!("oxetcd-node-two-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&dir);
-        let (mut log, snapshots) = new_log(&dir);
-        for index in [10, 12] {
-            std::fs::write(dir.join(format!("{index:016x}.snap.db")), "its database").unwrap();
-            log.run(&mut vec![received(index)]).unwrap();
-        }
-        for index in [10, 12] {
-            assert!(snapshots.database(Index(index)).is_ok(), "the database of {index} is gone");
-        }
-        // A local snapshot after both releases their databases.
-        log.run(&mut vec![WalTask::Snapshot(snapshot_at(13))]).unwrap();
-        for index in [10, 12] {
-            assert!(snapshots.database(Index(index)).is_err(), "the database of {index} is left");
-        }
-        log.close().unwrap();
-        std::fs::remove_dir_all(&dir).unwrap();
-    }
-
-    /// The commit for a local snapshot may finish after a newer snapshot was received.
-    #[test]
-    fn older_local_snapshot_is_not_recorded_after_a_received_one() {
-        let dir = std::env::temp_dir().join(format!("oxetcd-node-older-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&dir);
-        let (mut log, _) = new_log(&dir);
-        let before = Append { entries: (1..=10).map(entry).collect(), ..Append::default() };
-        log.run(&mut vec![WalTask::Append(before), received(12)]).unwrap();
-        log.run(&mut vec![WalTask::Snapshot(snapshot_at(10))]).unwrap();
-        log.close().unwrap();
-        let records = wal::valid_snapshot_entries(&RealDisk, &dir.join("wal")).unwrap();
-        std::fs::remove_dir_all(&dir).unwrap();
-        assert_eq!(records.last().map(|record| record.index), Some(12));
-    }
-
-    /// Runs a purge and returns how many files it removed.
-    fn purged(log: &mut WalWriter, applied: Index) -> usize {
-        match log.run(&mut vec![WalTask::Purge { applied }]).unwrap().done.pop() {
-            Some(WalDone::Purged(files)) => files.len(),
-            _ => panic!("the purge has no result"),
-        }
-    }
-
-    #[test]
-    fn a_database_that_waits_to_be_installed_is_not_purged() {
-        let dir = std::env::temp_dir().join(format!("oxetcd-node-waits-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&dir);
-        let (mut log, snapshots) = new_log(&dir);
-        log.keep.snapshots = Some(1);
-        let all = [4, 5, 10, 12].map(Index);
-        for index in all {
-            snapshots.receive(index).unwrap().finish().unwrap();
-        }
-        log.run(&mut vec![received(10), received(12)]).unwrap();
-        purged(&mut log, Index(9));
-        assert_eq!(all.map(|index| snapshots.database(index).is_ok()), [false, true, true, true]);
-        std::fs::remove_dir_all(&dir).unwrap();
-    }
-
-    #[test]
-    fn snapshot_file_is_kept_until_the_next_is_recorded() {
-        let dir = std::env::temp_dir().join(format!("oxetcd-node-kept-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&dir);
-        let (mut log, snapshots) = new_log(&dir);
-        log.keep.snapshots = Some(1);
-        let purge = |log: &mut WalWriter| purged(log, Index(0));
-        snapshots.save(&snapshot_at(10)).unwrap();
-        log.run(&mut vec![WalTask::Snapshot(snapshot_at(10))]).unwrap();
-        snapshots.save(&snapshot_at(12)).unwrap();
-        assert_eq!(purge(&mut log), 0);
-        log.run(&mut vec![WalTask::Snapshot(snapshot_at(12))]).unwrap();
-        assert_eq!(purge(&mut log), 1);
-        // Simulate a restart.
-        snapshots.save(&snapshot_at(14)).unwrap();
-        let WalWriter { disk, wal, snapshots, keep, .. } = log;
-        let mut log = WalWriter::new(disk, wal, snapshots, keep);
-        assert_eq!(purge(&mut log), 0);
-        log.run(&mut vec![WalTask::Snapshot(snapshot_at(14))]).unwrap();
-        assert_eq!(purge(&mut log), 1);
-        std::fs::remove_dir_all(&dir).unwrap();
-    }
-
-    #[test]
-    fn snapshot_record_shares_the_sync_of_appends() {
-        let dir = std::env::temp_dir().join(format!("oxetcd-node-record-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&dir);
-        let (mut log, _) = new_log(&dir);
-        let append = |index| {
-            let hard_state = Some(HardState { term: 2, vote: 1, commit: index });
-            WalTask::Append(Append { hard_state, entries: vec![entry(index)], ..Append::default() })
-        };
-        log.run(&mut vec![append(1)]).unwrap();
-        let round = log.run(&mut vec![append(2), WalTask::Snapshot(snapshot_at(1)), append(3)]);
-        let round = round.unwrap();
-        std::fs::remove_dir_all(&dir).unwrap();
-        assert_eq!((round.done.len(), round.syncs.len()), (3, 1));
-    }
-
-    fn simulated_log(dir: &Path) -> (WalWriter, Arc<simenv::SimDisk>) {
-        let (disk, clock) = (Arc::new(simenv::SimDisk::new()), Arc::new(RealClock::new()));
-        disk.put_dir(dir);
-        let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
-        let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
-        let keep = Keep { wals: None, snapshots: Some(1) };
-        (WalWriter::new(disk.clone(), wal.unwrap(), snapshots, keep), disk)
-    }
-
-    #[test]
-    fn purge_after_a_received_snapshot_leaves_a_usable_one() {
-        let dir = Path::new("/member");
-        let (mut log, disk) = simulated_log(dir);
-        log.run(&mut vec![received(10)]).unwrap();
-        let before = disk.operations();
-        log.run(&mut vec![received(12), WalTask::Purge { applied: Index(10) }]).unwrap();
-        for moment in before..=disk.operations() {
-            let left = Arc::new(disk.killed(moment));
-            let records = wal::valid_snapshot_entries(&*left, &dir.join("wal")).unwrap();
-            let snapshots = Snapshots::new(left, Arc::new(RealClock::new()), dir);
-            assert!(snapshots.load_newest_of(&records).unwrap().snapshot.is_some(), "at {moment}");
-        }
-    }
-
-    #[test]
-    fn snapshot_is_not_recorded_if_its_file_cannot_be_written() {
-        let dir = Path::new("/member");
-        let (mut log, disk) = simulated_log(dir);
-        // A record beyond the commit index would be ignored, and the test could not fail.
-        let committed = Append {
-            hard_state: Some(HardState { term: 2, vote: 1, commit: 2 }),
-            entries: vec![entry(1), entry(2)],
-            ..Append::default()
-        };
-        log.run(&mut vec![WalTask::Append(committed)]).unwrap();
-        disk.set_fault(|_, path| {
-            let is_log = path.to_string_lossy().contains("wal");
-            (!is_log).then_some(simenv::Fault::Error(std::io::ErrorKind::StorageFull))
-        });
-        assert!(matches!(log.run(&mut vec![received(2)]), Err(WalWriterError::Snap(_))));
-        disk.clear_fault();
-        let promised = wal::valid_snapshot_entries(&*disk, &dir.join("wal")).unwrap();
-        assert_eq!(promised.iter().map(|record| record.index).collect::<Vec<_>>(), [0]);
-    }
-
-    /// Writes a WAL with two entries, then a received snapshot at index 10 and two more entries.
-    /// Returns the segment's path.
-    fn write_received_snapshot(dir: &Path) -> PathBuf {
-        let (mut log, _) = new_log(dir);
-        let before = Append {
-            hard_state: Some(HardState { term: 2, vote: 1, commit: 1 }),
-            entries: vec![entry(1), entry(2)],
-            ..Append::default()
-        };
-        log.run(&mut vec![WalTask::Append(before)]).unwrap();
-        let append = Append {
-            hard_state: Some(HardState { term: 2, vote: 1, commit: 12 }),
-            snapshot: Some(snapshot_at(10)),
-            entries: vec![entry(11), entry(12)],
-            ..Append::default()
-        };
-        log.run(&mut vec![WalTask::Append(append)]).unwrap();
-        log.close().unwrap();
-        dir.join("wal/0000000000000000-0000000000000000.wal")
-    }
-
-    /// Wherever the write is torn, the WAL recovers from the snapshot or from the state before it.
-    #[test]
-    fn wal_recovers_from_a_torn_write_after_a_snapshot() {
-        let dir = std::env::temp_dir().join(format!("oxetcd-node-log-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&dir);
-        let segment = write_received_snapshot(&dir);
-        let mut records = wal::records(&RealDisk, &dir.join("wal")).unwrap();
-        let mut ends = Vec::new();
-        while let Some(record) = records.next().unwrap() {
-            ends.push(record.position.offset);
-        }
-        let mut found = Vec::new();
-        for end in ends.into_iter().rev() {
-            std::fs::OpenOptions::new().write(true).open(&segment).unwrap().set_len(end).unwrap();
-            let disk = Arc::new(RealDisk);
-            let Ok(valid) = wal::valid_snapshot_entries(&*disk, &dir.join("wal")) else { continue };
-            let Some(at) = valid.last() else { continue };
-            let options = wal::Options::new(Arc::new(RealClock::new()));
-            let opened = Wal::recover(disk, &dir.join("wal"), at, options);
-            let (_, contents, _) = opened.unwrap_or_else(|error| panic!("cut at {end}: {error}"));
-            found.push((at.index, contents.entries.len()));
-        }
-        std::fs::remove_dir_all(&dir).unwrap();
-        assert_eq!(found[..5], [(10, 2), (10, 1), (10, 0), (0, 2), (0, 2)]);
-    }
-}
+#[path = "writer_test.rs"]
+mod tests;
