@@ -108,7 +108,11 @@ impl Timeline {
                 true => waits.peers_nanos = until(appended),
                 false => waits.queue_nanos = until(appended),
             }
-            waits.fsync_nanos = until(passed(Stage::Synced));
+            let synced = passed(Stage::Synced);
+            let is_ahead = |handed: Mark| synced.is_none_or(|synced| handed.time < synced.time);
+            if !(self.is(Role::Follower) && passed(Stage::Committed).is_some_and(is_ahead)) {
+                waits.fsync_nanos = until(synced);
+            }
             match self.is(Role::SoleVoter) {
                 true => waits.queue_nanos += until(passed(Stage::Committed)),
                 false => waits.peers_nanos += until(passed(Stage::Committed)),
@@ -158,6 +162,7 @@ mod tests {
         assert_eq!(waits(Role::Follower, Kind::Write, Some(7), [600; 2]), [0, 300, 140, 20, 40]);
         // The quorum was faster than the local disk.
         assert_eq!(waits(Role::Leader, Kind::Write, Some(5), [600; 2]), [10, 80, 0, 5, 405]);
+        assert_eq!(waits(Role::Follower, Kind::Write, Some(5), [600; 2]), [0, 0, 50, 45, 405]);
     }
 
     #[test]

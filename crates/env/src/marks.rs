@@ -19,7 +19,9 @@ pub type Reached = [u64; MARKS.len()];
 pub const ARE_COUNTED: bool = cfg!(feature = "planted-bugs");
 
 /// All coverage marks, sorted.
-pub const MARKS: [&str; 25] = [
+pub const MARKS: [&str; 27] = [
+    "apply ahead: a leader is elected",
+    "apply ahead: the power is cut",
     "apply: the write buffer is full",
     "compaction: found unfinished at a start",
     "compaction: the index is done in slices",

@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 60] = [
+pub const BUGS: [Bug; 61] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -48,6 +48,11 @@ pub const BUGS: [Bug; 60] = [
     ),
     bug("checkpoint-not-stored", "#13508", "a lease's remaining TTL is lost on restart"),
     bug("closed-stream-watches-on", "#18784", "the watchers of a closed stream are not removed"),
+    bug(
+        "commit-before-wal",
+        "ARCHITECTURE.md, WAL first",
+        "the database is committed before the WAL is synced",
+    ),
     bug(
         "compaction-forgotten",
         "etcd's `store.restore`",

@@ -229,6 +229,12 @@ impl SteppedNode {
         }
     }
 
+    /// Whether raft has handed out entries for applying that the WAL has not synced.
+    #[must_use]
+    pub fn is_applying_ahead(&self) -> bool {
+        self.drivers.raft.is_applying_ahead()
+    }
+
     /// Whether all writes have been delivered, which [`stop`](Self::stop) requires.
     #[must_use]
     pub const fn can_stop(&self) -> bool {

@@ -12,7 +12,6 @@ use types::{Index, MemberId, Term};
 use crate::confchange::{self, ConfChangeEntry};
 use crate::config::{Config, StorageWrites};
 use crate::error::{Error, Result};
-use crate::log::Apply;
 use crate::raft::{Raft, Role, SoftState};
 use crate::ready::{Ready, StorageAppend, StorageApply};
 use crate::status::Status;
@@ -168,6 +167,22 @@ impl<S: Storage> RawNode<S> {
         self.raft.settings.requester_confirms_reads = is_on;
     }
 
+    /// With asynchronous writes, lets a follower or learner apply committed entries before it has
+    /// persisted them, once it has persisted an entry of the current term. Configuration changes
+    /// still wait. Off by default; it may change at any time, and members may differ in it.
+    ///
+    /// The driver must not persist applied state, create a snapshot or compact the log at an index
+    /// before the append jobs up to that index have completed.
+    pub fn set_applies_ahead(&mut self, is_on: bool) {
+        self.raft.settings.applies_ahead = is_on;
+    }
+
+    /// Whether entries were handed out for applying that are not known to be persisted.
+    #[must_use]
+    pub fn is_applying_ahead(&self) -> bool {
+        self.raft.log.applying.index() > self.raft.log.stable_index()
+    }
+
     /// Requests the index that a linearizable read must wait for. The index arrives in
     /// [`Ready::read_states`] with this context, or never if the request is lost or no leader is
     /// known.
@@ -221,7 +236,7 @@ impl<S: Storage> RawNode<S> {
             || !raft.messages.is_empty()
             || !raft.messages_after_append.is_empty()
             || raft.log.unstable.has_next_entries()
-            || raft.log.has_next_committed(self.which_to_apply())
+            || raft.log.has_next_committed(raft.which_to_apply())
             || !raft.read_states.is_empty()
             || raft.log_reads.has_requests()
     }
@@ -256,10 +271,6 @@ impl<S: Storage> RawNode<S> {
         self.raft.settings.storage_writes == StorageWrites::Asynchronous
     }
 
-    fn which_to_apply(&self) -> Apply {
-        if self.is_asynchronous() { Apply::Stored } else { Apply::Committed }
-    }
-
     fn take_state_changes(&mut self) -> Ready {
         let mut ready = Ready::default();
         let soft_state = self.raft.soft_state();
@@ -278,7 +289,7 @@ impl<S: Storage> RawNode<S> {
     }
 
     fn take_committed(&mut self) -> Vec<Entry> {
-        let which = self.which_to_apply();
+        let which = self.raft.which_to_apply();
         match self.raft.log.next_committed(which) {
             Ok(entries) => {
                 self.raft.log.accept_applying(&entries, which);

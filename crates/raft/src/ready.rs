@@ -67,7 +67,8 @@ pub struct StorageAppend {
 /// A job for the applier. Jobs must run in order and none may be dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StorageApply {
-    /// Entries to apply, all of which are persisted locally.
+    /// Entries to apply, which are persisted locally unless the member
+    /// [applies ahead](crate::RawNode::set_applies_ahead).
     pub entries: Vec<Entry>,
     /// Messages to deliver through [`storage_response`](crate::RawNode::storage_response) once the
     /// entries are applied.

@@ -66,6 +66,8 @@ mod shared_faults;
 mod shortage;
 mod side_cluster;
 mod sim;
+#[cfg(test)]
+mod slow_follower_test;
 mod starts;
 mod summary;
 mod tasks;

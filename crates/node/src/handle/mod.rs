@@ -341,6 +341,13 @@ impl Node {
         self.0.lifecycle.ready().await;
     }
 
+    /// Whether the member has stopped applying entries, because its WAL hangs on some that a quorum
+    /// has stored. Linearizable reads still succeed until the cluster's next write.
+    #[must_use]
+    pub fn is_wal_stalled(&self) -> bool {
+        self.0.context.signals().is_wal_stalled()
+    }
+
     /// Whether the view grants no access that was revoked before this member stopped, or before it
     /// was added. Only needed until the member is [ready](Self::ready).
     #[must_use]

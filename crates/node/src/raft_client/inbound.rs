@@ -72,8 +72,7 @@ impl RaftClient {
 }
 
 /// Classifies a message for batching. Forwarded proposals are batched. Appends and their
-/// acknowledgements need not wake raft while a WAL write is in flight, since they would wait for it
-/// anyway.
+/// acknowledgements need not wake raft while a WAL write is about to complete.
 fn urgency(message: &RaftMessage) -> Urgency {
     match message.message_type {
         MessageType::Prop | MessageType::App => Urgency::Work,

@@ -1,8 +1,8 @@
 //! What the member's components pass to the `fitness` core (`decisions/`), and read from it.
 
 use std::sync::Mutex;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use env::Monotonic;
@@ -19,6 +19,7 @@ pub(crate) struct Signals {
     successor: watch::Sender<Option<MemberId>>,
     slow_until: Mutex<Monotonic>,
     sync_micros: AtomicU64,
+    is_wal_stalled: AtomicBool,
 }
 
 /// The fields of [`Own`] that components set. A stop has a slot of its own, so that it is never lost.
@@ -85,12 +86,12 @@ impl Signals {
         self.request(|it| it.slow_disk = Some(Resignation { term, cause, candidates: faster }));
     }
 
-    /// Keeps a priority from moving the leadership here during the cooldown.
     /// Resolves once the core lets leases age.
     pub(crate) async fn leases_resumed(&self) {
         let _ = self.conclusions.subscribe().wait_for(|it| !it.pauses_leases()).await;
     }
 
+    /// Keeps a priority from moving the leadership here during the cooldown.
     pub(crate) fn mark_slow(&self, now: Monotonic, election: Duration) {
         *locked(&self.slow_until) = now + election * fitness::SLOW_COOLDOWN;
     }
@@ -106,6 +107,15 @@ impl Signals {
             self.mark_slow(now, election);
         }
         self.sync_micros.store((7 * self.sync_micros() + took.as_micros() as u64) / 8, Relaxed);
+    }
+
+    /// Returns the previous value.
+    pub(crate) fn set_wal_stalled(&self, is_stalled: bool) -> bool {
+        self.is_wal_stalled.swap(is_stalled, Relaxed)
+    }
+
+    pub(crate) fn is_wal_stalled(&self) -> bool {
+        self.is_wal_stalled.load(Relaxed)
     }
 
     pub(crate) fn sync_micros(&self) -> u64 {

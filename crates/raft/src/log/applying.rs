@@ -3,7 +3,7 @@
 //! Invariants: `applied <= index`; `outstanding` is the size of the entries that are dispatched but
 //! not applied.
 
-use proto::raftpb::Entry;
+use proto::raftpb::{Entry, EntryType};
 use types::Index;
 
 use super::{RaftLog, entries_size};
@@ -16,6 +16,8 @@ pub(crate) enum Apply {
     Committed,
     /// Only those known to be persisted locally.
     Stored,
+    /// All before the first configuration change that is not known to be persisted.
+    Ahead,
 }
 
 /// The apply progress, with a limit on outstanding bytes.
@@ -67,7 +69,13 @@ impl<S: Storage> RaftLog<S> {
     fn appliable(&self, which: Apply) -> Index {
         match which {
             Apply::Committed => self.committed,
-            Apply::Stored => self.committed.min(Index(self.unstable.offset().0 - 1)),
+            Apply::Stored => self.committed.min(self.stable_index()),
+            Apply::Ahead => {
+                let low = self.stable_index().max(self.applying.index).next();
+                let mut unstable = self.unstable.range(low, low.max(self.committed.next()));
+                let change = unstable.find(|entry| entry.entry_type != EntryType::Normal);
+                change.map_or(self.committed, |change| Index(change.index - 1))
+            }
         }
     }
 

@@ -57,6 +57,11 @@ impl<S: Storage> RaftLog<S> {
         self.unstable.last_index().unwrap_or_else(|| self.storage.last_index())
     }
 
+    /// The last index that is known to be persisted, or that of a pending snapshot.
+    pub(crate) fn stable_index(&self) -> Index {
+        Index(self.unstable.offset().0 - 1)
+    }
+
     /// The id of the last entry, or of the snapshot if there are no entries.
     pub(crate) fn last_id(&self) -> EntryId {
         let index = self.last_index();

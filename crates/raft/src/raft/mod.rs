@@ -8,6 +8,7 @@
 //! state is persisted.
 
 mod append;
+mod apply_ahead;
 mod campaign;
 mod commit;
 mod conf_change;
@@ -43,7 +44,7 @@ use crate::tracker::Tracker;
 
 pub use role::{Role, SoftState};
 
-/// The settings that are fixed for a member's lifetime.
+/// The settings that the driver has chosen.
 pub(crate) struct Settings {
     pub(crate) election_tick: u32,
     pub(crate) heartbeat_tick: u32,
@@ -55,6 +56,7 @@ pub(crate) struct Settings {
     pub(crate) pre_vote: bool,
     pub(crate) read_only: ReadOnlyOption,
     pub(crate) requester_confirms_reads: bool,
+    pub(crate) applies_ahead: bool,
     pub(crate) disable_proposal_forwarding: bool,
     pub(crate) disable_conf_change_validation: bool,
     pub(crate) step_down_on_removal: bool,

@@ -28,6 +28,7 @@ impl Settings {
             pre_vote: config.pre_vote,
             read_only: config.read_only,
             requester_confirms_reads: false,
+            applies_ahead: false,
             disable_proposal_forwarding: config.disable_proposal_forwarding,
             disable_conf_change_validation: config.disable_conf_change_validation,
             step_down_on_removal: config.step_down_on_removal,

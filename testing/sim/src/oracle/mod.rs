@@ -7,6 +7,7 @@ mod ledger;
 mod raft;
 pub(crate) mod repair;
 mod states;
+pub(crate) mod wal_first;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

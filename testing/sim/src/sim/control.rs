@@ -10,6 +10,7 @@ use super::{Exit, FORGET_INTERVAL, Sim};
 use crate::kernel::Owner;
 use crate::machine::{Machine, Stage};
 use crate::members::Role;
+use crate::oracle::wal_first;
 
 /// The interval at which a member that is shutting down is polled.
 const STOP_POLL: Duration = Duration::from_millis(2);
@@ -36,6 +37,7 @@ impl Sim {
         let now = self.kernel.now();
         let machine = &self.machines[number];
         let (is_up, is_down) = (machine.running().is_some(), machine.is_down());
+        let is_ahead = machine.running().is_some_and(SteppedNode::is_applying_ahead);
         if is_down && how == Exit::Killed {
             return;
         }
@@ -57,6 +59,13 @@ impl Sim {
             Exit::Killed => disk.killed_at(now),
             Exit::PowerCut => disk.crash_at(now).sampled(&mut rng),
         };
+        if is_ahead && how == Exit::PowerCut && self.oracles.corrupted != Some(number) {
+            env::cover!("apply ahead: the power is cut");
+            let machine = &self.machines[number];
+            if let Err(violation) = wal_first::check(&disk, &machine.options.paths) {
+                self.oracles.report(format!("{}: {violation}", machine.name()));
+            }
+        }
         let marks = self.machines[number].options.paths.wal.join(wal::DURABLE_OFFSETS_FILE);
         if self.keeps_marks && disk.content(&marks).is_some() {
             let noted = self.machines[number].disk.killed_at(now).content(&marks);

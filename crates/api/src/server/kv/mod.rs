@@ -278,6 +278,10 @@ pub(crate) async fn try_read(server: &Server, read: Read) -> Result<(), Error> {
     let request = pb::RangeRequest { limit: 1, keys_only: true, ..pb::RangeRequest::default() };
     let response = async {
         if read == Read::Linearizable {
+            if server.node.is_wal_stalled() {
+                let reason = "etcdserver: the WAL's disk does not respond";
+                return Err(Error::new(proto::error::Code::Unavailable, reason));
+            }
             server.node.linearize().await?;
         }
         let response = server.timed(ReadKind::Range, || request.whole(&server.node.view().read));

@@ -69,6 +69,7 @@ impl CommitDriver {
     /// Requests the WAL sync that the second half waits for.
     pub(crate) fn request_wal_sync(&mut self, index: Index) {
         self.prepared = Some((self.context.now(), index));
+        env::planted!("commit-before-wal", { self.queues.durable_index().advance(index) });
         self.queues.wal().push(WalTask::Sync(index));
     }
 

@@ -477,6 +477,12 @@ impl<R> RaftCore<R> {
         if let Some(soft_state) = ready.soft_state {
             self.leader_changed |= soft_state.lead != MemberId(0);
             let before = std::mem::replace(&mut self.lead, soft_state.lead);
+            if self.lead != MemberId(0)
+                && self.raw.is_applying_ahead()
+                && !self.is_of_this_term(self.raw.applied())
+            {
+                env::cover!("apply ahead: a leader is elected");
+            }
             let term = self.raw.term().get();
             let change = raft::describe::leader_change(self.me, before, soft_state, term);
             actions.extend(change.map(RaftAction::Leader));

@@ -1,6 +1,5 @@
 //! Drives the raft core: drains the raft queue, runs a round and performs its actions.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,6 +10,7 @@ use go_format::GoDuration;
 use proto::raftpb::{Entry, Message};
 use types::{Index, MemberId};
 
+use super::appending::{Appending, STALL};
 use super::core::RaftCore;
 use super::data_loss::DataLossGuard;
 use super::disk_gate::drop_unfit;
@@ -22,8 +22,8 @@ use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queue
 use crate::state::{Context, KnownPeers, LeaseDeadlines, PublishedState};
 use crate::sync::{Idle, WakeOn};
 
-/// How long work and acknowledgements wait for a leader's own sync, to batch. The followers can
-/// commit without a leader whose disk is slower.
+/// How long work and acknowledgements wait for the member's own sync, to batch. The other voters can
+/// commit without a member whose disk is slower.
 const SYNC_WAIT_MAX: Duration = Duration::from_millis(5);
 
 /// Connects the raft core to the queues, the transport and the published state.
@@ -32,8 +32,7 @@ pub(crate) struct RaftDriver {
     tick: Duration,
     next_tick: Monotonic,
     events: Vec<RaftEvent<ReadWaiter>>,
-    /// When each append that is not durable yet was sent to the WAL thread, oldest first.
-    appending: VecDeque<Monotonic>,
+    appending: Appending,
     /// The last term and vote sent to the WAL thread.
     last_vote: Option<(u64, u64)>,
     /// The last entry sent to the apply thread.
@@ -66,7 +65,7 @@ impl RaftDriver {
             tick: intervals.tick,
             next_tick,
             events: Vec::new(),
-            appending: VecDeque::new(),
+            appending: Appending::default(),
             last_vote: None,
             applying: Index(0),
             hold: Hold::default(),
@@ -93,11 +92,16 @@ impl RaftDriver {
     /// last).
     pub(crate) fn idle(&self) -> Idle {
         let now = self.context.now();
-        let sync_wait_end = self.appending.front().map(|sent| *sent + SYNC_WAIT_MAX);
+        let sync_wait_end = self.appending.oldest().map(|sent| sent + SYNC_WAIT_MAX);
         let (wake_on, held_until) = match (self.hold.until(now), sync_wait_end) {
             (Some(deadline), _) => (WakeOn::NonWork, Some(deadline)),
-            (None, Some(_)) if !self.leads_others() => (WakeOn::Urgent, None),
-            (None, Some(deadline)) if now < deadline => (WakeOn::Urgent, Some(deadline)),
+            (None, Some(_)) if self.core.local_read_index().is_some() => (WakeOn::Urgent, None),
+            (None, Some(deadline)) if now < deadline => {
+                // A timer costs a wake-up. A follower whose syncs end sooner relies on heartbeats.
+                let usual = Duration::from_micros(self.context.signals().sync_micros());
+                let needs_timer = usual >= SYNC_WAIT_MAX || self.leads_others();
+                (WakeOn::Urgent, needs_timer.then_some(deadline))
+            }
             (None, _) => (self.idle_wake_on(), None),
         };
         let due = self.core.due().map_or(self.next_tick, |due| due.min(self.next_tick));
@@ -154,7 +158,7 @@ impl RaftDriver {
         let now = self.context.now();
         for event in &self.events {
             if let RaftEvent::Appended(append) = event {
-                self.appending.pop_front();
+                self.appending.on_completed(now);
                 self.mark(Stage::Synced, now, &append.entries);
             }
         }
@@ -168,6 +172,8 @@ impl RaftDriver {
             self.events.push(RaftEvent::Tick);
             self.next_tick = now + self.tick;
         }
+        let is_stalled = self.appending.is_stalled(now);
+        self.core.raw.set_applies_ahead(!is_stalled);
         loop {
             let reads_began = self.core.read_round_began().unwrap_or(now);
             let actions = self.core.round(now, self.events.drain(..));
@@ -192,10 +198,24 @@ impl RaftDriver {
                 break;
             }
         }
+        self.report_stall(is_stalled && self.is_applying_ahead());
         let is_lagging = self.core.is_apply_lagging();
         self.hold.on_progress(self.core.status().committed, is_lagging);
         if is_lagging && wake_on != WakeOn::NonWork {
             self.hold.on_lag(now, self.core.applied(), self.tick);
+        }
+    }
+
+    pub(crate) fn is_applying_ahead(&self) -> bool {
+        self.core.raw.is_applying_ahead()
+    }
+
+    fn report_stall(&self, is_stalled: bool) {
+        match (self.context.signals().set_wal_stalled(is_stalled), is_stalled) {
+            (false, true) => tracing::warn!("stalled-for" = %GoDuration::from(STALL),
+                "stopped applying entries, because the WAL's disk does not respond"),
+            (true, false) => tracing::info!("the WAL's disk responds again"),
+            _ => {}
         }
     }
 
@@ -299,7 +319,7 @@ impl RaftDriver {
         // Go's v2 `backup` drops the entries after the WAL's commit index, so with the v2 API that
         // index is written at once, though not synced.
         let may_defer = !self.context.settings().enable_v2;
-        if is_commit && is_known && may_defer && self.appending.is_empty() {
+        if is_commit && is_known && may_defer && self.appending.oldest().is_none() {
             if let Some(hard_state) = append.hard_state {
                 self.queues.wal().push_no_wake(WalTask::Commit(hard_state));
             }
@@ -309,7 +329,7 @@ impl RaftDriver {
             if let Some(last) = append.entries.last().filter(|_| self.leads_others()) {
                 self.hold.on_append(now, Index(last.index), append.entries.len());
             }
-            self.appending.push_back(now);
+            self.appending.on_sent(now);
             self.queues.wal().push(WalTask::Append(append));
         }
     }

@@ -1,5 +1,6 @@
 //! The raft thread: `core` is the state machine, and `driver` connects it to the member.
 
+mod appending;
 mod core;
 mod data_loss;
 mod disk_gate;

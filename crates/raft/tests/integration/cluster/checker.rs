@@ -195,6 +195,11 @@ impl Checker {
         if let Some(job) = &ready.apply {
             for entry in &job.entries {
                 let stored = member.disk.holds(entry.index, Some(entry.term));
+                if !stored && member.applies_ahead() && entry.entry_type == EntryType::Normal {
+                    assert_eq!(member.disk.durable_vote().0, entry.term, "member {}", member.id);
+                    self.counts.increment("applied ahead");
+                    continue;
+                }
                 assert!(stored, "member {}: {} is applied before stored", member.id, entry.index);
             }
         }

@@ -88,8 +88,14 @@ impl Member {
         let mut config = self.options.config(self.id, SeededRng::new(self.rng.next_u64()));
         config.applied = Index(self.app.index);
         let log = TestStorage { log, newest: self.app.snapshot(), busy: Cell::new(false) };
+        let applies_ahead = self.applies_ahead();
         let raw = self.raw.insert(RawNode::new(config, log).unwrap());
         raw.set_requester_confirms_reads(raw.status().id.get() % 2 == 1);
+        raw.set_applies_ahead(applies_ahead);
+    }
+
+    pub fn applies_ahead(&self) -> bool {
+        self.id % 3 != 1
     }
 
     /// Crashes the member; returns whether a write was torn.
@@ -242,7 +248,10 @@ impl Member {
     /// Saves a snapshot and compacts the log up to `keep` entries before it.
     pub fn compact(&mut self, keep: u64) -> bool {
         let at = self.app.index.saturating_sub(keep);
-        if self.raw().storage().log.first_index().0 > at {
+        if self.raw().storage().log.first_index().0 > at
+            || self.raw().is_applying_ahead()
+            || !self.disk.holds(self.app.index, Some(self.app.term))
+        {
             return false;
         }
         let index = self.app.index;

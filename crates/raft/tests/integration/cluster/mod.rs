@@ -71,6 +71,7 @@ impl Counts {
             "snapshots installed",
             "reads confirmed",
             "log reads",
+            "applied ahead",
             "term changed with appends in flight",
             "stalled",
         ]
