@@ -125,9 +125,7 @@ impl Rounds {
         revokes.min(compactions).min(defragmentations).min(self.verified.hashes)
     }
 
-    /// Applies load, kills the server, restarts it and verifies its data.
-    fn round(&mut self, number: u64) {
-        let moment = MOMENTS[number as usize % (MOMENTS.len() - usize::from(self.disk.is_none()))];
+    fn kill_under_load(&mut self, number: u64, moment: Moment) {
         let power = self.disk.as_ref().map(|disk| (PowerSwitch::new(disk), disk));
         let (writes, more) = (50 + self.rng.below(600), self.rng.below(12));
         self.ledger.progress.send_replace(Progress::default());
@@ -157,17 +155,24 @@ impl Rounds {
                 assert!(broken || status.code() == tonic::Code::Unavailable, "{status:?}");
             }
         });
+        println!("round {number}: {moment:?} after {writes} writes");
+    }
+
+    /// Applies load, kills the server, restarts it and verifies its data.
+    fn round(&mut self, number: u64) {
+        let moment = MOMENTS[number as usize % (MOMENTS.len() - usize::from(self.disk.is_none()))];
+        self.kill_under_load(number, moment);
         self.total.add(*self.ledger.progress.borrow());
         if moment == Moment::Start {
             let after = Duration::from_micros(self.rng.below(START_MAX_MS * 1000));
             self.member.start_and_kill(after);
         }
         self.member.start();
-        let verified = runtime.block_on(async {
+        let verified = runtime().block_on(async {
             let api = self.member.api().await;
             verify(&api, &self.ledger, &mut self.model).await
         });
-        println!("round {number}: {moment:?} after {writes} writes; {verified:?}");
+        println!("{verified:?}");
         self.verified += verified;
     }
 }
@@ -219,12 +224,15 @@ fn run(number: u64, file_system: Option<FileSystem>) {
         rounds.round(round);
         round += 1;
     }
+    match file_system {
+        Some(_) => rounds.kill_under_load(round, Moment::Any),
+        None => rounds.member.kill(),
+    }
     let Rounds { mut member, disk, ledger, mut model, total, verified, .. } = rounds;
     println!("{round} rounds; acknowledged: {total:?}");
     println!("after the restarts: {verified:?}");
     assert_eq!(verified.writes, total.writes, "every acknowledged write was looked for");
 
-    member.kill();
     member.options.arguments.retain(|flag| !flag.starts_with("--max-cluster-version"));
     start(&mut member, disk.as_ref(), harness::reference().unwrap().program("etcd"));
     runtime().block_on(async { verify(&member.api().await, &ledger, &mut model).await });
