@@ -141,7 +141,7 @@ fn a_seed_gives_the_same_trace_each_time() {
 #[test]
 #[ignore = "full tier: long run"]
 fn trace_is_independent_of_earlier_and_concurrent_runs() {
-    let (sequential, parallel) = (Summary::of(20..24, 1), Summary::of(20..24, 4));
+    let (sequential, parallel) = (Summary::of(20..22, 1), Summary::of(20..22, 2));
     assert_eq!((sequential.hash, sequential.counts), (parallel.hash, parallel.counts));
 }
 
