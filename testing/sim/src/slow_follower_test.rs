@@ -23,13 +23,14 @@ fn follower(sim: &Sim) -> (usize, Node) {
 
 /// Sends a put and then a linearizable read. Returns the time that both took.
 fn write_and_read(sim: &mut Sim, node: &Node) -> Result<Duration, String> {
-    let (start, node) = (sim.kernel.now(), node.clone());
+    let (start, kernel, node) = (sim.kernel.now(), sim.kernel.clone(), node.clone());
+    let (sender, took) = std::sync::mpsc::channel();
     let put = Some(PutRequest { key: "k".into(), ..Default::default() });
     call(sim, async move {
         node.propose_as_root(InternalRaftRequest { put, ..Default::default() }).await?;
-        node.linearize().await
+        node.linearize().await.map(|()| sender.send(kernel.now().since(start)).unwrap())
     })?;
-    Ok(sim.kernel.now().since(start))
+    Ok(took.try_recv().unwrap())
 }
 
 fn pass(sim: &mut Sim, time: Duration) {

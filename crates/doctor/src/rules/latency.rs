@@ -96,7 +96,7 @@ pub fn slow_fsync(facts: &Facts) -> Finding {
     Finding {
         name: "slow-fsync",
         severity: Severity::Warning,
-        summary: "Syncs of the WAL are slow, and every write waits for them.".to_owned(),
+        summary: "Syncs of the WAL are slow. Writes wait for them if a quorum needs the member, or if it leads.".to_owned(),
         evidence,
         advice: "See whether other programs load the disk. If it is too slow, stop the member, move \
                  member/wal to an SSD of its own, and name that directory in --wal-dir.",

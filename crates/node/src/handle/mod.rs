@@ -348,8 +348,8 @@ impl Node {
         self.0.context.signals().is_wal_stalled()
     }
 
-    /// Whether the view grants no access that was revoked before this member stopped, or before it
-    /// was added. Only needed until the member is [ready](Self::ready).
+    /// Whether the view grants no access that an entry in this member's WAL revokes, or that was
+    /// revoked before it was added. Only needed until the member is [ready](Self::ready).
     #[must_use]
     pub fn has_recovered_auth(&self) -> bool {
         self.0.state.applied() >= self.0.auth_index.max(Index(1))

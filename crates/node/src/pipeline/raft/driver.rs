@@ -198,7 +198,7 @@ impl RaftDriver {
                 break;
             }
         }
-        self.report_stall(is_stalled && self.is_applying_ahead());
+        self.report_stall(is_stalled && self.lags_quorum());
         let is_lagging = self.core.is_apply_lagging();
         self.hold.on_progress(self.core.status().committed, is_lagging);
         if is_lagging && wake_on != WakeOn::NonWork {
@@ -208,6 +208,12 @@ impl RaftDriver {
 
     pub(crate) fn is_applying_ahead(&self) -> bool {
         self.core.raw.is_applying_ahead()
+    }
+
+    /// Whether this follower lacks committed entries, in its WAL or in its applied state.
+    fn lags_quorum(&self) -> bool {
+        let status = self.core.status();
+        self.is_applying_ahead() || !status.is_leader && self.core.applied() < status.committed
     }
 
     fn report_stall(&self, is_stalled: bool) {
