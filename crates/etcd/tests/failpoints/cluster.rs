@@ -1,9 +1,10 @@
 //! Tests of the fail points that only a multi-member cluster reaches.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use harness::poll::{DEADLINE, until};
-use harness::{Cluster, ClusterOptions, Network, Port};
+use harness::poll::{DEADLINE, until, within};
+use harness::{Cluster, ClusterOptions, Network, Port, http_get_at};
 
 use crate::CLUSTER_POINTS;
 use crate::control::Control;
@@ -147,6 +148,34 @@ fn member_recovers_after_dropping_heartbeats() {
     until("20 dropped heartbeats", || three.controls[2].count("raftDropHeartbeat") >= before + 20);
     assert_eq!(three.controls[2].delete("/raftDropHeartbeat").0, 204);
     three.cluster.member(2).wait_ready().unwrap();
+}
+
+#[test]
+#[ignore = "full tier: waits for a stalled sync"]
+fn hung_follower_fails_readyz_until_its_disk_responds() {
+    const HANG: Duration = Duration::from_secs(8);
+    let mut three = ThreeMembers::new();
+    // The third member starts after the election, so it follows.
+    (0..2).for_each(|position| three.cluster.member(position).spawn().unwrap());
+    three.cluster.member(0).wait_ready().unwrap();
+    three.cluster.start().unwrap();
+    let traffic = Traffic::quiet(&three.cluster.endpoints()[2]);
+    let address = three.cluster.member(2).address.client;
+    let readyz = |status: u16, text: &str| {
+        let reply = http_get_at(address, "/readyz").unwrap();
+        if reply.status == status && reply.body.contains(text) { Ok(()) } else { Err(reply) }
+    };
+    // An election or a stalled process can hide a hang, which is then repeated.
+    until("a hang is reported", || {
+        until("a put", || traffic.put("before"));
+        let terms = format!("1*sleep({})", HANG.as_millis());
+        assert_eq!(three.controls[2].put("/walBeforeSync", &terms).0, 204);
+        traffic.put("ahead")?;
+        within(HANG, "/readyz fails", || readyz(503, "the WAL's disk does not respond"))
+            .map_err(|error| error.to_string())
+    });
+    until("/readyz passes", || readyz(200, "ok"));
+    until("a put", || traffic.put("after"));
 }
 
 /// The first leader and its only follower, which never campaigns. Each persists the bootstrap
