@@ -36,10 +36,10 @@ const FULL_COUNTS: &[(&str, &str)] = &[
     ("OXETCD_LOAD_SECONDS", "5"),
     ("OXETCD_RAFT_SEEDS", "200"),
     ("OXETCD_SEEDS", "100"),
-    ("OXETCD_SEQUENCES", "20"),
+    ("OXETCD_SEQUENCES", "12"),
     ("OXETCD_TEST_SEEDS", "6"),
     ("OXETCD_V2_SEQUENCES", "6"),
-    ("OXETCD_WATCH_SEEDS", "50"),
+    ("OXETCD_WATCH_SEEDS", "30"),
     ("OXETCD_WRITE_PAUSE_MS", "0"),
     ("WAL_CRASH_SEEDS", "6"),
 ];

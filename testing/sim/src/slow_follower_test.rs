@@ -24,7 +24,7 @@ fn follower(sim: &Sim) -> (usize, Node) {
 /// Sends a put and then a linearizable read. Returns the time that both took.
 fn write_and_read(sim: &mut Sim, node: &Node) -> Result<Duration, String> {
     let (start, kernel, node) = (sim.kernel.now(), sim.kernel.clone(), node.clone());
-    let (sender, took) = std::sync::mpsc::channel();
+    let (sender, took) = std::sync::mpsc::sync_channel(1);
     let put = Some(PutRequest { key: "k".into(), ..Default::default() });
     call(sim, async move {
         node.propose_as_root(InternalRaftRequest { put, ..Default::default() }).await?;

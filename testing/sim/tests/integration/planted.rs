@@ -35,17 +35,29 @@ fn a_short_run_fails_only_with_a_planted_bug() {
 
 #[test]
 #[ignore = "full tier: long run"]
-fn planted_bugs_are_found() {
+fn even_planted_bugs_are_found() {
+    find_half(0);
+}
+
+#[test]
+#[ignore = "full tier: long run"]
+fn odd_planted_bugs_are_found() {
+    find_half(1);
+}
+
+/// The first seed finds most bugs, so two processes finish sooner than two threads.
+fn find_half(first: usize) {
     if harness::ran_in_child() {
         return;
     }
     let wanted = std::env::var("OXETCD_BUGS").unwrap_or_else(|_| QUICK.to_owned());
     let is_wanted = |name: &str| wanted == "all" || wanted.split(',').any(|one| one == name);
-    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let jobs = std::thread::available_parallelism().map_or(1, std::num::NonZero::get).div_ceil(2);
     // Panics count as detections and need not be printed.
     std::panic::set_hook(Box::new(|_| {}));
     let bugs = env::planted::BUGS.iter().filter(|bug| is_wanted(bug.name));
-    let hunts: Vec<sim::Hunt> = bugs.map(|bug| sim::hunt(bug.name, 0, TIME_MAX, jobs)).collect();
+    let (known, half) = (bugs.clone().count(), bugs.skip(first).step_by(2));
+    let hunts: Vec<sim::Hunt> = half.map(|bug| sim::hunt(bug.name, 0, TIME_MAX, jobs)).collect();
     let _ = std::panic::take_hook();
     let mut missed = Vec::new();
     let took: Duration = hunts.iter().map(|hunt| hunt.took).sum();
@@ -58,5 +70,5 @@ fn planted_bugs_are_found() {
     sim::remark(&format!("{found} planted bugs found in {:.0} s", took.as_secs_f64()));
     assert!(missed.is_empty(), "not found: {missed:?}");
     let named = wanted.split(',').count();
-    assert!(hunts.len() >= named, "{} of {named} names are known bugs", hunts.len());
+    assert!(known >= named, "{known} of {named} names are known bugs");
 }
