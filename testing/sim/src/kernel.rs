@@ -226,6 +226,11 @@ impl Kernel {
         self.state().trace.hash()
     }
 
+    /// What happens to the trace's lines.
+    pub(crate) fn lines(&self) -> Lines {
+        self.state().trace.lines()
+    }
+
     /// The last lines of the trace.
     #[must_use]
     pub fn last_lines(&self) -> Vec<String> {

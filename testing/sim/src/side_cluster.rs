@@ -10,7 +10,8 @@ use crate::plan::{Plan, QUOTA};
 use crate::sim::Sim;
 use crate::trace::Lines;
 
-/// Starts the plan's members, runs `phase` on them, and reports a violation to `sim`.
+/// Starts the plan's members, runs `phase` on them, and reports a violation to `sim`. A printed
+/// trace includes this cluster, whose clock starts at zero.
 pub(crate) fn run(
     sim: &mut Sim,
     plan: &Plan,
@@ -19,7 +20,8 @@ pub(crate) fn run(
 ) -> Option<()> {
     let mut plan = plan.clone();
     (plan.flags.checks, plan.flags.quota) = (Checks::default(), QUOTA);
-    let own = &mut Sim::new(plan.seed, plan.options(), Lines::Last(0));
+    let lines = if sim.kernel.lines() == Lines::Printed { Lines::Printed } else { Lines::Last(0) };
+    let own = &mut Sim::new(plan.seed, plan.options(), lines);
     own.machines[plan.members..].iter_mut().for_each(|machine| machine.role = Role::Spare);
     (0..plan.members).for_each(|number| own.start(number, 0, 0));
     let result = phase(own);

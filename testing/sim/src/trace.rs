@@ -68,6 +68,12 @@ impl Trace {
         self.hash
     }
 
+    /// What happens to the lines.
+    #[must_use]
+    pub const fn lines(&self) -> Lines {
+        self.lines
+    }
+
     /// The retained lines, oldest first.
     pub fn last(&self) -> impl Iterator<Item = &str> {
         self.last.iter().map(String::as_str)
