@@ -56,15 +56,23 @@ fn diverges_and_resyncs(sim: &mut Sim, part: Part) -> Result<(), String> {
     Load::default().run(sim, ELECTION);
 
     sim.terminate(victim, Exit::PowerCut);
+    returns_to_service(sim, victim, rng)
+}
+
+/// Starts a diverged member, which must not serve or stay the leader until its database is replaced.
+/// A raft snapshot does that if the member lags beyond the leader's log, and otherwise a resync.
+fn returns_to_service(sim: &mut Sim, victim: usize, rng: &mut SeededRng) -> Result<(), String> {
     if !start(sim, victim)?.outages().has(Outage::Diverged) {
         return Err("a restart ends the outage".to_owned());
     }
     lead(sim, victim)?;
-    expect(sim, DETECTION_TIMEOUT, "another member leads", |sim| {
-        leader(sim).is_some_and(|leader| leader != victim) && outages(sim) == [victim]
-    })?;
-
-    resync(sim, victim, 0, rng)?;
+    // A new leader has caught up, so it has installed any snapshot.
+    if !has_kept_database(sim, victim) {
+        expect(sim, DETECTION_TIMEOUT, "another member leads", |sim| {
+            leader(sim).is_some_and(|leader| leader != victim) && outages(sim) == [victim]
+        })?;
+        resync(sim, victim, 0, rng)?;
+    }
     all_agree(sim)
 }
 

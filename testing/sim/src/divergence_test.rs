@@ -123,6 +123,17 @@ fn raft_snapshot_keeps_a_diverged_database() {
 }
 
 #[test]
+fn member_that_a_raft_snapshot_has_repaired_stays_the_leader() {
+    let sim = &mut cluster_with(3, short_log);
+    let (victim, rng) = (diverge(sim, Part::Key), &mut sim.kernel.rng());
+    Load::default().run(sim, 2 * ELECTION);
+    sim.terminate(victim, Exit::PowerCut);
+    write_past_a_snapshot(sim);
+    returns_to_service(sim, victim, rng).unwrap();
+    assert!(expect(sim, DETECTION_TIMEOUT, "", |sim| leader(sim) != Some(victim)).is_err());
+}
+
+#[test]
 fn diverged_member_votes_but_sends_no_snapshot() {
     let sim = &mut cluster_with(3, short_log);
     let victim = diverge(sim, Part::Key);
