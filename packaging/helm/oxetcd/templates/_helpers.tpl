@@ -93,6 +93,17 @@ variable. Empty if the user sets either, because etcd refuses a flag together wi
 {{- end -}}
 {{- end -}}
 
+{{/* Empty if the values mount another volume at /tmp, because a path can have only one. */}}
+{{- define "oxetcd.needsTmp" -}}
+{{- $paths := list (clean (trimPrefix "file://" .Values.backup.url)) -}}
+{{- range .Values.extraVolumeMounts -}}
+{{- $paths = append $paths (clean .mountPath) -}}
+{{- end -}}
+{{- if not (has "/tmp" $paths) -}}
+true
+{{- end -}}
+{{- end -}}
+
 {{/* Stopped pods remain voters. Without a StatefulSet, as during a recovery, any number passes. */}}
 {{- define "oxetcd.validateQuorum" -}}
 {{- $name := include "oxetcd.name" . -}}

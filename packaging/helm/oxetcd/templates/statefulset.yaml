@@ -115,6 +115,9 @@ spec:
               drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
+            {{- if include "oxetcd.needsTmp" . }}
+            - {name: oxetcd-tmp, mountPath: /tmp}
+            {{- end }}
             {{- range $volume, $secret := $secrets }}
             {{- if $secret }}
             - {name: {{ $volume }}, mountPath: /etc/etcd/{{ $volume }}, readOnly: true}
@@ -127,6 +130,10 @@ spec:
             - {{ toJson . }}
             {{- end }}
       volumes:
+        {{- if include "oxetcd.needsTmp" . }}
+        # The root is read-only, but `etcdutl` and CPU profiles need temporary files.
+        - {name: oxetcd-tmp, emptyDir: {}}
+        {{- end }}
         {{- range $volume, $secret := $secrets }}
         {{- if $secret }}
         - name: {{ $volume }}
