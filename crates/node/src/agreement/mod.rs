@@ -251,7 +251,7 @@ impl AgreementService {
         change: impl FnOnce(StateFiles<'_>) -> Result<(), state_file::Error> + Send + 'static,
     ) -> Result<(), Error> {
         let (context, paths) = (Arc::clone(&self.context), Arc::clone(&self.paths));
-        let work = move || change(paths.state_files(context.disk())).map_err(Error::from);
-        self.context.blocking(work).await.unwrap_or(Err(Error::Stopped))
+        let work = move || context.write_gate().run(|| change(paths.state_files(context.disk())));
+        Ok(self.context.blocking(work).await.flatten().ok_or(Error::Stopped)??)
     }
 }

@@ -19,13 +19,14 @@ use crate::handle::Node;
 use crate::options::Options;
 use crate::peer_api::Network;
 use crate::pipeline::Threads;
-use crate::state::KnownPeers;
+use crate::state::{Context, KnownPeers};
 
 /// A running member and its threads.
 pub struct Member {
     node: Node,
     threads: Threads,
     peers: Arc<KnownPeers>,
+    context: Arc<Context>,
 }
 
 impl Member {
@@ -40,6 +41,7 @@ impl Member {
     pub fn stop(self) {
         self.peers.stop();
         self.threads.stop();
+        self.context.write_gate().close();
     }
 }
 
@@ -81,5 +83,5 @@ pub async fn open(
     start_background_tasks(&node, &owners, options);
     // Only operators read the samples, so a stepped member takes none.
     background::spawn(&owners, node.inspection().clone().take_samples());
-    Ok(Member { node, threads, peers: owners.peers })
+    Ok(Member { node, threads, peers: owners.peers, context: owners.context })
 }

@@ -15,6 +15,7 @@ use super::disk_space::DiskSpace;
 use super::outages::Outages;
 use super::request_id::RequestIds;
 use super::signals::Signals;
+use super::write_gate::WriteGate;
 use crate::environment::Env;
 use crate::metrics::Metrics;
 use crate::options::{Limits, Options, Settings};
@@ -40,6 +41,7 @@ pub(crate) struct Context {
     activity: Arc<Activity>,
     audit: OnceLock<Arc<audit::Log>>,
     wal_write_start: Mutex<Option<Monotonic>>,
+    write_gate: WriteGate,
     memory: Arc<MemoryPlan>,
     controller: Controller,
 }
@@ -66,6 +68,7 @@ impl Context {
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             audit: OnceLock::new(),
             wal_write_start: Mutex::default(),
+            write_gate: WriteGate::default(),
             controller: Controller::new(&memory, options.limits.window_bytes),
             memory,
             metrics: Metrics::new(registry, &options.settings),
@@ -105,6 +108,11 @@ impl Context {
     /// When the WAL thread began its current batch. The metrics count only finished syncs.
     pub(crate) const fn wal_write_start(&self) -> &Mutex<Option<Monotonic>> {
         &self.wal_write_start
+    }
+
+    /// Guards the state files and the spare WAL segment, which blocking threads write.
+    pub(crate) const fn write_gate(&self) -> &WriteGate {
+        &self.write_gate
     }
 
     pub(crate) const fn memory(&self) -> &Arc<MemoryPlan> {

@@ -15,6 +15,7 @@ mod published;
 mod request_id;
 mod signals;
 mod token_table;
+mod write_gate;
 
 pub(crate) use self::context::Context;
 pub(crate) use self::deadlines::LeaseDeadlines;

@@ -187,10 +187,12 @@ impl MaintenanceService {
     async fn store_claim(&self, stored: &mut Option<u64>) -> Option<state_file::Error> {
         let index = Some(self.disk.claim.index.load(Relaxed)).filter(|it| Some(*it) != *stored)?;
         let service = self.clone();
-        let write = move || match index {
-            NO_CLAIM => service.state_files().remove(StateFile::DiskAlarm),
-            _ => service.state_files().write_numbers(StateFile::DiskAlarm, &[index]),
+        let write = move || {
+            service.context.write_gate().run(|| match index {
+                NO_CLAIM => service.state_files().remove(StateFile::DiskAlarm),
+                _ => service.state_files().write_numbers(StateFile::DiskAlarm, &[index]),
+            })
         };
-        self.context.blocking(write).await?.map(|()| *stored = Some(index)).err()
+        self.context.blocking(write).await??.map(|()| *stored = Some(index)).err()
     }
 }

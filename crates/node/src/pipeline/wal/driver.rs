@@ -43,9 +43,11 @@ impl WalDriver {
     /// Preallocates the next segment in the background, if that is due.
     pub(crate) fn prepare_segment(&mut self) {
         let Some(job) = self.writer.prepare() else { return };
-        let queues = Arc::clone(&self.queues);
+        let (context, queues) = (Arc::clone(&self.context), Arc::clone(&self.queues));
         self.context.tasks().spawn_blocking(Box::new(move || {
-            let outcome = Box::new(job.run());
+            let Some(outcome) = context.write_gate().run(|| Box::new(job.run())) else {
+                return Box::new(|| ());
+            };
             Box::new(move || queues.wal().push(WalTask::Prepared(outcome)))
         }));
     }
