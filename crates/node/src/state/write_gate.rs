@@ -1,4 +1,4 @@
-//! Keeps work on blocking threads from changing the member's directories after it has stopped.
+//! Keeps blocking threads from writing a state file or the spare WAL segment after a stop.
 //!
 //! A stop joins the pipeline's threads, but only cancels the tasks. Their work could otherwise
 //! create a file while the caller deletes the directory, or starts another member on it.
