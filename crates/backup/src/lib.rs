@@ -11,15 +11,18 @@
 //! Invariants: of a timeline, only the head is ever overwritten; each log names the entry that it
 //! continues by a digest, so entries of two histories never join; a member's threads never wait for
 //! the store.
+#![cfg_attr(not(feature = "remote"), allow(dead_code, reason = "`Service` is the only caller"))]
 
 mod catalog;
 mod hash;
 pub mod layout;
 pub mod newest;
+#[cfg(feature = "remote")]
 mod service;
 pub mod store;
 pub mod upload;
 
 pub use catalog::{Catalog, Plan, Range, Target};
 pub use hash::StateHash;
+#[cfg(feature = "remote")]
 pub use service::{Monitor, Service};

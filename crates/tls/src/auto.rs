@@ -14,7 +14,7 @@ use rcgen::{
 use time::OffsetDateTime;
 
 use crate::x509::format_time;
-use crate::{Error, Options, pem_file, reload};
+use crate::{Context, Error, Options, pem_file, reload};
 
 const YEAR_SECONDS: u64 = 365 * 24 * 60 * 60;
 /// 9999-12-31T23:59:59Z, the latest time that a certificate can state.
@@ -65,29 +65,23 @@ pub fn self_signed(
     })
 }
 
-/// Renews a self-signed certificate that expires while it is in use.
-pub struct Renewal {
-    dir: PathBuf,
-    hosts: Vec<String>,
-    years: u64,
-    /// Locked during an attempt, so that concurrent handshakes wait for the new pair.
-    attempted_at: Mutex<Option<Monotonic>>,
-}
-
-impl Renewal {
-    pub const fn new(dir: PathBuf, hosts: Vec<String>, years: u64) -> Self {
-        Self { dir, hosts, years, attempted_at: Mutex::new(None) }
-    }
-
-    pub fn attempt(&self, disk: &dyn Disk, clock: &dyn Clock) {
-        let mut attempted_at = self.attempted_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if attempted_at.is_some_and(|last| clock.now().since(last) < RETRY_INTERVAL) {
-            return;
-        }
-        *attempted_at = Some(clock.now());
-        if let Err(error) = self_signed(disk, clock, &self.dir, &self.hosts, self.years) {
-            warn_of_failure(&error);
-        }
+impl Context {
+    /// Replaces the certificate whenever it expires. The certificate must come from
+    /// [`self_signed`], which explains the arguments.
+    pub fn renew_on_expiry(&self, dir: PathBuf, hosts: Vec<String>, years: u64) {
+        // Locked during an attempt, so that concurrent handshakes wait for the new pair.
+        let attempted_at = Mutex::new(None::<Monotonic>);
+        let renew = move |Self { disk, clock, .. }: &Self| {
+            let mut attempted_at = attempted_at.lock().unwrap_or_else(PoisonError::into_inner);
+            if attempted_at.is_some_and(|last| clock.now().since(last) < RETRY_INTERVAL) {
+                return;
+            }
+            *attempted_at = Some(clock.now());
+            if let Err(error) = self_signed(&**disk, &**clock, &dir, &hosts, years) {
+                warn_of_failure(&error);
+            }
+        };
+        self.renewal.get_or_init(|| Box::new(renew));
     }
 }
 
@@ -180,7 +174,6 @@ mod tests {
     use simenv::SimDisk;
 
     use super::*;
-    use crate::Context;
 
     #[test]
     fn start_after_a_crash_at_any_point_has_a_matching_pair() {

@@ -8,7 +8,6 @@ use env::{Clock, Disk};
 use rustls::sign::CertifiedKey;
 
 use crate::authorities::Clients;
-use crate::auto::Renewal;
 use crate::reload::{Content, Reloading};
 use crate::revocation::Connections;
 use crate::suites::Protocols;
@@ -28,10 +27,12 @@ pub struct Context {
     pub(crate) connections: Connections,
     /// Loaded at first use and never reloaded, as in Go.
     system_roots: OnceLock<Arc<Vec<Certificate>>>,
-    /// Set for auto-TLS.
-    renewal: OnceLock<Renewal>,
+    /// Replaces an expired certificate. Set for auto-TLS.
+    pub(crate) renewal: OnceLock<Renew>,
     pub(crate) disk: Arc<dyn Disk>,
 }
+
+type Renew = Box<dyn Fn(&Context) + Send + Sync>;
 
 /// A certificate chain and its private key.
 pub(crate) struct Identity {
@@ -114,18 +115,12 @@ impl Context {
         }))
     }
 
-    /// Replaces the certificate whenever it expires. The certificate must come from
-    /// [`self_signed`](crate::self_signed), which explains the arguments.
-    pub fn renew_on_expiry(&self, dir: PathBuf, hosts: Vec<String>, years: u64) {
-        self.renewal.get_or_init(|| Renewal::new(dir, hosts, years));
-    }
-
     fn renew_if_expired(&self) {
         if let (Some(renewal), Some(identity)) = (self.renewal.get(), &self.identity)
             && let Some(leaf) = identity.cached().0.certificates.first()
             && leaf.not_after() < self.now()
         {
-            renewal.attempt(&*self.disk, &*self.clock);
+            renewal(self);
         }
     }
 

@@ -1,10 +1,6 @@
-//! Warnings and metrics for expiring certificates, outdated revocation lists and failed reloads.
+//! Expiring certificates and outdated revocation lists, and the warnings about them.
 
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
-
-use telemetry::{Kind, Registry};
 
 use crate::Context;
 use crate::reload::Reloading;
@@ -12,9 +8,6 @@ use crate::x509::{Certificate, RevocationList, format_serial, format_time};
 
 /// How long before its expiry a certificate is warned of.
 const WARNING_PERIOD_SECONDS: i64 = 30 * 24 * 60 * 60;
-
-/// Samples by label values. Contexts often share files, and a series may appear only once.
-type Series<const N: usize> = BTreeMap<[String; N], f64>;
 
 pub fn warn_of_expiry<T, const N: usize>(
     context: &Context,
@@ -51,62 +44,6 @@ pub fn warn_of_outdated_crl(
             "next-update" = format_time(due),
             "certificate revocation list is outdated and still enforced"
         );
-    }
-}
-
-/// Registers the `oxetcd_tls_*` gauges for the files of `contexts`; nothing if there are none.
-pub fn register_metrics(registry: &Registry, contexts: &[Arc<Context>]) {
-    if contexts.is_empty() {
-        return;
-    }
-    register(
-        registry,
-        contexts,
-        "oxetcd_tls_certificate_expiry_timestamp_seconds",
-        "The time at which a certificate in use expires, in seconds since 1970.",
-        ["file", "serial", "subject"],
-        collect_expiries,
-    );
-    register(
-        registry,
-        contexts,
-        "oxetcd_tls_crl_outdated",
-        "Whether the next update of a revocation list is overdue. 1 if so, 0 otherwise.",
-        ["file"],
-        collect_outdated,
-    );
-    register(
-        registry,
-        contexts,
-        "oxetcd_tls_reload_failed",
-        "Whether the current content of a TLS file cannot be loaded. 1 if so, 0 otherwise.",
-        ["file"],
-        collect_failures,
-    );
-}
-
-fn register<const N: usize>(
-    registry: &Registry,
-    contexts: &[Arc<Context>],
-    name: &'static str,
-    help: &'static str,
-    labels: [&'static str; N],
-    collect: fn(&Context, &mut Series<N>),
-) {
-    let contexts = contexts.to_vec();
-    registry.collect(name, help, Kind::Gauge, move |samples| {
-        let mut series = Series::new();
-        contexts.iter().for_each(|context| collect(context, &mut series));
-        for (values, value) in &series {
-            let pairs: Vec<_> = labels.into_iter().zip(values.iter().map(String::as_str)).collect();
-            samples.add("", &pairs, *value);
-        }
-    });
-}
-
-fn collect_expiries(context: &Context, series: &mut Series<3>) {
-    for it in context.expiries() {
-        series.insert([it.file, it.serial, it.subject], it.not_after as f64);
     }
 }
 
@@ -156,30 +93,6 @@ impl Context {
     }
 }
 
-fn collect_outdated(context: &Context, series: &mut Series<1>) {
-    if let Some(crl) = &context.crl {
-        raise(series, crl.path(), overdue_since(context, &crl.cached().0).is_some());
-    }
-}
-
-fn collect_failures(context: &Context, series: &mut Series<1>) {
-    for identity in context.identity.iter().chain(&context.client_identity) {
-        raise(series, identity.path(), identity.cached().1);
-    }
-    if let Some(roots) = &context.roots {
-        raise(series, roots.path(), roots.cached().1);
-    }
-    if let Some(crl) = &context.crl {
-        raise(series, crl.path(), crl.cached().1);
-    }
-}
-
-/// Sets a file's gauge to 1 if any of its users reports the condition.
-fn raise(series: &mut Series<1>, path: &Path, condition: bool) {
-    let value = series.entry([path.display().to_string()]).or_default();
-    *value = value.max(f64::from(u8::from(condition)));
-}
-
-fn overdue_since(context: &Context, list: &RevocationList) -> Option<i64> {
+pub fn overdue_since(context: &Context, list: &RevocationList) -> Option<i64> {
     list.next_update.filter(|&due| due < context.now())
 }

@@ -1,17 +1,22 @@
 //! TLS for listeners and dials: rustls for the protocol, Go etcd's rules for certificates.
 //!
 //! A [`Context`] holds the files that one set of [`Options`] names. An [`Acceptor`] and a
-//! [`Connector`] run handshakes with it on any stream.
+//! [`Connector`] run handshakes with it on any stream. Listeners, auto-TLS and metrics need the
+//! feature `server`.
 //!
 //! Does not know: sockets, HTTP, flags, members or users.
 //!
 //! Invariants: every handshake uses the files as they are on disk, or else the last good ones.
 //! No session is resumed, so every connection passes every check. A [`Certificate`] leaves this
 //! crate only after it was verified. No error or log line holds key material.
+#![cfg_attr(not(feature = "server"), allow(dead_code, reason = "listeners share the context"))]
 
+#[cfg(feature = "server")]
 mod acceptor;
+#[cfg(feature = "server")]
 mod address;
 mod authorities;
+#[cfg(feature = "server")]
 mod auto;
 mod connector;
 mod context;
@@ -20,8 +25,11 @@ mod error;
 mod expiry;
 #[doc(hidden)]
 pub mod fuzzing;
+#[cfg(feature = "server")]
+mod metrics;
 mod options;
 mod pem_file;
+#[cfg(feature = "server")]
 mod pending;
 mod reload;
 mod revocation;
@@ -32,14 +40,18 @@ mod x509;
 
 use std::time::Duration;
 
+#[cfg(feature = "server")]
 pub use acceptor::{Acceptor, Denials, ListenerKind};
 pub use authorities::Authorities;
+#[cfg(feature = "server")]
 pub use auto::self_signed;
 pub use connector::{Connector, Protocol};
 pub use context::Context;
 pub use defects::Defect;
 pub use error::{Error, describe};
-pub use expiry::{Expiry, register_metrics};
+pub use expiry::Expiry;
+#[cfg(feature = "server")]
+pub use metrics::register_metrics;
 pub use options::{Options, Pem, Version};
 pub use revocation::{Revocable, Revocations, serial_number};
 pub use suites::is_cipher_suite;

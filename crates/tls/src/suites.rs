@@ -85,7 +85,8 @@ impl Protocols {
         let mut dropped = names.clone();
         dropped.retain(|name| UNSUPPORTED_SUITES.contains(&name.as_str()));
         if !dropped.is_empty() {
-            let dropped = telemetry::json_strings(dropped);
+            let quoted: Vec<_> = dropped.iter().map(|name| go_format::json::string(name)).collect();
+            let dropped = format!("[{}]", quoted.join(","));
             tracing::warn!("cipher-suites[]" = dropped, "ignored unsupported cipher suites");
         }
         Ok(Self { provider: Arc::new(provider), versions })

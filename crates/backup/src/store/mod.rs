@@ -1,14 +1,21 @@
 //! The object store: a blocking interface, and [`Remote`], which implements it for a [`Location`].
 
+#[cfg(feature = "remote")]
 mod backend;
+#[cfg(feature = "remote")]
 mod directory;
+#[cfg(feature = "remote")]
 mod download;
 mod location;
+#[cfg(feature = "remote")]
 mod remote;
+#[cfg(feature = "remote")]
 mod retry;
+#[cfg(feature = "remote")]
 mod s3;
 
 pub use self::location::Location;
+#[cfg(feature = "remote")]
 pub use self::remote::{Guard, PART_BYTES, Remote, buffered_bytes};
 
 use std::io::{self, Read, Write};

@@ -1,6 +1,7 @@
 //! The flags that select a backup's keys, timeline and point.
 
 use backup::layout::{Identities, parse_time};
+use backup::store::{Location, Remote};
 use backup::{Catalog, Target};
 use bytes::Bytes;
 use cli::failure::Failure;
@@ -9,6 +10,7 @@ use display::parse_duration;
 use env::{Clock as _, RealClock};
 use offline::continuous::source::Source;
 use offline::error::{IoContext as _, Result};
+use offline::progress::check_interrupt;
 use std::time::Duration;
 
 use crate::flags::path_flag;
@@ -67,9 +69,19 @@ fn time_ms(text: &str, now: Duration) -> Result<u64, String> {
     })
 }
 
+/// Opens the backup at a URL, without keys. Sends no request.
+pub fn source_at(url: &[u8]) -> Result<Source> {
+    let url = str::from_utf8(url).map_err(|_| "it is not UTF-8".to_owned());
+    let location = url
+        .and_then(Location::parse)
+        .map_err(|reason| Failure::arguments(format!("invalid backup URL: {reason}")))?;
+    let guard = Box::new(|| check_interrupt().err().map(|it| it.message().to_owned()));
+    Ok(Source::over(Box::new(Remote::for_restore(location.clone(), guard)?), location))
+}
+
 /// The backup at `url`, with the keys of `--identity-file`.
 pub fn source(url: &[u8], arguments: &Arguments) -> Result<Source> {
-    let source = Source::new(url)?;
+    let source = source_at(url)?;
     let Some(path) = path_flag(arguments, IDENTITY_FILE) else { return Ok(source) };
     Ok(source.with_keys(Identities::read(&path).context("read --identity-file", &path)?))
 }

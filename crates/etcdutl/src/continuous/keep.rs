@@ -5,7 +5,6 @@ use backup::store::Remote;
 use cli::failure::Failure;
 use cli::{Arguments, Spec, flags};
 use env::{Clock as _, RealClock};
-use offline::continuous::source::Source;
 use offline::error::{Result, failure};
 
 use super::arguments::{self, TIMELINE};
@@ -32,7 +31,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             "snapshot keep requires exactly one argument and --timeline",
         ));
     };
-    let source = Source::new(url)?;
+    let source = arguments::source_at(url)?;
     let kept = arguments::catalogs(&source, arguments)?.swap_remove(0);
     let store = Remote::new(source.location.clone(), Box::new(|| None))?;
     let others = newest::keep(&store, kept.timeline, RealClock::new().wall().unix_millis())

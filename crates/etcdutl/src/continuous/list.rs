@@ -44,7 +44,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(Failure::arguments("snapshot list requires exactly one argument"));
     };
     report::print(arguments, || {
-        let source = Source::new(url)?;
+        let source = arguments::source_at(url)?;
         let mut rows = Vec::new();
         for catalog in arguments::catalogs(&source, arguments)? {
             warn_of_losses(&source, &catalog);

@@ -2,7 +2,7 @@
 
 use backup::Catalog;
 use backup::layout::{self, Choice, Identities, Object, Timeline};
-use backup::store::{Failure as StoreFailure, Location, Remote, Store, Upload};
+use backup::store::{Failure as StoreFailure, Location, Store, Upload};
 use cli::failure::Failure;
 use std::cell::Cell;
 use std::fmt::Display;
@@ -39,16 +39,6 @@ pub struct Source {
 }
 
 impl Source {
-    /// Sends no request.
-    pub fn new(url: &[u8]) -> Result<Self> {
-        let url = str::from_utf8(url).map_err(|_| "it is not UTF-8".to_owned());
-        let location = url
-            .and_then(Location::parse)
-            .map_err(|reason| Failure::arguments(format!("invalid backup URL: {reason}")))?;
-        let guard = Box::new(|| check_interrupt().err().map(|it| it.message().to_owned()));
-        Ok(Self::over(Box::new(Remote::for_restore(location.clone(), guard)?), location))
-    }
-
     /// Reads `store`. `location` names it in messages.
     pub fn over(store: Box<dyn Store>, location: Location) -> Self {
         let store = Metered { inner: store, bytes: Cell::new(0) };
