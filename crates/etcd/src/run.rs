@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::Config;
-use server::{Environment, Error, Handle, Server};
+use server::{Environment, Error, Handle, Server, StartCause, StartError};
 
 use crate::notify;
 use crate::signals::{self, Signal, StopSignals};
@@ -30,7 +30,7 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
         Ok(Some(signal)) => signal.exit(),
         // The member was removed from its cluster.
         Ok(None) => ExitCode::SUCCESS,
-        Err(error) => {
+        Err(StartError { error, cause, .. }) => {
             let message = match error {
                 // Go's text for every failed start, whether or not discovery is involved.
                 Error::Start(_) => "discovery failed",
@@ -40,7 +40,7 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
                 }
                 Error::Fatal(_) | Error::Stopped => "the server has to stop",
             };
-            let message = own_message(&error.to_string()).unwrap_or(message);
+            let message = cause.and_then(own_message).unwrap_or(message);
             tracing::error!("zap-level" = "fatal", %error, "{message}");
             match HAS_PANICKED.load(Ordering::SeqCst) {
                 true => ExitCode::from(PANIC_EXIT_CODE),
@@ -51,23 +51,17 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
 }
 
 /// The log message of a start-up error that Go lacks. Go's errors keep Go's message, which tools
-/// match. [`Error`] is a stable type that holds only a text, so the errors are recognized by that.
-fn own_message(reason: &str) -> Option<&'static str> {
-    const DATA_DIR: &str = "cannot use the data directory";
-    const OWN_ERRORS: &[(&str, &str)] = &[
-        ("--quota-file: ", "cannot load the quota file"),
-        ("--audit-log: ", "cannot open the audit log"),
-        ("--force-new-cluster needs", DATA_DIR),
-        ("is a symbolic link to", DATA_DIR),
-        ("is an unfinished restore", DATA_DIR),
-        ("member/format", DATA_DIR),
-        ("another process created a WAL", DATA_DIR),
-        ("is empty and belongs to member", DATA_DIR),
-        ("was started before", "the member has lost its data"),
-        ("upgrade all members to etcd 3.5", "another member's version is too old"),
-        ("cannot join the cluster: ", "cannot join the cluster"),
-    ];
-    OWN_ERRORS.iter().find(|(part, _)| reason.contains(part)).map(|(_, message)| *message)
+/// match.
+const fn own_message(cause: StartCause) -> Option<&'static str> {
+    Some(match cause {
+        StartCause::QuotaFile => "cannot load the quota file",
+        StartCause::AuditLog => "cannot open the audit log",
+        StartCause::DataDir => "cannot use the data directory",
+        StartCause::LostData => "the member has lost its data",
+        StartCause::OldMember => "another member's version is too old",
+        StartCause::Join => "cannot join the cluster",
+        _ => return None,
+    })
 }
 
 /// Returns the signal that stopped the server, if there was one.
@@ -75,15 +69,15 @@ fn serve(
     config: Config,
     environment: Environment,
     signals: StopSignals,
-) -> Result<Option<Signal>, Error> {
+) -> Result<Option<Signal>, StartError> {
     if config.memory_mlock {
         crate::mlock::lock_memory();
     }
     let fatal = |action, error| Error::Fatal(format!("{action}: {error}"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
     let runtime = runtime.map_err(|error| fatal("start the runtime", error))?;
-    let server = Server::start_in(config, environment)?;
-    runtime.block_on(async {
+    let server = Server::start_with_cause(config, environment)?;
+    let served = runtime.block_on(async {
         // `errors` does not wait for a failed disk, which may never respond.
         let signal = tokio::select! {
             biased;
@@ -93,6 +87,11 @@ fn serve(
         tracing::info!(signal = signal.name(), "received signal; shutting down");
         drop(server.stop());
         server.errors().await.map_or(Ok(Some(signal)), Err)
+    });
+    served.map_err(|error: Error| {
+        let mut failed = StartError::from(error);
+        failed.cause = server.start_cause();
+        failed
     })
 }
 

@@ -14,7 +14,7 @@ use telemetry::Registry;
 use tokio::sync::Mutex;
 
 use crate::transport_security::TransportSecurity;
-use crate::{Error, go_error_text};
+use crate::{Error, StartCause, StartError, go_error_text};
 
 /// The log leaves a quarter of a data volume free, within these bounds. That is at least twice the
 /// member's own reserve.
@@ -36,7 +36,7 @@ impl AuditLog {
         config: &Config,
         registry: &Registry,
         security: &mut TransportSecurity,
-    ) -> Result<Option<Arc<Self>>, Error> {
+    ) -> Result<Option<Arc<Self>>, StartError> {
         let Some(audit) = &config.audit else { return Ok(None) };
         let file = audit.file.as_deref();
         let destination = file.map_or_else(|| "stdout".to_owned(), |it| it.display().to_string());
@@ -45,7 +45,8 @@ impl AuditLog {
         let check = Box::new(move |file: &Path| check_room(file, &data));
         let writer =
             AuditWriter::start(Arc::clone(&log), file, audit.rotation, check).map_err(|error| {
-                Error::Start(format!("--audit-log: {destination}: {}", go_error_text(&error)))
+                let reason = format!("--audit-log: {destination}: {}", go_error_text(&error));
+                StartCause::AuditLog.of(Error::Start(reason))
             })?;
         security.denials = Some(Arc::new(Handshakes(Arc::clone(&log))));
         let counted = Arc::clone(&log);

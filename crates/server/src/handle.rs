@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 
 use tokio::sync::watch;
 
-use crate::Error;
+use crate::{Error, StartCause};
 
 /// The state that the supervisor publishes.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +15,7 @@ pub(crate) struct Status {
     pub is_ready: bool,
     /// Set at the moment of a failure, before the server has released its resources.
     pub error: Option<Error>,
+    pub cause: Option<StartCause>,
 }
 
 /// A running server. Dropping the handle stops the server without waiting for it.
@@ -48,6 +49,12 @@ impl Handle {
     /// one. Unlike [`stopped`](Self::stopped), it does not wait for a failed disk.
     pub async fn errors(&self) -> Option<Error> {
         self.wait_for(|status| status.error.is_some()).await.error
+    }
+
+    /// The cause of the fatal error, if a restart for a repair or a rejoin has failed a check.
+    #[must_use]
+    pub fn start_cause(&self) -> Option<StartCause> {
+        self.status.borrow().cause
     }
 
     /// Waits until the server has closed its listeners and released its data directory: after

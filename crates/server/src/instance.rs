@@ -26,7 +26,9 @@ use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
 use crate::trial::Trials;
 use crate::unrestored::Unrestored;
-use crate::{Environment, Error, go_error_text, member, metrics, repairing};
+use crate::{
+    Environment, Error, StartCause, StartError, go_error_text, member, metrics, repairing,
+};
 
 /// The reason that a running instance has to exit.
 pub enum ExitReason {
@@ -77,7 +79,7 @@ impl Instance {
         environment: &Environment,
         peer_runtime: &tokio::runtime::Handle,
         repair_began: &Arc<SetOnce<()>>,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, StartError> {
         let (disk, registry) = (&environment.disk, metrics::registry(config));
 
         // Validate.
@@ -247,12 +249,12 @@ fn start_tracer(config: &Config) -> Result<Option<Tracer>, Error> {
 
 /// Refuses a data directory that exists but cannot be listed, and a link to a missing directory,
 /// which is what an unmounted disk looks like.
-fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
+fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
     for dir in [&config.data_dir].into_iter().chain(&config.wal_dir) {
         if let (Ok(target), Ok(false)) = (disk.read_link(dir), disk.exists(dir)) {
             let (dir, target) = (dir.display(), target.display());
             let reason = format!("{dir} is a symbolic link to {target}, which does not exist");
-            return Err(Error::Start(reason));
+            return Err(StartCause::DataDir.of(Error::Start(reason)));
         }
     }
     match disk.list(&config.data_dir) {
@@ -260,7 +262,8 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), Error> {
             "readdirent {}: {}",
             config.data_dir.display(),
             go_error_text(&error)
-        ))),
+        ))
+        .into()),
         _ => Ok(()),
     }
 }

@@ -18,7 +18,7 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 
 use crate::peers::PeerNetwork;
-use crate::{Error, memory, startup_log};
+use crate::{Error, StartError, memory, startup_log};
 
 /// Whether the member has no WAL yet.
 pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
@@ -38,7 +38,7 @@ pub async fn start(
     peer_runtime: &Handle,
     joiner: Option<&join::Joiner>,
     repair_began: &Arc<tokio::sync::SetOnce<()>>,
-) -> Result<(Member, Transport, Arc<dyn Network>), Error> {
+) -> Result<(Member, Transport, Arc<dyn Network>), StartError> {
     startup_log::log(config, &**disk);
     let mut options = options(config);
     options.repair_began = Arc::clone(repair_began);
@@ -78,13 +78,13 @@ pub async fn start(
         && let Err(error) = defragment_at_bootstrap(member.node(), threshold).await
     {
         tokio::task::block_in_place(|| member.stop());
-        return Err(error);
+        return Err(error.into());
     }
     Ok((member, transport, as_trait))
 }
 
 /// The initial cluster by discovery. A member with a WAL knows its cluster and contacts no service.
-async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, Error> {
+async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, StartError> {
     if is_first_start(config, disk) {
         // A registration cannot be taken back, so an unusable data directory has to fail first.
         node::data_dir::create_root(disk, &config.data_dir).map_err(node::Error::DataDir)?;

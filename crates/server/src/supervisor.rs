@@ -17,7 +17,7 @@ use crate::handle::Status;
 use crate::instance::{ExitReason, Instance};
 use crate::proxy::{self, Role};
 use crate::runtimes::Runtimes;
-use crate::{Environment, Error, Handle};
+use crate::{Environment, Error, Handle, StartError};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
 const STACK_BYTES: usize = 8 << 20;
@@ -45,6 +45,17 @@ impl Server {
     /// # Errors
     /// See [`start`](Self::start).
     pub fn start_in(config: Config, environment: Environment) -> Result<Handle, Error> {
+        Self::start_with_cause(config, environment).map_err(|failed| failed.error)
+    }
+
+    /// Like [`start_in`](Self::start_in), with the cause of a failure as a value.
+    ///
+    /// # Errors
+    /// See [`start`](Self::start).
+    pub fn start_with_cause(
+        config: Config,
+        environment: Environment,
+    ) -> Result<Handle, StartError> {
         let (status, status_receiver) = watch::channel(Status::default());
         let (stop_sender, stop) = watch::channel(false);
         let (started, has_started) = sync_channel(1);
@@ -70,7 +81,10 @@ impl Server {
                 is_aborted,
                 thread: Some(thread),
             }),
-            Err(_) => Err(status_receiver.borrow().error.clone().unwrap_or(Error::Stopped)),
+            Err(_) => {
+                let Status { error, cause, .. } = status_receiver.borrow().clone();
+                Err(StartError { error: error.unwrap_or(Error::Stopped), cause })
+            }
         }
     }
 }
@@ -128,7 +142,7 @@ impl Supervisor {
         };
         let mut instance = match started {
             Ok(instance) => instance,
-            Err(error) if role.falls_back(&error) => return self.serve_proxy().await,
+            Err(failed) if role.falls_back(&failed.error) => return self.serve_proxy().await,
             Err(error) => return self.fail(error),
         };
         // Only the first instance has a receiver.
@@ -199,8 +213,9 @@ impl Supervisor {
         let _ = self.stop.clone().wait_for(|stop| *stop).await;
     }
 
-    fn fail(&self, error: Error) -> Next {
-        self.status.send_replace(Status { is_ready: false, error: Some(error) });
+    fn fail(&self, error: impl Into<StartError>) -> Next {
+        let StartError { error, cause } = error.into();
+        self.status.send_replace(Status { is_ready: false, error: Some(error), cause });
         Next::Exit
     }
 }

@@ -20,11 +20,11 @@ use types::MemberId;
 
 use self::host::GrpcHost;
 pub use self::rehearsal::Rehearsal;
-use crate::Error;
 use crate::listeners::unless_stopped;
+use crate::{Error, StartCause, StartError};
 
 /// The join state of a member with `--join`, or of a sole member that may restore itself.
-pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner>>, Error> {
+pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner>>, StartError> {
     let policy = match config.restore_from_backup {
         RestoreFromBackup::Auto => Some(Policy::Auto),
         RestoreFromBackup::Wait => Some(Policy::Wait),
@@ -69,7 +69,7 @@ pub async fn rejoins(config: &Config, disk: &Arc<dyn Disk>, removed: MemberId) -
         let Some(joiner) = joiner(config, disk)? else { return Ok(false) };
         Ok(Box::pin(joiner.rejoins(removed)).await?)
     };
-    check.await.unwrap_or_else(|error: Error| {
+    check.await.unwrap_or_else(|error: StartError| {
         tracing::warn!(%error, "failed to check whether this removed member was replaced");
         false
     })
@@ -81,14 +81,14 @@ pub async fn prepare(
     disk: &Arc<dyn Disk>,
     network: &Arc<dyn Network>,
     options: &mut Options,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     if node::data_dir::is_first_start(&**disk, &options.paths) {
         if options.force_new_cluster {
             let dir = options.paths.wal.display();
-            return Err(Error::Start(format!(
+            return Err(StartCause::DataDir.of(Error::Start(format!(
                 "--force-new-cluster needs a member's data, but there is no WAL in {dir}: correct \
                  --data-dir, or drop the flag to join"
-            )));
+            ))));
         }
         check_database(disk, network, options).await?;
         Box::pin(joiner.first_start(&**network)).await?;
@@ -125,7 +125,7 @@ async fn check_database(
     disk: &Arc<dyn Disk>,
     network: &Arc<dyn Network>,
     options: &Options,
-) -> Result<(), Error> {
+) -> Result<(), StartError> {
     if !disk.exists(&options.paths.database()).unwrap_or(true) {
         return Ok(());
     }
@@ -137,7 +137,8 @@ async fn check_database(
         Err(error) => Err(error.into()),
         Ok(member) => {
             tokio::task::block_in_place(|| member.stop());
-            Err(Error::Start("another process created a WAL in the data directory".to_owned()))
+            let reason = "another process created a WAL in the data directory".to_owned();
+            Err(StartCause::DataDir.of(Error::Start(reason)))
         }
     }
 }

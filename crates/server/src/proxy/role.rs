@@ -5,7 +5,7 @@ use discovery::ServiceError;
 use env::Disk;
 use node::data_dir::{self, Kind};
 
-use crate::Error;
+use crate::{Error, StartCause, StartError};
 
 /// What a server starts as.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,14 +20,17 @@ impl Role {
     /// # Errors
     /// If the data directory has both a member's and a proxy's data, a newer format, or only an
     /// unfinished restore.
-    pub fn choose(config: &Config, disk: &dyn Disk) -> Result<Self, Error> {
+    pub fn choose(config: &Config, disk: &dyn Disk) -> Result<Self, StartError> {
         let (role, name) = match data_dir::identify(disk, &config.data_dir) {
             Ok(Kind::Empty) => return Ok(Self::from_flags(config)),
             Ok(Kind::Member) => (Self::Member, "member"),
             Ok(Kind::Proxy) => (Self::Proxy, "proxy"),
             // A member's start reports a directory that cannot be listed, in Go's words.
             Err(data_dir::Error::Io { .. }) => return Ok(Self::Member),
-            Err(error) => return Err(Error::Fatal(error.to_string())),
+            Err(error) => {
+                let cause = StartCause::of_data_dir(&error);
+                return Err(StartError { error: Error::Fatal(error.to_string()), cause });
+            }
         };
         tracing::info!("data-dir" = %config.data_dir.display(), "dir-type" = name,
             "server has already been initialized");

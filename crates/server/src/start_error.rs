@@ -1,0 +1,78 @@
+//! Failed starts, with the causes that a caller can tell apart.
+
+use node::data_dir;
+
+use crate::Error;
+
+/// A failed start.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{error}")]
+#[non_exhaustive]
+pub struct StartError {
+    /// The error that [`Server::start`](crate::Server::start) returns.
+    pub error: Error,
+    /// Set if the start failed one of these checks, which Go etcd lacks.
+    pub cause: Option<StartCause>,
+}
+
+/// A check that only oxetcd makes at startup.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum StartCause {
+    /// `--quota-file` is unreadable or invalid.
+    QuotaFile,
+    /// `--audit-log` cannot be opened.
+    AuditLog,
+    /// The data directory is unmounted, half restored, too new, or contradicts the flags.
+    DataDir,
+    /// The member has run before, but its directory is empty.
+    LostData,
+    /// Another member runs a version before etcd 3.5.
+    OldMember,
+    /// `--join` or `--restore-from-backup` cannot proceed.
+    Join,
+}
+
+impl StartCause {
+    pub(crate) const fn of(self, error: Error) -> StartError {
+        StartError { error, cause: Some(self) }
+    }
+
+    pub(crate) const fn of_data_dir(error: &data_dir::Error) -> Option<Self> {
+        match error {
+            data_dir::Error::Restoring(_) | data_dir::Error::Format(_) => Some(Self::DataDir),
+            data_dir::Error::Io { .. } | data_dir::Error::Both => None,
+        }
+    }
+}
+
+impl From<Error> for StartError {
+    fn from(error: Error) -> Self {
+        Self { error, cause: None }
+    }
+}
+
+impl From<node::Error> for StartError {
+    fn from(error: node::Error) -> Self {
+        let cause = match &error {
+            node::Error::DataDir(error) => StartCause::of_data_dir(error),
+            node::Error::OtherBeginning { .. } => Some(StartCause::DataDir),
+            node::Error::LostData { .. } => Some(StartCause::LostData),
+            node::Error::OldMember { .. } => Some(StartCause::OldMember),
+            _ => None,
+        };
+        Self { error: error.into(), cause }
+    }
+}
+
+impl From<join::Error> for StartError {
+    fn from(error: join::Error) -> Self {
+        StartCause::Join.of(error.into())
+    }
+}
+
+impl From<discovery::Error> for StartError {
+    fn from(error: discovery::Error) -> Self {
+        Error::from(error).into()
+    }
+}
