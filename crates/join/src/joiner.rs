@@ -24,7 +24,7 @@ use crate::waiting::Waiting;
 use crate::{Error, files};
 
 /// The path on the peer listener that must serve [`Joiner::report`], from before the member starts.
-pub const REPORT_PATH: &str = "/members/join";
+pub const REPORT_PATH: &str = node::peer_api::JOIN_REPORT.path;
 /// The rounds without any response after which a removed member exits.
 const SILENT_ROUNDS_MAX: u32 = 3;
 /// The timeout of a rehearsal's probes, which must fit into a self-check.

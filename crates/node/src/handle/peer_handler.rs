@@ -157,4 +157,8 @@ impl Handler for Node {
     async fn rank(&self, _: NoBody) -> Result<fitness::Rank, Refusal> {
         Ok(self.0.decisions.status().rank)
     }
+
+    async fn join_report(&self, _: NoBody) -> Result<(), Refusal> {
+        Err(Refusal::no_route())
+    }
 }

@@ -24,7 +24,7 @@ pub(crate) use self::messages::*;
 pub(crate) use self::refusal::{LeaseError, Refusal, RepairError};
 pub(crate) use self::repair::*;
 pub(crate) use self::routes::{Handler, serve};
-pub use self::routes::{RULES, rule_for};
+pub use self::routes::{JOIN_REPORT, RULES, rule_for};
 pub use self::rule::{Access, Rule};
 pub(crate) use self::space::SpaceText;
 pub use self::transport::{

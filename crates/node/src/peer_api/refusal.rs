@@ -22,7 +22,7 @@ impl Refusal {
         Self { status, content_type: TEXT, body: format!("{line}\n") }
     }
 
-    pub(super) fn no_route() -> Self {
+    pub(crate) fn no_route() -> Self {
         Self::new(404, "404 page not found")
     }
 

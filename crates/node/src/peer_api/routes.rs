@@ -76,7 +76,13 @@ routes! {
         status(StatusRequest) -> Status;
     SPACE = Rule::get("/members/space").open(), disk_space(NoBody) -> SpaceText;
     RANK = Rule::get("/members/rank").open(), rank(NoBody) -> Rank;
+    // Open, because a member without data has no IDs yet.
+    JOIN = Rule::get("/members/join").open().shows(ShowsCluster::Never), join_report(NoBody) -> ();
 }
+
+/// The route of a member's join record. It is needed before there is a node, so the listener
+/// serves it, and passes a request on only if there is no record.
+pub const JOIN_REPORT: Rule = JOIN.rule;
 
 /// The rule of the route that serves `path`.
 #[must_use]

@@ -49,6 +49,8 @@ const ROUTES: &[Row] = &[
     ("/members/history", "POST /members/history", PEER, Access::Anyone(200)),
     ("/members/space", "GET /members/space", PEER, Access::Anyone(200)),
     ("/members/rank", "GET /members/rank", PEER, Access::Anyone(200)),
+    // The fixture has no join record.
+    ("/members/join", "GET /members/join", PEER, Access::Anyone(404)),
     // The repair routes, which oxetcd adds.
     ("/members/copies", "POST /members/copies", PEER, Access::Members),
     ("/members/copies/", "GET /members/copies/1/0", PEER, Access::Members),
