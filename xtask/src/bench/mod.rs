@@ -20,6 +20,7 @@ mod page;
 mod plan;
 mod plot;
 mod probe;
+mod recovery;
 mod results;
 mod slow_follower;
 mod subject;
@@ -42,6 +43,7 @@ pub fn run(arguments: &[&str]) -> Result<()> {
             print!("{}", plan::usage());
             return Ok(());
         }
+        ["recovery"] => return recovery::run(),
         ["--render"] => return page::update(&Medians::new()),
         _ => {}
     }

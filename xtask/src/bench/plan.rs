@@ -127,6 +127,7 @@ pub fn usage() -> String {
         "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]] [--skip-go]
        cargo xtask bench --render
        cargo xtask bench kubernetes --help    (large stores under the Kubernetes load)
+       cargo xtask bench recovery             (Go's client through each incident; needs root)
 
   --quick      use a tenth of the requests and keys (a smoke test, not a measurement)
   --rounds N   number of runs from which medians are taken (default {ROUNDS})

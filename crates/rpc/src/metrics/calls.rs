@@ -298,6 +298,20 @@ mod tests {
     }
 
     #[test]
+    fn call_that_is_dropped_in_the_last_tenth_of_its_timeout_has_timed_out() {
+        let registry = Registry::new();
+        let mut call = Calls::new(&registry, false).start(Method::Put);
+        let before = Instant::now();
+        call.waits(Duration::from_secs(1));
+        let began = call.times_out_at.unwrap() - Duration::from_millis(900);
+        assert!((before..=Instant::now()).contains(&began));
+        call.times_out_at = Some(began);
+        drop(call);
+        let handled = lines(&registry, r#"grpc_code="DeadlineExceeded",grpc_method="Put""#);
+        assert!(handled[0].ends_with(" 1"), "{handled:?}");
+    }
+
+    #[test]
     fn latency_histograms_are_exported_when_enabled() {
         let registry = Registry::new();
         drop(Calls::new(&registry, true).start(Method::Put));

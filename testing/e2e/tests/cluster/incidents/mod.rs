@@ -3,6 +3,9 @@
 //! [`TABLE`] has what it suffers with Go members. `OXETCD_UNDER_TEST=reference` measures that again,
 //! and fails where Go did worse. `OXETCD_INCIDENTS=Kill,Freeze` selects rows.
 //! Add `--nocapture` to see the results.
+//!
+//! The test checks the order of events. `cargo xtask bench recovery` sets `OXETCD_TIME_BOUNDS`, which
+//! also requires Go's times.
 
 mod clients;
 mod inject;
@@ -100,6 +103,8 @@ impl Case {
         let begun = Instant::now();
         setup.proceed();
         writer.send(HALF_PUTS);
+        let recovered = matches!(self.recovery, Immediate | Election)
+            .then(|| writer.succeed(begun, HALF_PUTS / 3) - begun);
         let values = writer.values();
         writer.send(HALF_PUTS);
         let silent: Vec<bool> = streams.iter().map(|stream| stream.lacks(&values)).collect();
@@ -131,14 +136,20 @@ impl Case {
         );
 
         let folder = setup.cluster.folder().display();
-        let recovered = match self.recovery {
+        assert!(
+            last <= recovered.unwrap_or(resolved),
+            "a put failed after the recovery; see {folder}"
+        );
+        let bound = match self.recovery {
             Immediate => Duration::from_millis(500),
             Election => Duration::from_secs(2),
             WhenResolved => resolved,
             // The member has two election timeouts for them, after it has taken its first write.
             Queued => resolved + Duration::from_secs(2) - writer::TIMEOUT,
         };
-        assert!(last <= recovered, "a put failed after Go's recovery; see {folder}");
+        if std::env::var_os("OXETCD_TIME_BOUNDS").is_some() {
+            assert!(last <= bound, "a put failed after Go's recovery; see {folder}");
+        }
         for Stream { kind, member, .. } in lost {
             let is_lost_in_go = *member == TARGET && self.may_lose.contains(kind);
             assert!(is_lost_in_go, "Go keeps the stream of {folder}/{kind:?}-{member}");

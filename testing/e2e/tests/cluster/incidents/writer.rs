@@ -60,6 +60,18 @@ impl Writer {
         harness::poll::until("the puts are sent", || self.puts().len() >= total);
     }
 
+    /// Waits until `count` consecutive puts that were sent after `since` have succeeded. Returns the
+    /// time at which the last of them was sent.
+    pub fn succeed(&self, since: Instant, count: usize) -> Instant {
+        let is_success = |put: &Put| put.sent > since && matches!(put.result, Some(Ok(_)));
+        harness::poll::until("consecutive puts succeed", || {
+            let puts = self.puts();
+            puts.windows(count)
+                .find(|run| run.iter().all(is_success))
+                .map(|run| run[count - 1].sent)
+        })
+    }
+
     /// Stops sending, and waits for the puts in flight.
     pub fn finish(&self) {
         self.task.abort();
