@@ -27,7 +27,7 @@ jobs:
       - run: rustup toolchain install 1.95 --profile minimal
       - run: cargo +1.95 xtask test ${{ matrix.flags }}
 
-  full:
+  landing:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:

@@ -2,12 +2,26 @@
 //! the linters and type checkers for test clients in other languages.
 
 use crate::process::succeed;
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use std::collections::BTreeSet;
 use std::process::Command;
 
 /// Checks banned crates, licenses and sources, without network access.
 pub fn dependencies() -> Result<()> {
     deny(&["bans", "licenses", "sources"])
+}
+
+/// Checks the number of crates that a program compiles if it uses only the client.
+pub fn client_crates() -> Result<()> {
+    const CRATES_MAX: usize = 125;
+    let arguments = ["tree", "--package=oxetcd", "--edges=normal,build", "--prefix=none"];
+    let output = crate::workspace::cargo(&arguments).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let tree = String::from_utf8(output.stdout)?;
+    let crates: BTreeSet<_> = tree.lines().map(|line| line.trim_end_matches(" (*)")).collect();
+    println!("the client compiles {} crates", crates.len());
+    ensure!(crates.len() <= CRATES_MAX, "at most {CRATES_MAX} are allowed: {crates:#?}");
+    Ok(())
 }
 
 /// Downloads the RustSec database, and checks the dependencies against it.

@@ -1,8 +1,10 @@
 //! The project's own commands: `cargo xtask <command>`.
 
 mod bench;
+mod compiler;
 mod dist;
 mod hunt;
+mod jobs;
 mod layers;
 mod links;
 mod linters;
@@ -16,24 +18,26 @@ mod structure;
 mod test_command;
 mod tidy;
 mod tier;
+mod unused;
 mod workspace;
 
 use anyhow::{Result, bail, ensure};
 use std::process::ExitCode;
-use tier::Tier;
 
 const USAGE: &str = "Usage: cargo xtask <command>
 
   test         the quick tier: the core crates, simulator seeds and a cluster of the real programs
     --portable with the fallbacks that replace Linux's system calls on macOS
-    --full     adds all other tests, lints and longer runs; needs Debian and root
+    --landing  the tier of CI: the linters and nearly all tests, with fixed seeds; needs Debian and root
+    --full     adds third-party suites, larger counts and new seeds
+    PREFIX     after any of these, runs only the tests whose names start so, such as mvcc::index::
   advisories   checks the dependencies against the RustSec database
   lint-clients runs the linters and type checkers of the test clients in other languages
   seeds N M    runs M simulator seeds, starting at N, in an optimized build
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
   dist         writes tarballs, Debian packages and images to target/dist; name amd64 or arm64 for one
   hunt         plants each known bug, or the named ones, and reports how soon it is found
-  tidy         checks layers, module cycles, sizes, headers, calls reserved for `env`, and the manual's links
+  tidy         checks layers, unused dependencies, module cycles, sizes, headers, calls reserved for `env`, and the manual's links
   reference    installs Go etcd 3.5.16 under target/ if it is missing, and prints its directory
 ";
 
@@ -50,9 +54,8 @@ fn main() -> ExitCode {
 
 fn command(arguments: &[&str]) -> Result<()> {
     match arguments {
-        ["test"] => test_command::run(Tier::Quick, &[]),
-        ["test", "--portable"] => test_command::run(Tier::Quick, &["--features=env/portable"]),
-        ["test", "--full"] => test_command::run(Tier::Full, &[]),
+        [first, ..] if compiler::is_rustc(first) => compiler::run(arguments),
+        ["test", arguments @ ..] => test_command::run(arguments),
         ["lint-clients"] => linters::clients(),
         ["advisories"] => linters::advisories(),
         ["seeds", first, count] => {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const REMARK: &str = "ran: ";
 
 /// A command that hangs is killed after this time, so that its name is reported.
-const TIME_MAX: Duration = Duration::from_mins(20);
+pub const TIME_MAX: Duration = Duration::from_mins(20);
 
 /// Numbers of tests.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -38,6 +38,8 @@ pub struct Outcome {
     /// The output of each test program that failed.
     pub failures: Vec<String>,
     pub took: Duration,
+    /// The CPU time of the command and its descendants; zero outside Linux.
+    pub cpu: Duration,
 }
 
 impl Outcome {
@@ -50,13 +52,14 @@ impl Outcome {
         Self::within(command, TIME_MAX)
     }
 
-    fn within(command: Command, limit: Duration) -> Result<Self> {
+    /// Like [`of`](Self::of), with another time limit.
+    pub fn within(command: Command, limit: Duration) -> Result<Self> {
         let start = Instant::now();
         let mut outcome = Self::default();
         let mut has_tests = false;
         // The output since the last test summary.
         let mut pending: Vec<String> = Vec::new();
-        let status = lines_within(command, limit, |line| {
+        let (status, cpu) = lines_within(command, limit, |line| {
             if line.starts_with(REMARK) {
                 outcome.remarks.push(line.to_owned());
             }
@@ -81,7 +84,7 @@ impl Outcome {
             });
             outcome.counts.failed += 1;
         }
-        outcome.took = start.elapsed();
+        (outcome.took, outcome.cpu) = (start.elapsed(), cpu);
         Ok(outcome)
     }
 

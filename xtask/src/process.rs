@@ -19,7 +19,7 @@ const LINES_MAX: usize = 1024;
 /// # Errors
 /// If the command cannot be started.
 pub fn lines(command: Command, each: impl FnMut(&str)) -> Result<ExitStatus> {
-    lines_within(command, Duration::MAX, each)?.context("a command without a limit was killed")
+    lines_within(command, Duration::MAX, each)?.0.context("a command without a limit was killed")
 }
 
 /// Runs a command. If it fails, its output is the error.
@@ -31,6 +31,7 @@ pub fn succeed(command: Command) -> Result<()> {
 }
 
 /// Like [`lines`], but kills the command and its descendants after `limit` and returns `None`.
+/// Also returns their CPU time.
 ///
 /// # Errors
 /// If the command cannot be started.
@@ -38,7 +39,7 @@ pub fn lines_within(
     mut command: Command,
     limit: Duration,
     mut each: impl FnMut(&str),
-) -> Result<Option<ExitStatus>> {
+) -> Result<(Option<ExitStatus>, Duration)> {
     let (reader, writer) = std::io::pipe().context("make a pipe")?;
     let program = command.get_program().to_string_lossy().into_owned();
     if command.get_current_dir().is_none() {
@@ -63,8 +64,17 @@ pub fn lines_within(
             let _ = kill_process(member, Signal::KILL);
         }
     }
+    let cpu = cpu_time(child.id()).unwrap_or_default();
     let status = child.wait().with_context(|| format!("wait for {program}"))?;
-    Ok(has_finished.then_some(status))
+    Ok((has_finished.then_some(status), cpu))
+}
+
+/// The user and system time of a process and of the descendants that it has waited for.
+pub fn cpu_time(process: u32) -> Option<Duration> {
+    const TICK: Duration = Duration::from_millis(10);
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    let times = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+    times.map(|ticks| Some(TICK * ticks.parse::<u32>().ok()?)).sum()
 }
 
 /// The reader thread is detached, because an orphaned process may keep the pipe open.
@@ -136,7 +146,7 @@ mod tests {
             let mut grandchild = String::new();
             let status =
                 lines_within(command, Duration::from_secs(1), |line| grandchild.push_str(line));
-            assert_eq!(status.unwrap(), None);
+            assert_eq!(status.unwrap().0, None);
             grandchild.parse::<u32>()
         });
         // The file is empty or missing once the process has exited.

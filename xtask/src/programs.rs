@@ -57,10 +57,10 @@ impl Program {
         command
     }
 
-    /// The full names of the program's tests, including ignored ones.
-    pub fn tests(&self) -> Result<Vec<String>> {
+    /// The full names of the program's tests, including ignored ones. `flags` are for libtest.
+    pub fn list(&self, flags: &[&str]) -> Result<Vec<String>> {
         let (mut command, mut names) = (self.command(), Vec::new());
-        command.args(["--list", "--format=terse"]);
+        command.args(["--list", "--format=terse"]).args(flags);
         let status =
             lines(command, |line| names.extend(line.strip_suffix(": test").map(str::to_owned)))?;
         ensure!(status.success(), "cannot list the tests of {}", self.name);

@@ -1,56 +1,88 @@
-//! Runs test jobs in parallel. There are more lanes than cores, because many tests wait for
-//! elections, leases and deadlines.
+//! Runs test jobs in parallel. Many tests wait for elections, leases and deadlines, so more of them
+//! run than there are cores, and jobs that only compute get the CPU time that is left.
 
-use crate::outcome::Outcome;
-use std::collections::VecDeque;
+use crate::outcome::{Outcome, TIME_MAX};
+use crate::process::when_idle;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::sync::mpsc::{self, SyncSender};
+use std::sync::{Mutex, PoisonError};
 
-/// The number of jobs that run at once.
-const LANES: usize = 3;
+/// The shared jobs that run at once for each core.
+const SHARED_PER_CORE: usize = 3;
 
-/// A command that runs tests.
+/// When a job runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Queue {
+    /// Beside others.
+    Shared,
+    /// After the shared jobs, one at a time.
+    Exclusive,
+    /// Throughout, in idle time.
+    Computing,
+    /// Throughout, in idle time, and one at a time, because cargo locks its directory.
+    Cargo,
+}
+
+/// A command that runs tests or a linter.
 pub struct Job {
-    /// Printed if the job fails or is slow.
+    /// Printed if the job fails or is slow, and selects the job on the command line.
     pub name: String,
-    pub command: Command,
-    /// The job runs after all others, with the machine to itself.
-    pub is_exclusive: bool,
+    queue: Queue,
+    command: Command,
 }
 
 impl Job {
-    /// Creates a job that may run beside others.
-    pub fn new(name: &str, command: Command) -> Self {
-        Self { name: name.to_owned(), command, is_exclusive: false }
+    pub fn new(name: &str, queue: Queue, command: Command) -> Self {
+        Self { name: name.to_owned(), queue, command }
+    }
+
+    fn run(self) -> (String, Outcome) {
+        let outcome = match self.queue {
+            Queue::Shared | Queue::Exclusive => Outcome::of(self.command),
+            // The limit includes the wait for idle time.
+            Queue::Computing | Queue::Cargo => {
+                Outcome::within(when_idle(&self.command), 3 * TIME_MAX)
+            }
+        };
+        (self.name, outcome.unwrap_or_else(|error| Outcome::not_started(&error)))
     }
 }
 
-/// Starts the jobs in their order, the exclusive ones last, and reports each when it finishes.
-pub fn run(jobs: Vec<Job>, mut report: impl FnMut(String, Outcome)) {
-    let (exclusive, shared) = jobs.into_iter().partition(|job| job.is_exclusive);
-    run_in_lanes(LANES, shared, &mut report);
-    run_in_lanes(1, exclusive, &mut report);
-}
-
-fn run_in_lanes(lanes: usize, jobs: VecDeque<Job>, mut report: impl FnMut(String, Outcome)) {
-    let (sender, receiver) = mpsc::sync_channel(lanes);
-    let jobs = Mutex::new(jobs);
+/// Starts the jobs of each queue in their order, and reports each when it finishes.
+pub fn run(mut jobs: Vec<Job>, mut report: impl FnMut(String, Outcome)) {
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let mut take = |queue| jobs.extract_if(.., |job| job.queue == queue).collect::<Vec<_>>();
+    let sequences = [
+        vec![(take(Queue::Shared), SHARED_PER_CORE * cores), (take(Queue::Exclusive), 1)],
+        vec![(take(Queue::Computing), cores)],
+        vec![(take(Queue::Cargo), 1)],
+    ];
+    let (sender, receiver) = mpsc::sync_channel(cores);
     std::thread::scope(|scope| {
-        for _ in 0..lanes {
-            let (jobs, sender) = (&jobs, sender.clone());
+        for sequence in sequences {
+            let sender = sender.clone();
             scope.spawn(move || {
-                let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
-                while let Some(job) = next() {
-                    let outcome = Outcome::of(job.command);
-                    let outcome = outcome.unwrap_or_else(|error| Outcome::not_started(&error));
-                    // The receiver outlives all lanes.
-                    let _ = sender.send((job.name, outcome));
-                }
+                sequence.into_iter().for_each(|(jobs, lanes)| run_in_lanes(jobs, lanes, &sender));
             });
         }
         drop(sender);
         for (name, outcome) in receiver {
             report(name, outcome);
+        }
+    });
+}
+
+fn run_in_lanes(jobs: Vec<Job>, lanes: usize, sender: &SyncSender<(String, Outcome)>) {
+    let jobs = Mutex::new(jobs.into_iter());
+    let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
+    std::thread::scope(|scope| {
+        for _ in 0..lanes {
+            scope.spawn(|| {
+                while let Some(job) = next() {
+                    // The receiver outlives all lanes.
+                    let _ = sender.send(job.run());
+                }
+            });
         }
     });
 }
@@ -65,13 +97,13 @@ mod tests {
         let shell = |name: &str, script: &str| {
             let mut command = Command::new("sh");
             command.args(["-c", script]).current_dir(folder.path());
-            Job::new(name, command)
+            Job::new(name, Queue::Shared, command)
         };
         // Each of the two finishes only once the other has started.
         let jobs = vec![
-            Job { is_exclusive: true, ..shell("last", "test -e one -a -e two") },
+            Job { queue: Queue::Exclusive, ..shell("last", "test -e one -a -e two") },
             shell("one", "touch one; until [ -e two ]; do sleep 0.01; done"),
-            Job::new("missing", Command::new("/no/program")),
+            Job::new("missing", Queue::Shared, Command::new("/no/program")),
             shell("two", "touch two; until [ -e one ]; do sleep 0.01; done"),
         ];
         let mut seen = Vec::new();

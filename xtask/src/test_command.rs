@@ -1,149 +1,204 @@
-//! `cargo xtask test [--full]`: every check that must pass, in one command.
+//! `cargo xtask test`: every check of a tier, in one command.
 //!
-//! Prints a line per step, the output of failed tests, the slowest jobs, and finally
-//! `N passed, N failed, N skipped`.
+//! Prints a line per step, the output of each failed job with the command that repeats it, and
+//! finally `N passed, N failed, N skipped`.
 
 use crate::outcome::{Counts, Outcome};
-use crate::process::{succeed, when_idle};
+use crate::process::{cpu_time, succeed};
 use crate::programs::{self, Build, Warnings};
-use crate::schedule::{self, Job};
+use crate::schedule::{self, Job, Queue};
 use crate::tier::Tier;
-use crate::{linters, tidy, workspace};
-use anyhow::{Result, bail, ensure};
+use crate::{compiler, jobs, linters, tidy, workspace};
+use anyhow::{Context, Result, bail, ensure};
 use signal_hook::consts::SIGINT;
+use std::fs::File;
+use std::io::Write as _;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// The number of slowest jobs that the summary names.
-const SLOWEST: usize = 12;
+/// The file under `target` with the times of all jobs.
+const TIMES_FILE: &str = "test-times.tsv";
 
-/// The features that tests need. Fail points and planted bugs are inactive until a test arms them,
-/// so one build serves all tests. `env` is named because the programs alone do not include `sim`.
-const TEST_FEATURES: &str =
-    "--features=etcd/failpoints,backend/failpoints,env/planted-bugs,sim/planted-bugs";
+/// The features of the landing and full tiers. Fail points and planted bugs are inactive until a test
+/// arms them, so one build serves all tests.
+const EVERYTHING: [&str; 2] =
+    ["--workspace", "--features=etcd/failpoints,backend/failpoints,sim/planted-bugs,oxetcd/server"];
 
 /// The quick tier's targets among the default members. The programs' own tests have other names.
 const QUICK_TARGETS: [&str; 3] = ["--lib", "--test=integration", "--test=smoke"];
+/// Its one target that needs fail points. All others reuse the build of `cargo run`.
+const QUICK_WITH_FAIL_POINTS: [&str; 2] = ["--test=backend", "--features=backend/failpoints"];
 
-/// The full tier's packages.
-const EVERYTHING: [&str; 2] = ["--workspace", "--features=oxetcd/server"];
-
-#[derive(Default)]
-struct Report {
+struct Run<'a> {
+    tier: Tier,
+    /// Whether to use the fallbacks for other systems.
+    is_portable: bool,
+    /// A prefix of the names of the jobs and checks to run.
+    filter: &'a str,
     counts: Counts,
-    /// The duration and name of each job.
-    times: Vec<(Duration, String)>,
 }
 
-/// Runs every step of a tier, also after a step has failed. `features` are flags for cargo.
-pub fn run(tier: Tier, features: &[&str]) -> Result<()> {
+/// Runs every step of a tier, also after a step has failed.
+pub fn run(arguments: &[&str]) -> Result<()> {
+    let (tier, rest) = match arguments {
+        ["--landing", rest @ ..] => (Tier::Landing, rest),
+        ["--full", rest @ ..] => (Tier::full()?, rest),
+        ["--portable", rest @ ..] | rest => (Tier::Quick, rest),
+    };
+    let filter = match rest {
+        [] => "",
+        [filter] if !filter.starts_with('-') => filter,
+        _ => bail!("unexpected arguments: {}; see cargo xtask --help", rest.join(" ")),
+    };
     ensure!(
         tier == Tier::Quick || rustix::process::geteuid().is_root(),
-        "the full tier needs root, for network namespaces and mounts"
+        "this tier needs root, for network namespaces and mounts"
     );
     // A shell ignores SIGINT in background jobs, and children inherit that, but tests stop servers
     // with it. Children of a process that has a handler get the default action.
     signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::new(AtomicBool::new(true)))?;
-    let start = Instant::now();
-    let mut report = Report::default();
-    match tier {
-        Tier::Quick => report.quick(features),
-        Tier::Full => report.full(),
+    let (start, is_portable) = (Instant::now(), arguments.contains(&"--portable"));
+    let mut run = Run { tier, is_portable, filter, counts: Counts::default() };
+    println!("{}", run.command(filter));
+    let jobs = if tier == Tier::Quick { run.prepare_quick() } else { run.prepare_workspace() };
+    if let Some(jobs) = jobs {
+        run.run_jobs(jobs)?;
     }
-    report.print_slowest();
-    let Counts { passed, failed, skipped } = report.counts;
+    let Counts { passed, failed, skipped } = run.counts;
     println!("{passed} passed, {failed} failed, {skipped} skipped ({:.0?})", start.elapsed());
-    if failed > 0 {
-        bail!("not everything passed");
-    }
+    ensure!(failed == 0, "not everything passed");
+    ensure!(passed > 0, "this tier runs no test whose name starts with {filter:?}");
     Ok(())
 }
 
-/// A cargo command with the tests' features. The full tier has clippy as the compiler of its crates,
-/// so that one pass both lints and builds them.
-fn cargo(tier: Tier, subcommand: &str, arguments: &[&str]) -> Command {
-    let mut command = workspace::cargo(&[subcommand, TEST_FEATURES]);
-    command.args(arguments);
-    // Incremental state makes the first build slower.
-    command.env("CARGO_INCREMENTAL", std::env::var_os("CARGO_INCREMENTAL").unwrap_or("0".into()));
-    if tier == Tier::Full {
-        command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
-    }
-    command
-}
-
-/// A cargo command without the tests' features, which fails on any warning of clippy or rustdoc.
-/// `doc` reuses the output of `check`.
-fn lint(arguments: &[&str]) -> Command {
-    let mut command = workspace::cargo(arguments);
-    command.args(["--quiet", "--workspace"]).env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
-    command.env("CLIPPY_ARGS", "-Dwarnings").env("RUSTDOCFLAGS", "-Dwarnings");
-    command
-}
-
-/// Builds the three programs and the quick tier's tests. The full tier reuses all of it.
-fn build_quick(tier: Tier, features: &[&str]) -> Result<Build> {
-    let binaries = ["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"];
-    let status = cargo(tier, "build", features).args(binaries).status()?;
-    ensure!(status.success(), "cargo build failed");
+/// Builds the three programs and the quick tier's tests, with the settings of `cargo run`.
+fn build_quick(features: &[&str]) -> Result<Build> {
+    let mut binaries = workspace::cargo(&["build", "--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"]);
+    ensure!(binaries.args(features).status()?.success(), "cargo build failed");
     // A newer compiler has new warnings, which must not keep a user from running the tests.
-    let warnings = if tier == Tier::Quick { Warnings::Print } else { Warnings::Deny };
-    programs::build(cargo(tier, "test", &[features, &QUICK_TARGETS].concat()), warnings)
+    let build = |targets: &[&str]| {
+        programs::build(workspace::cargo(&[&["test"], features, targets].concat()), Warnings::Print)
+    };
+    let mut all = build(&QUICK_TARGETS)?;
+    all.programs.extend(build(&QUICK_WITH_FAIL_POINTS)?.programs);
+    Ok(all)
 }
 
-/// Builds the simulator with optimization, in the CPU time that waiting tests leave unused.
-fn build_simulator() -> Result<Build> {
-    let arguments = ["test", "--profile=simulator", "--package=sim", "--features=planted-bugs"];
-    programs::build(when_idle(&workspace::cargo(&arguments)), Warnings::Deny)
+/// A cargo command of the landing and full tiers. Incremental state would slow their one build.
+fn cargo(arguments: &[&str]) -> Command {
+    let mut command = workspace::cargo(arguments);
+    command.env("CARGO_INCREMENTAL", std::env::var_os("CARGO_INCREMENTAL").unwrap_or("0".into()));
+    command
 }
 
-fn join<T>(thread: JoinHandle<T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+fn test_everything(arguments: &[&str]) -> Result<Command> {
+    let mut command = cargo(&["test"]);
+    compiler::wrap(command.args(EVERYTHING).args(arguments))?;
+    Ok(command)
 }
 
-impl Report {
-    fn quick(&mut self, features: &[&str]) {
-        let jobs = || Tier::Quick.jobs(&build_quick(Tier::Quick, features)?);
-        let Some(jobs) = self.step("build", jobs) else { return };
-        self.run_jobs("tests", jobs);
+/// The checks that cargo runs. Except for the doc tests, they build without the tests' features.
+fn cargo_jobs(tier: Tier) -> Result<Vec<Job>> {
+    let lint = |arguments: &[&str]| {
+        let mut command = cargo(arguments);
+        command.arg("--quiet").env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+        command.env("CLIPPY_ARGS", "-Dwarnings").env("RUSTDOCFLAGS", "-Dwarnings");
+        command
+    };
+    let mut commands = vec![
+        ("lint::clippy", lint(&["check", "--workspace"])),
+        // Reuses the output of `check`.
+        (
+            "lint::rustdoc",
+            lint(&["doc", "--workspace", "--no-deps", "--lib", "--features=oxetcd/server"]),
+        ),
+        ("lint::client-alone", lint(&["check", "--package=oxetcd"])),
+        ("doc-tests", test_everything(&["--doc", "--no-fail-fast"])?),
+        // With `--package`, the dependencies would get other features and be compiled again.
+        ("env::production", cargo(&["test", "--workspace", "--test=production"])),
+    ];
+    if tier != Tier::Landing {
+        commands.push(("lint::simulator-alone", lint(&["check", "--package=sim"])));
+    }
+    Ok(commands.into_iter().map(|(name, command)| Job::new(name, Queue::Cargo, command)).collect())
+}
+
+/// Builds the whole workspace, unless only linters are selected.
+fn workspace_jobs(tier: Tier, filter: &str) -> Result<Vec<Job>> {
+    let mut jobs = cargo_jobs(tier)?;
+    jobs.retain(|job| job.name.starts_with(filter));
+    if !filter.starts_with("lint::") {
+        let build = programs::build(test_everything(&[])?, Warnings::Deny)?;
+        // Compiles nothing, but fails if a target of the quick tier is gone.
+        let quick = [&QUICK_TARGETS[1..], &QUICK_WITH_FAIL_POINTS].concat();
+        programs::build(test_everything(&quick)?, Warnings::Deny)?;
+        jobs.extend(jobs::of(&build, tier, filter)?);
+    }
+    Ok(jobs)
+}
+
+/// Starts a stopwatch, which returns the elapsed time and the CPU time as text.
+fn stopwatch() -> impl Fn() -> String {
+    let cpu = || cpu_time(std::process::id());
+    let (start, before) = (Instant::now(), cpu());
+    move || match cpu().zip(before) {
+        Some((now, before)) => format!("{:.0?}, {:.0?} of CPU", start.elapsed(), now - before),
+        None => format!("{:.0?}", start.elapsed()),
+    }
+}
+
+impl Run<'_> {
+    /// The command that repeats the jobs or checks with this prefix.
+    fn command(&self, name: &str) -> String {
+        let flag = if self.is_portable { " --portable" } else { "" };
+        format!("{}{flag} {name}", self.tier.command())
     }
 
-    /// The quick tier's tests run among the others, with the full counts.
-    fn full(&mut self) {
-        // Downloads during the build.
-        let reference = std::thread::spawn(harness::reference);
-        self.step("format", || succeed(workspace::cargo(&["fmt", "--all", "--check"])));
-        self.step("tidy", tidy::run);
-        let tests = cargo(Tier::Full, "test", &EVERYTHING);
-        let build = self.step("build", || programs::build(tests, Warnings::Deny));
-        self.step("build the quick tier", || build_quick(Tier::Full, &[]));
-        self.step("reference", || join(reference));
-        let simulator = std::thread::spawn(build_simulator);
-        if let Some(build) = build {
-            self.workspace_tests(&build);
-        }
-        self.step("cargo-deny", linters::dependencies);
-        self.step("actionlint", linters::workflows);
-        self.step("lint the test clients", linters::clients);
-        self.step("clippy without test features", || succeed(lint(&["check"])));
-        self.step("rustdoc", || {
-            succeed(lint(&["doc", "--no-deps", "--lib", "--features=oxetcd/server"]))
+    fn prepare_quick(&mut self) -> Option<Vec<Job>> {
+        let (features, filter) =
+            (self.is_portable.then_some("--features=env/portable"), self.filter);
+        self.step("build", || jobs::of(&build_quick(features.as_slice())?, Tier::Quick, filter))
+    }
+
+    /// The quick tier's tests run among the others, with the larger counts.
+    fn prepare_workspace(&mut self) -> Option<Vec<Job>> {
+        let (tier, filter, took) = (self.tier, self.filter, stopwatch());
+        let jobs = std::thread::scope(|scope| {
+            let jobs = scope.spawn(|| workspace_jobs(tier, filter));
+            // These mostly wait for downloads.
+            self.check("lint::format", || succeed(workspace::cargo(&["fmt", "--all", "--check"])));
+            self.check("lint::tidy", tidy::run);
+            self.check("lint::client-crates", linters::client_crates);
+            self.check("lint::cargo-deny", linters::dependencies);
+            self.check("lint::actionlint", linters::workflows);
+            self.check("lint::test-clients", linters::clients);
+            self.step("reference", harness::reference);
+            jobs.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         });
-        let jobs = self.step("build simulator", || Tier::simulator_jobs(&join(simulator)?));
-        if let Some(jobs) = jobs {
-            self.run_jobs("simulator", jobs);
+        self.report("build", jobs, &took())
+    }
+
+    /// Runs a linter, which counts as one test.
+    fn check(&mut self, name: &str, check: fn() -> Result<()>) {
+        if name.starts_with(self.filter) {
+            match self.step(name, check) {
+                Some(()) => self.counts.passed += 1,
+                None => println!("repeat with: {}", self.command(name)),
+            }
         }
     }
 
     /// Runs a step that is not a test. It is counted only if it fails.
     fn step<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T>) -> Option<T> {
-        let start = Instant::now();
-        let result = step();
+        let took = stopwatch();
+        self.report(name, step(), &took())
+    }
+
+    fn report<T>(&mut self, name: &str, result: Result<T>, took: &str) -> Option<T> {
         let verdict = if result.is_ok() { "ok" } else { "FAILED" };
-        println!("{name}: {verdict} ({:.0?})", start.elapsed());
+        println!("{name}: {verdict} ({took})");
         if let Err(error) = &result {
             println!("{error:#}");
             self.counts.failed += 1;
@@ -151,42 +206,23 @@ impl Report {
         result.ok()
     }
 
-    fn workspace_tests(&mut self, build: &Build) {
-        let Some(mut jobs) = self.step("list tests", || Tier::Full.jobs(build)) else { return };
-        let arguments = [EVERYTHING, ["--doc", "--no-fail-fast"]].concat();
-        jobs.push(Job::new("doc tests", cargo(Tier::Full, "test", &arguments)));
-        // With `--package`, the dependencies would get other features and be compiled again.
-        let plain = workspace::cargo(&["test", "--workspace", "--test=production"]);
-        jobs.push(Job::new("env without test features", plain));
-        self.run_jobs("tests", jobs);
-    }
-
-    fn run_jobs(&mut self, name: &str, jobs: Vec<Job>) {
-        let start = Instant::now();
-        let mut counts = Counts::default();
+    fn run_jobs(&mut self, jobs: Vec<Job>) -> Result<()> {
+        let (took, path) = (stopwatch(), harness::target_folder().join(TIMES_FILE));
+        std::fs::create_dir_all(harness::target_folder())?;
+        let mut times =
+            File::create(&path).with_context(|| format!("create {}", path.display()))?;
+        writeln!(times, "CPU seconds\tseconds\tjob")?;
         schedule::run(jobs, |job: String, outcome: Outcome| {
-            if outcome.counts.failed > 0 {
-                println!("{job}: FAILED");
-            }
             outcome.print();
-            counts += outcome.counts;
-            self.times.push((outcome.took, job));
+            if outcome.counts.failed > 0 {
+                println!("{job}: FAILED\nrepeat with: {}", self.command(&job));
+            }
+            self.counts += outcome.counts;
+            let (cpu, took) = (outcome.cpu.as_secs_f64(), outcome.took.as_secs_f64());
+            // The times are only for information.
+            let _ = writeln!(times, "{cpu:.1}\t{took:.1}\t{job}");
         });
-        let Counts { passed, failed, skipped } = counts;
-        let (verdict, took) = (if failed > 0 { "FAILED" } else { "ok" }, start.elapsed());
-        println!(
-            "{name}: {verdict}, {passed} passed, {failed} failed, {skipped} skipped ({took:.0?})"
-        );
-        self.counts += counts;
-    }
-
-    fn print_slowest(&mut self) {
-        self.times.sort_by(|one, other| other.cmp(one));
-        let slowest = self.times.iter().take(SLOWEST);
-        let slowest: Vec<String> =
-            slowest.map(|(took, name)| format!("{name} {} s", took.as_secs())).collect();
-        if !slowest.is_empty() {
-            println!("slowest: {}", slowest.join(", "));
-        }
+        println!("tests: finished ({}); target/{TIMES_FILE} has the time of each", took());
+        Ok(())
     }
 }

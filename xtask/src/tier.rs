@@ -1,12 +1,12 @@
-//! The two test tiers: the tests that each runs, their counts and their order.
+//! The three test tiers: the tests that each runs, and their counts.
 //!
-//! The quick tier builds only some targets. The full tier builds all, and includes the `#[ignore]`d
+//! The quick tier builds only some targets. The others build all, and include the `#[ignore]`d
 //! tests: those that need root or third-party programs, and long variants of others.
+//!
+//! A test's name is its package and its path, such as `e2e::api::sequences::match_go`. The lists
+//! hold prefixes of such names.
 
-use crate::programs::{Build, Program};
-use crate::schedule::Job;
-use anyhow::{Result, ensure};
-use std::collections::BTreeMap;
+use crate::schedule::Queue;
 use std::path::Path;
 
 /// A level of testing.
@@ -14,135 +14,142 @@ use std::path::Path;
 pub enum Tier {
     /// The core crates and `smoke`, with small counts. Needs only Rust and a C compiler.
     Quick,
-    /// Every test, with larger counts.
-    Full,
+    /// The linters and all tests but [`FULL_ONLY`], with fixed seeds.
+    Landing,
+    /// Everything, with larger counts, from this first seed on.
+    Full { seed: u64 },
 }
 
 /// Variables that size tests.
-const QUICK_COUNTS: &[(&str, &str)] = &[
-    ("OXETCD_RAFT_SEEDS", "100"),
-    ("OXETCD_TEST_SEEDS", "2"),
-    ("OXETCD_WATCH_SEEDS", "20"),
-    ("WAL_CRASH_SEEDS", "2"),
+const QUICK_COUNTS: &[(&str, u64)] = &[
+    ("OXETCD_RAFT_SEEDS", 100),
+    ("OXETCD_TEST_SEEDS", 2),
+    ("OXETCD_WATCH_SEEDS", 20),
+    ("WAL_CRASH_SEEDS", 2),
 ];
-const FULL_COUNTS: &[(&str, &str)] = &[
-    ("OXETCD_BACKUP_KILLS", "2"),
-    ("OXETCD_CATCHUP_MIB", "64"),
-    ("OXETCD_FLAG_STRIDE", "10"),
-    ("OXETCD_FLOOD", "5000"),
-    ("OXETCD_IMAGES", "1250"),
-    ("OXETCD_INJURIES", "80"),
-    ("OXETCD_KILL_ROUNDS", "4"),
-    ("OXETCD_LOAD_SECONDS", "5"),
-    ("OXETCD_RAFT_SEEDS", "200"),
-    ("OXETCD_SEEDS", "100"),
-    ("OXETCD_SEQUENCES", "12"),
-    ("OXETCD_TEST_SEEDS", "6"),
-    ("OXETCD_V2_SEQUENCES", "6"),
-    ("OXETCD_WATCH_SEEDS", "30"),
-    ("OXETCD_WRITE_PAUSE_MS", "0"),
-    ("WAL_CRASH_SEEDS", "6"),
-];
-
-/// The longest jobs, which start first. Names of jobs that a tier does not have are ignored.
-const FIRST: &[&str] = &[
-    "e2e third_party clients",
-    "e2e operations doctor",
-    "e2e third_party patroni",
-    "e2e third_party kubernetes",
-    "e2e api everyday",
-    "e2e api etcdctl",
-    "e2e storage golden",
-    "e2e cluster golden",
-    "e2e security tls",
-    "e2e security authorization",
-    "smoke seeds",
-    "etcdctl differential",
-    "node wiped",
-    "e2e cluster downgrade",
+/// The same for the landing tier and the full tier. A smaller stride tests more.
+const COUNTS: &[(&str, u64, u64)] = &[
+    ("OXETCD_BACKUP_KILLS", 2, 2),
+    ("OXETCD_CATCHUP_MIB", 64, 64),
+    ("OXETCD_CONCURRENT_RUNS", 2, 4),
+    ("OXETCD_FLAG_STRIDE", 10, 5),
+    ("OXETCD_FLOOD", 5000, 5000),
+    ("OXETCD_IMAGES", 1250, 1250),
+    ("OXETCD_INJURIES", 80, 80),
+    ("OXETCD_KILL_ROUNDS", 4, 8),
+    ("OXETCD_LOAD_SECONDS", 5, 5),
+    ("OXETCD_RAFT_SEEDS", 200, 400),
+    ("OXETCD_SEEDS", 100, 200),
+    ("OXETCD_SEQUENCES", 12, 40),
+    ("OXETCD_TEST_SEEDS", 6, 6),
+    ("OXETCD_V2_SEQUENCES", 6, 6),
+    ("OXETCD_WATCH_SEEDS", 30, 100),
+    ("OXETCD_WRITE_PAUSE_MS", 0, 0),
+    ("WAL_CRASH_SEEDS", 6, 6),
 ];
 
-/// Jobs that load the whole machine in the full tier, where they run alone.
+/// Ignored tests that the landing tier skips: other projects' own suites, and variants with
+/// third-party programs of features that keep another end-to-end test.
+const FULL_ONLY: &[&str] = &[
+    "e2e::operations::console::browser::",
+    "e2e::operations::restore::revisions_restore_from_s3_after_an_outage",
+    "e2e::third_party::clients::",
+    "e2e::third_party::etcd3gw::etcd3gw_passes_its_tests",
+    "e2e::third_party::kubernetes::flood_of_events",
+    "e2e::third_party::kubernetes::no_object_or_event_is_lost",
+    "e2e::third_party::patroni::older_patroni_fails_over",
+    "e2e::third_party::patroni::patroni_fails_over_on_the_v2_api",
+    "e2e::third_party::python_etcd::python_etcd_passes_its_tests",
+];
+
+/// Modules that load the whole machine, or need members that never stall. Each is one job.
 const EXCLUSIVE: &[&str] = &[
-    "e2e cluster catchup",
-    "e2e cluster faults",
-    "e2e cluster incidents",
-    "e2e cluster load",
-    "e2e cluster mixed",
-    "e2e operations console",
-    "e2e startup process_limits",
-    "e2e third_party outages",
-    "etcdctl check",
+    "e2e::cluster::catchup::",
+    "e2e::cluster::faults::",
+    "e2e::cluster::incidents::",
+    "e2e::cluster::load::",
+    "e2e::cluster::mixed::",
+    "e2e::operations::console::browser::",
+    "e2e::startup::process_limits::",
+    "e2e::third_party::outages::",
+    "etcdctl::check::",
 ];
 
-/// The job that runs etcd-raft's scenarios, which are not in this repository.
-const RAFT_SCENARIOS: &str = "raft scenarios";
+/// Tests that share costly fixtures within a process. Each prefix is one job.
+const SHARED_FIXTURES: &[&str] = &["etcdutl::"];
+
+/// Tests that only compute, so that a delay cannot change their results.
+const COMPUTING: &[&str] = &["checker::", "fitness::", "raft::", "sim::", "smoke::seeds::"];
+
+/// etcd-raft's scenarios, which are not in this repository.
+const RAFT_SCENARIOS: &str = "raft::scenarios::";
 
 impl Tier {
-    /// The jobs for a build of the workspace, in the order in which they start.
-    pub fn jobs(self, build: &Build) -> Result<Vec<Job>> {
-        let mut jobs = Vec::new();
-        for program in &build.programs {
-            // The full tier runs the simulator in an optimized build.
-            if program.package() != "sim" {
-                jobs.extend(self.program_jobs(program)?);
+    /// The full tier, from `OXETCD_SEED` on, or else from a new seed.
+    pub fn full() -> anyhow::Result<Self> {
+        let seed = match std::env::var("OXETCD_SEED") {
+            Ok(text) => {
+                text.parse().map_err(|_| anyhow::anyhow!("OXETCD_SEED={text:?} is not a number"))?
+            }
+            Err(_) => std::time::UNIX_EPOCH.elapsed()?.subsec_nanos().into(),
+        };
+        Ok(Self::Full { seed })
+    }
+
+    /// The command that runs this tier again, with the same seeds.
+    pub fn command(self) -> String {
+        match self {
+            Self::Quick => "cargo xtask test".to_owned(),
+            Self::Landing => "cargo xtask test --landing".to_owned(),
+            Self::Full { seed } => format!("OXETCD_SEED={seed} cargo xtask test --full"),
+        }
+    }
+
+    /// The environment of the tests.
+    pub fn variables(self) -> Vec<(&'static str, u64)> {
+        match self {
+            Self::Quick => QUICK_COUNTS.to_vec(),
+            Self::Landing => COUNTS.iter().map(|&(name, count, _)| (name, count)).collect(),
+            Self::Full { seed } => {
+                let counts = COUNTS.iter().map(|&(name, _, count)| (name, count));
+                counts.chain([("OXETCD_SEED", seed)]).collect()
             }
         }
-        for name in EXCLUSIVE.iter().filter(|_| self == Self::Full) {
-            ensure!(jobs.iter().any(|job| job.name == *name), "there is no test job {name:?}");
-        }
-        if std::env::var_os("OXETCD_BIN").is_none() {
-            for job in &mut jobs {
-                job.command.env("OXETCD_BIN", &build.binaries);
-            }
-        }
-        jobs.sort_by_key(|job| {
-            FIRST.iter().position(|name| *name == job.name).unwrap_or(usize::MAX)
-        });
-        Ok(jobs)
     }
 
-    /// The full tier's jobs for an optimized build of the simulator. Each uses all cores.
-    pub fn simulator_jobs(build: &Build) -> Result<Vec<Job>> {
-        let mut jobs = Vec::new();
-        for program in &build.programs {
-            jobs.extend(Self::Full.program_jobs(program)?);
+    /// Whether a job includes its ignored tests.
+    pub fn runs_ignored(self, job: &str) -> bool {
+        match self {
+            _ if job.starts_with(RAFT_SCENARIOS) => has_raft_scenarios(),
+            Self::Quick => false,
+            Self::Landing => prefix(FULL_ONLY, job).is_none(),
+            Self::Full { .. } => true,
         }
-        Ok(jobs.into_iter().map(|job| Job { is_exclusive: true, ..job }).collect())
     }
 
-    /// One job for a crate's unit tests, or one for each module of its integration program.
-    fn program_jobs(self, program: &Program) -> Result<Vec<Job>> {
-        let package = program.package();
-        if program.name == package {
-            return Ok(vec![self.job(package, program)]);
+    /// The queue of a job.
+    pub fn queue(self, job: &str) -> Queue {
+        match self {
+            Self::Quick => Queue::Shared,
+            _ if EXCLUSIVE.contains(&job) => Queue::Exclusive,
+            _ if prefix(COMPUTING, job).is_some() => Queue::Computing,
+            _ => Queue::Shared,
         }
-        // The end-to-end modules are grouped by subject.
-        let depth = if package == "e2e" { 2 } else { 1 };
-        let jobs = by_module(program.tests()?, depth).into_iter().map(|(module, tests)| {
-            let name =
-                if module.is_empty() { &program.name } else { &format!("{package} {module}") };
-            let mut job = self.job(name, program);
-            job.command.arg("--exact").args(tests);
-            job
-        });
-        Ok(jobs.collect())
     }
+}
 
-    fn job(self, name: &str, program: &Program) -> Job {
-        let mut command = program.command();
-        let counts = if self == Self::Full { FULL_COUNTS } else { QUICK_COUNTS };
-        command.envs(counts.iter().copied());
-        let includes_ignored =
-            if name == RAFT_SCENARIOS { has_raft_scenarios() } else { self == Self::Full };
-        if includes_ignored {
-            command.arg("--include-ignored");
-        }
-        Job {
-            is_exclusive: self == Self::Full && EXCLUSIVE.contains(&name),
-            ..Job::new(name, command)
-        }
-    }
+/// The name of the job that runs a test, which is usually the test's own.
+pub fn job_of(test: &str) -> &str {
+    prefix(EXCLUSIVE, test).or(prefix(SHARED_FIXTURES, test)).unwrap_or(test)
+}
+
+/// All listed prefixes. Each must match a test, so that a renamed test keeps its treatment.
+pub fn listed() -> Vec<&'static str> {
+    [FULL_ONLY, EXCLUSIVE, SHARED_FIXTURES, COMPUTING, &[RAFT_SCENARIOS]].concat()
+}
+
+fn prefix(list: &[&'static str], name: &str) -> Option<&'static str> {
+    list.iter().copied().find(|prefix| name.starts_with(prefix))
 }
 
 fn has_raft_scenarios() -> bool {
@@ -150,27 +157,17 @@ fn has_raft_scenarios() -> bool {
     folder.is_some_and(|folder| Path::new(&folder).join("raft-scenarios").is_dir())
 }
 
-/// Groups test names by the first `depth` modules of their paths, which are joined with spaces.
-fn by_module(tests: Vec<String>, depth: usize) -> BTreeMap<String, Vec<String>> {
-    let mut modules = BTreeMap::<_, Vec<_>>::new();
-    for test in tests {
-        let path = test.rsplit_once("::").map_or("", |(path, _)| path);
-        let module = path.split("::").take(depth).collect::<Vec<_>>().join(" ");
-        modules.entry(module).or_default().push(test);
-    }
-    modules
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn tests_are_grouped_by_module() {
-        let tests = ["a::x", "b::a::y", "a::z", "w"].map(str::to_owned);
-        assert_eq!(by_module(tests.to_vec(), 2).keys().collect::<Vec<_>>(), ["", "a", "b a"]);
-        let modules = by_module(tests.to_vec(), 1);
-        assert_eq!(modules.keys().collect::<Vec<_>>(), ["", "a", "b"]);
-        assert_eq!(modules["a"], ["a::x", "a::z"]);
+    fn only_the_full_tier_runs_every_test_and_sets_a_seed() {
+        let tiers = [Tier::Quick, Tier::Landing, Tier::Full { seed: 7 }];
+        let runs = |test| tiers.map(|tier| tier.runs_ignored(job_of(test)));
+        assert_eq!(runs("e2e::cluster::faults::x"), [false, true, true]);
+        assert_eq!(runs("e2e::operations::console::browser::x"), [false, false, true]);
+        let has_seed = tiers.map(|tier| tier.variables().contains(&("OXETCD_SEED", 7)));
+        assert_eq!(has_seed, [false, false, true]);
     }
 }

@@ -6,17 +6,17 @@
 //!
 //! Invariant: hit counts are per thread, and counting has no other effect.
 
-#[cfg(feature = "planted-bugs")]
+#[cfg(any(test, feature = "planted-bugs"))]
 mod active;
 
-#[cfg(feature = "planted-bugs")]
+#[cfg(any(test, feature = "planted-bugs"))]
 pub use active::{reach, take};
 
 /// The hit count of each of [`MARKS`].
 pub type Reached = [u64; MARKS.len()];
 
 /// Whether this build counts hits.
-pub const ARE_COUNTED: bool = cfg!(feature = "planted-bugs");
+pub const ARE_COUNTED: bool = cfg!(any(test, feature = "planted-bugs"));
 
 /// All coverage marks, sorted.
 pub const MARKS: [&str; 27] = [
@@ -66,14 +66,14 @@ pub const fn number(name: &str) -> usize {
 }
 
 /// Returns zeros, because this build does not count hits.
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(any(test, feature = "planted-bugs")))]
 #[must_use]
 pub const fn take() -> Reached {
     [0; MARKS.len()]
 }
 
 /// Counts a hit of the named coverage mark.
-#[cfg(feature = "planted-bugs")]
+#[cfg(any(test, feature = "planted-bugs"))]
 #[macro_export]
 macro_rules! cover {
     ($name:literal) => {{
@@ -83,7 +83,7 @@ macro_rules! cover {
 }
 
 /// Counts a hit of the named coverage mark. This build does not count, so only the name is checked.
-#[cfg(not(feature = "planted-bugs"))]
+#[cfg(not(any(test, feature = "planted-bugs")))]
 #[macro_export]
 macro_rules! cover {
     ($name:literal) => {{

@@ -358,21 +358,21 @@ fn run(seed: u64, compacts: bool) -> usize {
 }
 
 /// The number of seeds of the randomized tests.
-fn seeds() -> u64 {
-    std::env::var("OXETCD_WATCH_SEEDS").map_or(100, |seeds| seeds.parse().unwrap())
+fn seeds() -> std::ops::Range<u64> {
+    harness::seeds("OXETCD_WATCH_SEEDS", 100)
 }
 
 #[test]
 fn every_watcher_receives_its_events_in_order_exactly_once() {
-    for seed in 0..seeds() {
+    for seed in seeds() {
         assert_eq!(run(seed, false), 0, "seed {seed}: a watch was cancelled");
     }
 }
 
 #[test]
 fn compaction_cancels_lagging_watchers_without_leaving_gaps() {
-    let cancelled: usize = (0..seeds()).map(|seed| run(seed, true)).sum();
-    assert!(cancelled as u64 * 100 > 30 * seeds(), "only {cancelled} cancels");
+    let cancelled: usize = seeds().map(|seed| run(seed, true)).sum();
+    assert!(cancelled * 100 > 30 * seeds().count(), "only {cancelled} cancels");
 }
 
 fn create(range: KeyRange, watch_id: i64, start_revision: i64) -> Create {

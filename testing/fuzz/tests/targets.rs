@@ -11,8 +11,10 @@ fn no_target_has_a_finding() {
     catch_panics();
     let factor = std::env::var("OXETCD_FUZZ_INPUTS")
         .map_or(1, |text| text.parse::<u64>().expect("OXETCD_FUZZ_INPUTS is a whole number"));
+    let seed = std::env::var("OXETCD_SEED")
+        .map_or(1, |text| text.parse().expect("OXETCD_SEED is a whole number"));
     for target in targets::all() {
-        let mut fuzzer = Fuzzer::new(target, 1);
+        let mut fuzzer = Fuzzer::new(target, seed);
         for _ in 0..u64::from(target.tested) * factor {
             let input = fuzzer.next_input();
             if let Err(Finding { input, fault }) = fuzzer.execute(input) {

@@ -400,9 +400,10 @@ fn check_view(view: &View, expected: &Records, rng: &mut SeededRng) {
 
 #[test]
 fn views_and_files_agree_with_a_model() {
-    let seeds: u32 = std::env::var("OXETCD_TEST_SEEDS").map_or(6, |seeds| seeds.parse().unwrap());
+    let range = harness::seeds("OXETCD_TEST_SEEDS", 6);
+    let seeds = range.clone().count() as u32;
     let mut totals = [0; 4];
-    for seed in 0..u64::from(seeds) {
+    for seed in range {
         println!("seed {seed}");
         let mut world = World::new(seed);
         for step in 0..1500 {

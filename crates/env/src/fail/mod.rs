@@ -5,12 +5,12 @@
 //! [`fail_point!`](crate::fail_point) expands to nothing. A name that is not in [`POINTS`] never
 //! compiles.
 
-#[cfg(feature = "failpoints")]
+#[cfg(any(test, feature = "failpoints"))]
 mod active;
-#[cfg(feature = "failpoints")]
+#[cfg(any(test, feature = "failpoints"))]
 mod terms;
 
-#[cfg(feature = "failpoints")]
+#[cfg(any(test, feature = "failpoints"))]
 pub use active::{
     Blocking, Failure, PanicAction, block_by, disable, enable, evaluate, list, on_panic,
     parse_list, status, without_panics,
@@ -106,7 +106,7 @@ pub(crate) const fn is_same(one: &[u8], other: &[u8]) -> bool {
 
 /// Declares a fail point. If a closure follows the name, a `return` term of the accepted type makes
 /// the enclosing function return the closure's result for the term's text.
-#[cfg(feature = "failpoints")]
+#[cfg(any(test, feature = "failpoints"))]
 #[macro_export]
 macro_rules! fail_point {
     ($name:literal) => {{
@@ -122,7 +122,7 @@ macro_rules! fail_point {
 }
 
 /// Declares a fail point. This build has none, so only the name is checked.
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(any(test, feature = "failpoints")))]
 #[macro_export]
 macro_rules! fail_point {
     ($name:literal) => {{

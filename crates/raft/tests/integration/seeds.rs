@@ -17,7 +17,7 @@ fn number(name: &str) -> Option<u64> {
 fn random_clusters_satisfy_raft_safety_properties() {
     let seeds = match number("OXETCD_RAFT_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("OXETCD_RAFT_SEEDS").unwrap_or(SEEDS_DEFAULT),
+        None => harness::seeds("OXETCD_RAFT_SEEDS", SEEDS_DEFAULT),
     };
     let many = seeds.end - seeds.start >= 100;
     let mut total = Counts::default();

@@ -15,10 +15,6 @@ use wal::{Contents, Error, Options, Sync, Wal};
 const DIR: &str = "/data/wal";
 const METADATA: &[u8] = b"node and cluster";
 
-fn seeds() -> u64 {
-    std::env::var("WAL_CRASH_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(6)
-}
-
 fn options() -> Options {
     Options { segment_bytes: 4096, ..Options::new(Arc::new(RealClock::new())) }
 }
@@ -179,7 +175,7 @@ fn images(crash: &Crash, sampled: usize, rng: &mut SeededRng) -> Vec<SimDisk> {
 #[test]
 fn acknowledged_records_survive_a_crash_at_any_point() {
     let mut crashes = 0;
-    for seed in 0..seeds() {
+    for seed in harness::seeds("WAL_CRASH_SEEDS", 6) {
         let mut rng = SeededRng::new(seed);
         let mut work = Workload::start();
         for _ in 0..25 {

@@ -141,7 +141,8 @@ fn a_seed_gives_the_same_trace_each_time() {
 #[test]
 #[ignore = "full tier: long run"]
 fn trace_is_independent_of_earlier_and_concurrent_runs() {
-    let (sequential, parallel) = (Summary::of(20..22, 1), Summary::of(20..22, 2));
+    let runs = count("OXETCD_CONCURRENT_RUNS", 2);
+    let [sequential, parallel] = [1, runs as usize].map(|jobs| Summary::of(20..20 + runs, jobs));
     assert_eq!((sequential.hash, sequential.counts), (parallel.hash, parallel.counts));
 }
 
