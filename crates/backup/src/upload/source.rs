@@ -14,7 +14,7 @@ use node::Node;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use proto::outage::Outage;
 use proto::oxetcd::v1;
-use proto::raftpb::Entry;
+use proto::raftpb::{Entry, EntryType};
 use types::{Index, locked};
 use wal::{CommittedReader, EntryId};
 
@@ -254,6 +254,17 @@ impl Context {
         };
         self.wal.read(Index(known.index + 1), last, &mut visit).map_err(io::Error::other)?;
         Ok(request.as_ref().map_or(known, Link::of))
+    }
+
+    /// Whether the WAL has a membership change after `link`, through the entry `last`.
+    pub(super) fn has_member_change(&mut self, link: Link, last: EntryId) -> bool {
+        let mut has_change = false;
+        let mut visit = |entry: Entry| {
+            has_change |= entry.entry_type != EntryType::Normal;
+            ControlFlow::Continue(())
+        };
+        let first = Index(link.index + 1);
+        first <= last.index && self.wal.read(first, last, &mut visit).is_ok() && has_change
     }
 
     /// The link at `index`, which is at most `last`'s; `None` if the WAL lacks the entry.

@@ -357,7 +357,13 @@ impl Uploader {
             self.report(Some(Kind::Check), None);
         }
         self.settle_results(&next);
-        Ok(Next { wait: interval, job: self.next_job(timeline, next) })
+        // A log ends at a request, and an automatic restore must know the voters. After a failure,
+        // the next round tries again.
+        let has_news = is_current
+            && self.context.has_member_change(next.link, end.entry())
+            && self.context.propose_unique_request().is_ok();
+        let wait = if has_news { Duration::ZERO } else { interval };
+        Ok(Next { wait, job: self.next_job(timeline, next) })
     }
 
     /// Why this member takes over from an uploader that works, if it does.

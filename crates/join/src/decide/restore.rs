@@ -120,11 +120,12 @@ impl Identity {
     }
 
     /// The peer URLs of the silent voters, if they are a quorum and the local member takes another
-    /// voter's place. On a new host, the old ones are expected to be gone.
+    /// voter's place. On a new host, the old ones are expected to be gone. A silent learner counts as a
+    /// voter, since its promotion may follow the backup's end.
     fn silent_quorum(&self, members: &[Member], round: &Round) -> Option<String> {
-        let voters = || members.iter().filter(|member| !member.is_learner);
         let is_silent =
             |it: &&Member| !self.shares_url(it) && round.reaches_any(it.peer_urls.iter()).is_err();
+        let voters = || members.iter().filter(|member| !member.is_learner || is_silent(member));
         let silent: Vec<_> = voters().filter(is_silent).map(|it| it.peer_urls.join(",")).collect();
         let is_voter = voters().any(|voter| self.shares_url(voter));
         (is_voter && silent.len() > voters().count() / 2).then(|| silent.join(" and "))

@@ -167,6 +167,47 @@ fn a_later_member_with_data_prevents_the_restore() {
     assert_keys(&cluster, 1, 2);
 }
 
+/// Two voters and a learner, which are all in the backup. Only the first member uploads.
+fn about_to_grow() -> Cluster {
+    let mut cluster = sole_member();
+    set(&mut cluster, AUTO);
+    cluster.start().unwrap();
+    join_another(&mut cluster, &[]);
+    join_another(&mut cluster, &["--join-as-learner".to_owned()]);
+    put(&cluster, "a");
+    cluster
+}
+
+/// Loses the first member's data while the others are down.
+fn assert_no_second_cluster(cluster: &mut Cluster) {
+    (1..3).for_each(|position| cluster.member(position).kill().unwrap());
+    restart_empty(cluster, 1);
+    poll::until("the member waits", || {
+        let log = log_text(cluster.member(0));
+        assert!(!log.contains("restored the cluster"), "there is a second cluster");
+        log.contains("could form a quorum")
+    });
+}
+
+#[test]
+fn a_promotion_reaches_the_backup_without_a_further_write() {
+    let mut cluster = about_to_grow();
+    let index = json(&cluster, 0, "endpoint status")[0]["Status"]["raftIndex"].as_u64().unwrap();
+    json(&cluster, 0, "member promote m3");
+    let store = store(&cluster);
+    let timeline = Timeline::list(&store).unwrap()[0];
+    poll::until("the backup has the promotion", || {
+        Head::read(&store, timeline).is_ok_and(|head| head.link.index > index)
+    });
+    assert_no_second_cluster(&mut cluster);
+}
+
+/// It may have been promoted after the last upload.
+#[test]
+fn a_silent_learner_of_the_backup_counts_as_a_voter() {
+    assert_no_second_cluster(&mut about_to_grow());
+}
+
 #[test]
 fn an_empty_start_is_critical_and_the_printed_command_undoes_it() {
     let mut cluster = with_backup(initial_members());
