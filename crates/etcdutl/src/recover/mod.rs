@@ -83,7 +83,8 @@ fn table(survivors: &[Survivor]) -> String {
 /// The voters that may have entries which the best survivor lacks, if they could have committed one
 /// on their own. The best survivor is first.
 fn missing_voters(survivors: &[Survivor]) -> BTreeSet<u64> {
-    let covered = || survivors.iter().filter(|it| it.last() <= survivors[0].last());
+    let covered =
+        || survivors.iter().filter(|it| !it.lacks_entries && it.last() <= survivors[0].last());
     let is_read = |id: &u64| covered().any(|survivor| survivor.id.get() == *id);
     let mut missing = BTreeSet::new();
     for voters in &survivors[0].voters {
@@ -106,6 +107,13 @@ fn verdict(survivors: &[Survivor], missing: &BTreeSet<u64>) -> String {
              To keep its data instead, run this command on its directory alone.",
             best.name_of(other.id.get()),
             doubt.text()
+        );
+    }
+    for short in survivors.iter().filter(|it| it.lacks_entries) {
+        let name = best.name_of(short.id.get());
+        let _ = writeln!(
+            text,
+            "{name} lacks writes that it acknowledged, like a copy of a running member."
         );
     }
     if let Some(doubt) = best.doubt {

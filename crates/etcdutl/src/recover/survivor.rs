@@ -59,6 +59,8 @@ pub struct Survivor {
     /// The voters at `commit` and at `index`. Either set can have committed later entries.
     pub voters: [Vec<u64>; 2],
     pub has_v2_data: bool,
+    /// The log is known to lack entries that the member has acknowledged.
+    pub lacks_entries: bool,
     pub doubt: Option<Doubt>,
 }
 
@@ -114,6 +116,9 @@ impl Survivor {
             cluster: committed.cluster,
             voters: [committed.conf_state.voters, latest.conf_state.voters],
             has_v2_data,
+            lacks_entries: applied > index.get()
+                || files.has(StateFile::RolledBack)?
+                || wal::copies::offsets_are_newer(&RealDisk, &member.wal())?,
             doubt: superseded.or(diverged).or(unconfirmed),
         }))
     }

@@ -31,7 +31,8 @@ pub(crate) fn stamp(disk: &dyn Disk, paths: &Paths) {
 /// Whether the directory is a copy that no peer can repair. The database must be closed.
 pub(super) fn is_sole_voters_copy(disk: &dyn Disk, options: &Options) -> bool {
     let paths = &options.paths;
-    wal::copies::is_copy(disk, &paths.wal, &reference(paths)) && is_sole_voter(disk, options)
+    wal::copies::is_copy(disk, &paths.wal, &reference(paths))
+        && is_sole_voter(disk, options) == Some(true)
 }
 
 /// Removes the newer side files of a sole voter's copy. Returns whether there were any.
@@ -54,14 +55,24 @@ pub(super) fn warn_of_missing_writes(last: Index) {
     );
 }
 
-/// Logs how a sole voter that failed with `error` can go on with the data that is left.
+/// Logs how a member that failed with `error` can go on with the data that is left.
 pub(crate) fn log_way_out(disk: &dyn Disk, options: &Options, error: &Error) {
-    if !error.is_corruption() || !is_sole_voter(disk, options) {
+    let Some(is_sole_voter) = error.is_corruption().then(|| is_sole_voter(disk, options)).flatten()
+    else {
         return;
-    }
+    };
     let quoted = |path: &PathBuf| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
     let newer = Vec::from_iter(newer_files(disk, &options.paths).iter().map(quoted));
-    if matches!(error, Error::Wal(wal::Error::Short { .. }) | Error::DatabaseMissing { .. }) {
+    let is_mismatch =
+        matches!(error, Error::Wal(wal::Error::Short { .. }) | Error::DatabaseMissing { .. });
+    if !is_sole_voter && (is_mismatch || !newer.is_empty()) {
+        tracing::error!(
+            command = format!("etcdutl recover plan {}", quoted(&options.paths.data)),
+            "the directory lacks synced writes, like a copy of a running member; start it again \
+             once a quorum of the others runs, or, if no such quorum is left, stop all members and \
+             run this command for each"
+        );
+    } else if is_mismatch {
         let database = quoted(&options.paths.database());
         tracing::error!(
             command = format!("etcdutl snapshot restore --skip-hash-check {database}"),
@@ -90,8 +101,8 @@ fn newer_files(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
     newer
 }
 
-/// False if the database is unreadable or in use.
-fn is_sole_voter(disk: &dyn Disk, options: &Options) -> bool {
+/// `None` if the database is unreadable, in use or empty.
+fn is_sole_voter(disk: &dyn Disk, options: &Options) -> Option<bool> {
     let voters = || {
         let state = backend::open_read_only(disk, &options.paths.database()).ok()?;
         let rows = state.rows(Bucket::Members).ok()?;
@@ -103,5 +114,7 @@ fn is_sole_voter(disk: &dyn Disk, options: &Options) -> bool {
         let metadata = wal::find_metadata(disk, &options.paths.wal).ok()??;
         Some(super::decode_metadata(&metadata).ok()?.1)
     };
-    voters().zip(me()).is_some_and(|(voters, me)| voters == [me] || options.force_new_cluster)
+    let (voters, me) = voters().zip(me())?;
+    let is_sole = voters == [me] || options.force_new_cluster;
+    (is_sole || !voters.is_empty()).then_some(is_sole)
 }

@@ -167,3 +167,37 @@ fn copy_of_a_member_with_peers_is_repaired_unless_it_forces_a_new_cluster() {
     forced.start();
     assert_eq!(keys(&forced), 1.0);
 }
+
+#[test]
+#[ignore = "full tier: waits for elections"]
+fn members_that_all_start_on_copies_name_the_recovery() {
+    let mut cluster = started(vec![server_under_test(); 3], &[]);
+    for position in 0..3 {
+        let member = cluster.member(position);
+        member.options.data_dir = copy_live(&member.endpoint(), &member.options.data_dir, &[END]);
+        // Shortens the wait for a repair.
+        member.options.arguments.push("--election-timeout=1000".to_owned());
+    }
+    (0..3).for_each(|position| cluster.member(position).kill().unwrap());
+    (0..3).for_each(|position| cluster.member(position).spawn().unwrap());
+    let dirs = [0, 1, 2].map(|position| {
+        assert_eq!(cluster.member(position).wait_exit(DEADLINE).unwrap().code, 1);
+        let log = cluster.member(position).log();
+        let command = log.iter().find_map(|line| line.fields["command"].as_str());
+        let command = command.expect("the log has a command");
+        command.strip_prefix("etcdutl recover plan ").unwrap().to_owned()
+    });
+    let (programs, file) = (harness::oxetcd().unwrap(), cluster.folder().join("plan"));
+    shell(&format!("{programs:?}/etcdutl recover plan {} >{file:?}", dirs.join(" ")));
+    let plan = fs::read_to_string(file).unwrap().replace("\\\n", "");
+    assert!(plan.contains("writes may be lost") && plan.contains("--bump-revision"), "{plan}");
+
+    // m3 was copied last.
+    let restore = plan.lines().find(|line| line.starts_with("etcdutl ")).unwrap();
+    shell(&format!("{programs:?}/{restore} 2>/dev/null"));
+    let restored = restore.split(' ').find_map(|word| word.strip_prefix("--data-dir="));
+    let member = cluster.member(2);
+    member.options.data_dir = restored.unwrap().into();
+    member.start().unwrap();
+    assert_eq!(keys(&member.endpoint()), 2.0);
+}
