@@ -30,6 +30,8 @@ pub enum Event {
     Remove(usize),
     /// The member's statuses arrive when they are old.
     Late(usize),
+    /// The member returns with its directory from before a restore. A second time, it is resynced.
+    Supersede(usize),
 }
 
 /// A rule to do without, which shows that the checks notice.
@@ -105,7 +107,7 @@ impl Cluster {
 
     /// Returns `false` if the event is impossible or changes nothing.
     pub fn apply(&mut self, event: Event) -> bool {
-        use Event::{Cut, Diverge, Fill, Free, Late, Remove, Restart, Slow};
+        use Event::{Cut, Diverge, Fill, Free, Late, Remove, Restart, Slow, Supersede};
         let (Fill(n)
         | Free(n)
         | Slow(n)
@@ -113,8 +115,10 @@ impl Cluster {
         | Cut(n, _)
         | Restart(n)
         | Remove(n)
+        | Supersede(n)
         | Late(n)) = event;
         let has_other_voter = self.voters().any(|voter| voter != n);
+        let is_outvoted = self.is_majority(|it| it != n && !self.members[it].own.is_superseded);
         let member = &mut self.members[n];
         let disk = &mut member.own.disk;
         match event {
@@ -126,6 +130,12 @@ impl Cluster {
             Cut(_, other) if !self.cuts.contains(&(n, other)) => self.cuts.push((n, other)),
             Restart(_) => member.restart(),
             Late(_) => member.late_for = LATE,
+            // As in the node, a member of another history has no successors.
+            Supersede(_) if member.own.is_superseded => member.own.resync = Some(Vec::new()),
+            Supersede(_) if is_outvoted => {
+                member.restart();
+                member.own.is_superseded = true;
+            }
             Remove(_) if has_other_voter => {
                 member.is_removed = true;
                 self.members.iter_mut().for_each(|it| it.peers.retain(|peer| peer.id != id(n)));
@@ -162,7 +172,7 @@ impl Cluster {
             member.late_for = member.late_for.saturating_sub(1);
             if member.outages.contains(&Outage::Repairing) {
                 member.restart();
-                (member.data, member.own.resync) = (0, None);
+                (member.data, member.own.resync, member.own.is_superseded) = (0, None, false);
                 member.own.data.admit();
                 member.own.data.await_confirmation(true);
             }
@@ -188,7 +198,7 @@ impl Cluster {
 
     /// Whether the member leads or reaches the leader.
     pub fn follows(&self, n: usize) -> bool {
-        self.leader.is_some_and(|leader| self.is_linked(n, leader) && self.can_lead(leader))
+        self.leader.is_some_and(|leader| self.replicates(n, leader) && self.can_lead(leader))
     }
 
     pub fn serves(&self, n: usize) -> bool {
@@ -205,15 +215,25 @@ impl Cluster {
             && !self.cuts.contains(&(one.min(other), one.max(other)))
     }
 
+    /// A superseded member is connected and responds to polls, but exchanges no raft messages.
+    fn replicates(&self, one: usize, other: usize) -> bool {
+        self.is_linked(one, other)
+            && !self.members[one].own.is_superseded
+            && !self.members[other].own.is_superseded
+    }
+
     fn is_majority(&self, counts: impl Fn(usize) -> bool) -> bool {
         2 * self.voters().filter(|voter| counts(*voter)).count() > self.voters().count()
     }
 
     fn can_lead(&self, n: usize) -> bool {
-        self.is_majority(|voter| self.is_linked(n, voter))
+        self.is_majority(|voter| self.replicates(n, voter))
     }
 
     fn check_data(&mut self, n: usize) {
+        let Member { own, outages, .. } = &self.members[n];
+        let holds = !self.is_up(n) || own.is_superseded == outages.contains(&Outage::Superseded);
+        self.check(holds, "the outage does not follow the member's history");
         let Member { was_outvoted, own, data, outages, .. } = &self.members[n];
         let is_strict = own.settings.enforces_agreement && !own.settings.has_hash_checks;
         if *was_outvoted && is_strict && self.is_up(n) && outages.is_empty() {
@@ -227,7 +247,8 @@ impl Cluster {
     /// A digest round, as the node's monitor runs it.
     fn compare(&mut self, n: usize) {
         let ballot = |other: usize| {
-            let (member, is_linked) = (&self.members[other], self.is_linked(n, other));
+            let (member, is_linked) =
+                (&self.members[other], other == n || self.replicates(n, other));
             let vote = if member.is_go { Vote::Unsupported } else { Vote::Holds(member.data) };
             Ballot {
                 id: id(other),
@@ -275,14 +296,15 @@ impl Cluster {
         while let Some(at) = polls.iter().position(|(of, _)| self.members[*of].late_for == 0) {
             let (of, report) = polls.swap_remove(at);
             if let Some(peer) = peers.iter_mut().find(|peer| peer.id == id(of)) {
-                let matched = if self.members[of].lags { Index(0) } else { index };
+                let lags = self.members[of].lags || self.members[of].own.is_superseded;
+                let matched = if lags { Index(0) } else { index };
                 peer.on_poll(report.at, Some(report), matched);
             }
             self.members[n].core.finish(now, Job::Poll(id(of)), true);
         }
         peers.iter_mut().for_each(|peer| peer.set_connected(self.is_linked(n, number(peer.id))));
         let (leads, follows) = (self.leader == Some(n), self.follows(n));
-        let is_faster = |it: usize| !self.members[it].own.disk.is_slow && self.is_linked(n, it);
+        let is_faster = |it: usize| !self.members[it].own.disk.is_slow && self.replicates(n, it);
         if leads && !is_faster(n) && !self.members[n].has_resigned && self.is_majority(is_faster) {
             let candidates = self.voters().filter(|it| is_faster(*it)).map(id).collect();
             let cause = Cause::SlowDisk(SECOND, SECOND / 100);
@@ -335,6 +357,10 @@ impl Cluster {
             }
         }
         self.log.push((self.seconds, n, action));
+        if let Action::Start(Job::HandOver(to, _)) = action {
+            let is_superseded = self.members[number(to)].own.is_superseded;
+            self.check(!is_superseded, "a hand-over goes to a superseded member");
+        }
         if let Action::Start(Job::HandOver(_, Cause::Priority)) = action {
             let holds = served.iter().all(|it| self.serves(*it));
             self.check(holds, "a hand-over for priority stops a member");

@@ -5,7 +5,7 @@
 
 use proto::outage::Outage;
 
-use crate::cluster::Event::{Cut, Diverge, Fill, Free, Late, Remove, Restart, Slow};
+use crate::cluster::Event::{Cut, Diverge, Fill, Free, Late, Remove, Restart, Slow, Supersede};
 use crate::cluster::{Cluster, Event, Reverted, number};
 
 const MEMBERS: usize = 4;
@@ -39,6 +39,8 @@ impl Search {
                 .extend([Fill, Free, Slow, Diverge, Restart, Remove, Late].map(|it| it(n)));
             search.events.extend((n + 1..MEMBERS).map(|other| Cut(n, other)));
         }
+        // One member keeps the search small. This voter is the preferred successor.
+        search.events.push(Supersede(if priority > 1 { 2 } else { 1 }));
         let mut cluster = Cluster::new(3, 1, reverted);
         cluster.members[2].own.settings.priority = priority;
         (0..9).for_each(|_| cluster.tick());

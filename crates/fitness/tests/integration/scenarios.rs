@@ -47,6 +47,7 @@ fn change(cluster: &mut Cluster, verb: &str, n: usize) {
         "diverge" => assert!(cluster.apply(Event::Diverge(n))),
         "restart" => assert!(cluster.apply(Event::Restart(n))),
         "remove" => assert!(cluster.apply(Event::Remove(n))),
+        "supersede" => assert!(cluster.apply(Event::Supersede(n))),
         "elect" => cluster.elect(Some(n)),
         "quota-alarm" => cluster.no_space.push(id(n)),
         "kill" => member.down_for = u32::MAX,
