@@ -34,8 +34,8 @@ pub enum Event {
         /// Whether the recipient has the snapshot.
         outcome: SnapshotOutcome,
     },
-    /// A peer reports that this member was permanently removed from the cluster.
-    Removed,
+    /// This peer reports that the local member was permanently removed from the cluster.
+    RemovedBy(MemberId),
 }
 
 /// Whether a peer has the snapshot that was sent to it.
@@ -112,7 +112,7 @@ struct Queues {
     /// True once the receiver is dropped.
     is_refusing: bool,
     is_stopped: bool,
-    is_removed: bool,
+    removed_by: BTreeSet<MemberId>,
     statuses: BTreeMap<MemberId, SnapshotOutcome>,
     unreachable: BTreeSet<MemberId>,
     messages: VecDeque<Queued>,
@@ -127,8 +127,8 @@ struct Queued {
 
 impl Queues {
     fn pop(&mut self, proposals: Proposals) -> Option<Event> {
-        if std::mem::take(&mut self.is_removed) {
-            return Some(Event::Removed);
+        if let Some(peer) = self.removed_by.pop_first() {
+            return Some(Event::RemovedBy(peer));
         }
         if let Some((to, outcome)) = self.statuses.pop_first() {
             return Some(Event::SnapshotStatus { to, outcome });
@@ -194,9 +194,9 @@ impl Inbox {
         self.report(|queues| _ = queues.statuses.insert(to, outcome));
     }
 
-    /// Reports that this member was removed from the cluster.
-    pub(crate) fn report_removed(&self) {
-        self.report(|queues| queues.is_removed = true);
+    /// Reports that `peer` lists this member as removed.
+    pub(crate) fn report_removed(&self, peer: MemberId) {
+        self.report(|queues| _ = queues.removed_by.insert(peer));
     }
 
     /// Makes the receiver return `None` once it has drained the queue.

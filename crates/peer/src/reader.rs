@@ -178,7 +178,7 @@ async fn dial_url(
     match head.status {
         StatusCode::OK => Ok(Stream { body, _connection: connection }),
         StatusCode::GONE => {
-            shared.inbox.report_removed();
+            shared.inbox.report_removed(peer_status.id);
             Err(DialError::Removed)
         }
         StatusCode::NOT_FOUND => {

@@ -20,12 +20,15 @@ pub enum Outage {
     Unconfirmed,
     /// A quorum of the voters has another raft history, because of a restore.
     Superseded,
+    /// A peer has reported its removal. It exits, unless that peer has another raft history.
+    Removed,
 }
 
 impl Outage {
     /// Every reason. Of several that apply, clients are given the first.
     pub const ALL: &[Self] = &[
         Self::Repairing,
+        Self::Removed,
         Self::Superseded,
         Self::Diverged,
         Self::DiskFull,
@@ -43,6 +46,7 @@ impl Outage {
             Self::NotReady => "not_ready",
             Self::Unconfirmed => "unconfirmed",
             Self::Superseded => "superseded",
+            Self::Removed => "removed",
         }
     }
 
@@ -57,6 +61,7 @@ impl Outage {
             Self::Superseded => {
                 "etcdserver: out of service: since a restore, a quorum has another history"
             }
+            Self::Removed => "etcdserver: out of service: a peer reports the member's removal",
             Self::DiskFull => "disk full: this member stores no more entries; use another one",
             Self::NotReady => {
                 "etcdserver: not ready: the member has not caught up with a quorum since its start"

@@ -103,8 +103,9 @@ impl Server {
         }
         // It has no leader to wait for.
         let needs_leader = caller.requires_leader || !is_report(method);
-        if needs_leader && self.node.outages().has(Outage::Superseded) {
-            return Err(Outage::Superseded.into());
+        let is_outside_raft = |it: &Outage| matches!(it, Outage::Removed | Outage::Superseded);
+        if needs_leader && let Some(outage) = self.node.outages().all().find(is_outside_raft) {
+            return Err(outage.into());
         }
         // With a leader the auth state is about to be recovered, so waiting beats a refusal.
         if !is_report(method) || self.node.has_leader() && !self.node.has_recovered_auth() {

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a member that starts with data exchanges no raft message with a peer before it has
 //! checked that peer, so a process never inherits the admission of an earlier one. A peer that cannot
-//! report is admitted.
+//! report is admitted. A reported removal holds until its sender proves to have another history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::{History, Record, differ, lists, share_restore};
 use crate::Cluster;
 
 /// For how many election timeouts the messages of a peer that cannot be queried are dropped. Raft
-/// also works if only one side can dial.
+/// also works if only one side can dial. A reported removal stays in doubt for as long.
 const GRACE_ELECTIONS: u32 = 3;
 /// For how many election timeouts a peer of another history is reported after its last response.
 const REPORT_ELECTIONS: u32 = 10;
@@ -54,6 +54,15 @@ pub struct Local<'a> {
     pub is_confirmed: bool,
 }
 
+/// What follows from the peers' reports that this member was removed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Removal {
+    /// The sender may belong to the cluster from before a restore, which had removed the same ID.
+    InDoubt,
+    /// The member must exit.
+    Accepted,
+}
+
 /// The outcome of a query.
 pub enum Response {
     /// The peer's history.
@@ -87,8 +96,11 @@ pub struct Fence {
     stored: Record,
     voters: BTreeSet<MemberId>,
     peers: BTreeMap<MemberId, Peer>,
-    /// When a peer reported this member's removal, until that is accepted or dismissed.
-    removed_at: Option<Monotonic>,
+    /// The peers whose report of this member's removal is in doubt, and when each was first queried.
+    removed_by: BTreeMap<MemberId, Option<Monotonic>>,
+    is_removed: bool,
+    /// [`Record::is_used`].
+    is_used: bool,
 }
 
 impl Fence {
@@ -116,7 +128,7 @@ impl Fence {
         let unchecked =
             cluster.members().filter(|it| start != Start::Empty && it.id.0 != own.member);
         let peers = unchecked.map(|member| (member.id, Peer::default())).collect();
-        Self { start, election, own, stored, peers, ..Self::default() }
+        Self { start, election, own, stored, peers, is_used: record.is_used, ..Self::default() }
     }
 
     /// What this member reports.
@@ -155,18 +167,20 @@ impl Fence {
         is_admitted
     }
 
-    /// Whether a peer's report that this member was removed holds at once. The old cluster may have
-    /// removed a restored member's ID, so otherwise [`is_removed`](Self::is_removed) decides.
-    pub fn takes_removal(&mut self, now: Monotonic) -> bool {
-        self.removed_at.get_or_insert(now);
-        !self.is_restored()
+    /// Records that `sender` lists this member as removed.
+    pub fn on_removal(&mut self, sender: MemberId) {
+        if !self.is_restored() {
+            self.is_removed = true;
+        } else if !self.is_removal_foreign(sender) {
+            self.removed_by.entry(sender).or_default();
+        }
     }
 
-    /// Whether a reported removal holds, since no peer of another history can have sent it.
-    pub fn is_removed(&mut self, now: Monotonic) -> bool {
-        let grace = GRACE_ELECTIONS * self.election;
-        self.removed_at.take_if(|at| now.since(*at) >= grace).is_some()
-            && self.reports().all(|it| lists(it, self.own.member) || !differ(&self.own, it))
+    /// `None` while the member may serve and vote.
+    #[must_use]
+    pub fn removal(&self) -> Option<Removal> {
+        let doubt = (!self.removed_by.is_empty()).then_some(Removal::InDoubt);
+        self.is_removed.then_some(Removal::Accepted).or(doubt)
     }
 
     /// Records the history in a peer's request.
@@ -203,27 +217,29 @@ impl Fence {
     ) -> Vec<MemberId> {
         let mut due = Vec::new();
         for id in local.cluster.members().map(|member| member.id) {
-            let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.is_in_flight) else {
-                continue;
-            };
+            // A query from before the report may hang on a host that was down.
+            let doubt = self.removed_by.get(&id);
+            let is_free = |peer: &&mut Peer| !peer.is_in_flight || doubt == Some(&None);
+            let Some(peer) = self.peers.get_mut(&id).filter(is_free) else { continue };
             let is_settled = peer.is_settled(&self.own);
             let is_up = is_connected(id) || peer.held_since.is_some();
             let is_quick = !is_settled && is_up && peer.queries < QUICK_QUERIES;
             let has_waited = peer.queried_at.is_none_or(|at| local.now >= at + self.election);
             // Peers that were restored meanwhile need not know this member's URL.
-            if is_quick || has_waited && !(is_settled && local.has_leader) {
+            if doubt.is_some() || is_quick || has_waited && !(is_settled && local.has_leader) {
                 (peer.queried_at, peer.is_in_flight) = (Some(local.now), true);
                 peer.queries += u32::from(is_quick);
                 due.push(id);
             }
         }
+        self.removed_by.values_mut().for_each(|since| *since = since.or(Some(local.now)));
         due
     }
 
     /// Whether nothing is left to find out.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.peers.values().all(|peer| peer.is_settled(&self.own))
+        self.removed_by.is_empty() && self.peers.values().all(|peer| peer.is_settled(&self.own))
     }
 
     /// The record to store, if it has changed.
@@ -231,8 +247,15 @@ impl Fence {
     pub fn unstored(&self) -> Option<Record> {
         let History { directory, is_original, is_superseded, .. } = self.own;
         let (restore, members) = (self.own.restore.clone(), self.own.restored_members.clone());
-        Some(Record { directory, restore, members, is_original, is_superseded })
-            .filter(|it| *it != self.stored)
+        Some(Record {
+            directory,
+            restore,
+            members,
+            is_original,
+            is_superseded,
+            is_used: self.is_used,
+        })
+        .filter(|it| *it != self.stored)
     }
 
     /// Notes that `record` is durable.
@@ -267,6 +290,8 @@ impl Fence {
         let is_outvoted = self.reports().any(|it| self.is_superseded_by(it));
         self.own.is_superseded =
             is_outvoted || self.own.is_superseded && !self.has_quorum(&self.own);
+        self.is_used |= self.own.directory != 0 && (self.start == Start::Used || local.is_ready);
+        self.judge_removal(local.now);
     }
 
     /// This member's history, and then its peers', each with its `side` and `has_quorum`.
@@ -319,6 +344,24 @@ impl Fence {
         for (_, peer) in self.peers.iter_mut().filter(|(id, _)| cluster.member(**id).is_none()) {
             peer.is_admitted |= peer.held_since.is_some_and(|since| now >= since + grace);
         }
+    }
+
+    fn judge_removal(&mut self, now: Monotonic) {
+        let mut doubts = std::mem::take(&mut self.removed_by);
+        doubts.retain(|sender, _| !self.is_removal_foreign(*sender));
+        let grace = GRACE_ELECTIONS * self.election;
+        self.is_removed |= doubts.values().flatten().any(|since| now >= *since + grace);
+        self.removed_by = doubts;
+    }
+
+    /// Whether `sender` is known to have removed this member's ID in another history. For a sender
+    /// that cannot report, any peer of such a history counts.
+    fn is_removal_foreign(&self, sender: MemberId) -> bool {
+        let proves = |it: &History| !lists(it, self.own.member) && differ(&self.own, it);
+        self.peers.get(&sender).is_some_and(|peer| match &peer.history {
+            Some(history) => proves(history),
+            None => peer.is_unsupported && self.reports().any(proves),
+        })
     }
 
     /// The restore that this directory, which has recorded none, turns out to belong to.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use env::Monotonic;
 use types::MemberId;
 
-use super::{Fence, History, Local, Record, Response, Start};
+use super::{Fence, History, Local, Record, Removal, Response, Start};
 use crate::{Change, Cluster, Member};
 
 const ELECTION: Duration = Duration::from_secs(1);
@@ -174,9 +174,44 @@ fn peers_that_cannot_report_are_admitted() {
 fn removal_by_the_old_cluster_does_not_stop_a_restored_member() {
     let mut nodes = [used(1, of_restore([7, 8])), used(2, original())];
     nodes[1].cluster.apply(&Change::Remove(MemberId(1)));
-    for holds in [true, false] {
-        assert!(!nodes[0].fence.takes_removal(NOW));
-        assert_eq!(nodes[0].fence.is_removed(NOW + 3 * ELECTION), holds);
-        meet(&mut nodes);
+    nodes[0].fence.on_removal(MemberId(2));
+    assert_eq!(nodes[0].fence.removal(), Some(Removal::InDoubt));
+    meet(&mut nodes);
+    nodes[0].fence.on_removal(MemberId(2));
+    assert_eq!(nodes[0].fence.removal(), None);
+
+    // The proof covers another sender only if that one cannot report.
+    nodes[0].fence.on_removal(MemberId(3));
+    nodes[0].step(NOW);
+    assert_eq!(nodes[0].fence.removal(), Some(Removal::InDoubt));
+    nodes[0].fence.on_response(MemberId(3), Response::Unsupported, NOW);
+    nodes[0].step(NOW);
+    assert_eq!(nodes[0].fence.removal(), None);
+}
+
+#[test]
+fn removal_is_queried_at_once_and_accepted_without_proof() {
+    let mut nodes = [1, 2, 3].map(|id| used(id, of_restore([7, 8])));
+    nodes[1].cluster.apply(&Change::Remove(MemberId(1)));
+    assert_eq!(nodes[0].queries(NOW).len(), 2);
+    meet(&mut nodes);
+    nodes[0].fence.on_removal(MemberId(2));
+    assert_eq!(nodes[0].queries(NOW), [MemberId(2)]);
+    for (elections, expected) in [(2, Removal::InDoubt), (3, Removal::Accepted)] {
+        nodes[0].fence.on_removal(MemberId(2));
+        nodes[0].step(NOW + elections * ELECTION);
+        assert_eq!(nodes[0].fence.removal(), Some(expected));
     }
+}
+
+#[test]
+fn released_record_fits_a_restore_until_the_directory_is_used() {
+    let text = r#"{"directory":7,"members":[],"restore":[7],"original":false,"superseded":false}"#;
+    let (record, cluster) = (Record::parse(text).unwrap(), cluster(&[]));
+    assert!(record.fits_unused_restore());
+    let mut fence = Fence::new(History::default(), Start::Restored(9), record, &cluster, ELECTION);
+    fence.step(local(&cluster, false, NOW));
+    assert_eq!(fence.unstored(), None);
+    fence.step(local(&cluster, true, NOW));
+    assert!(!Record::parse(&fence.unstored().unwrap().text()).unwrap().fits_unused_restore());
 }

@@ -15,7 +15,7 @@ mod fence_test;
 mod record;
 mod resync;
 
-pub use fence::{Fence, Local, Response, Start};
+pub use fence::{Fence, Local, Removal, Response, Start};
 pub use proto::oxetcd::v1::History;
 pub use record::Record;
 pub use resync::Resync;

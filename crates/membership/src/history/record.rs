@@ -11,6 +11,8 @@ pub struct Record {
     pub(super) is_original: bool,
     /// A quorum of the voters has confirmed another history.
     pub is_superseded: bool,
+    /// The restored directory has stored entries of a leader.
+    pub(super) is_used: bool,
 }
 
 impl Record {
@@ -27,7 +29,14 @@ impl Record {
             members: numbers("members")?,
             is_original: value["original"].as_bool()?,
             is_superseded: value["superseded"].as_bool()?,
+            is_used: value["used"] == true,
         })
+    }
+
+    /// Whether the record can belong to a raft log that is still as a restore wrote it.
+    #[must_use]
+    pub const fn fits_unused_restore(&self) -> bool {
+        self.directory != 0 && !(self.is_used || self.is_original || self.is_superseded)
     }
 
     /// One line of JSON.
@@ -39,6 +48,7 @@ impl Record {
             "restore": self.restore,
             "original": self.is_original,
             "superseded": self.is_superseded,
+            "used": self.is_used,
         });
         format!("{value}\n")
     }

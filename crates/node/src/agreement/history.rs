@@ -9,6 +9,7 @@ use env::Monotonic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use membership::history::{Fence, History, Local, Record, Response, Start};
+use proto::outage::Outage;
 use proto::oxetcd::v1::{ForeignRequest, ResyncRequest};
 use raft::{MemoryStorage, Storage as _};
 use types::{ClusterId, Index, MemberId};
@@ -88,6 +89,7 @@ impl AgreementService {
         let was_superseded = fence.own().is_superseded;
         input(&mut fence, local);
         fence.step(local);
+        self.lifecycle.follow_removal(&fence, self.context.outages());
         if fence.own().is_superseded != was_superseded {
             self.context.signals().wake();
         }
@@ -107,6 +109,7 @@ impl AgreementService {
         let (mut pending, mut logged) = (FuturesUnordered::new(), None::<(Monotonic, bool)>);
         loop {
             let was_ready = self.lifecycle.is_ready();
+            let was_removed = self.has_outage(Outage::Removed);
             let mut connected = self.state.other_members();
             connected.retain(|it| self.peers.transport().active_since(it.id).is_some());
             let (now, mut due) = (self.context.now(), Vec::new());
@@ -123,14 +126,13 @@ impl AgreementService {
             if logged.is_none() && log_mismatch(&own, shut_out) {
                 logged = Some((now, own.is_superseded));
             }
-            if self.context.fence().is_removed(now) {
-                self.lifecycle.set_removed();
-            }
             let is_settled = was_ready && self.context.fence().is_settled();
             let pause = if is_settled { INTERVAL } else { self.context.settings().tick };
             let step = async {
                 self.store_record().await;
-                self.context.tick(pause).await;
+                let is_reported = |_| !was_removed && self.has_outage(Outage::Removed);
+                let reported = self.context.outages().wait_for(is_reported);
+                let _ = self.context.timeout(self.context.until_tick(pause), reported).await;
             };
             let responses = async {
                 while pending.next().await.is_some() {}

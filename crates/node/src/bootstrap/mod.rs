@@ -17,6 +17,7 @@ mod data_loss;
 mod first_start;
 mod force_new_cluster;
 mod join;
+mod leftovers;
 mod new_cluster;
 pub(crate) mod recovered;
 mod replay;
@@ -24,6 +25,7 @@ mod resolve;
 mod restart;
 
 pub(crate) use self::checks::{check_cluster, check_not_lost};
+pub(crate) use self::leftovers::discard_leftovers;
 pub(crate) use self::restart::BaseSnapshot;
 
 use std::path::PathBuf;

@@ -155,8 +155,8 @@ pub enum Incoming {
         /// Whether the transfer succeeded.
         arrived: bool,
     },
-    /// A peer reports that this member was removed from the cluster.
-    Removed,
+    /// This peer reports that the local member was removed from the cluster.
+    RemovedBy(MemberId),
 }
 
 /// A network without peers, for a single member.

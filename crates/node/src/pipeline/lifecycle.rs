@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use backend::index_file::IndexFile;
+use membership::history::{Fence, Removal};
+use proto::outage::Outage;
 use tokio::sync::watch::Sender;
 
 use super::pending::PendingRequests;
 use super::queues::Queues;
+use crate::state::Outages;
 
 /// The lifecycle flags. Each is set once and never cleared. A failure also closes the queues.
 pub(crate) struct Lifecycle {
@@ -58,6 +61,14 @@ impl Lifecycle {
 
     pub(crate) fn set_removed(&self) {
         self.removed.send_replace(true);
+    }
+
+    /// Acts on the peers' reports of a removal. The fence's lock orders the calls.
+    pub(crate) fn follow_removal(&self, fence: &Fence, outages: &Outages) {
+        outages.set(Outage::Removed, fence.removal().is_some());
+        if fence.removal() == Some(Removal::Accepted) {
+            self.set_removed();
+        }
     }
 
     pub(crate) async fn removed(&self) {

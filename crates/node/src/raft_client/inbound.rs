@@ -34,10 +34,10 @@ impl RaftClient {
                 self.queues.raft().push(RaftEvent::SnapshotSent(to, status));
                 return;
             }
-            Incoming::Removed => {
-                if self.context.fence().takes_removal(self.context.now()) {
-                    self.lifecycle.set_removed();
-                }
+            Incoming::RemovedBy(sender) => {
+                let mut fence = self.context.fence();
+                fence.on_removal(sender);
+                self.lifecycle.follow_removal(&fence, self.context.outages());
                 return;
             }
         };

@@ -233,7 +233,7 @@ async fn removed_member_learns_of_its_removal_through_its_streams() {
     one.transport.remove_peer(two.id);
     assert_eq!((known(1), known(2)), (Some(1.0), Some(0.0)));
     assert_eq!(one.transport.active_since(two.id), None);
-    two.wait_for(&Event::Removed).await;
+    two.wait_for(&Event::RemovedBy(one.id)).await;
     // A removed member cannot be added again.
     one.transport.add_peer(two.id, &two.urls());
     one.transport.send(vec![message(MessageType::Heartbeat, one.id, two.id)]);

@@ -117,7 +117,7 @@ fn incoming(event: Event) -> Incoming {
         Event::SnapshotStatus { to, outcome } => {
             Incoming::SnapshotSent { to, arrived: outcome == SnapshotOutcome::Finished }
         }
-        Event::Removed => Incoming::Removed,
+        Event::RemovedBy(peer) => Incoming::RemovedBy(peer),
     }
 }
 

@@ -240,12 +240,14 @@ impl Site {
     /// Has the effects of a member's attempts to open its streams.
     fn dial_peers(&self, node: &Node) {
         let ((cluster, id), view) = (node.ids(), node.view());
-        let urls = view.cluster.members().flat_map(|member| &member.peer_urls);
-        for peer in urls.filter_map(|url| self.sim.node(number_of(url)?)) {
+        let urls =
+            view.cluster.members().flat_map(|it| it.peer_urls.iter().map(|url| (it.id, url)));
+        for (dialed, url) in urls {
+            let Some(peer) = number_of(url).and_then(|it| self.sim.node(it)) else { continue };
             if peer.ids().0 != cluster {
                 peer.agreement().note_foreign_request(cluster, id);
             } else if peer.view().cluster.is_removed(id) {
-                node.receive(Incoming::Removed);
+                node.receive(Incoming::RemovedBy(dialed));
             }
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use activity::{Role, Stage};
 use env::Monotonic;
 use go_format::GoDuration;
+use proto::outage::Outage;
 use proto::raftpb::{Entry, Message};
 use types::{Index, MemberId};
 
@@ -16,6 +17,7 @@ use super::data_loss::DataLossGuard;
 use super::disk_gate::drop_unfit;
 use super::events::{RaftAction, RaftEvent};
 use super::hold::Hold;
+use super::removal;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::wal::{Append, WalTask};
 use crate::pipeline::{Intervals, Owners, PendingRequests, ProposalOutcome, Queues, ReadWaiter};
@@ -143,6 +145,10 @@ impl RaftDriver {
         {
             self.run(WakeOn::Anything);
         }
+        if self.context.outages().has(Outage::Removed) {
+            let is_applied = self.state.view().cluster.is_removed(self.context.member_id());
+            self.messages.retain(|message| removal::may_send(message, is_applied));
+        }
         if !self.messages.is_empty() {
             let fence = self.context.fence();
             self.messages.retain(|message| fence.sends_to(MemberId(message.to)));
@@ -171,6 +177,10 @@ impl RaftDriver {
             self.log_bytes.store(self.core.raw.storage().size() as usize, Ordering::Relaxed);
             self.events.push(RaftEvent::Tick);
             self.next_tick = now + self.tick;
+        }
+        if self.context.outages().has(Outage::Removed) {
+            let is_leader = self.core.status().is_leader;
+            self.events.retain(|event| removal::may_take(event, is_leader));
         }
         let is_stalled = self.appending.is_stalled(now);
         self.core.raw.set_applies_ahead(!is_stalled);

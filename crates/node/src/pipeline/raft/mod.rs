@@ -12,6 +12,7 @@ mod in_flight;
 mod leader_change;
 mod logger;
 mod read_index;
+mod removal;
 mod unknown_leader;
 
 pub(crate) use self::core::RaftCore;

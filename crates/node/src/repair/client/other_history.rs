@@ -49,8 +49,6 @@ impl RepairClient<'_> {
             StateFile::RestoredAlarms,
             StateFile::RestoredFrom,
             StateFile::Origin,
-            StateFile::RestoredFrom,
-            StateFile::Origin,
         ] {
             files.remove(outdated)?;
         }

@@ -244,7 +244,7 @@ impl Peers for Links {
             let to = MemberId(message.to);
             let Some(url) = self.url_of(to) else { continue };
             if self.wire.lock().removed.contains(&(url.clone(), self.me)) {
-                self.report(Incoming::Removed);
+                self.report(Incoming::RemovedBy(to));
                 continue;
             }
             if message.message_type == MessageType::App && self.wire.is_starved(&url) {

@@ -206,7 +206,7 @@ async fn follow(transport: Transport, mut inbound: Inbound, state: Arc<Mutex<Sta
                 state.sent.push(outcome);
                 None
             }
-            Event::Removed => {
+            Event::RemovedBy(_) => {
                 state.is_removed = true;
                 None
             }

@@ -19,6 +19,7 @@ mod old_directories;
 mod outages;
 mod promise;
 mod quotas;
+mod recovered;
 mod running;
 mod space;
 

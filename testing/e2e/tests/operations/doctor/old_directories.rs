@@ -14,19 +14,19 @@ const SUPERSEDED: &str = "oxetcd_out_of_service{reason=\"superseded\"} 1";
 
 /// Repeats a command until it succeeds, and returns its output.
 #[track_caller]
-fn run(cluster: &Cluster, position: usize, line: &str) -> String {
+pub(super) fn run(cluster: &Cluster, position: usize, line: &str) -> String {
     poll::until(line, || {
         let done = etcdctl(&cluster.endpoints()[position], &format!("{line} {ROOT}"));
         (done.code == 0).then(|| done.out()).ok_or(done.err())
     })
 }
 
-fn start(cluster: &mut Cluster, positions: &[usize]) {
+pub(super) fn start(cluster: &mut Cluster, positions: &[usize]) {
     positions.iter().for_each(|it| cluster.member(*it).spawn().unwrap());
     positions.iter().for_each(|it| cluster.member(*it).wait_ready().unwrap());
 }
 
-fn directory(cluster: &Cluster, position: usize) -> PathBuf {
+pub(super) fn directory(cluster: &Cluster, position: usize) -> PathBuf {
     cluster.members()[position].options.data_dir.clone()
 }
 
@@ -166,6 +166,9 @@ fn restore_stays_if_the_old_cluster_had_replaced_members() {
     assert_eq!(found["last_resort"]["command"], "etcdutl recover plan DATA_DIR");
     let refused = etcdctl(&cluster.endpoints()[2], "member resync m2 --from=m3");
     assert!(refused.err().contains("not in this member's member list"), "{}", refused.err());
+    let log = cluster.members()[0].log();
+    let doubts = log.iter().filter(|line| line.message == "member is out of service");
+    assert!(doubts.count() <= 1, "a sender of another history costs service again");
     cluster.member(2).terminate().unwrap();
     restore(&cluster, &oxetcd(), &[2]);
     start(&mut cluster, &[2]);

@@ -1,0 +1,60 @@
+//! Removes the state files of the data that a restore has replaced.
+//!
+//! A procedure for Go etcd knows only `member/snap` and `member/wal`, and may leave the files beside
+//! them. They are recognized by content alone: the log is as a restore wrote it, and a file records
+//! what cannot happen to such a log. A defragmentation, a copy or a run of Go never leads back to that log.
+
+use backend::state_file::{StateFile, StateFiles};
+use env::Disk;
+use membership::history::Record;
+use proto::raftpb::HardState;
+
+use crate::data_dir::Paths;
+use crate::error::Error;
+
+/// The term of a restore's hard state. Every election has a later one.
+const RESTORED_TERM: u64 = 1;
+/// The markers that a restored member cannot write before its first leader.
+const MARKERS: [StateFile; 3] = [StateFile::Lost, StateFile::RolledBack, StateFile::Diverged];
+
+/// Must precede every use of the state files.
+pub(crate) fn discard_leftovers(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
+    let files = paths.state_files(disk);
+    if !describe_used_log(files) || is_unused_restore(disk, paths) != Some(true) {
+        return Ok(());
+    }
+    // The evidence goes last, so that a start after a crash removes the rest.
+    let others = [StateFile::Resync, StateFile::Resynced, StateFile::DiskAlarm, StateFile::History];
+    for file in others.into_iter().chain(MARKERS) {
+        if files.has(file)? {
+            tracing::info!(path = %files.path(file).display(),
+                "removing a state file from before the restore");
+            files.remove(file)?;
+        }
+    }
+    Ok(())
+}
+
+/// The start reports a file that cannot be read.
+fn describe_used_log(files: StateFiles<'_>) -> bool {
+    let record = files.parse(StateFile::History, Record::parse).ok().flatten();
+    record.is_some_and(|it| !it.fits_unused_restore())
+        || MARKERS.into_iter().any(|marker| files.has(marker).unwrap_or(false))
+}
+
+/// Reads the WAL only up to its first election. `None` if a file is unreadable, in use, or missing, as
+/// the database is during a resync.
+fn is_unused_restore(disk: &dyn Disk, paths: &Paths) -> Option<bool> {
+    let (mut records, mut commit) = (wal::records(disk, &paths.wal).ok()?, None);
+    while let Some(record) = records.next().ok()? {
+        if record.kind == wal::Kind::State {
+            let state = HardState::decode(record.data).ok()?;
+            // A bootstrap stores no vote.
+            if state.term != RESTORED_TERM || state.vote == 0 {
+                return Some(false);
+            }
+            commit = Some(state.commit);
+        }
+    }
+    Some(commit? >= backend::open_read_only(disk, &paths.database()).ok()?.position().index.get())
+}
