@@ -4,17 +4,19 @@
 //! Does not know flags, listeners or etcd's API. The use of the `pprof` and `opentelemetry` crates
 //! stays inside this crate.
 //!
-//! Invariants: nothing here runs unless its flag is set; a collector or a log directory that fails
-//! never fails a request.
+//! Invariants: apart from the log's queues, nothing here runs unless its flag is set; a collector or
+//! a log output that fails never fails a request.
 
 mod audit_files;
 mod journal;
+mod log_queue;
 mod profiles;
 mod rotation;
 mod traces;
 
 pub use audit_files::{AuditSearch, AuditWriter};
 pub use journal::{JOURNAL_SOCKET, Journal};
+pub use log_queue::LogQueue;
 pub use profiles::{PPROF_PATH, Profiles};
 pub use rotation::RotatingFile;
 pub use traces::{CallSpan, Tracer};

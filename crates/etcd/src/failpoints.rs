@@ -30,6 +30,7 @@ const BODY_BYTES_MAX: u64 = 64 << 10;
 pub fn start() -> Result<(), String> {
     fail::on_panic(|text| {
         // Exit like a Go program that panics: immediately, with all threads.
+        crate::logs::flush();
         eprintln!("panic: {text}");
         std::process::exit(2);
     });

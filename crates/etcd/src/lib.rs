@@ -4,6 +4,7 @@
 
 #[cfg(feature = "failpoints")]
 mod failpoints;
+mod go_variables;
 mod logs;
 mod mlock;
 mod notify;
@@ -29,6 +30,7 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         return ExitCode::FAILURE;
     }
     Build { commit: option_env!("OXETCD_GIT_SHA"), source: Some(env!("OXETCD_SOURCE")) }.install();
+    let _flush = logs::FlushOnDrop;
     // First, because reading the configuration or opening a log can block.
     let Some(signals) = run::prepare_process() else { return ExitCode::FAILURE };
     if let Some(code) = subcommand::dispatch(std::env::args_os().skip(1).collect()) {
@@ -62,6 +64,7 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
                 return refuse_log(&notices, &error);
             }
             notices.iter().for_each(Notice::log);
+            go_variables::log_ignored();
             let command_line = config::redact_arguments(&arguments);
             // Go looks for the setting anywhere in the variable.
             let http2_debug =

@@ -1,17 +1,28 @@
-//! Installs the process's logger from the logging flags.
+//! Installs the process's logger from the logging flags, and flushes it at the exit.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fs::OpenOptions;
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
+use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::sync::mpsc::sync_channel;
+use std::time::{Duration, Instant};
 
 use config::{LogOutput, Logging};
-use diagnostics::{JOURNAL_SOCKET, Journal, RotatingFile};
+use diagnostics::{JOURNAL_SOCKET, Journal, LogQueue, RotatingFile};
 use env::{Clock, RealClock};
 use telemetry::{Logger, LoggerOptions, Sink, Timestamp};
 
 /// Libraries that log a line for every frame or request.
 const QUIET: [&str; 7] = ["h2", "hyper", "hyper_util", "tower", "tonic", "object_store", "reqwest"];
+
+/// How long an exit or a panic waits for outputs that have stalled.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The queues of the installed logger.
+static QUEUES: OnceLock<Vec<LogQueue>> = OnceLock::new();
 
 /// A log output that cannot be opened, with Go's text.
 #[derive(Debug, thiserror::Error)]
@@ -38,14 +49,59 @@ pub fn install(logging: &Logging) -> Result<(), Error> {
         sinks: Vec::new(),
         quiet: QUIET.to_vec(),
     });
+    let mut queues = Vec::new();
     for output in &logging.outputs {
-        logger.add_sink(sink(output)?);
+        match LogQueue::start(sink(output)?) {
+            Ok(queue) => {
+                queues.push(queue.clone());
+                logger.add_sink(Box::new(queue));
+            }
+            // A process that cannot create threads is about to fail, and must log why.
+            Err(_) => logger.add_sink(sink(output)?),
+        }
     }
+    QUEUES.get_or_init(|| queues);
+    let print_directly = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        print_panic(panic).unwrap_or_else(|_| print_directly(panic));
+    }));
     // As in Go. journald has its own rate limit.
     if logging.outputs != [LogOutput::Journal] {
         logger.enable_sampling();
     }
     logger.install();
+    Ok(())
+}
+
+/// Waits until the queued lines are written, for at most a second.
+pub fn flush() {
+    let began = Instant::now();
+    for queue in QUEUES.get().into_iter().flatten() {
+        queue.flush(FLUSH_TIMEOUT.saturating_sub(began.elapsed()));
+    }
+}
+
+/// Calls [`flush`] when it is dropped, also by a panic.
+pub struct FlushOnDrop;
+
+impl Drop for FlushOnDrop {
+    fn drop(&mut self) {
+        flush();
+    }
+}
+
+/// Prints from another thread. The default hook would block on a stalled standard error, and the
+/// member would neither work nor exit. Fails if the thread cannot be created.
+fn print_panic(panic: &PanicHookInfo<'_>) -> io::Result<()> {
+    let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+    let mut text = format!("\nthread '{}' {panic}\n", thread.name().unwrap_or("<unnamed>"));
+    if backtrace.status() == BacktraceStatus::Captured {
+        text += &format!("stack backtrace:\n{backtrace}");
+    }
+    let (done, printed) = sync_channel(1);
+    std::thread::Builder::new()
+        .spawn(move || done.send(io::stderr().write_all(text.as_bytes())))?;
+    let _ = printed.recv_timeout(FLUSH_TIMEOUT);
     Ok(())
 }
 

@@ -39,6 +39,7 @@ impl Signal {
     /// 1 of a container, where the default action has no effect, the exit code is 0.
     pub fn exit(self) -> ExitCode {
         if std::process::id() != 1 {
+            crate::logs::flush();
             // Returns only if the signal could not be raised.
             let _ = signal_hook::low_level::emulate_default_handler(self.number());
         }

@@ -129,3 +129,32 @@ fn the_journal_gets_the_same_entries_as_from_go_etcd() {
         assert!(!member.server().log().contains(READY));
     }
 }
+
+#[test]
+fn stalled_standard_error_stops_neither_requests_nor_other_outputs_nor_the_exit() {
+    let mut member = Member::new("stalled", server_under_test(), &["--log-outputs=stderr,stdout"]);
+    // Standard error is a FIFO that is full and has no other reader.
+    let text = format!(
+        "#!/bin/sh\ncd '{}'\nmkfifo fifo\nexec 2<>fifo\n\
+         dd if=/dev/zero of=fifo oflag=nonblock 2>/dev/null\nexec '{}' \"$@\"\n",
+        member.folder().display(),
+        server_under_test().display()
+    );
+    member.options.program = script(&member.folder().join("stall"), &text);
+    member.start();
+    e2e::runtime().block_on(async { member.api().await.put(b"k", b"v").await.unwrap() });
+    poll::until("standard output has the log", || member.server().log().contains(READY));
+    assert_eq!(member.terminate(), 143);
+}
+
+#[test]
+fn variables_of_the_go_runtime_are_logged_with_their_equivalents() {
+    let mut member = Member::new("go-variables", server_under_test(), &[]);
+    let variables = [("GOMAXPROCS", "2"), ("GOMEMLIMIT", "1GiB")];
+    member.options.variables.extend(variables.map(|(name, value)| (name.into(), value.into())));
+    member.start();
+    member.terminate();
+    let log = harness::read_log(&member.options.log);
+    let named = Vec::from_iter(log.iter().filter_map(|line| line.fields["equivalent"].as_str()));
+    assert_eq!(named, ["TOKIO_WORKER_THREADS", "--max-memory-bytes"]);
+}
