@@ -50,11 +50,15 @@ impl<T> Forwarded<T> {
             Ok(result) => Self::Response(result),
             Err(error) if error.is_not_found() => Self::NotFound,
             Err(error) => {
-                tracing::debug!(%error, "failed to forward a lease request to the leader");
+                log_failed_forwarding(&error);
                 Self::Retry
             }
         }
     }
+}
+
+fn log_failed_forwarding(error: &dyn std::fmt::Display) {
+    tracing::warn!(%error, "failed to forward a lease request to the leader");
 }
 
 impl LeaseService {
@@ -87,7 +91,14 @@ impl LeaseService {
                 self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
             }
         };
-        self.raft.with_request_timeout(attempts).await
+        self.raft.with_request_timeout(attempts).await.inspect_err(|error| self.log_timeout(error))
+    }
+
+    /// A request's timeout cancels its forwarding, which then has no error of its own to log.
+    fn log_timeout(&self, error: &Status) {
+        if *error == EtcdError::Timeout.into() && !self.state.raft_status().is_leader {
+            log_failed_forwarding(&EtcdError::Timeout.text());
+        }
     }
 
     /// Renews many leases on the leader, with one confirmation of its leadership. Returns the TTL
@@ -300,7 +311,7 @@ impl LeaseService {
                 self.state.while_led_by(leader, self.context.sleep(RETRY_INTERVAL)).await;
             }
         };
-        self.raft.with_request_timeout(attempts).await
+        self.raft.with_request_timeout(attempts).await.inspect_err(|error| self.log_timeout(error))
     }
 
     /// Serves a time-to-live request as the leader.

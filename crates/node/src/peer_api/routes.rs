@@ -54,10 +54,13 @@ routes! {
     VERSION = Rule::get("/version").open().shows(ShowsCluster::Never),
         versions(NoBody) -> PeerVersions;
     DOWNGRADE_ENABLED = Rule::get("/downgrade/enabled").open(), downgrade(NoBody) -> Downgrade;
-    LEASES = Rule::post("/leases").open().shows(ShowsCluster::Never).without_allow_header(),
+    // "Lease not found" would end a session of the other cluster. The sender retries after a 412.
+    LEASES = Rule::post("/leases").open().checks(ClusterCheck::IfSent)
+        .shows(ShowsCluster::Never).without_allow_header(),
         renew_lease(LeaseKeepAliveRequest) -> LeaseKeepAliveResponse;
-    LEASES_INTERNAL = Rule::post("/leases/internal").open().shows(ShowsCluster::Never)
-        .without_allow_header(), lease_time_to_live(LeaseInternalRequest) -> LeaseInternalResponse;
+    LEASES_INTERNAL = Rule::post("/leases/internal").open().checks(ClusterCheck::IfSent)
+        .shows(ShowsCluster::Never).without_allow_header(),
+        lease_time_to_live(LeaseInternalRequest) -> LeaseInternalResponse;
 
     // oxetcd's routes. Go etcd responds with 404.
     COPIES = Rule::post("/members/copies").strict(), begin_copy(CopyRequest) -> DbCopy;
