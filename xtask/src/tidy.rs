@@ -21,6 +21,15 @@ const BANNED: [(usize, &[&str], &str); 3] = [
     (7, &["println!", "eprintln!", "print!", "eprint!"], "only the binaries print to the terminal"),
 ];
 
+/// The calls that open a TCP connection or look up its host. In `crates/`, only `dial` has them.
+const DIALING: [&str; 5] = [
+    "TcpStream::connect",
+    "HttpConnector::new",
+    "net::lookup_host",
+    "connect_lazy",
+    "Channel::builder",
+];
+
 /// The packages whose tasks the simulator runs.
 const SIMULATED: [&str; 6] = ["node", "api", "flow", "service", "join", "sim"];
 
@@ -92,12 +101,26 @@ fn check_file(package: &Package, path: &Path, text: &str) -> Vec<String> {
         banned(package, &code, production)
             .map(|(line, word, why)| format!("{shown}:{line}: {word} in {}: {why}", package.name)),
     );
+    if path.starts_with("crates") && package.name != "dial" {
+        let lines = dialing_lines(&code, production);
+        violations
+            .extend(lines.map(|line| format!("{shown}:{line}: only `dial` opens connections")));
+    }
     if SIMULATED.contains(&package.name.as_str()) {
         violations.extend(unbiased_selects(&code).map(|line| {
             format!("{shown}:{line}: `select!` without `biased;` polls in an unseeded random order")
         }));
     }
     violations
+}
+
+/// The line numbers of calls that dial. Listeners create sockets too, but do not connect them.
+fn dialing_lines(code: &str, production: usize) -> impl Iterator<Item = usize> {
+    let has_socket = has_word(code, "TcpSocket") || has_word(code, "Socket::new");
+    (1..=production).zip(code.lines()).filter_map(move |(line, text)| {
+        let connects_socket = has_socket && text.contains(".connect(");
+        (connects_socket || DIALING.iter().any(|call| has_word(text, call))).then_some(line)
+    })
 }
 
 /// The line numbers of `select!` invocations without `biased;`.
@@ -186,6 +209,16 @@ mod tests {
         assert_eq!(violations("api", "crates/api/src/a.rs", &select("")).len(), 1);
         assert_eq!(violations("api", "crates/api/src/a.rs", &select("biased;")).len(), 0);
         assert_eq!(violations("peer", "crates/peer/src/a.rs", &select("")).len(), 0);
+    }
+
+    #[test]
+    fn only_dial_and_test_crates_open_connections() {
+        for call in ["TcpStream::connect(a)", "TcpSocket::new_v4()?.connect(a)"] {
+            let text = format!("//! x\nfn f() {{ {call}; }}\n");
+            assert_eq!(violations("etcdctl", "crates/etcdctl/src/a.rs", &text).len(), 1);
+            assert_eq!(violations("dial", "crates/dial/src/a.rs", &text).len(), 0);
+            assert_eq!(violations("harness", "testing/harness/src/a.rs", &text).len(), 0);
+        }
     }
 
     #[test]

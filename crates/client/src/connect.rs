@@ -2,25 +2,24 @@
 //!
 //! Failover, authentication and retries are in `client.rs`.
 
-use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use http1::Io;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use liveness::{Member, Monitored};
 use proto::grpc::health::v1::HealthCheckRequest;
-use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Endpoint, Uri};
 use tonic::{Request, Status};
-use tower::{BoxError, ServiceExt};
 
 use crate::Error;
+use crate::route::{Failures, Route};
 use crate::secure::Tls;
 use crate::target::{Security, Target};
 
@@ -169,21 +168,64 @@ pub(crate) async fn connect_as(
     credentials: Credentials,
 ) -> Result<Channel, Error> {
     let target = Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
-    let channel = match tls {
-        Some(tls) => {
-            let dialed =
-                tokio::time::timeout(options.dial_timeout, dial_tls(target, options, tuning, tls));
-            let dialed = dialed.await.unwrap_or_else(|_| Err("the dial timed out".to_owned()));
-            tls.record(endpoint, dialed.as_ref().err());
-            dialed
-                .map_err(|cause| Status::unavailable(format!("connect to {endpoint}: {cause}")))?
+    let unavailable = |cause| Status::unavailable(format!("connect to {endpoint}: {cause}"));
+    let attempt = |route| dial(route, options, tuning.clone(), tls).boxed();
+    let dialed = Route::try_each(target, tls.is_some(), options.dial_timeout, attempt).await;
+    let dialed = match dialed {
+        Ok(channel) => Ok(channel),
+        Err(Failures { direct: DialError::Plain(source), proxied: None }) => {
+            return Err(Error::Connect { endpoint: endpoint.to_owned(), source });
         }
-        None => {
-            let dialed = dial_plain(target, options, tuning).await;
-            dialed.map_err(|source| Error::Connect { endpoint: endpoint.to_owned(), source })?
+        Err(Failures { direct, proxied: None }) => Err(direct.to_string()),
+        Err(Failures { direct, proxied: Some(proxied) }) => {
+            Err(format!("{direct}; through HTTPS_PROXY: {proxied}"))
         }
     };
-    Ok(InterceptedService::new(channel, credentials))
+    if let Some(tls) = tls {
+        tls.record(endpoint, dialed.as_ref().err());
+    }
+    Ok(InterceptedService::new(dialed.map_err(unavailable)?, credentials))
+}
+
+/// Why a dial on one route failed.
+#[derive(Debug, thiserror::Error)]
+enum DialError {
+    #[error("{}", crate::error::root_cause(.0))]
+    Plain(#[from] tonic::transport::Error),
+    #[error("{0}")]
+    Tls(String),
+    #[error("the dial timed out")]
+    Timeout(#[from] tokio::time::error::Elapsed),
+    #[error("the tunnel does not reach a gRPC server")]
+    BrokenTunnel,
+}
+
+async fn dial(
+    route: Route,
+    options: &Options,
+    tuning: Tuning,
+    tls: Option<&Tls>,
+) -> Result<tonic::transport::Channel, DialError> {
+    if let Some(tls) = tls {
+        let dialed = timeout(options.dial_timeout, dial_tls(route, options, tuning, tls));
+        return dialed.await?.map_err(DialError::Tls);
+    }
+    let has_proxy = route.has_proxy();
+    let channel = dial_plain(route, options, tuning).await?;
+    // Some proxies confirm a tunnel before they dial, or pass on only TLS.
+    if has_proxy {
+        let probed = InterceptedService::new(channel.clone(), Credentials::default());
+        if !timeout(options.dial_timeout, responds(probed)).await? {
+            return Err(DialError::BrokenTunnel);
+        }
+    }
+    Ok(channel)
+}
+
+/// Sends a health check. Any status from the member counts as a response.
+pub(crate) async fn responds(channel: Channel) -> bool {
+    let response = crate::unary::send_once(channel, &HealthCheckRequest::default()).await;
+    !response.is_err_and(|status| Error::from(status).is_from_transport())
 }
 
 pub(crate) fn invalid(endpoint: &str, reason: &dyn std::fmt::Display) -> Error {
@@ -191,53 +233,45 @@ pub(crate) fn invalid(endpoint: &str, reason: &dyn std::fmt::Display) -> Error {
 }
 
 async fn dial_plain(
-    target: Target,
+    route: Route,
     options: &Options,
     tuning: Tuning,
 ) -> Result<tonic::transport::Channel, tonic::transport::Error> {
-    let endpoint = match &target {
+    let endpoint = match &route.target {
         Target::Tcp(uri) => uri.clone().into(),
-        Target::Unix(_) => Endpoint::from_shared(format!("http://{}", target.authority()))?,
+        Target::Unix(_) => Endpoint::from_shared(format!("http://{}", route.target.authority()))?,
     };
     let endpoint = configure(endpoint, options, &tuning);
-    // It shares the timeout among a host's addresses. A Unix socket connects or fails at once.
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(options.dial_timeout));
+    let dial_timeout = options.dial_timeout;
     let connector = tower::service_fn(move |_: Uri| {
-        let (target, tcp, tuning) = (target.clone(), tcp.clone(), tuning.clone());
-        async move {
-            let socket: Box<dyn Io> = match target {
-                Target::Tcp(uri) => Box::new(tcp.oneshot(uri).await?.into_inner()),
-                Target::Unix(path) => Box::new(UnixStream::connect(path).await?),
-            };
-            Ok::<_, BoxError>(TokioIo::new(tuning.monitor(socket)))
-        }
+        let (route, tuning) = (route.clone(), tuning.clone());
+        async move { route.open(dial_timeout).await.map(|it| TokioIo::new(tuning.monitor(it))) }
     });
     endpoint.connect_with_connector(connector).await
 }
 
 /// Returns once the server has accepted the connection; the error is the cause of the failure.
 async fn dial_tls(
-    target: Target,
+    route: Route,
     options: &Options,
     tuning: Tuning,
     tls: &Tls,
 ) -> Result<tonic::transport::Channel, String> {
-    let endpoint = Endpoint::from_shared(format!("https://{}", target.authority()));
+    let endpoint = Endpoint::from_shared(format!("https://{}", route.target.authority()));
     let endpoint = configure(endpoint.map_err(|error| error.to_string())?, options, &tuning);
     let endpoint = endpoint.connect_timeout(options.dial_timeout);
     let (sender, mut verdict) = watch::channel(None);
     let tls = tls.clone();
     let connector = tower::service_fn(move |_: Uri| {
-        let (target, tls, sender) = (target.clone(), tls.clone(), sender.clone());
+        let (route, tls, sender) = (route.clone(), tls.clone(), sender.clone());
         let tuning = tuning.clone();
         async move {
-            let stream = open(&target, 443).await.inspect_err(|error| {
+            let stream = route.open(Duration::MAX).await.inspect_err(|error| {
                 sender.send_replace(Some(Err(go_format::go_error_text(error))));
             })?;
-            tls.handshake(target.host(), tuning.monitor(stream), sender).await.map(TokioIo::new)
+            tls.handshake(route.target.host(), tuning.monitor(stream), sender)
+                .await
+                .map(TokioIo::new)
         }
     });
     let channel = endpoint.connect_with_connector(connector).await;
@@ -256,21 +290,8 @@ async fn dial_tls(
 /// first request, but does serve its status.
 async fn prompt(channel: tonic::transport::Channel) -> std::convert::Infallible {
     tokio::time::sleep(PROMPT_DELAY).await;
-    let channel = InterceptedService::new(channel, Credentials::default());
-    let _ = crate::unary::send_once(channel, &HealthCheckRequest::default()).await;
+    responds(InterceptedService::new(channel, Credentials::default())).await;
     std::future::pending().await
-}
-
-pub(crate) async fn open(target: &Target, default_port: u16) -> io::Result<Box<dyn Io>> {
-    match target {
-        Target::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
-        Target::Tcp(uri) => {
-            let stream =
-                TcpStream::connect((target.host(), uri.port_u16().unwrap_or(default_port))).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream))
-        }
-    }
 }
 
 fn configure(endpoint: Endpoint, options: &Options, tuning: &Tuning) -> Endpoint {

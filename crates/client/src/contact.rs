@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use proto::oxetcd::v1::Certificate;
 
-use crate::connect::open;
+use crate::route::Route;
 use crate::secure::Tls;
 use crate::target::Target;
 
@@ -28,7 +29,8 @@ pub struct Contact {
 pub async fn attempt(endpoint: &str, tls: Option<&Tls>, timeout: Duration) -> Contact {
     let mut contact = Contact::default();
     let Ok(target) = Target::parse(endpoint) else { return contact };
-    let dial = open(&target, if tls.is_some() { 443 } else { 80 });
+    let open = |route: Route| async move { route.open(timeout).await }.boxed();
+    let dial = Route::try_each(target.clone(), tls.is_some(), timeout, open);
     let Ok(Ok(socket)) = tokio::time::timeout(timeout, dial).await else { return contact };
     let exchange = async {
         let Some(tls) = tls else {

@@ -34,7 +34,7 @@ pub enum Problem {
     /// The server speaks another protocol, such as TLS or HTTP/1.
     #[error("no valid HTTP/2 response")]
     NotHttp2,
-    /// The server speaks HTTP/2 without etcd's gRPC API, as a member's peer port does.
+    /// The server speaks HTTP/2 without etcd's gRPC API, as some peer ports do.
     #[error("no gRPC response; this may be a peer URL or another server")]
     NotGrpc,
     /// The server hangs, or the network drops the packets.

@@ -203,7 +203,7 @@ impl Error {
 }
 
 /// The innermost source. tonic's own text is only "transport error".
-fn root_cause<'a>(
+pub(crate) fn root_cause<'a>(
     error: &'a (dyn std::error::Error + 'static),
 ) -> &'a (dyn std::error::Error + 'static) {
     error.source().map_or(error, root_cause)

@@ -1,11 +1,14 @@
 //! Fetches a member's `/metrics`. This needs an HTTP/1 connection of its own: on a port without
 //! TLS, Go etcd serves only gRPC over HTTP/2.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures_util::FutureExt;
 use http::{Request, StatusCode, header};
 use http1::{Connection, RequestBody};
 
-use crate::connect::open;
+use crate::route::Route;
 use crate::secure::Tls;
 use crate::target::Target;
 
@@ -31,7 +34,16 @@ pub async fn fetch_path(
     tls: Option<&Tls>,
 ) -> Result<Bytes, FetchError> {
     let target = Target::parse(endpoint)?;
-    let mut socket = open(&target, if tls.is_some() { 443 } else { 80 }).await?;
+    let attempt = |route| fetch(route, path, tls).boxed();
+    let fetched = Route::try_each(target, tls.is_some(), Duration::MAX, attempt).await;
+    fetched.map_err(|failures| match failures.proxied {
+        Some(proxied) => format!("{}; through HTTPS_PROXY: {proxied}", failures.direct).into(),
+        None => failures.direct,
+    })
+}
+
+async fn fetch(route: Route, path: &str, tls: Option<&Tls>) -> Result<Bytes, FetchError> {
+    let (mut socket, target) = (route.open(Duration::MAX).await?, route.target);
     if let Some(tls) = tls {
         let secured = tls.connector(tls::Protocol::Http1).connect(target.host(), socket).await?;
         socket = Box::new(secured);

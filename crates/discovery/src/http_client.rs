@@ -9,10 +9,8 @@ use bytes::Bytes;
 use env::{RealClock, RealDisk};
 use go_format::quote;
 use http::header::{CONTENT_TYPE, HOST, LOCATION, PROXY_AUTHORIZATION};
-use http::{HeaderMap, Method, Request, StatusCode, Uri, request};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use http1::{Connection, Error, Io, full_body};
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 
 /// The most redirects that one request follows, as in Go.
 const REDIRECTS_MAX: usize = 10;
@@ -73,9 +71,16 @@ impl HttpClient {
         }
         let stream = match &self.proxy {
             None => connect(uri).await?,
-            Some(proxy) if is_https(uri) => secure(uri, tunnel(proxy, uri).await?).await?,
+            Some(proxy) if is_https(uri) => {
+                let stream = connect(proxy).await?;
+                secure(uri, http1::tunnel(stream, &address(uri), authorization(proxy)).await?)
+                    .await?
+            }
             Some(proxy) => {
-                request = authorize(request.uri(format!("{}{path}", origin(uri))), proxy);
+                request = request.uri(format!("{}{path}", origin(uri)));
+                if let Some(credentials) = authorization(proxy) {
+                    request = request.header(PROXY_AUTHORIZATION, credentials);
+                }
                 connect(proxy).await?
             }
         };
@@ -113,13 +118,16 @@ fn is_https(uri: &Uri) -> bool {
 
 /// `host:port`, with the scheme's default port if there is none.
 fn address(uri: &Uri) -> String {
-    let port = uri.port_u16().unwrap_or(if is_https(uri) { 443 } else { 80 });
-    format!("{}:{port}", uri.host().unwrap_or_default())
+    format!("{}:{}", uri.host().unwrap_or_default(), port(uri))
+}
+
+fn port(uri: &Uri) -> u16 {
+    uri.port_u16().unwrap_or(if is_https(uri) { 443 } else { 80 })
 }
 
 async fn connect(uri: &Uri) -> Result<Box<dyn Io>, Error> {
     let address = address(uri);
-    let stream = TcpStream::connect(&address).await;
+    let stream = dial::connect(uri.host().unwrap_or_default(), port(uri)).await;
     let stream = Box::new(stream.map_err(|error| format!("dial tcp {address}: {error}"))?);
     if is_https(uri) { secure(uri, stream).await } else { Ok(stream) }
 }
@@ -131,25 +139,12 @@ async fn secure(uri: &Uri, stream: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
     Ok(Box::new(tls::Connector::new(&context, tls::Protocol::Http1).connect(host, stream).await?))
 }
 
-/// Opens a connection to `uri` with the proxy's CONNECT method.
-async fn tunnel(proxy: &Uri, uri: &Uri) -> Result<Box<dyn Io>, Error> {
-    let request = Request::connect(address(uri)).header(HOST, address(uri));
-    let mut connection = Connection::new(connect(proxy).await?).await?;
-    let response =
-        connection.send(authorize(request, proxy).body(full_body(Bytes::new()))?).await?;
-    if !response.status().is_success() {
-        return Err(format!("the proxy responded with {}", response.status()).into());
-    }
-    Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await?)))
-}
-
-/// Adds the credentials in the proxy's URL, if it has any.
-fn authorize(request: request::Builder, proxy: &Uri) -> request::Builder {
-    let user = proxy.authority().and_then(|authority| authority.as_str().rsplit_once('@'));
-    let Some((user, _)) = user else { return request };
+/// The credentials in the proxy's URL, if it has any.
+fn authorization(proxy: &Uri) -> Option<HeaderValue> {
+    let (user, _) = proxy.authority()?.as_str().rsplit_once('@')?;
     let mut credentials: Vec<u8> = percent_encoding::percent_decode_str(user).collect();
     credentials.extend((!user.contains(':')).then_some(b':'));
-    request.header(PROXY_AUTHORIZATION, format!("Basic {}", STANDARD.encode(credentials)))
+    format!("Basic {}", STANDARD.encode(credentials)).try_into().ok()
 }
 
 #[cfg(test)]

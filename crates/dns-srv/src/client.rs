@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use tokio::net::TcpStream;
-
 use crate::Error;
 use crate::dns::{Dns, Record, records};
 
@@ -104,7 +102,7 @@ async fn validate(dns: &impl Dns, endpoint: &Endpoint) -> Result<(), String> {
     }
     let dial = async {
         let addresses = dns.resolve(&endpoint.record.address()).await?;
-        TcpStream::connect(&addresses[..]).await.map(drop).map_err(|error| error.to_string())
+        dial::race(addresses, None).await.map(drop).map_err(|error| error.to_string())
     };
     let result = tokio::time::timeout(DIAL_TIMEOUT, dial).await;
     let result = result.unwrap_or_else(|_| Err("i/o timeout".to_owned()));

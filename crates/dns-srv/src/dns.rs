@@ -51,11 +51,13 @@ impl Dns for SystemDns {
 
     async fn resolve(&self, host: &str) -> Result<Vec<SocketAddr>, String> {
         // The C library does not match `name.` with `name` in /etc/hosts; Go's resolver does.
-        let found = match tokio::net::lookup_host(host.to_owned()).await {
-            Err(_) if host.contains(".:") => tokio::net::lookup_host(host.replace(".:", ":")).await,
+        let found = match dial::resolve_host_port(host).await {
+            Err(_) if host.contains(".:") => {
+                dial::resolve_host_port(&host.replace(".:", ":")).await
+            }
             found => found,
         };
-        found.map(Iterator::collect).map_err(|error| error.to_string())
+        found.map_err(|error| error.to_string())
     }
 }
 

@@ -146,6 +146,14 @@ fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Step> {
              more columns for endpoint status and endpoint hashkv.",
         );
     }
+    let mut peer_urls = go.iter().flat_map(|(member, _)| &member.info.peer_urls);
+    if lowest == Some(V3_5) && peer_urls.any(|url| url.starts_with("http://")) {
+        add(
+            "peer-endpoints",
+            "Check that no client has a peer URL among its endpoints. As in Go 3.7, \
+             peer ports will not serve gRPC.",
+        );
+    }
     if facts.auth_enabled == Ok(true) {
         if lowest < Some(V3_6) {
             add(

@@ -190,7 +190,8 @@ impl Context {
                 Problem::NoLeader | Problem::Unavailable(_) => ("request failed", ""),
                 Problem::Closed | Problem::NotHttp2 if is_plain => (
                     "failed to connect",
-                    "; if the server uses TLS, use an https:// endpoint and --cacert",
+                    "; if the server uses TLS, use an https:// endpoint and --cacert; otherwise \
+                     this may be a peer URL",
                 ),
                 _ => ("failed to connect", ""),
             };

@@ -1,7 +1,8 @@
 //! The client side of HTTP/1.1, on a stream that the caller has dialed. The caller sets timeouts.
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::header::{HOST, PROXY_AUTHORIZATION};
+use http::{HeaderValue, Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -55,6 +56,23 @@ impl Drop for Connection {
     fn drop(&mut self) {
         self.driver.abort();
     }
+}
+
+/// Turns a connection to an HTTP proxy into one to `address`, which is `host:port`.
+pub async fn tunnel(
+    proxy: Box<dyn Io>,
+    address: &str,
+    authorization: Option<HeaderValue>,
+) -> Result<Box<dyn Io>, Error> {
+    let mut request =
+        Request::connect(address).header(HOST, address).body(full_body(Bytes::new()))?;
+    request.headers_mut().extend(authorization.map(|value| (PROXY_AUTHORIZATION, value)));
+    let mut connection = Connection::new(proxy).await?;
+    let response = connection.send(request).await?;
+    if !response.status().is_success() {
+        return Err(format!("the proxy responded with {}", response.status()).into());
+    }
+    Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await?)))
 }
 
 /// A request body that is already in memory.

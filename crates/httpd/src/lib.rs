@@ -9,8 +9,10 @@
 
 mod availability;
 mod connection;
+mod descriptors;
 mod endpoints;
 mod gzip;
+mod half_close;
 pub mod head;
 mod health;
 pub mod limits;
@@ -25,6 +27,7 @@ pub mod serve;
 
 pub use availability::{Availability, OUT_OF_SERVICE};
 pub use connection::{Connection, Security};
+pub use descriptors::Descriptors;
 pub use endpoints::{Endpoints, ROUTES};
 pub use listener::{Address, Listener, Stream};
 pub use multiplex::RequestBody;

@@ -17,8 +17,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Sleep;
 
+use crate::half_close::HalfClose;
 use crate::limits;
 use crate::listener::Stream;
+
+/// A socket's share of the limit on connections, and of that on descriptors.
+pub(crate) type Permits = [Option<OwnedSemaphorePermit>; 2];
 
 /// Makes a stream close with a TCP reset, also while hyper owns it.
 #[derive(Clone, Default)]
@@ -36,24 +40,26 @@ impl Reset {
 pub(crate) struct Lingering {
     stream: Stream,
     pub(crate) reset: Reset,
+    pub(crate) half_close: HalfClose,
     /// The linger deadline, set when the write side is shut down.
     deadline: Option<Pin<Box<Sleep>>>,
-    /// Counts the socket against the connection limit, also after an HTTP upgrade has moved it.
-    permit: Option<OwnedSemaphorePermit>,
+    /// Counts the socket against the limits, also after an HTTP upgrade has moved it.
+    permits: Permits,
 }
 
 impl Lingering {
     pub(crate) fn new(stream: Stream) -> Self {
-        Self { stream, reset: Reset::default(), deadline: None, permit: None }
+        let (reset, half_close) = (Reset::default(), HalfClose::default());
+        Self { stream, reset, half_close, deadline: None, permits: [None, None] }
     }
 
     pub(crate) const fn get_ref(&self) -> &Stream {
         &self.stream
     }
 
-    /// Holds `permit` until the stream is dropped.
-    pub(crate) fn with_permit(mut self, permit: Option<OwnedSemaphorePermit>) -> Self {
-        self.permit = permit;
+    /// Holds `permits` until the stream is dropped.
+    pub(crate) fn with_permits(mut self, permits: Permits) -> Self {
+        self.permits = permits;
         self
     }
 }
@@ -72,7 +78,17 @@ impl AsyncRead for Lingering {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let filled = buffer.filled().len();
+        let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        // TLS reports an end without `close_notify` as an error. Later reads repeat either result.
+        let is_end = match &read {
+            Ok(()) => buffer.filled().len() == filled,
+            Err(error) => error.kind() == io::ErrorKind::UnexpectedEof,
+        };
+        if is_end {
+            ready!(self.half_close.poll_release(context));
+        }
+        Poll::Ready(read)
     }
 }
 
@@ -98,7 +114,9 @@ impl AsyncWrite for Lingering {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let flushed = ready!(Pin::new(&mut self.stream).poll_flush(context));
+        self.half_close.on_flushed(context);
+        Poll::Ready(flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -18,14 +18,15 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use service::stream::Boxed;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::availability::{Admission, Availability};
 use crate::connection::{Connection, Security};
+use crate::descriptors::Descriptors;
 use crate::limits;
-use crate::linger::{Lingering, Reset};
+use crate::linger::{Lingering, Permits, Reset};
 use crate::listener::{Listener, Stream};
 use crate::multiplex::{BoxError, Driver, HttpService, RequestBody, Signals};
 use crate::preface::{self, Protocol, Rewound};
@@ -46,6 +47,8 @@ pub struct PingPolicy {
 /// The connection limits that the caller configures.
 #[derive(Clone, Debug)]
 pub struct Limits {
+    /// If false, a connection without TLS is closed after the HTTP/2 preface.
+    pub allows_plain_http2: bool,
     /// Streams that one connection may have open.
     pub concurrent_streams_max: u32,
     /// The bytes of a request body that a client may send ahead of the server's reading.
@@ -59,6 +62,8 @@ pub struct Limits {
     /// Limits the open connections; listeners may share it. At the limit, new connections wait in
     /// the kernel's backlog.
     pub connections: Option<Arc<Semaphore>>,
+    /// Limits them further, together with those of other kinds of listeners.
+    pub descriptors: Option<Descriptors>,
     /// How long requests may take to finish after the stop.
     pub drain_timeout: Duration,
     /// While the server is out of service, its clients are sent to other members.
@@ -69,12 +74,14 @@ impl Default for Limits {
     /// grpc-go's defaults, except that clients may ping at any rate.
     fn default() -> Self {
         Self {
+            allows_plain_http2: true,
             concurrent_streams_max: u32::MAX,
             stream_window: limits::STREAM_WINDOW_BYTES,
             ping_interval: Duration::from_secs(7200),
             ping_timeout: Duration::from_secs(20),
             ping_policy: None,
             connections: None,
+            descriptors: None,
             drain_timeout: limits::DRAIN_TIMEOUT,
             availability: Availability::default(),
         }
@@ -175,19 +182,20 @@ async fn accept_until_stopped(
     security: Security,
     handlers: Handlers,
     settings: Limits,
-    stop: watch::Receiver<bool>,
+    mut stop: watch::Receiver<bool>,
 ) {
     let shared = Arc::new((security, handlers, settings.clone()));
     let mut connections = JoinSet::new();
-    let mut stopped = stop.clone();
+    // Stops the connections that were accepted so far.
+    let mut closing = watch::Sender::new(false);
     loop {
         tokio::select! {
             biased;
-            () = stop_requested(&mut stopped) => break,
+            () = stop_requested(&mut stop) => break,
             Some(_) = connections.join_next() => {}
-            (permit, accepted) = accept(&listener, settings.connections.as_ref()) => match accepted {
+            (permits, accepted) = accept(&listener, &settings, &mut closing) => match accepted {
                 Ok(stream) => {
-                    let (shared, mut stop) = (Arc::clone(&shared), stop.clone());
+                    let (shared, mut stop) = (Arc::clone(&shared), closing.subscribe());
                     connections.spawn(async move {
                         let (security, handlers, settings) = &*shared;
                         let availability = &settings.availability;
@@ -196,9 +204,11 @@ async fn accept_until_stopped(
                             () = stop_requested(&mut stop) => None,
                         };
                         let Some((stream, remote)) = established else { return };
-                        let stream = Lingering::new(stream).with_permit(permit);
+                        let stream = Lingering::new(stream).with_permits(permits);
                         let config = settings.http2(remote.is_tls);
-                        let handlers = handlers(remote);
+                        let allows_http2 = remote.is_tls || settings.allows_plain_http2;
+                        let (service, http2) = handlers(remote);
+                        let handlers = (service, allows_http2.then_some(http2));
                         let served = connection(stream, config, handlers, availability, stop).await;
                         if let Err(error) = served {
                             tracing::debug!(%error, "connection closed with an error");
@@ -213,22 +223,29 @@ async fn accept_until_stopped(
         }
     }
     drop(listener);
+    closing.send_replace(true);
     let drained = async { while connections.join_next().await.is_some() {} };
     // Connections that are still open are aborted when the set is dropped.
     let _ = tokio::time::timeout(settings.drain_timeout, drained).await;
 }
 
-/// Accepts a connection once the connection limit allows it.
+/// Accepts a connection once the limits allow it.
 async fn accept(
     listener: &Listener,
-    connections: Option<&Arc<Semaphore>>,
-) -> (Option<OwnedSemaphorePermit>, io::Result<Stream>) {
-    let permit = match connections {
+    settings: &Limits,
+    closing: &mut watch::Sender<bool>,
+) -> (Permits, io::Result<Stream>) {
+    let connection = match &settings.connections {
         // The semaphore is never closed.
         Some(connections) => Arc::clone(connections).acquire_owned().await.ok(),
         None => None,
     };
-    (permit, listener.accept().await)
+    let close_idle = || _ = std::mem::take(closing).send_replace(true);
+    let descriptor = match &settings.descriptors {
+        Some(descriptors) => descriptors.acquire(close_idle).await,
+        None => None,
+    };
+    ([connection, descriptor], listener.accept().await)
 }
 
 /// Hides a service's type, so that the code of a connection is not compiled for each service.
@@ -253,7 +270,7 @@ where
 async fn connection(
     mut stream: Lingering,
     config: http2::Config,
-    (service, serve_http2): (HttpService, Http2Driver),
+    (service, serve_http2): (HttpService, Option<Http2Driver>),
     availability: &Availability,
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<()> {
@@ -265,12 +282,15 @@ async fn connection(
     match protocol {
         Protocol::Http1(first) => {
             let reset = stream.reset.clone();
+            let service = stream.half_close.track(service);
             let stream = preface::rewind(first, stream, config.stream_window as usize);
             let served =
                 Box::pin(serve_http1(stream, reset, service, deadline, availability.clone(), stop));
             served.await.map_err(io::Error::other)
         }
         Protocol::Http2 => {
+            let serve_http2 =
+                serve_http2.ok_or_else(|| io::Error::other("HTTP/2 is not served"))?;
             stream.get_ref().shorten_send_queue();
             let stop = Box::pin(async move { stop_requested(&mut stop).await });
             serve_http2(

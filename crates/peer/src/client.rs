@@ -13,9 +13,9 @@ use http::{HeaderMap, Method, StatusCode};
 use http1::{Connection, RequestBody, full_body};
 
 use crate::address::PeerUrl;
-use crate::client_pool::Pool;
+use crate::client_pool::{Origin, Pool};
 pub use crate::connect::Error;
-use crate::connect::{self, Connector, Plain};
+use crate::connect::{Connector, Plain};
 
 /// A request to a peer.
 #[derive(Clone, Debug)]
@@ -50,7 +50,6 @@ pub struct Response {
 /// An HTTP client with a connection pool. Clones share the pool.
 #[derive(Clone)]
 pub struct Client {
-    connector: Arc<dyn Connector>,
     pool: Arc<Pool>,
 }
 
@@ -58,7 +57,7 @@ impl Client {
     /// A client that opens connections with `connector`.
     #[must_use]
     pub fn new(connector: Arc<dyn Connector>) -> Self {
-        Self { connector, pool: Arc::default() }
+        Self { pool: Pool::new(connector) }
     }
 
     /// Sends a request and waits for the whole response.
@@ -66,26 +65,25 @@ impl Client {
     /// # Errors
     /// If no response arrives in time, or its body exceeds the size limit.
     pub async fn send(&self, request: Request<'_>) -> Result<Response, Error> {
-        let response = tokio::time::timeout(request.timeout, self.exchange(&request)).await;
-        let response =
-            response.unwrap_or(Err(Error::Timeout { action: "send a request to a peer" }));
-        if response.is_err() {
+        let Request { url, timeout, .. } = request;
+        let mut is_on_pooled = false;
+        let exchange = async {
+            let (mut connection, origin) = self.pool.take(url, timeout).await?;
+            is_on_pooled = origin == Origin::Pooled;
+            let mut response = connection.send(build(&request)?).await;
+            // The peer may have closed an idle connection. All of these endpoints are safe to retry.
+            if response.is_err() && std::mem::take(&mut is_on_pooled) {
+                connection = self.pool.dial(url, timeout).await?;
+                response = connection.send(build(&request)?).await;
+            }
+            self.finish(&request, connection, response?).await
+        };
+        let response = tokio::time::timeout(timeout, exchange).await;
+        if response.is_err() && is_on_pooled {
             // The other idle connections to this peer are probably dead too.
-            self.pool.clear(request.url);
+            self.pool.close_idle(url);
         }
-        response
-    }
-
-    async fn exchange(&self, request: &Request<'_>) -> Result<Response, Error> {
-        // The peer may have closed an idle connection. All of these endpoints are safe to retry.
-        if let Some(mut connection) = self.pool.take(request.url)
-            && let Ok(response) = connection.send(build(request)?).await
-        {
-            return self.finish(request, connection, response).await;
-        }
-        let mut connection = connect::http(&*self.connector, request.url, request.timeout).await?;
-        let response = connection.send(build(request)?).await?;
-        self.finish(request, connection, response).await
+        response.unwrap_or(Err(Error::Timeout { action: "send a request to a peer" }))
     }
 
     /// Reads the response's body and returns the connection to the pool.

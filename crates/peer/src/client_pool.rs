@@ -1,48 +1,134 @@
-//! The idle connections of the [`client`](crate::client). They stay until the peer or TCP
+//! The connections of the [`client`](crate::client). Idle ones stay until the peer or TCP
 //! keep-alive closes them, or newer ones displace them.
+//!
+//! Invariants: a request waits only while no connection to its URL is idle. A dial outlives its
+//! request, so the pool also grows when requests take less time than dials.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use http1::Connection;
+use tokio::sync::{Semaphore, oneshot};
 
 use crate::address::PeerUrl;
+use crate::connect::{self, Connector, Error};
 
 /// Idle connections to all peers together: enough for the lease renewals that one client stream
 /// forwards at once.
 const IDLE_MAX: usize = 128;
+/// Dials in flight to one URL.
+const DIALS_MAX: usize = 32;
 
-/// The connections, oldest first.
+pub(crate) struct Pool {
+    connector: Arc<dyn Connector>,
+    state: Mutex<State>,
+}
+
 #[derive(Default)]
-pub(crate) struct Pool(Mutex<VecDeque<Idle>>);
+struct State {
+    /// Oldest first.
+    idle: VecDeque<(PeerUrl, Connection)>,
+    /// The requests without a connection, oldest first.
+    waiting: VecDeque<(PeerUrl, oneshot::Sender<Connection>)>,
+    /// The permits of the URLs that are being dialed.
+    dials: Vec<(PeerUrl, Arc<Semaphore>)>,
+}
 
-struct Idle {
-    url: PeerUrl,
-    connection: Connection,
+/// Where a request's connection comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Pooled,
+    Dialed,
 }
 
 impl Pool {
-    /// Takes the most recently used connection to `url`.
-    pub(crate) fn take(&self, url: &PeerUrl) -> Option<Connection> {
-        let mut idle = self.lock();
-        idle.retain(|idle| idle.connection.is_usable());
-        let position = idle.iter().rposition(|idle| idle.url == *url)?;
-        idle.remove(position).map(|idle| idle.connection)
+    pub(crate) fn new(connector: Arc<dyn Connector>) -> Arc<Self> {
+        Arc::new(Self { connector, state: Mutex::default() })
     }
 
-    pub(crate) fn put(&self, url: &PeerUrl, connection: Connection) {
-        let mut idle = self.lock();
+    /// The most recently used idle connection to `url`. Without one, dials, but takes a connection
+    /// that becomes free before the dial finishes.
+    pub(crate) async fn take(
+        self: &Arc<Self>,
+        url: &PeerUrl,
+        dial_timeout: Duration,
+    ) -> Result<(Connection, Origin), Error> {
+        let mut freed = {
+            let State { idle, waiting, .. } = &mut *self.lock();
+            idle.retain(|(_, connection)| connection.is_usable());
+            let newest = idle.iter().rposition(|(to, _)| to == url);
+            if let Some((_, connection)) = newest.and_then(|position| idle.remove(position)) {
+                return Ok((connection, Origin::Pooled));
+            }
+            let (sender, freed) = oneshot::channel();
+            waiting.retain(|(_, sender)| !sender.is_closed());
+            waiting.push_back((url.clone(), sender));
+            freed
+        };
+        let dialed = tokio::select! {
+            biased;
+            Ok(connection) = &mut freed => return Ok((connection, Origin::Pooled)),
+            dialed = self.dial(url, dial_timeout) => dialed,
+        };
+        freed.close();
+        if let Ok(connection) = freed.try_recv() {
+            self.put(url, connection);
+        }
+        Ok((dialed?, Origin::Dialed))
+    }
+
+    /// Opens a connection, which goes to the pool if the caller has left.
+    pub(crate) async fn dial(
+        self: &Arc<Self>,
+        url: &PeerUrl,
+        timeout: Duration,
+    ) -> Result<Connection, Error> {
+        // The semaphore is never closed.
+        let permit = self.dial_permits(url).acquire_owned().await;
+        let (pool, to, (sender, dialed)) = (Arc::clone(self), url.clone(), oneshot::channel());
+        tokio::spawn(async move {
+            let result = connect::http(&*pool.connector, &to, timeout).await;
+            if let Err(Ok(connection)) = sender.send(result) {
+                pool.put(&to, connection);
+            }
+            drop(permit);
+        });
+        let source = std::io::ErrorKind::Interrupted.into();
+        dialed.await.map_err(|_| Error::Connect { url: url.to_string(), source })?
+    }
+
+    /// Gives a free connection to the request that has waited longest, or keeps it.
+    pub(crate) fn put(&self, url: &PeerUrl, mut connection: Connection) {
+        let State { idle, waiting, .. } = &mut *self.lock();
+        while let Some(oldest) = waiting.iter().position(|(to, _)| to == url)
+            && let Some((_, request)) = waiting.remove(oldest)
+        {
+            let Err(unwanted) = request.send(connection) else { return };
+            connection = unwanted;
+        }
         if idle.len() == IDLE_MAX {
             idle.pop_front();
         }
-        idle.push_back(Idle { url: url.clone(), connection });
+        idle.push_back((url.clone(), connection));
     }
 
-    pub(crate) fn clear(&self, url: &PeerUrl) {
-        self.lock().retain(|idle| idle.url != *url);
+    pub(crate) fn close_idle(&self, url: &PeerUrl) {
+        self.lock().idle.retain(|(to, _)| to != url);
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Idle>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn dial_permits(&self, url: &PeerUrl) -> Arc<Semaphore> {
+        let dials = &mut self.lock().dials;
+        dials.retain(|(_, permits)| Arc::strong_count(permits) > 1);
+        if let Some((_, permits)) = dials.iter().find(|(to, _)| to == url) {
+            return Arc::clone(permits);
+        }
+        let permits = Arc::new(Semaphore::new(DIALS_MAX));
+        dials.push((url.clone(), Arc::clone(&permits)));
+        permits
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -24,7 +24,6 @@ mod headers;
 mod http_pool;
 mod inbound;
 pub mod limits;
-mod lookup;
 mod members;
 pub mod message_stream;
 mod metrics;
@@ -47,7 +46,7 @@ mod transport;
 
 pub use address::{Address, PeerUrl};
 pub use chunks::Chunks;
-pub use connect::{Connector, Plain, Secure, resolve};
+pub use connect::{Connector, Plain, Secure};
 pub use frame::Error as StreamError;
 pub use http1::Io;
 pub use inbound::{Event, Inbound, SnapshotOutcome};

@@ -4,12 +4,12 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use config::{Config, SocketOptions};
 use futures_util::future::join_all;
-use httpd::{Address, Limits, Listener, PingPolicy, Security};
+use httpd::{Address, Descriptors, Limits, Listener, PingPolicy, Security};
 use membership::Url;
 use rustix::process::{Resource, getrlimit};
 use tls::ListenerKind;
@@ -23,6 +23,9 @@ use crate::{Error, go_error_text};
 
 /// File descriptors that clients cannot use up: for the WAL, the database, snapshots and peers.
 const RESERVED_DESCRIPTORS: usize = 150;
+/// The parts of them for the peer and the metrics listeners.
+const PEER_DESCRIPTORS: usize = 64;
+const METRICS_DESCRIPTORS: usize = 8;
 
 /// How long client connections stay in the backlog of a member that is not ready. Most starts take
 /// less, so a script's first health check succeeds, as with Go etcd.
@@ -110,6 +113,7 @@ impl Listeners {
         limits: Limits,
         stop: watch::Receiver<bool>,
     ) {
+        let limits = Limits { descriptors: self.descriptors(PEER_DESCRIPTORS), ..limits };
         let mut tasks = JoinSet::new();
         for Bound { urls, listener, security } in self.0 {
             tracing::info!(address = %urls[0], "serving peer traffic");
@@ -122,7 +126,14 @@ impl Listeners {
 
     /// Serves metrics and health until `stop` turns true.
     pub async fn serve_metrics(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
+        let limits = Limits { descriptors: self.descriptors(METRICS_DESCRIPTORS), ..limits };
         self.serve(Traffic::Metrics, routes, limits, stop).await;
+    }
+
+    fn descriptors(&self, reserved: usize) -> Option<Descriptors> {
+        // Each socket holds a permit while it waits for a connection.
+        let reserve = Some(Arc::new(Semaphore::new(reserved + self.0.len())));
+        shared_descriptors().map(|shared| Descriptors { reserve, ..shared })
     }
 
     async fn serve(
@@ -183,8 +194,12 @@ impl ClientListeners {
         let permits = u32::try_from(self.connections_max).unwrap_or(u32::MAX);
         let connections = Arc::new(Semaphore::new(permits as usize));
         let stream_window = routes.stream_window();
-        let limits =
-            Limits { connections: Some(Arc::clone(&connections)), stream_window, ..limits };
+        let limits = Limits {
+            connections: Some(Arc::clone(&connections)),
+            descriptors: shared_descriptors(),
+            stream_window,
+            ..limits
+        };
         // A WebSocket outlives the task of its connection, but keeps its permit.
         let (mut stopped, drain_timeout) = (stop.clone(), limits.drain_timeout);
         let websockets_closed = async move {
@@ -224,6 +239,15 @@ pub fn limits(config: &Config) -> Limits {
         ping_timeout: config.client_pings.timeout,
         ..Limits::default()
     }
+}
+
+/// The descriptors that are not reserved. All servers in the process share them, as they do its limit.
+fn shared_descriptors() -> Option<Descriptors> {
+    static SHARED: OnceLock<Arc<Semaphore>> = OnceLock::new();
+    // A limit that is too low has failed the start.
+    let count = client_connections_max().ok()?;
+    let shared = Arc::clone(SHARED.get_or_init(|| Arc::new(Semaphore::new(count))));
+    Some(Descriptors { shared, reserve: None })
 }
 
 fn client_connections_max() -> Result<usize, Error> {
@@ -276,9 +300,9 @@ async fn address(url: &Url) -> Result<Address, Error> {
     };
     let fail =
         |error| Error::Start(format!("listen tcp: lookup {host}: {}", go_error_text(&error)));
-    let found = tokio::net::lookup_host((host, port)).await.map_err(fail)?;
+    let found = dial::resolve(host, port).await.map_err(fail)?;
     let missing = || fail(io::Error::new(io::ErrorKind::NotFound, "no such host"));
-    choose(found).map(Address::Tcp).ok_or_else(missing)
+    choose(found.into_iter()).map(Address::Tcp).ok_or_else(missing)
 }
 
 /// Chooses the address to listen on as Go does: the first IPv4 address, or else the first address.

@@ -8,18 +8,19 @@ use std::time::{Duration, Instant};
 use dns_srv::{Dns, Record, SystemDns};
 use env::RealRng;
 use go_format::{GoDuration, go_error_text};
-use httpd::limits::PROBE_INTERVAL;
 use httpd::{Listener, OUT_OF_SERVICE, Stream};
 use liveness::{Member, Monitor, Monitored, Probe, Schedule};
 use rustix::io::Errno;
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::balancer::Balancer;
 
 /// How long an endpoint may take to accept a connection before it counts as dead.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Leaves the resolver time to try its other name servers. It is Go's timeout for the whole dial.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// A probe gives up this early, so that a slow name server does not make a member look hung.
+const PROBE_LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause after an accept error, which could otherwise repeat immediately.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Probes are as rare as detection within 15 s allows, because older Go members log each one that
@@ -96,7 +97,8 @@ impl Proxy {
             return result;
         }
         let address = &self.addresses[position];
-        let response = tokio::time::timeout(CHECK_TIMEOUT, half_close(address)).await;
+        let response =
+            tokio::time::timeout(CHECK_TIMEOUT, half_close(address, LOOKUP_TIMEOUT)).await;
         let is_in_service = !matches!(response, Ok(Ok(response)) if response == OUT_OF_SERVICE);
         let before = check.replace((Instant::now(), is_in_service));
         if !is_in_service && before.is_none_or(|(_, was_in_service)| was_in_service) {
@@ -106,12 +108,12 @@ impl Proxy {
     }
 
     /// Dials active endpoints until one accepts, and deactivates those that do not.
-    async fn connect(self: &Arc<Self>) -> Option<(Monitored<TcpStream>, Pick)> {
+    async fn connect(self: &Arc<Self>) -> Option<(Monitored<dial::Stream>, Pick)> {
         for _ in &self.addresses {
             let pick = self.pick().await?;
             let position = pick.position;
             let address = &self.addresses[position];
-            let error = match dial(address).await {
+            let error = match dial(address, LOOKUP_TIMEOUT).await {
                 Ok(stream) => {
                     let member = Arc::clone(&self.members[position]);
                     return Some((Monitored::new(stream, member), pick));
@@ -155,7 +157,7 @@ impl Proxy {
         let address = &self.addresses[position];
         loop {
             tokio::time::sleep(self.retry_delay).await;
-            let Err(error) = dial(address).await else { break };
+            let Err(error) = dial(address, LOOKUP_TIMEOUT).await else { break };
             let message = "failed to activate endpoint (stay inactive for another interval)";
             self.warn(address, &error, message);
         }
@@ -176,27 +178,22 @@ impl Proxy {
 
 fn responds(address: &str) -> Probe {
     let address = address.to_owned();
-    Box::pin(async move { half_close(&address).await.is_ok() })
+    Box::pin(async move { half_close(&address, PROBE_LOOKUP_TIMEOUT).await.is_ok() })
 }
 
 /// Half-closes a new connection, and returns the first bytes of the response. Only a running
 /// process reacts to that, with or without TLS.
-async fn half_close(address: &str) -> io::Result<Vec<u8>> {
-    let (mut stream, mut response) = (dial(address).await?, Vec::with_capacity(256));
+async fn half_close(address: &str, lookup_timeout: Duration) -> io::Result<Vec<u8>> {
+    let (mut stream, mut response) =
+        (dial(address, lookup_timeout).await?, Vec::with_capacity(256));
     stream.shutdown().await?;
     stream.read_buf(&mut response).await?;
     Ok(response)
 }
 
-async fn dial(address: &str) -> io::Result<TcpStream> {
-    let connect = async {
-        let found = SystemDns.resolve(address).await.map_err(io::Error::other)?;
-        TcpStream::connect(&found[..]).await
-    };
-    let stream = tokio::time::timeout(DIAL_TIMEOUT, connect).await;
-    let stream = stream.map_err(|_| io::Error::other("i/o timeout"))??;
-    stream.set_nodelay(true)?;
-    let probes = TcpKeepalive::new().with_time(PROBE_INTERVAL).with_interval(PROBE_INTERVAL);
-    SockRef::from(&stream).set_tcp_keepalive(&probes)?;
-    Ok(stream)
+async fn dial(address: &str, lookup_timeout: Duration) -> io::Result<dial::Stream> {
+    let timed_out = |_| io::Error::other("i/o timeout");
+    let found = tokio::time::timeout(lookup_timeout, SystemDns.resolve(address)).await;
+    let found = found.map_err(timed_out)?.map_err(io::Error::other)?;
+    tokio::time::timeout(DIAL_TIMEOUT, dial::race(found, None)).await.map_err(timed_out)?
 }

@@ -34,6 +34,7 @@ pub mod bad_input;
 pub mod catchup;
 pub mod clusters;
 pub mod corruption;
+pub mod dns_server;
 pub mod errors;
 pub mod faults;
 pub mod gateway_client;

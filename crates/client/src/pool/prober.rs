@@ -6,12 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use liveness::{Member, Monitor, PROBE_TIMEOUT, Schedule};
-use proto::grpc::health::v1::HealthCheckRequest;
 
-use crate::connect::{Channel, Credentials, Options, Tuning, connect_as};
-use crate::error::Error;
+use crate::connect::{Channel, Credentials, Options, Tuning, connect_as, responds};
 use crate::secure::Tls;
-use crate::unary;
 
 pub(super) const SCHEDULE: Schedule = Schedule { silent_seconds: 5, probes_unused: false };
 
@@ -59,10 +56,4 @@ async fn probe(pooled: Option<Channel>, endpoint: String, tls: Option<Tls>) -> b
         connect_as(&endpoint, &options, Tuning::DEFAULT, tls.as_ref(), Credentials::default());
     let Ok(channel) = Box::pin(dial).await else { return false };
     responds(channel).await
-}
-
-/// Any status from the member counts as a response.
-async fn responds(channel: Channel) -> bool {
-    let response = unary::send_once(channel, &HealthCheckRequest::default()).await;
-    !response.is_err_and(|status| Error::from(status).is_from_transport())
 }

@@ -88,7 +88,7 @@ fn other_members_hosts(node: &Node) -> Vec<String> {
 
 /// Resolves the hosts concurrently, so that one slow name does not delay a match.
 async fn any_resolves_to(hosts: &[String], address: IpAddr) -> bool {
-    let lookups: FuturesUnordered<_> = hosts.iter().map(|host| peer::resolve(host, 0)).collect();
+    let lookups: FuturesUnordered<_> = hosts.iter().map(|host| dial::resolve(host, 0)).collect();
     let is_match = lookups.any(|found| {
         let found = found.unwrap_or_default();
         std::future::ready(found.iter().any(|found| found.ip().to_canonical() == address))

@@ -132,8 +132,8 @@ impl Network for PeerNetwork {
         Box::pin(async move {
             let name = host.rsplit_once(':').map_or(&*host, |(name, _)| name);
             let failed = |error: std::io::Error| lookup_failure(name, &error.to_string());
-            let mut found = tokio::net::lookup_host(&host).await.map_err(failed)?;
-            let first = found.next().ok_or_else(|| lookup_failure(name, UNKNOWN_HOST))?;
+            let found = dial::resolve_host_port(&host).await.map_err(failed)?;
+            let first = found.first().ok_or_else(|| lookup_failure(name, UNKNOWN_HOST))?;
             Ok(first.to_string())
         })
     }

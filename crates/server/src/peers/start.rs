@@ -36,7 +36,8 @@ impl StartingPeers {
         Self {
             listeners: Some(listeners),
             service: PeerService::new(joiner),
-            limits: listeners::limits(config),
+            // A gRPC client that has a peer URL among its endpoints must not take it for usable.
+            limits: httpd::Limits { allows_plain_http2: false, ..listeners::limits(config) },
             stop,
             runtime: runtime.clone(),
             tasks: JoinSet::new(),

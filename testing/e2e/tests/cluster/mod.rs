@@ -16,5 +16,6 @@ mod load;
 mod manual;
 mod member_names;
 mod mixed;
+mod network_faults;
 mod peer_wire;
 mod swap;

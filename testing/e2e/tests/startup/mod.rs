@@ -4,6 +4,7 @@ mod bootstrap;
 mod config_files;
 mod diagnostics;
 mod flags;
+mod listeners;
 mod looks_dead;
 mod mistakes;
 mod not_ready;

@@ -56,6 +56,22 @@ fn clients_cannot_use_up_the_descriptors_of_the_wal() {
     assert_eq!(member.terminate(), 143);
 }
 
+#[test]
+fn idle_connections_lock_out_no_peer_and_no_probe() {
+    e2e::raise_descriptor_limit();
+    let metrics = harness::Port::take().unwrap();
+    let flag = format!("--listen-metrics-urls={}", metrics.url());
+    let mut member = Member::new("idle", server_under_test(), &[&flag]);
+    limited(&mut member, &format!("-n {DESCRIPTORS}"));
+    member.start();
+    let mut idle = Vec::new();
+    for (port, path) in [(metrics.number(), "/livez"), (member.peer_port(), "/members")] {
+        idle.extend((0..DESCRIPTORS).map(|_| idle_connection(port)));
+        assert_eq!(harness::poll::until(path, || harness::http_get(port, path)).status, 200);
+    }
+    assert!(!member.server().log().contains("failed to accept"));
+}
+
 /// The file size limit, as set by `ulimit -f` or systemd's `LimitFSIZE`, is far below the 64 MiB of
 /// the first WAL segment.
 #[test]

@@ -45,6 +45,7 @@ impl Variables<'_> {
         let idle_max = self.parse(Key::PoolMaxIdlePerHost, |it| it.parse().ok())?;
         let mut builder = ClientBuilder::new()
             .user_agent(self.0(Key::UserAgent).unwrap_or_else(|| "oxetcd".to_owned()))
+            .dns_resolver(Resolver { shuffles: self.is_on(Key::RandomizeAddresses) })
             .connect_timeout(duration(Key::ConnectTimeout)?.unwrap_or(CONNECT_TIMEOUT))
             .pool_idle_timeout(duration(Key::PoolIdleTimeout)?.unwrap_or(IDLE_TIMEOUT))
             .pool_max_idle_per_host(idle_max.unwrap_or(usize::MAX))
@@ -61,9 +62,6 @@ impl Variables<'_> {
             builder = builder.http2_prior_knowledge();
         } else if self.is_on(Key::Http1Only) {
             builder = builder.http1_only();
-        }
-        if self.is_on(Key::RandomizeAddresses) {
-            builder = builder.dns_resolver(RandomOrder);
         }
         if let Some(url) = self.0(Key::ProxyUrl) {
             let excluded = self.0(Key::ProxyExcludes).and_then(|it| NoProxy::from_string(&it));
@@ -104,15 +102,20 @@ fn parse_duration(text: &str) -> Option<Duration> {
     }
 }
 
-/// Spreads connections over a host's addresses, so that a retry can reach another server.
-struct RandomOrder;
+/// The process's shared resolver, in which a retry gets the result of a slow lookup.
+struct Resolver {
+    /// Spreads connections over a host's addresses, so that a retry can reach another server.
+    shuffles: bool,
+}
 
-impl Resolve for RandomOrder {
+impl Resolve for Resolver {
     fn resolve(&self, name: Name) -> Resolving {
+        let order = self.shuffles.then(RandomState::new);
         Box::pin(async move {
-            let mut all: Vec<_> = tokio::net::lookup_host((name.as_str(), 0)).await?.collect();
-            let order = RandomState::new();
-            all.sort_by_key(|address| order.hash_one(address));
+            let mut all = dial::resolve(name.as_str(), 0).await?;
+            if let Some(order) = order {
+                all.sort_by_key(|address| order.hash_one(address));
+            }
             let addresses: Addrs = Box::new(all.into_iter());
             Ok(addresses)
         })

@@ -1,6 +1,5 @@
 //! Clusters that form by discovery: DNS SRV records, and the v2 and v3 discovery services.
 
-mod dns_server;
 mod reverse_names;
 mod srv;
 mod v2;

@@ -2,12 +2,12 @@
 
 use std::net::Ipv4Addr;
 
+use e2e::dns_server::DnsServer;
 use e2e::http_client::{HttpClient, connector};
 use e2e::{runtime, server_under_test};
 use harness::Tool;
 use harness::pki::{Ca, Profile};
 
-use super::dns_server::DnsServer;
 use super::service;
 
 const POD: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 7);

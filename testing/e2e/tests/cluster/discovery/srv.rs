@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
+use e2e::dns_server::{DOMAIN, DnsServer};
 use e2e::server_under_test;
 use harness::pki::{Ca, Issued, Profile};
 use harness::{Cluster, Finished, Folder, Port, reference};
 
-use super::dns_server::{DOMAIN, DnsServer};
 use super::{assert_refused, form_three, listen_with_tls, members, run, service, wait_for_log};
 
 fn etcdctl(dns: &DnsServer, program: &Path, arguments: &str) -> Finished {

@@ -137,3 +137,18 @@ fn variables_select_http2_and_a_read_timeout() {
     let _member = start("AWS_HTTP2_ONLY", "true");
     poll::until("the preface of HTTP/2", || methods.lock().unwrap().iter().any(|it| it == "PRI"));
 }
+
+#[test]
+#[ignore = "needs root, for network and mount namespaces"]
+fn store_is_reached_while_the_first_name_server_is_down() {
+    let dns = e2e::dns_server::DnsServer::start();
+    let (host, mut store) = (dns.publish_host("store"), MockS3::start());
+    let _silent = dns.add_silent_primary();
+    for (_, value) in &mut store.access.variables {
+        *value = value.replace("127.0.0.1", &host);
+    }
+    let mut member = Member::new("slow-lookup", dns.wrap(&oxetcd()), &[]);
+    store.access.configure(&mut member.options, &[]);
+    member.start();
+    back_up_put(&member.endpoint());
+}

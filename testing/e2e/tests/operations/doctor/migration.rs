@@ -23,10 +23,10 @@ fn steps_follow_from_the_clusters_versions_flags_and_auth() {
     let names = Vec::from_iter(steps.iter().map(|step| step["name"].as_str().unwrap()));
     assert_eq!(
         names.join(" "),
-        "backup patch-release cluster-version v2 setting-without-effect swap"
+        "backup patch-release cluster-version peer-endpoints v2 setting-without-effect swap"
     );
-    assert!(steps[4].to_string().contains("freelist-type, set on m2,"), "{report}");
-    follow(&steps[5]);
+    assert!(steps[5].to_string().contains("freelist-type, set on m2,"), "{report}");
+    follow(&steps[6]);
 
     for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
         succeed(endpoint, line);

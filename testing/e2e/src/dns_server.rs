@@ -1,15 +1,19 @@
 //! A DNS server for the domain `cluster.test`, and a network in which programs reach only that one.
 
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use harness::{Folder, Namespaces};
 
+/// The domain of all records.
 pub const DOMAIN: &str = "cluster.test";
+/// The host that also has the address `::1`, once it is published.
+pub const DUAL_STACK: &str = "dual";
 
 const TYPE_A: u16 = 1;
 const TYPE_PTR: u16 = 12;
+const TYPE_AAAA: u16 = 28;
 const TYPE_SRV: u16 = 33;
 const HEADER_BYTES: usize = 12;
 
@@ -49,6 +53,24 @@ impl DnsServer {
         self.records.lock().unwrap().push(record);
     }
 
+    /// Gives `host.cluster.test` an address, and returns that name.
+    pub fn publish_host(&self, host: &str) -> String {
+        self.publish("host", host, 0);
+        format!("{host}.{DOMAIN}")
+    }
+
+    /// Removes all records, so that each query gets NXDOMAIN.
+    pub fn clear(&self) {
+        self.records.lock().unwrap().clear();
+    }
+
+    /// Lists a silent name server before this one. Lookups take 6 s while the result is held.
+    pub fn add_silent_primary(&self) -> UdpSocket {
+        let text = "nameserver 127.0.0.2\nnameserver 127.0.0.1\noptions timeout:6\n";
+        std::fs::write(self.folder.path().join("resolv.conf"), text).unwrap();
+        UdpSocket::bind("127.0.0.2:53").unwrap()
+    }
+
     /// Adds a reverse name of `address`.
     pub fn publish_reverse(&self, address: Ipv4Addr, name: &str) {
         let reversed = Ipv4Addr::from_bits(address.to_bits().swap_bytes());
@@ -66,7 +88,7 @@ impl DnsServer {
             folder.display(),
             program.display()
         );
-        e2e::script(&folder.join(script), &text)
+        crate::script(&folder.join(script), &text)
     }
 }
 
@@ -82,6 +104,9 @@ fn respond(query: &[u8], records: &[Record]) -> Vec<u8> {
     let is_host = records.iter().any(|(_, target, _)| *target == name);
     let answers: Vec<Vec<u8>> = match kind {
         TYPE_A if is_host => vec![vec![127, 0, 0, 1]],
+        TYPE_AAAA if is_host && labels[0] == DUAL_STACK => {
+            vec![Ipv6Addr::LOCALHOST.octets().into()]
+        }
         TYPE_SRV => records.iter().filter(|record| record.0 == name).map(srv_data).collect(),
         TYPE_PTR => records.iter().filter(|it| it.0 == name).map(|it| name_data(&it.1)).collect(),
         _ => Vec::new(),

@@ -1,0 +1,110 @@
+//! Dials a host's addresses in parallel, as in RFC 8305, so that one that drops packets costs only
+//! a short delay.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::task::JoinSet;
+
+use crate::{Stream, resolve};
+
+/// How long a dial may be pending before the next address is dialed in parallel.
+const DIAL_STAGGER: Duration = Duration::from_millis(250);
+
+/// Connects to a host name or IP address.
+///
+/// # Errors
+/// As [`resolve`] and [`race`].
+pub async fn connect(host: &str, port: u16) -> io::Result<Stream> {
+    race(resolve(host, port).await?, None).await
+}
+
+/// Connects to the first address that accepts. Those in the family of `source` are dialed from it.
+///
+/// # Errors
+/// The last failure, once all addresses have failed.
+pub async fn race(addresses: Vec<SocketAddr>, source: Option<IpAddr>) -> io::Result<Stream> {
+    Stream::new(first_connection(addresses, source).await?)
+}
+
+/// Dials the addresses with staggered starts, and returns the first connection that succeeds.
+async fn first_connection(
+    addresses: Vec<SocketAddr>,
+    source: Option<IpAddr>,
+) -> io::Result<TcpStream> {
+    if let [address] = addresses[..] {
+        return connect_from(source, address).await;
+    }
+    let (mut addresses, mut attempts) = (alternate_families(addresses).into_iter(), JoinSet::new());
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "no such host");
+    loop {
+        if let Some(address) = addresses.next() {
+            attempts.spawn(connect_from(source, address));
+        }
+        let Ok(attempt) = tokio::time::timeout(DIAL_STAGGER, attempts.join_next()).await else {
+            continue;
+        };
+        match attempt.map(|attempt| attempt.map_err(io::Error::other).flatten()) {
+            Some(Ok(stream)) => return Ok(stream),
+            Some(Err(error)) => failure = error,
+            None => return Err(failure),
+        }
+    }
+}
+
+async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
+        socket.bind(SocketAddr::new(source, 0))?;
+    }
+    socket.connect(address).await
+}
+
+/// Lets IPv6 and IPv4 take turns, since a fault often affects a whole family.
+fn alternate_families(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    for next in 1..addresses.len() {
+        let was_ipv4 = addresses[next - 1].is_ipv4();
+        if let Some(other) = addresses[next..].iter().position(|it| it.is_ipv4() != was_ipv4) {
+            addresses[next..=next + other].rotate_right(1);
+        }
+    }
+    addresses
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn dial_uses_the_first_reachable_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let open = listener.local_addr().unwrap();
+        let addresses = resolve("localhost", open.port()).await.unwrap();
+        assert!(addresses.contains(&open), "{addresses:?}");
+        let reserved = harness::Port::take().unwrap();
+        let closed = SocketAddr::from(([127, 0, 0, 1], reserved.number()));
+        let source = IpAddr::from([127, 0, 0, 2]);
+        let stream = first_connection(vec![closed, open], Some(source)).await.unwrap();
+        assert_eq!(stream.local_addr().unwrap().ip(), source);
+        assert_eq!(stream.peer_addr().unwrap(), open);
+        let refused = first_connection(vec![closed, closed], None).await.unwrap_err();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(
+            first_connection(Vec::new(), None).await.unwrap_err().kind(),
+            io::ErrorKind::NotFound
+        );
+        let zoned = resolve("::1", 1).await.unwrap();
+        assert_eq!(zoned, ["[::1]:1".parse().unwrap()]);
+    }
+
+    #[test]
+    fn families_alternate_and_keep_their_order() {
+        let all = ["[::1]:1", "[::1]:2", "[::1]:3", "[::1]:4", "127.0.0.1:5", "127.0.0.1:6"];
+        let ordered = alternate_families(all.map(|it| it.parse().unwrap()).into());
+        assert_eq!(ordered.iter().map(SocketAddr::port).collect::<Vec<_>>(), [1, 5, 2, 6, 3, 4]);
+    }
+}
