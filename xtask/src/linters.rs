@@ -56,8 +56,8 @@ pub fn clients() -> Result<()> {
             python(),
             "-m pip install --no-compile --upgrade --target=python ruff==0.17.8 mypy==2.5.0",
         ),
-        (Command::new(copy.join("python/bin/ruff")), "check client.py"),
-        (python(), "-m mypy --strict --ignore-missing-imports client.py"),
+        (Command::new(copy.join("python/bin/ruff")), "check client.py watcher.py"),
+        (python(), "-m mypy --strict --ignore-missing-imports client.py watcher.py"),
         (harness::maven(), "dependency:copy-dependencies checkstyle:check"),
         (Command::new("javac"), "-Xlint:all -Werror -cp jars/* JetcdClient.java"),
     ] {

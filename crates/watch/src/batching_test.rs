@@ -186,7 +186,7 @@ fn resume(compacted: i64, watches: &[(KeyRange, i64)]) -> (Vec<Vec<i64>>, usize)
     }
     let actions = hub.catch_up().unwrap();
     assert!(!hub.needs_catch_up());
-    (actions.iter().map(|Action::Send(_, it)| revisions(it)).collect(), view.read.get())
+    (actions.into_iter().map(|it| revisions(&unwrap_send(it).1)).collect(), view.read.get())
 }
 
 #[test]
@@ -262,7 +262,7 @@ fn catch_up_work(starts: [i64; 4], drain_bytes: usize) -> Work {
     for turn in (0..4).cycle() {
         while hub.needs_catch_up() {
             let Ok(actions) = hub.catch_up();
-            for Action::Send(stream, response) in actions {
+            for (stream, response) in actions.into_iter().map(unwrap_send) {
                 work.responses += 1;
                 work.events += response.events.len();
                 queues[stream.0 as usize].push_back(weight(&response));

@@ -68,7 +68,7 @@ fn watcher_lagging_for_two_ticks_is_cancelled_as_compacted() {
     for (ticks, is_cancelled) in [(0, false), (1, false), (2, true)] {
         let mut clients = slow_reader(&mut SeededRng::new(2));
         clients.compact();
-        (0..ticks).for_each(|_| clients.event(Event::PastTick));
+        (0..ticks).for_each(|_| clients.event(Event::Tick));
         assert_eq!(clients.hub.views.has_past(), !is_cancelled);
         assert_eq!(clients.is_cancelled(), is_cancelled, "{ticks} ticks");
     }
@@ -117,7 +117,7 @@ fn new_watch_at_a_compacted_revision_is_cancelled_despite_earlier_views() {
     let start = clients.list.compacted - 1;
     sent(&mut clients.hub, Event::Create(stream, create(KeyRange::All, 0, start)));
     let responses = clients.hub.catch_up().unwrap_or_else(|error| match error {});
-    let Action::Send(of, response) = &responses[0];
+    let (of, response) = &unwrap_send(responses[0].clone());
     assert_eq!((*of, response.canceled), (stream, true));
     assert_eq!(response.compact_revision, clients.list.compacted);
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::error::Error;
 use proto::raw::WatchResponse;
 use types::KeyRange;
 
@@ -77,9 +78,10 @@ pub enum Event<H> {
     /// Progress notifications are due for one of the [`PROGRESS_SLOTS`](crate::PROGRESS_SLOTS)
     /// slots.
     ProgressTick(u64),
-    /// Expires the earlier views that were already retained at the previous such tick. Watchers
-    /// that still need them are cancelled as compacted.
-    PastTick,
+    /// [`TICK_INTERVAL`](crate::TICK_INTERVAL) has passed. Expires pauses, and the earlier views
+    /// that were already retained at the previous tick. Watchers that still need those views are
+    /// cancelled as compacted.
+    Tick,
     /// Changes nothing. It wakes the hub's caller, to read [`Hub::lagging`](crate::Hub::lagging).
     Wake,
 }
@@ -90,4 +92,7 @@ pub enum Action {
     /// Queue a response. Its header holds only the revision. The caller reports its
     /// [weight](crate::weight) in an [`Event::Drained`] once it leaves the queue.
     Send(StreamId, WatchResponse),
+    /// End a stream after its queued responses, because it has lost its last watcher for this
+    /// reason. The caller then reports [`Event::Close`].
+    End(StreamId, Error),
 }

@@ -9,6 +9,7 @@ mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::raw::WatchResponse;
 
@@ -25,6 +26,10 @@ use crate::watcher::{COMPACTED, Watcher};
 
 /// The number of ticks over which one interval's progress notifications are spread.
 pub const PROGRESS_SLOTS: u64 = 10;
+
+/// The time between two [`Event::Tick`]s. Lagging watchers can read compacted history for at least
+/// this long, and at most twice as long.
+pub const TICK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// etcd's cancel reason for a duplicate watch id.
 pub const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
@@ -95,10 +100,10 @@ impl<H: History> Hub<H> {
         }
     }
 
-    /// The number of watchers, and the number of those that lag.
+    /// The number of watchers, and the number of those that lag or are paused.
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
-        let lagging = self.streams.values().map(|stream| stream.lagging.len()).sum();
+        let lagging = self.streams.values().map(|it| it.lagging.len() + it.paused.len()).sum();
         (self.watchers.len(), lagging)
     }
 
@@ -143,7 +148,10 @@ impl<H: History> Hub<H> {
             Event::Progress(stream) => self.progress(stream, &mut actions),
             Event::Drained(stream, bytes) => self.drained(stream, bytes),
             Event::ProgressTick(slot) => self.progress_tick(slot, &mut actions),
-            Event::PastTick => self.views.tick(),
+            Event::Tick => {
+                self.views.tick();
+                self.expire_pauses(&mut actions);
+            }
             Event::Wake => {}
         }
         Ok(actions)
@@ -164,7 +172,7 @@ impl<H: History> Hub<H> {
         let revision = self.revision;
         // The permissions may have changed since the request was authorized.
         if let Some(denial) = self.denial(stream, &create.range) {
-            let reason = proto::error::Status::from(denial).to_string();
+            let reason = proto::error::Status::from(denial.error()).to_string();
             return self.send(stream, response::refused(revision, reason), actions);
         }
         let Some(entry) = self.streams.get_mut(&stream) else { return };
@@ -230,6 +238,7 @@ impl<H: History> Hub<H> {
         if let Some(stream) = self.streams.get_mut(&watcher.stream) {
             stream.watchers.remove(&watcher.watch_id);
             stream.lagging.remove(&id);
+            stream.paused.remove(&id);
         }
         self.update_ready(watcher.stream);
     }
@@ -252,12 +261,12 @@ impl<H: History> Hub<H> {
         }
     }
 
-    /// Responds to a pending progress request once no watcher on the stream lags. As in Go etcd,
-    /// there is no response if the stream has no watches or one of them starts at a future
+    /// Responds to a pending progress request once all watchers of the stream are synced. As in Go
+    /// etcd, there is no response if the stream has no watches or one of them starts at a future
     /// revision.
     fn respond_to_progress(&mut self, stream: StreamId, actions: &mut Vec<Action>) {
         let Some(entry) = self.streams.get_mut(&stream) else { return };
-        let is_lagging = !entry.lagging.is_empty();
+        let is_lagging = entry.unsynced().next().is_some();
         env::planted!("progress-before-events", is_lagging = false);
         if !entry.progress_requested || is_lagging {
             return;

@@ -19,6 +19,8 @@ use crate::response::weight;
 mod batching;
 #[path = "earlier_views_test.rs"]
 mod earlier_views;
+#[path = "pause_test.rs"]
+mod pause;
 
 /// An in-memory history.
 #[derive(Clone, Debug)]
@@ -204,7 +206,7 @@ impl Clients {
     }
 
     fn perform(&mut self, actions: Vec<Action>) {
-        for Action::Send(stream, response) in actions {
+        for (stream, response) in actions.into_iter().map(unwrap_send) {
             self.queues.get_mut(&stream).expect("the stream is open").push(response);
         }
     }
@@ -387,9 +389,14 @@ fn create(range: KeyRange, watch_id: i64, start_revision: i64) -> Create {
     }
 }
 
+fn unwrap_send(action: Action) -> (StreamId, WatchResponse) {
+    let Action::Send(stream, response) = action else { panic!("unexpected {action:?}") };
+    (stream, response)
+}
+
 fn sent(hub: &mut Hub<List>, event: Event<List>) -> Vec<WatchResponse> {
     let actions = hub.handle(event).unwrap_or_else(|error| match error {});
-    actions.into_iter().map(|Action::Send(_, response)| response).collect()
+    actions.into_iter().map(|action| unwrap_send(action).1).collect()
 }
 
 #[test]
@@ -448,8 +455,7 @@ fn compacted_hub() -> (Hub<List>, StreamId) {
 fn cancelling_a_compacted_watch_gets_one_response() {
     let (mut hub, stream) = compacted_hub();
     let id = sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 1)))[0].watch_id;
-    let Action::Send(_, cancel) =
-        hub.catch_up().unwrap_or_else(|error| match error {}).pop().unwrap();
+    let (_, cancel) = unwrap_send(hub.catch_up().unwrap().pop().unwrap());
     assert!(cancel.canceled && cancel.compact_revision > 0, "{cancel:?}");
     let responses = sent(&mut hub, Event::Cancel(stream, id));
     assert_eq!(responses.len(), 1);
@@ -496,8 +502,7 @@ fn progress_response_follows_cancellation_of_lagging_watchers() {
     sent(&mut hub, Event::Create(stream, create(KeyRange::All, 0, 1)));
     assert!(sent(&mut hub, Event::Progress(stream)).is_empty(), "one watcher lags");
     let actions = hub.catch_up().unwrap_or_else(|error| match error {});
-    let responses =
-        actions.iter().map(|Action::Send(_, response)| (response.watch_id, response.canceled));
+    let responses = actions.into_iter().map(unwrap_send).map(|(_, it)| (it.watch_id, it.canceled));
     assert_eq!(responses.collect::<Vec<_>>(), [(1, true), (response::NO_WATCH, false)]);
 }
 

@@ -10,8 +10,10 @@ const COMPACTED_IDS_MAX: usize = 10_000;
 pub(crate) struct Stream {
     /// The hub's watcher ids by the client's watch ids.
     pub(crate) watchers: BTreeMap<i64, u64>,
-    /// The watchers that are not synced.
+    /// The watchers that are neither synced nor paused.
     pub(crate) lagging: BTreeSet<u64>,
+    /// The watchers that have lost their permission, each with the number of ticks since then.
+    pub(crate) paused: BTreeMap<u64, u32>,
     /// The next watch id to assign automatically.
     next_id: i64,
     /// Bytes queued and not drained yet.
@@ -28,6 +30,11 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
+    /// The lagging and the paused watchers.
+    pub(crate) fn unsynced(&self) -> impl Iterator<Item = &u64> {
+        self.lagging.iter().chain(self.paused.keys())
+    }
+
     /// Records a watch cancelled by compaction. Beyond [`COMPACTED_IDS_MAX`], the lowest id is
     /// dropped.
     pub(crate) fn record_compacted(&mut self, watch_id: i64) {

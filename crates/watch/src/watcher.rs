@@ -24,6 +24,8 @@ pub(crate) struct Watcher {
     /// in which case no revision in between had events for it.
     pub(crate) next: i64,
     pub(crate) synced: bool,
+    /// The watcher has not been synced since it regained its permission.
+    pub(crate) lags_after_pause: bool,
 }
 
 impl Watcher {
@@ -39,6 +41,7 @@ impl Watcher {
             idle: true,
             next,
             synced: false,
+            lags_after_pause: false,
         }
     }
 

@@ -171,6 +171,7 @@ impl Counts {
             ("watches: streams aborted", tally.streams_aborted),
             ("watches: denied", tally.watches_denied),
             ("watches: lost their permission", tally.watches_revoked),
+            ("watches: resumed after a pause", tally.watches_resumed),
             ("quotas: refused for keys", tally.key_refusals),
             ("quotas: refused for history", tally.history_refusals),
             ("compared: audit lines", tally.audit_lines_checked),

@@ -78,11 +78,14 @@ impl ReplySource<WatchResponse> for Responder {
         let Some(responses) = &mut self.responses else { return Poll::Ready(None) };
         let Session { server, creates, .. } = &*self.session;
         let Some(mut response) = ready!(responses.poll_next(context)) else {
+            let end_reason = responses.end_reason();
             self.responses = None;
             self.session.close();
-            // A running member closes a stream whose caller lets too many responses accumulate.
-            // Go's client resumes its watches after `Unavailable`.
-            let reason = if server.node.is_stopping() {
+            // After `Unavailable`, Go's client logs in and resumes its watches, including one whose
+            // create request was in flight. The reason's own code would fail them all.
+            let reason = if let Some(reason) = end_reason {
+                Error::new(Code::Unavailable, reason.text())
+            } else if server.node.is_stopping() {
                 EtcdError::Stopped.into()
             } else {
                 Error::new(Code::Unavailable, "etcdserver: too many unread watch responses")

@@ -131,7 +131,7 @@ async fn start(name: &str) -> (Box<SteppedNode>, Server, Caller, PathBuf) {
 }
 
 #[tokio::test]
-async fn watch_ends_if_its_permission_is_lost_and_regained_in_one_batch() {
+async fn watch_ends_if_its_user_is_deleted_and_added_in_one_batch() {
     let (mut member, server, ann, data_dir) = start("one-batch").await;
     let watching = tokio::spawn(async move {
         let (requests, mut replies) = server.watch(&ann).await.unwrap();
@@ -144,11 +144,13 @@ async fn watch_ends_if_its_permission_is_lost_and_regained_in_one_batch() {
     let mut replies = run_to_completion(&mut member, watching).await;
 
     let entry = InternalRaftRequest::default;
-    let revoke = pb::AuthUserRevokeRoleRequest { name: "ann".to_owned(), role: "a".to_owned() };
+    let delete = pb::AuthUserDeleteRequest { name: "ann".to_owned() };
+    let add = setup_requests().into_iter().rfind(|it| it.auth_user_add.is_some()).unwrap();
     let put = pb::PutRequest { key: "a".into(), ..Default::default() };
     let grant = pb::AuthUserGrantRoleRequest { user: "ann".to_owned(), role: "a".to_owned() };
-    let last = member.node().raft().committed.get() + 3;
-    propose(&member, InternalRaftRequest { auth_user_revoke_role: Some(revoke), ..entry() });
+    let last = member.node().raft().committed.get() + 4;
+    propose(&member, InternalRaftRequest { auth_user_delete: Some(delete), ..entry() });
+    propose(&member, add);
     propose(&member, InternalRaftRequest { put: Some(put), ..entry() });
     propose(&member, InternalRaftRequest { auth_user_grant_role: Some(grant), ..entry() });
     while member.node().raft().committed.get() < last {

@@ -26,6 +26,8 @@ use crate::upstream::{self, encode, is_auth_refusal};
 
 /// The pause before a broken watch is opened again.
 const RESUME_DELAY: Duration = Duration::from_millis(200);
+/// The additional delay while its user lacks the permission.
+const DENIED_DELAY: Duration = Duration::from_secs(1);
 /// How long a watch stays open unread. The streams of a connection take turns at the memory of a busy
 /// member, so it would block the other feeds.
 const UNREAD_MAX: Duration = Duration::from_secs(1);
@@ -147,11 +149,12 @@ impl Shared {
     /// Watches, on one member after another, until the watch cannot be resumed.
     async fn follow(&self) -> Closed {
         let mut start_min = 1;
+        let mut denied_since = None;
         loop {
             // A member reports no progress for a watch that starts after its current revision, so
             // the watch starts one revision early unless that one is compacted.
             let start = (self.next_revision() - 1).max(start_min);
-            match self.watch_from(start).await {
+            match self.watch_from(start, &mut denied_since).await {
                 Ok(Closed::Compacted(_, revision)) if revision <= self.next_revision() => {
                     start_min = revision;
                 }
@@ -166,8 +169,13 @@ impl Shared {
         }
     }
 
-    /// Watches on one member.
-    async fn watch_from(&self, start_revision: i64) -> Result<Closed, Error> {
+    /// Watches on one member. `denied_since` is the start of the current series of refusals for
+    /// lack of permission.
+    async fn watch_from(
+        &self,
+        start_revision: i64,
+        denied_since: &mut Option<Instant>,
+    ) -> Result<Closed, Error> {
         let Source { store, caller, request, .. } = &*self.source;
         let create =
             WatchCreateRequest { start_revision, progress_notify: true, ..request.clone() };
@@ -179,7 +187,13 @@ impl Shared {
             let is_wanted = *wanted.borrow_and_update() >= next;
             tokio::select! {
                 response = upstream::next(&mut stream), if is_wanted => {
-                    if let Some(closed) = self.receive(response?.ok_or(EtcdError::Stopped)?) {
+                    let response = response?.ok_or(EtcdError::Stopped)?;
+                    if is_denied(&response) {
+                        let since = *denied_since.get_or_insert_with(Instant::now);
+                        return self.pause(&response, since).await;
+                    }
+                    *denied_since = None;
+                    if let Some(closed) = self.receive(response) {
                         return Ok(closed);
                     }
                 }
@@ -191,6 +205,18 @@ impl Shared {
                 }
             }
         }
+    }
+
+    /// Treats a watch that cannot be reopened as a member treats a running one, so that the clients'
+    /// other watchers keep their streams. The error makes the feed try again.
+    async fn pause(&self, refusal: &WatchResponse, since: Instant) -> Result<Closed, Error> {
+        if since.elapsed() < ::watch::PAUSE_TIMEOUT {
+            sleep(DENIED_DELAY).await;
+            return Err(EtcdError::WatchCanceled.into());
+        }
+        let revision = self.next_revision() - 1;
+        let header = ResponseHeader { revision, ..refusal.header.unwrap_or_default() };
+        Ok(Closed::Canceled(header, EtcdError::PermissionDenied.text().to_owned()))
     }
 
     /// Adds a response to the history, unless it cancels the watch.
@@ -227,6 +253,11 @@ impl Shared {
     fn next_revision(&self) -> i64 {
         self.history.borrow().next
     }
+}
+
+/// Whether a member refuses a watch for lack of permission. The protocol has only a text for that.
+fn is_denied(response: &WatchResponse) -> bool {
+    response.created && response.cancel_reason.ends_with(EtcdError::PermissionDenied.text())
 }
 
 /// A member refuses to resume a watch, usually because its token has expired since. To the clients

@@ -31,7 +31,7 @@ struct Batch {
 pub enum Closed {
     /// The revisions before this one are compacted.
     Compacted(ResponseHeader, i64),
-    /// The member canceled the running watch for this reason: its user has lost the permission.
+    /// The watch is canceled for this reason: its user has lost the permission for good.
     Canceled(ResponseHeader, String),
     Failed(Error),
 }

@@ -241,7 +241,12 @@ impl Stream {
             Item::Closed(Closed::Canceled(header, cancel_reason)) => {
                 self.watchers.remove(&id);
                 let canceled = response(header, id);
+                let end = Error::new(Code::Unavailable, cancel_reason.clone());
                 self.send(WatchResponse { canceled: true, cancel_reason, ..canceled }).await?;
+                // As a member does, because some clients ignore the cancellation.
+                if self.watchers.is_empty() {
+                    return Err(end);
+                }
             }
             Item::Closed(Closed::Failed(error)) => return Err(error),
         }

@@ -9,7 +9,7 @@ use harness::{Cluster, Folder};
 use proto::etcdserverpb::{AuthenticateRequest, LeaseKeepAliveRequest, WatchCreateRequest};
 
 use crate::caching::cached;
-use crate::process::{Proxy, wait_for_watchers};
+use crate::process::{Proxy, member_metric, wait_for_watchers};
 use crate::support::{assert_fails, connect, events, options, start, write};
 use crate::watches::{RawStream, key};
 
@@ -17,7 +17,8 @@ scenarios!(
     user_without_rights_gets_nothing_from_cache_or_watch,
     watch_with_an_invalid_token_is_not_joined_or_resumed,
     keep_alive_stream_outlives_its_jwt,
-    only_the_watcher_that_loses_its_permission_ends,
+    only_the_watcher_that_loses_its_permission_pauses,
+    pause_continues_on_another_member,
 );
 go_scenarios!(user_without_rights_gets_nothing_from_cache_or_watch);
 
@@ -112,7 +113,7 @@ async fn watch_with_an_invalid_token_is_not_joined_or_resumed(program: &Path) {
     assert_eq!(events(&mut resumed, 1).await, "+k=1");
 }
 
-async fn only_the_watcher_that_loses_its_permission_ends(program: &Path) {
+async fn only_the_watcher_that_loses_its_permission_pauses(program: &Path) {
     let (cluster, direct) = start(program, 1, &[]).await;
     let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
     let root = enable_auth(&cluster, &direct).await;
@@ -124,12 +125,45 @@ async fn only_the_watcher_that_loses_its_permission_ends(program: &Path) {
 
     root.role_revoke_permission("ann", "k").await.unwrap();
     write(&root, "k=1").await;
-    let end = stream.responses.message().await.unwrap().unwrap();
-    assert_eq!((end.watch_id, end.canceled, end.events.len()), (lost.watch_id, true, 0));
-    assert_eq!(end.cancel_reason, EtcdError::PermissionDenied.text());
     write(&root, "other=1").await;
-    let next = stream.responses.message().await.unwrap().unwrap();
-    assert_eq!((next.watch_id, next.events.len()), (kept.watch_id, 1));
+    let mut next = async || {
+        let response = stream.next().await;
+        (response.watch_id, response.events.len())
+    };
+    assert_eq!(next().await, (kept.watch_id, 1));
+    root.role_grant_permission("ann", "k", PermissionType::Read).await.unwrap();
+    assert_eq!(next().await, (lost.watch_id, 1));
+
+    root.user_delete("ann").await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(stream.next().await.cancel_reason, EtcdError::PermissionDenied.text());
+    }
+    assert_eq!(stream.responses.message().await.unwrap_err().code(), tonic::Code::Unavailable);
+}
+
+async fn pause_continues_on_another_member(program: &Path) {
+    let (mut cluster, direct) = start(program, 3, &[]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let root = enable_auth(&cluster, &direct).await;
+    let ann = login(&proxy, "ann").await;
+    let mut stream = RawStream::open(ann.channel().await.unwrap(), false).await;
+    stream.create(key("k")).await;
+    let serving = wait_for_watchers(&cluster, 1).await.iter().position(|it| *it == 1).unwrap();
+    root.role_revoke_permission("ann", "k").await.unwrap();
+    write(&root, "k=1").await;
+    // A login returns once its member has applied all earlier entries.
+    for endpoint in cluster.endpoints() {
+        connect(vec![endpoint]).user("root", "secret").await.unwrap();
+    }
+
+    cluster.member(serving).kill().unwrap();
+    let responses = r#"grpc_server_msg_sent_total{grpc_method="Watch""#;
+    let count = || member_metric(&cluster, responses).iter().sum::<u64>();
+    let before = count();
+    until_async("the watch is refused repeatedly", async || count() >= before + 2).await;
+    let grant = async || root.role_grant_permission("ann", "k", PermissionType::Read).await;
+    until_async("the permission returns", grant).await;
+    assert_eq!(stream.next().await.events.len(), 1);
 }
 
 async fn keep_alive_stream_outlives_its_jwt(program: &Path) {

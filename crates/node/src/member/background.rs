@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::handle::Node;
 use crate::options::Options;
 use crate::pipeline::Owners;
-use crate::pipeline::watch::{notify_progress, release_history};
+use crate::pipeline::watch::{notify_progress, tick_hub};
 use crate::repair::Scrubber;
 
 /// Spawns all background tasks. They stop with the member.
@@ -53,7 +53,7 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     spawn(owners, node.agreement().clone().monitor_hash_kv());
     spawn(owners, node.tokens().clone().expire_tokens());
     spawn(owners, notify_progress(context(), queues(), options.watch_progress_interval));
-    spawn(owners, release_history(context(), queues()));
+    spawn(owners, tick_hub(context(), queues()));
     spawn(owners, node.v2().clone().expire_keys());
 }
 

@@ -7,6 +7,8 @@
 //! Invariant: the header of a response with events holds the revision through which its watcher has
 //! been sent everything, so a client may resume after it.
 
+use proto::error::Error;
+
 use super::Hub;
 use crate::batch::{Batch, Matcher};
 use crate::catch_up::{Scan, Scanned};
@@ -15,6 +17,7 @@ use crate::event::{Action, StreamId};
 use crate::fragment;
 use crate::read_ahead::ReadAhead;
 use crate::response;
+use crate::stream::Stream;
 use crate::views::Views;
 use crate::watcher::Watcher;
 
@@ -109,13 +112,13 @@ impl<H: History> Hub<H> {
         }
     }
 
-    /// Drops the earlier views that no lagging watcher needs.
+    /// Drops the earlier views that no lagging or paused watcher needs.
     fn release_views(&mut self) {
         if !self.views.has_past() {
             return;
         }
-        let lagging = self.streams.values().flat_map(|stream| &stream.lagging);
-        let positions = lagging.map(|id| self.watchers[id].next);
+        let unsynced = self.streams.values().flat_map(Stream::unsynced);
+        let positions = unsynced.map(|id| self.watchers[id].next);
         let needed = positions.filter(|next| *next >= self.views.from()).min();
         self.views.release(needed.unwrap_or(i64::MAX));
     }
@@ -153,13 +156,7 @@ impl<H: History> Hub<H> {
             let watcher = self.watchers.get_mut(id).expect("a lagging watcher exists");
             watcher.next = watcher.next.max(through + 1);
             if watcher.next > self.revision {
-                watcher.synced = true;
-                self.index.insert(&watcher.range, *id);
-                self.streams
-                    .get_mut(&stream)
-                    .expect("a watcher's stream is open")
-                    .lagging
-                    .remove(id);
+                self.mark_synced(*id);
             }
         }
     }
@@ -192,7 +189,15 @@ impl<H: History> Hub<H> {
         true
     }
 
-    fn mark_lagging(&mut self, id: u64, from: i64) {
+    pub(super) fn mark_synced(&mut self, id: u64) {
+        let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
+        (watcher.synced, watcher.lags_after_pause) = (true, false);
+        self.index.insert(&watcher.range, id);
+        let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
+        stream.lagging.remove(&id);
+    }
+
+    pub(super) fn mark_lagging(&mut self, id: u64, from: i64) {
         let watcher = self.watchers.get_mut(&id).expect("a synced watcher exists");
         let next = watcher.next.max(from);
         env::planted!("watch-goes-back", next = watcher.next);
@@ -218,13 +223,17 @@ impl<H: History> Hub<H> {
                 self.watchers.get_mut(&id).expect("a lagging watcher exists").next = compacted;
                 continue;
             });
-            let (stream, watch_id) = (self.watchers[&id].stream, self.watchers[&id].watch_id);
+            let Watcher { stream, watch_id, lags_after_pause, .. } = self.watchers[&id];
             self.remove(id);
             self.streams
                 .get_mut(&stream)
                 .expect("a ready stream is open")
                 .record_compacted(watch_id);
             self.send(stream, response::compacted(watch_id, compacted), actions);
+            // Go etcd would have sent the events, and Patroni notices only the end of its stream.
+            if lags_after_pause {
+                self.end_if_empty(stream, Error::Compacted, actions);
+            }
         }
     }
 }

@@ -104,7 +104,10 @@ fn notified(hub: &mut Hub<Put>, event: Event<Put>) -> Vec<i64> {
         let Ok(more) = hub.catch_up();
         actions.extend(more);
     }
-    let ids = |Action::Send(_, response)| vec![response.watch_id; response.events.len()];
+    let ids = |action| match action {
+        Action::Send(_, response) => vec![response.watch_id; response.events.len()],
+        Action::End(..) => panic!("a stream without a user has ended"),
+    };
     let mut notified: Vec<i64> = actions.into_iter().flat_map(ids).collect();
     notified.sort_unstable();
     notified

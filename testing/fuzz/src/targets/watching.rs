@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
 use proto::mvccpb;
 use proto::raw::WatchResponse;
 use types::KeyRange;
-use watch::{Action, Change, Changes, Create, Event, Filter, History, Hub, Kind, Limits, StreamId};
+use watch::{
+    Action, Change, Changes, Create, Denial, Event, Filter, History, Hub, Kind, Limits,
+    Permissions, StreamId,
+};
 
 use crate::features::Features;
 use crate::input::Input;
@@ -27,6 +31,8 @@ const LIMITS: Limits = Limits {
 };
 
 const STREAMS: u64 = 3;
+/// The stream whose permissions change.
+const RESTRICTED: StreamId = StreamId(0);
 
 /// The watch ID in a response that rejects a create request or reports stream-wide progress.
 const NO_WATCH: i64 = -1;
@@ -111,6 +117,31 @@ fn key(input: &mut Input<'_>) -> Bytes {
     Bytes::from(format!("k{}", input.below(5)))
 }
 
+/// The permissions of [`RESTRICTED`].
+#[derive(Clone, Default, Debug)]
+struct Grants {
+    /// Applies to every range.
+    user: Option<Denial>,
+    forbidden: Option<Bytes>,
+}
+
+impl Permissions for Grants {
+    fn denial(&self, _: &str, range: &KeyRange) -> Option<Denial> {
+        let is_forbidden = self.forbidden.as_ref().is_some_and(|key| range.contains(key));
+        self.user.or(is_forbidden.then_some(Denial::NotGranted))
+    }
+}
+
+impl Grants {
+    /// Checks a response at the time that the hub sends it.
+    fn check(&self, stream: StreamId, response: &WatchResponse) {
+        for event in response.events.iter().filter(|_| stream == RESTRICTED) {
+            let kv = mvccpb::Event::decode(&event[..]).expect("an event").kv.expect("a key");
+            assert_eq!(self.denial("", &KeyRange::Key(kv.key)), None, "a forbidden event");
+        }
+    }
+}
+
 /// The client's view of one watcher.
 struct WatcherModel {
     create: Create,
@@ -125,6 +156,7 @@ struct Run {
     queues: BTreeMap<StreamId, Vec<WatchResponse>>,
     pending_creates: BTreeMap<StreamId, Vec<Create>>,
     watches: BTreeMap<(StreamId, i64), WatcherModel>,
+    grants: Grants,
     features: Features,
 }
 
@@ -135,9 +167,45 @@ impl Run {
     }
 
     fn perform(&mut self, actions: Vec<Action>) {
-        for Action::Send(stream, response) in actions {
-            self.queues.get_mut(&stream).expect("the stream is open").push(response);
+        let mut ended = Vec::new();
+        for action in actions {
+            match action {
+                Action::Send(stream, response) => {
+                    self.grants.check(stream, &response);
+                    self.queues.get_mut(&stream).expect("the stream is open").push(response);
+                }
+                Action::End(stream, _) => ended.push(stream),
+            }
         }
+        for stream in ended {
+            self.take(stream);
+            let is_anonymous = stream == RESTRICTED && self.grants.user == Some(Denial::Anonymous);
+            let is_empty = self.watches.iter().all(|((of, _), it)| *of != stream || it.canceled);
+            assert!(is_anonymous != is_empty, "only an anonymous stream ends with watchers");
+            self.features.note(4);
+            self.reopen(stream);
+        }
+    }
+
+    fn reopen(&mut self, stream: StreamId) {
+        self.event(Event::Close(stream));
+        self.queues.insert(stream, Vec::new());
+        self.pending_creates.remove(&stream);
+        self.watches.retain(|(of, _), _| *of != stream);
+        self.event(Event::Open(stream));
+        if stream == RESTRICTED {
+            self.event(Event::User(stream, "user".to_owned()));
+        }
+    }
+
+    fn change_permissions(&mut self, input: &mut Input<'_>) {
+        let user = [Denial::UnknownUser, Denial::Anonymous].get(input.below(12)).copied();
+        self.grant(Grants { user, forbidden: input.one_in(2).then(|| key(input)) });
+    }
+
+    fn grant(&mut self, grants: Grants) {
+        self.grants = grants.clone();
+        self.event(Event::Permissions(Arc::new(grants)));
     }
 
     fn catch_up(&mut self) {
@@ -239,7 +307,7 @@ impl Run {
 
     fn step(&mut self, input: &mut Input<'_>) {
         let stream = StreamId(input.below(STREAMS as usize) as u64);
-        match input.below(16) {
+        match input.below(18) {
             0 | 1 => self.create(input, stream),
             2..=6 => {
                 (0..=input.below(3)).for_each(|_| self.list.write(input));
@@ -259,13 +327,9 @@ impl Run {
             }
             12 => self.event(Event::ProgressTick(input.below(12) as u64)),
             13 => self.event(Event::Replaced(self.list.clone())),
-            14 if input.one_in(4) => {
-                self.event(Event::Close(stream));
-                self.queues.insert(stream, Vec::new());
-                self.pending_creates.remove(&stream);
-                self.watches.retain(|(of, _), _| *of != stream);
-                self.event(Event::Open(stream));
-            }
+            14 if input.one_in(4) => self.reopen(stream),
+            16 => self.change_permissions(input),
+            17 => (0..=input.below(13)).for_each(|_| self.event(Event::Tick)),
             _ => self.catch_up(),
         }
     }
@@ -319,11 +383,11 @@ fn watches(input: &[u8]) -> u64 {
         queues: BTreeMap::new(),
         pending_creates: BTreeMap::new(),
         watches: BTreeMap::new(),
+        grants: Grants::default(),
         features: Features::default(),
     };
     for stream in (0..STREAMS).map(StreamId) {
-        run.queues.insert(stream, Vec::new());
-        run.event(Event::Open(stream));
+        run.reopen(stream);
     }
     for _ in 0..250 {
         if input.is_empty() {
@@ -331,6 +395,7 @@ fn watches(input: &[u8]) -> u64 {
         }
         run.step(&mut input);
     }
+    run.grant(Grants::default());
     run.drain_all();
     for watcher in run.watches.values() {
         let expected = run.list.expected(watcher);

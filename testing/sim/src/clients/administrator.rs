@@ -13,7 +13,7 @@ use proto::authpb::{Permission, UserAddOptions};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::InternalRaftRequest;
 
-use crate::clients::login::{APP, GUEST, PASSWORD, ROOT};
+use crate::clients::login::{APP, GUEST, PASSWORD, READER, ROOT};
 use crate::clients::session::Session;
 
 /// Maximum pause between two changes.
@@ -28,8 +28,10 @@ pub(super) async fn run(mut session: Session) {
             session.pause(Duration::from_millis(300)).await;
         }
     }
+    let mut round = 0;
     while !session.record.is_stopped() {
-        for request in change(&mut session) {
+        round += 1;
+        for request in change(&mut session).into_iter().chain(edit_reader(round)) {
             // The request may fail, depending on timing.
             session.propose(request).await;
         }
@@ -48,7 +50,17 @@ fn setup_requests(session: &mut Session) -> Vec<InternalRaftRequest> {
         role(APP),
         permission(APP, Type::Readwrite, b"\0", b"\0"),
         grant(APP, APP),
+        user(session, READER),
     ]
+}
+
+/// Takes the reader's role away for one round in four, which pauses its watchers.
+fn edit_reader(round: u64) -> Option<InternalRaftRequest> {
+    match round % 4 {
+        0 => Some(revoke(READER, APP)),
+        1 => Some(grant(READER, APP)),
+        _ => None,
+    }
 }
 
 fn change(session: &mut Session) -> Vec<InternalRaftRequest> {
@@ -110,10 +122,7 @@ fn remove_guest_access(session: &mut Session) -> InternalRaftRequest {
             let delete = pb::AuthUserDeleteRequest { name };
             InternalRaftRequest { auth_user_delete: Some(delete), ..empty }
         }
-        _ => {
-            let revoke = pb::AuthUserRevokeRoleRequest { name, role };
-            InternalRaftRequest { auth_user_revoke_role: Some(revoke), ..empty }
-        }
+        _ => revoke(GUEST, GUEST),
     }
 }
 
@@ -139,6 +148,11 @@ fn role(name: &str) -> InternalRaftRequest {
 fn grant(user: &str, role: &str) -> InternalRaftRequest {
     let grant = pb::AuthUserGrantRoleRequest { user: user.to_owned(), role: role.to_owned() };
     InternalRaftRequest { auth_user_grant_role: Some(grant), ..InternalRaftRequest::default() }
+}
+
+fn revoke(user: &str, role: &str) -> InternalRaftRequest {
+    let revoke = pb::AuthUserRevokeRoleRequest { name: user.to_owned(), role: role.to_owned() };
+    InternalRaftRequest { auth_user_revoke_role: Some(revoke), ..InternalRaftRequest::default() }
 }
 
 fn permission(role: &str, kind: Type, key: &[u8], range_end: &[u8]) -> InternalRaftRequest {

@@ -10,6 +10,8 @@ pub(crate) const ROOT: &str = "root";
 pub(super) const APP: &str = "app";
 /// The user whose permissions the administrator keeps changing.
 pub(super) const GUEST: &str = "guest";
+/// The user that only watches, and keeps losing and regaining the role of [`APP`].
+pub(super) const READER: &str = "reader";
 pub(super) const PASSWORD: &str = "secret";
 
 /// Logs a user in. The caller has no token if auth is disabled or the login fails.

@@ -15,6 +15,7 @@ mod session;
 mod stream;
 mod tally;
 mod tenant;
+mod watch_access;
 mod watcher;
 mod writer;
 
@@ -127,6 +128,10 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
     let operator = session(&mut rng).for_user(login::ROOT);
     run(sim, record, operator::run(operator));
     run(sim, record, tenant::run(session(&mut rng)));
+    if clients.administrator {
+        let session = session(&mut rng).for_user(login::READER);
+        watch(sim, session, &mut rng);
+    }
 }
 
 /// Starts a watcher with a random request and target.

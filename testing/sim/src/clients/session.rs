@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::clients::access::Access;
 use crate::clients::alarm;
-use crate::clients::login::{self, APP, GUEST};
+use crate::clients::login::{self, APP, GUEST, READER};
 use crate::clients::send::send;
 use crate::clients::tally::Tally;
 use crate::kernel::Owner;
@@ -41,7 +41,7 @@ pub(super) struct Session {
     cursor: usize,
     call_timeout: Duration,
     /// The user to log in as when auth is enabled.
-    user: &'static str,
+    pub(super) user: &'static str,
     caller: Caller,
 }
 
@@ -149,7 +149,7 @@ impl Session {
 
     /// Whether this client has restricted permissions.
     pub(super) fn is_guest(&self) -> bool {
-        self.user == GUEST
+        [GUEST, READER].contains(&self.user)
     }
 
     /// This client's access for a call, according to the member's current state.

@@ -18,8 +18,10 @@ pub struct Tally {
     pub streams_aborted: u64,
     /// Watches rejected because the client was not logged in or lacked permission.
     pub watches_denied: u64,
-    /// Running watches that were canceled because their client had lost the permission.
+    /// Watch streams that ended because their client had lost the permission.
     pub watches_revoked: u64,
+    /// Paused watches that continued when their permission returned.
+    pub watches_resumed: u64,
     /// Puts that a quota on keys refused.
     pub key_refusals: u64,
     /// Puts that a quota on bytes refused because of history.

@@ -13,6 +13,7 @@ use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse};
 use crate::clients::login;
 use crate::clients::session::Session;
 use crate::clients::stream::Stream;
+use crate::clients::watch_access::WatchAccess;
 use crate::servers::ServerHandle;
 
 /// The interval between progress requests.
@@ -238,6 +239,7 @@ impl Watcher {
         };
         let equivalent_range = equivalent_range(&request);
         let access = self.session.access(handle, &equivalent_range);
+        let watch_access = WatchAccess::new(&self.session, handle, equivalent_range.clone());
         let trial = trial(&mut self.session.rng);
         begin_trial(trial, &mut stream).await;
         let exposed = handle.node.view().read.revision();
@@ -287,7 +289,7 @@ impl Watcher {
             self.twin_next = Some(watch.request.start_revision);
             self.twins.push(Watch { begin, created_revision: None, follows: None, ..watch });
         }
-        self.read_responses(handle, &mut stream).await
+        self.read_responses(handle, &mut stream, watch_access).await
     }
 
     /// Checks that a watch is not created below a revision that the member had already exposed,
@@ -323,16 +325,13 @@ impl Watcher {
         Some(())
     }
 
-    async fn read_responses(&mut self, handle: &ServerHandle, stream: &mut Stream) -> StreamEnd {
-        // The first revision at which the client was seen to lack the permission.
-        let mut denied_at = i64::MAX;
+    async fn read_responses(
+        &mut self,
+        handle: &ServerHandle,
+        stream: &mut Stream,
+        mut access: WatchAccess,
+    ) -> StreamEnd {
         loop {
-            if stream.is_api() && self.session.is_guest() {
-                let access = self.session.access(handle, &equivalent_range(&self.request));
-                if access.is_some_and(|access| !access.is_allowed()) {
-                    denied_at = denied_at.min(handle.node.view().read.revision());
-                }
-            }
             if self.is_complete() && self.twin_next.is_none_or(|next| self.is_past_target(next)) {
                 // The watches stayed open to the end and delivered everything.
                 let raw = self.twins.last_mut().filter(|_| self.twin_next.is_some());
@@ -340,35 +339,28 @@ impl Watcher {
                 return StreamEnd::Finished;
             }
             let is_lost = !self.session.record.servers.is_running(handle);
-            if is_lost || self.session.rng.below(REOPENED) == 0 {
+            let stays_paused = access.is_denied() && self.writes_stopped();
+            if is_lost || stays_paused || self.session.rng.below(REOPENED) == 0 {
                 return StreamEnd::Broken;
             }
-            match self.receive(stream).await {
+            let received = self.receive(stream).await;
+            if stream.is_api() {
+                access.update(&self.session, handle);
+            }
+            if let Received::Response(response) = &received {
+                access.check(&self.session, handle, response);
+            }
+            match received {
                 Received::Ended => return StreamEnd::Broken,
                 Received::Nothing => stream.progress().await,
                 Received::Response(response) if self.is_of_twin(&response) => {
                     self.record_twin_response(response)
                 }
-                Received::Response(response) => {
-                    self.check_permission(handle, &response, denied_at);
-                    match self.record_response(response) {
-                        StreamEnd::Finished => {}
-                        end => return end,
-                    }
-                }
+                Received::Response(response) => match self.record_response(response) {
+                    StreamEnd::Finished => {}
+                    end => return end,
+                },
             }
-        }
-    }
-
-    /// Checks that a watch gets no event after `denied_at`, and that only a guest's is denied.
-    fn check_permission(&self, handle: &ServerHandle, response: &WatchResponse, denied_at: i64) {
-        let reason = &response.cancel_reason;
-        self.session.count(|tally| tally.watches_revoked += u64::from(login::needs_login(reason)));
-        if response.events.iter().flat_map(|it| &it.kv).any(|kv| kv.mod_revision > denied_at) {
-            self.session.report_violation(handle, &format!("sent forbidden events: {response:?}"));
-        }
-        if login::is_denial(reason) && !self.session.is_guest() {
-            self.session.report_violation(handle, "canceled a permitted watch");
         }
     }
 
@@ -381,6 +373,8 @@ impl Watcher {
             Ok(Err(status)) => {
                 let is_leaderless = status == EtcdError::NoLeader.into();
                 self.session.count(|tally| tally.streams_aborted += u64::from(is_leaderless));
+                let is_revoked = login::needs_login(&status.message);
+                self.session.count(|tally| tally.watches_revoked += u64::from(is_revoked));
                 Received::Ended
             }
         }

@@ -280,7 +280,7 @@ impl<T> ApplyCore<T> {
     ) -> Result<Option<Box<Snapshot>>, Error> {
         let began = clock.now();
         let mut before = began;
-        // Each auth state gets a view, so that a watch ends even if its permission soon returns.
+        // Each auth state gets a view, so that a watch ends even if its user is soon added again.
         let mut has_auth_change = false;
         self.applier.set_wall_time(clock.wall());
         while !self.installing

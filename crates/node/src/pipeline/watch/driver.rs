@@ -9,6 +9,7 @@ use backend::Sizes;
 use bytes::Bytes;
 use env::Monotonic;
 use mvcc::ReadView;
+use proto::raw::WatchResponse;
 use service::unsent::{SHARED_BYTES_MIN, deduplicate};
 use watch::{Action, Event, Hub, Limits};
 
@@ -130,7 +131,7 @@ impl WatchDriver {
         if self.hub.needs_catch_up() {
             let mut actions = self.hub.catch_up()?;
             if self.hub.queued_bytes() / 2 >= self.context.limits().watch.total_bytes {
-                actions.iter_mut().for_each(|Action::Send(_, it)| share_events(&mut it.events));
+                actions.iter_mut().for_each(share_events);
             }
             deliver(&self.hub, actions);
         }
@@ -161,7 +162,8 @@ impl WatchDriver {
 
 /// Each catch-up step encodes its revisions anew. The copies would pile up in the outboxes of a full
 /// hub while the connections' threads lag.
-fn share_events(events: &mut [Bytes]) {
+fn share_events(action: &mut Action) {
+    let Action::Send(_, WatchResponse { events, .. }) = action else { return };
     if events.iter().map(Bytes::len).sum::<usize>() >= SHARED_BYTES_MIN {
         let mut shared = deduplicate(events.concat().into());
         events.iter_mut().for_each(|event| *event = shared.split_to(event.len()));
@@ -171,7 +173,7 @@ fn share_events(events: &mut [Bytes]) {
 /// Drops redundant views from a batch. Kept are the last view, which has everything; the first with
 /// each compact revision, which still has the records that compaction removes; and the last before
 /// a client request, because the client may already know that revision and the response reports
-/// one. So is the last before new permissions, which may cancel the watchers of its events.
+/// one. So is the last before new permissions, which may pause the watchers of its events.
 fn keep_needed_views(events: &mut Vec<Event<ReadView>>, compacted: &mut i64) {
     let mut is_outdated = false;
     let mut outdated = Vec::new();

@@ -12,4 +12,4 @@ mod timers;
 pub(crate) use self::driver::WatchDriver;
 pub(crate) use self::stream::WatchStreams;
 pub use self::stream::{WatchRequests, WatchStream};
-pub(crate) use self::timers::{notify_progress, release_history};
+pub(crate) use self::timers::{notify_progress, tick_hub};

@@ -8,6 +8,7 @@ use std::sync::Mutex;
 use std::task::{Context, Poll, Waker};
 
 use env::Monotonic;
+use proto::error::Error;
 use proto::raw::WatchResponse;
 use types::locked;
 
@@ -20,6 +21,8 @@ struct State {
     batch: Batch,
     reader: Option<Waker>,
     is_closed: bool,
+    /// Set if the hub has ended the stream.
+    end_reason: Option<Error>,
 }
 
 /// Responses in the hub's order.
@@ -60,6 +63,14 @@ impl Outbox {
             state.reader = Some(context.waker().clone());
         }
         Poll::Pending
+    }
+
+    pub(super) fn set_end_reason(&self, reason: Error) {
+        locked(&self.0).end_reason = Some(reason);
+    }
+
+    pub(super) fn end_reason(&self) -> Option<Error> {
+        locked(&self.0).end_reason
     }
 
     /// Marks the end of the responses.

@@ -4,9 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use auth::Identity;
-use proto::error::Error;
 use types::KeyRange;
-use watch::Permissions;
+use watch::{Denial, Permissions};
 
 struct ReadPermissions(auth::View);
 
@@ -15,12 +14,14 @@ pub(super) fn of(auth: &auth::View) -> Arc<dyn Permissions> {
 }
 
 impl Permissions for ReadPermissions {
-    fn denial(&self, user: &str, range: &KeyRange) -> Option<Error> {
-        let identity = match user {
-            "" => Identity::default(),
-            user => Identity { user: user.to_owned(), revision: self.0.revision() },
-        };
-        self.0.access(&identity).read(range).err().map(Error::from)
+    fn denial(&self, user: &str, range: &KeyRange) -> Option<Denial> {
+        if user.is_empty() {
+            return self.0.is_enabled().then_some(Denial::Anonymous);
+        }
+        let identity = Identity { user: user.to_owned(), revision: self.0.revision() };
+        self.0.access(&identity).read(range).err()?;
+        let exists = self.0.password_hash(user).is_some();
+        Some(if exists { Denial::NotGranted } else { Denial::UnknownUser })
     }
 }
 

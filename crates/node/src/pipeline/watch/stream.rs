@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use activity::Source;
 use mvcc::ReadView;
+use proto::error::Error;
 use proto::raw::WatchResponse;
 use service::{Caller, Share};
 use tokio::sync::Semaphore;
@@ -124,15 +125,19 @@ impl WatchStreams {
         }
     }
 
-    /// Queues the hub's responses, one batch per stream.
+    /// Queues the hub's responses, one batch per stream, and closes the streams that it has ended.
     pub(super) fn deliver(&self, actions: Vec<Action>) {
         if actions.is_empty() {
             return;
         }
         env::fail_point!("beforeSendWatchResponse");
         let mut batches: BTreeMap<StreamId, Vec<WatchResponse>> = BTreeMap::new();
-        for Action::Send(stream, response) in actions {
-            batches.entry(stream).or_default().push(response);
+        let mut ended = Vec::new();
+        for action in actions {
+            match action {
+                Action::Send(stream, response) => batches.entry(stream).or_default().push(response),
+                Action::End(stream, reason) => ended.push((stream, reason)),
+            }
         }
         let (now, responses_max) =
             (self.context.now(), self.context.limits().watch.stream_responses);
@@ -148,6 +153,11 @@ impl WatchStreams {
             if overflows {
                 // The reader lets control messages pile up. Close the stream so that it notices.
                 table.open.remove(&stream);
+            }
+        }
+        for (stream, reason) in ended {
+            if let Some(open) = table.open.remove(&stream) {
+                open.outbox.set_end_reason(reason);
             }
         }
         drop(table);
@@ -194,8 +204,8 @@ pub struct WatchRequests {
 }
 
 impl WatchRequests {
-    /// Names the stream's user, which is empty if it is anonymous. From now on, a watcher is
-    /// canceled when that user loses the permission to read its range.
+    /// Names the stream's user, which is empty if it is anonymous. From now on, a watcher gets
+    /// events only while that user may read its range.
     pub fn set_user(&self, user: &str) {
         self.queues.watch().push_no_wake(Event::User(self.id, user.to_owned()));
     }
@@ -240,12 +250,18 @@ impl WatchStream {
         }
     }
 
+    /// Why the stream has lost its last watcher, if that has ended the stream.
+    #[must_use]
+    pub fn end_reason(&self) -> Option<Error> {
+        self.outbox.end_reason()
+    }
+
     /// See [`service::Replies::take_share`].
     pub fn take_share(&mut self) -> Option<Share> {
         self.unsent.take().map(Share::new)
     }
 
-    /// The next response, with only the revision set in its header; `None` once the member stops.
+    /// The next response, with only the revision set in its header; `None` once the stream ends.
     pub async fn next(&mut self) -> Option<WatchResponse> {
         std::future::poll_fn(|context| self.poll_next(context))
             .await

@@ -3,13 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use watch::PROGRESS_SLOTS;
+use watch::{PROGRESS_SLOTS, TICK_INTERVAL};
 
 use crate::pipeline::Queues;
 use crate::state::Context;
-
-/// Lagging watchers can read compacted history for at least this long, and at most twice as long.
-const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Prompts progress notifications, for one slot of the watchers at a time.
 pub(crate) async fn notify_progress(
@@ -25,10 +22,10 @@ pub(crate) async fn notify_progress(
     }
 }
 
-/// Prompts the hub to release compacted history that it kept for lagging watchers.
-pub(crate) async fn release_history(context: Arc<Context>, queues: Arc<Queues>) {
+/// Prompts the hub to expire paused watchers, and the compacted history that it has kept.
+pub(crate) async fn tick_hub(context: Arc<Context>, queues: Arc<Queues>) {
     loop {
-        context.sleep(HISTORY_INTERVAL).await;
-        queues.watch().push(watch::Event::PastTick);
+        context.sleep(TICK_INTERVAL).await;
+        queues.watch().push(watch::Event::Tick);
     }
 }

@@ -89,6 +89,13 @@ impl Stream {
         Ok(response)
     }
 
+    /// Sends another request.
+    pub fn send(&self, request: &str) {
+        let message =
+            to_message(&method(&self.name).input(), &serde_json::from_str(request).unwrap());
+        self.requests.as_ref().unwrap().try_send(message.encode_to_vec().into()).unwrap();
+    }
+
     /// Sends the request again and waits for the next response.
     pub async fn repeat(&mut self) -> Result<(), String> {
         self.requests.as_ref().unwrap().try_send(self.request.clone()).unwrap();

@@ -16,6 +16,11 @@ const KEEP_ALIVE: (&str, &str) = ("Lease/LeaseKeepAlive", r#"{"ID":1}"#);
 const WATCH: (&str, &str) = ("Watch/Watch", r#"{"create_request":{"key":"app/leased"}}"#);
 const ADD_USER: (&str, &str) = ("Auth/UserAdd", r#"{"name":"carol","password":"pw"}"#);
 const DELETE_ALICE: (&str, &str) = ("Auth/UserDelete", r#"{"name":"alice"}"#);
+const REVOKE_ROLE: (&str, &str) = ("Auth/UserRevokeRole", r#"{"name":"alice","role":"app"}"#);
+const GRANT_ROLE: (&str, &str) = ("Auth/UserGrantRole", r#"{"user":"alice","role":"app"}"#);
+const LOCK: (&str, &str) = ("Lock/Lock", r#"{"name":"app/q","lease":1}"#);
+const WAIT_FOR_LOCK: (&str, &str) = ("Lock/Lock", r#"{"name":"app/q","lease":2}"#);
+const OBSERVE: (&str, &str) = ("Election/Observe", r#"{"name":"app/q"}"#);
 const PUT: (&str, &str) = ("KV/Put", r#"{"key":"app/leased","value":"new","lease":1}"#);
 const DENIED: &str = "etcdserver: permission denied";
 const OLD: &str = "revision of auth store is old";
@@ -61,6 +66,11 @@ impl Member {
         }
     }
 
+    fn metric(&self, name: &str) -> f64 {
+        let endpoint = format!("127.0.0.1:{}", self.running.client.number());
+        e2e::gateway_client::metric(&endpoint, &format!("etcd_debugging_mvcc_{name} "))
+    }
+
     async fn alice(&self) -> String {
         login(&self.channel, "alice").await.unwrap()
     }
@@ -98,16 +108,16 @@ async fn streams_are_refused_once_their_user_loses_rights_password_or_account() 
         let member = Member::start(ttl).await;
         let new_password = r#"{"name":"alice","password":"canary-alice"}"#;
         for (change, refusal) in [
-            (("Auth/UserRevokeRole", r#"{"name":"alice","role":"app"}"#), "permission denied"),
+            (REVOKE_ROLE, "permission denied"),
             (("Auth/UserChangePassword", new_password), logged_out),
             (("Auth/UserDelete", r#"{"name":"alice"}"#), logged_out),
         ] {
-            member.as_root(("Auth/UserGrantRole", r#"{"user":"alice","role":"app"}"#)).await;
+            member.as_root(GRANT_ROLE).await;
             let mut streams = member.open_both(&member.alice().await).await.unwrap();
+            // A stream without watchers outlives its user.
+            streams[1].send(r#"{"cancel_request":{}}"#);
+            assert_eq!(streams[1].next().await.unwrap_err(), "");
             member.as_root(change).await;
-            if change.0 != "Auth/UserChangePassword" {
-                assert_eq!(streams[1].next().await.unwrap_err(), DENIED);
-            }
             for mut stream in streams {
                 let error = stream.repeat().await.unwrap_err();
                 assert!(error.ends_with(refusal), "{change:?}: {error}");
@@ -138,9 +148,8 @@ async fn streams_outlive_their_token() {
 async fn lock_waiter_and_observer_survive_unrelated_changes() {
     let member = Member::start(Some("1h")).await;
     let token = member.alice().await;
-    member.as_root(("Lock/Lock", r#"{"name":"app/q","lease":1}"#)).await;
-    let observe = ("Election/Observe", r#"{"name":"app/q"}"#);
-    let mut observer = member.open(&token, observe).await.unwrap();
+    member.as_root(LOCK).await;
+    let mut observer = member.open(&token, OBSERVE).await.unwrap();
     let release = Box::pin(async {
         poll::until_async("the waiter is queued", async || {
             let response = member.as_root(("KV/Range", r#"{"key":"app/q/2"}"#)).await;
@@ -150,7 +159,7 @@ async fn lock_waiter_and_observer_survive_unrelated_changes() {
         member.as_root(ADD_USER).await;
         member.as_root(("Lock/Unlock", r#"{"key":"app/q/1"}"#)).await;
     });
-    let lock = member.open(&token, ("Lock/Lock", r#"{"name":"app/q","lease":2}"#));
+    let lock = member.open(&token, WAIT_FOR_LOCK);
     let (locked, ()) = tokio::join!(lock, release);
     assert_eq!([locked.err(), observer.next().await.err()], [None, None]);
 }
@@ -171,10 +180,10 @@ async fn range_stream_survives_unrelated_changes() {
 }
 
 #[tokio::test]
-async fn watch_and_observer_end_with_any_loss_of_their_permission() {
+async fn watch_and_observer_pause_with_any_loss_of_their_permission_and_end_with_their_user() {
     for change in [
         DELETE_ALICE,
-        ("Auth/UserRevokeRole", r#"{"name":"alice","role":"app"}"#),
+        REVOKE_ROLE,
         ("Auth/RoleDelete", r#"{"role":"app"}"#),
         ("Auth/RoleRevokePermission", r#"{"role":"app","key":"app/","range_end":"app0"}"#),
         (
@@ -184,21 +193,42 @@ async fn watch_and_observer_end_with_any_loss_of_their_permission() {
     ] {
         let member = Member::start((change == DELETE_ALICE).then_some("1h")).await;
         let (token, root) = (member.alice().await, login(&member.channel, "root").await.unwrap());
-        member.as_root(("Lock/Lock", r#"{"name":"app/q","lease":1}"#)).await;
-        let observe = ("Election/Observe", r#"{"name":"app/q"}"#);
-        let mut observer = member.open(&token, observe).await.unwrap();
+        member.as_root(LOCK).await;
+        let mut observer = member.open(&token, OBSERVE).await.unwrap();
         let mut watch = member.open(&token, WATCH).await.unwrap();
         let mut unaffected = member.open(&root, WATCH).await.unwrap();
-        for call in [PUT, change, PUT, ("KV/Put", r#"{"key":"app/q/1","value":"new"}"#)] {
+        for call in [PUT, change, ("KV/Put", r#"{"key":"app/q/1","value":"new"}"#), PUT] {
             member.as_root(call).await;
         }
-        watch.next().await.expect("the event before the change");
-        assert_eq!(watch.next().await.unwrap_err(), DENIED, "{change:?}");
-        assert_eq!(observer.next().await.unwrap_err(), NO_MESSAGE, "{change:?}");
         for _ in 0..2 {
             unaffected.next().await.unwrap();
         }
+        if change != DELETE_ALICE {
+            poll::until("both are paused", || member.metric("slow_watcher_total") == 2.0);
+            member.as_root(DELETE_ALICE).await;
+        }
+        watch.next().await.expect("the event before the change");
+        for what in ["the cancellation", "the stream's status"] {
+            assert_eq!(watch.next().await.unwrap_err(), DENIED, "{what} after {change:?}");
+        }
+        assert_eq!(observer.next().await.unwrap_err(), NO_MESSAGE, "{change:?}");
     }
+}
+
+#[tokio::test]
+async fn lock_waiter_and_observer_survive_a_role_edit() {
+    let member = Member::start(None).await;
+    let token = member.alice().await;
+    member.as_root(LOCK).await;
+    let mut observer = member.open(&token, OBSERVE).await.unwrap();
+    let edit = Box::pin(async {
+        poll::until_async("both watch", async || member.metric("watcher_total") == 2.0).await;
+        for call in [REVOKE_ROLE, ("Lock/Unlock", r#"{"key":"app/q/1"}"#), GRANT_ROLE] {
+            member.as_root(call).await;
+        }
+    });
+    let (locked, ()) = tokio::join!(member.open(&token, WAIT_FOR_LOCK), edit);
+    assert_eq!([locked.err(), observer.next().await.err()], [None, None]);
 }
 
 #[tokio::test]
@@ -222,6 +252,10 @@ async fn json_and_websocket_watches_end_with_their_user() {
     member.as_root(DELETE_ALICE).await;
     member.as_root(PUT).await;
     assert_eq!(reasons(), [DENIED; 2]);
+    let message = serde_json::from_slice(&socket.read().unwrap().into_data()).unwrap();
+    assert_eq!([http.json(), message].map(|mut it| it["error"]["code"].take()), [14; 2]);
+    assert_eq!(http.line(), None);
+    assert!(socket.read().unwrap().is_close());
 }
 
 #[tokio::test]
@@ -233,10 +267,11 @@ async fn anonymous_watch_ends_when_auth_is_enabled() {
     running::enable_auth(&member.channel).await;
     member.as_root(("KV/Put", r#"{"key":"app/leased"}"#)).await;
     assert_eq!(watch.next().await.unwrap_err(), "etcdserver: user name is empty");
+    assert_eq!(watch.next().await.unwrap_err(), NO_MESSAGE, "that was no cancellation");
 }
 
 #[tokio::test]
-async fn lagging_watch_ends_even_if_its_permission_returns() {
+async fn lagging_watch_continues_without_a_gap_if_its_permission_returns() {
     let member = Member::start(None).await;
     let token = member.alice().await;
     member.fill(&token).await;
@@ -245,16 +280,15 @@ async fn lagging_watch_ends_even_if_its_permission_returns() {
     let mut watch =
         Stream::open(&channel, ("Watch/Watch", all), &[("token", &token)]).await.unwrap();
     watch.next().await.unwrap();
-    member.as_root(("Auth/UserRevokeRole", r#"{"name":"alice","role":"app"}"#)).await;
-    member.as_root(PUT).await;
-    member.as_root(("Auth/UserGrantRole", r#"{"user":"alice","role":"app"}"#)).await;
-    loop {
-        let events = match watch.next().await {
-            Ok(response) => pb::WatchResponse::decode(response).unwrap().events,
-            Err(end) => break assert_eq!(end, DENIED),
-        };
-        assert!(events.iter().flat_map(|it| &it.kv).all(|kv| kv.key != "app/leased"));
+    member.as_root(REVOKE_ROLE).await;
+    let last = pb::PutResponse::decode(member.as_root(PUT).await).unwrap().header.unwrap().revision;
+    member.as_root(GRANT_ROLE).await;
+    let mut revisions = Vec::new();
+    while revisions.last() != Some(&last) {
+        let events = pb::WatchResponse::decode(watch.next().await.unwrap()).unwrap().events;
+        revisions.extend(events.iter().flat_map(|it| &it.kv).map(|kv| kv.mod_revision));
     }
+    assert_eq!(revisions, Vec::from_iter(4..=last));
 }
 
 #[tokio::test]
