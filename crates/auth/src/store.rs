@@ -44,7 +44,7 @@ pub enum Effect {
 }
 
 /// An applied login.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Login {
     /// The user's name.
     pub user: String,
@@ -52,6 +52,17 @@ pub struct Login {
     pub revision: u64,
     /// The simple token, the same on all members.
     pub simple_token: String,
+}
+
+/// Omits the token.
+impl std::fmt::Debug for Login {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Login")
+            .field("user", &self.user)
+            .field("revision", &self.revision)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Store {

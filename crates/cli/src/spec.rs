@@ -42,18 +42,28 @@ impl Spec {
 }
 
 /// The values of one flag: those given, or its default.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Given {
     pub values: Vec<Bytes>,
     pub changed: bool,
 }
 
 /// A command's parsed arguments. Every flag value has been validated against the flag's kind.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Arguments {
     pub(super) flags: BTreeMap<&'static str, Given>,
     /// The arguments that are not flags, in order.
     pub positional: Vec<Bytes>,
+}
+
+/// Omits the values, since any of them may be a password.
+impl std::fmt::Debug for Arguments {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Arguments")
+            .field("flags", &self.flags.keys())
+            .finish_non_exhaustive()
+    }
 }
 
 impl Arguments {

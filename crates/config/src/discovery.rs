@@ -10,7 +10,7 @@ use crate::notice::Notice;
 const REDACTED: &str = "[redacted]";
 
 /// The source of the initial cluster, if that is not `--initial-cluster`.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum Discovery {
     /// DNS SRV records.
     Srv {
@@ -30,6 +30,21 @@ pub enum Discovery {
     },
     /// A token in another etcd's v3 store.
     V3(Box<V3Discovery>),
+}
+
+/// Omits the URLs, which may have passwords.
+impl std::fmt::Debug for Discovery {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Srv { domain, service_name } => formatter
+                .debug_struct("Srv")
+                .field("domain", domain)
+                .field("service_name", service_name)
+                .finish(),
+            Self::V2 { .. } => formatter.debug_struct("V2").finish_non_exhaustive(),
+            Self::V3(settings) => formatter.debug_tuple("V3").field(settings).finish(),
+        }
+    }
 }
 
 /// What a member does if the cluster of `--discovery` is full.

@@ -20,6 +20,7 @@ impl crate::runtime::Name for UserAddOptions {
 /// A user. `options` is present even when empty since 3.5.
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
+#[prost(skip_debug)]
 pub struct User {
     #[prost(bytes = "bytes", tag = "1")]
     pub name: crate::runtime::bytes::Bytes,

@@ -123,6 +123,7 @@ impl crate::runtime::Name for AuthStatusResponse {
 /// A login.
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
+#[prost(skip_debug)]
 pub struct AuthenticateRequest {
     #[prost(string, tag = "1")]
     pub name: crate::runtime::alloc::string::String,
@@ -142,6 +143,7 @@ impl crate::runtime::Name for AuthenticateRequest {
 /// The token for the metadata field `token`.
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
+#[prost(skip_debug)]
 pub struct AuthenticateResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
@@ -161,6 +163,7 @@ impl crate::runtime::Name for AuthenticateResponse {
 /// Creates a user.
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
+#[prost(skip_debug)]
 pub struct AuthUserAddRequest {
     #[prost(string, tag = "1")]
     pub name: crate::runtime::alloc::string::String,
@@ -305,6 +308,7 @@ impl crate::runtime::Name for AuthUserDeleteResponse {
 /// Changes a password.
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
+#[prost(skip_debug)]
 pub struct AuthUserChangePasswordRequest {
     #[prost(string, tag = "1")]
     pub name: crate::runtime::alloc::string::String,
@@ -2309,6 +2313,7 @@ impl crate::runtime::Name for EmptyResponse {
 /// A login in the log. The password is checked before and never in it.
 #[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]
+#[prost(skip_debug)]
 pub struct InternalAuthenticateRequest {
     #[prost(string, tag = "1")]
     pub name: crate::runtime::alloc::string::String,

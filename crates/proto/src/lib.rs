@@ -26,6 +26,7 @@ mod deprecated;
 mod kind;
 mod nesting;
 mod runtime;
+mod secrets;
 mod wire;
 
 #[cfg(test)]

@@ -8,6 +8,16 @@ use protox::prost_reflect::prost_types::FileDescriptorSet;
 
 use crate::{PROTO_DIR, Result, field_table};
 
+/// `proto/src/secrets.rs` implements `Debug` for these messages.
+const WITH_SECRETS: [&str; 6] = [
+    ".authpb.User",
+    ".etcdserverpb.AuthenticateRequest",
+    ".etcdserverpb.AuthenticateResponse",
+    ".etcdserverpb.AuthUserAddRequest",
+    ".etcdserverpb.AuthUserChangePasswordRequest",
+    ".etcdserverpb.InternalAuthenticateRequest",
+];
+
 pub fn generate(out_dir: &Path) -> Result {
     let mut compiler = protox::Compiler::new([PROTO_DIR])?;
     compiler.include_imports(true).include_source_info(true);
@@ -36,6 +46,7 @@ pub fn generate(out_dir: &Path) -> Result {
         .type_attribute(".oxetcd.v1.LeaseClient", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.AuditLog", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.Author", "#[non_exhaustive]")
+        .skip_debug(WITH_SECRETS)
         .enable_type_names()
         .compile_fds(descriptors)?;
     Ok(())

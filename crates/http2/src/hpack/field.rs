@@ -15,7 +15,6 @@ impl Meaning for () {
 }
 
 /// A decoded header field.
-#[derive(Debug)]
 pub struct Field<'a, M> {
     /// Starts with `:` for a pseudo-header.
     pub name: &'a [u8],
@@ -23,6 +22,13 @@ pub struct Field<'a, M> {
     pub value: &'a [u8],
     /// What [`Meaning::parse`] returned for the name and the value.
     pub meaning: &'a M,
+}
+
+/// Omits the value, which may be a token.
+impl<M> std::fmt::Debug for Field<'_, M> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Field").field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 /// The role of a field in the validation of a request.

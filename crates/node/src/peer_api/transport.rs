@@ -43,7 +43,7 @@ pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<PeerResponse, Strin
 pub type ResolveFuture = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
 
 /// A request to one of the peer endpoints (`docs/formats/peer.md`).
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct PeerRequest {
     /// The peer URL. Ignored on the serving side.
     pub url: String,
@@ -59,6 +59,19 @@ pub struct PeerRequest {
     pub body: Option<(&'static str, Bytes)>,
     /// The timeout for the whole exchange.
     pub timeout: Duration,
+}
+
+/// Omits the token and the body.
+impl std::fmt::Debug for PeerRequest {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("PeerRequest")
+            .field("url", &self.url)
+            .field("method", &self.method)
+            .field("path", &self.path)
+            .field("cluster", &self.cluster)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The HTTP methods that the endpoints use.

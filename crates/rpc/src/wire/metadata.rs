@@ -12,10 +12,17 @@ use super::go_compat;
 use crate::methods;
 
 /// The parsed form of one request header.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Metadata(Parsed);
 
-#[derive(Clone, Debug)]
+/// Omits the value, which may be a token.
+impl std::fmt::Debug for Metadata {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Metadata").finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone)]
 enum Parsed {
     Path(Method),
     ContentType {

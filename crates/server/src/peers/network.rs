@@ -178,7 +178,9 @@ async fn ask(client: &Client, question: PeerRequest) -> Result<PeerResponse, Str
         headers.insert(CLUSTER_ID, value(&cluster.to_string())?);
     }
     if let Some(token) = &question.token {
-        headers.insert(AUTHORIZATION, value(token)?);
+        let mut token = value(token)?;
+        token.set_sensitive(true);
+        headers.insert(AUTHORIZATION, token);
     }
     let (content_type, body) = question.body.unzip();
     if let Some(content_type) = content_type {
