@@ -38,12 +38,19 @@ pub(crate) fn renewals_max(error: &Error) -> u32 {
 }
 
 /// The user that a client authenticates as.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct User {
     /// The user's name.
     pub name: String,
     /// The password, in plain text.
     pub password: String,
+}
+
+/// Omits the password.
+impl std::fmt::Debug for User {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("User").field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 /// The configuration of a [`Client`].
@@ -76,7 +83,7 @@ pub struct Client {
     pub(crate) requires_leader: bool,
     pub(crate) namespace: Namespace,
     timeout: Option<Duration>,
-    response_bytes_max: usize,
+    pub(crate) response_bytes_max: usize,
 }
 
 /// The progress of one call.
@@ -98,7 +105,7 @@ enum Route<'a> {
 impl Client {
     /// Creates a client that uses one member at a time. If a user is configured, authenticates
     /// immediately, within the dial timeout. `https://` and `unixs://` endpoints are verified
-    /// against the system's roots.
+    /// against the system's roots. Cancel safe.
     ///
     /// # Errors
     /// [`Error::NoEndpoints`], or any error from `Authenticate` other than "authentication is not
@@ -107,7 +114,7 @@ impl Client {
         Self::start(Arc::new(Dialer::new(config, None)?), Pool::sticky()).await
     }
 
-    /// As [`new`](Self::new), with TLS for every endpoint but `http://` ones.
+    /// As [`new`](Self::new), with TLS for every endpoint but `http://` ones. Cancel safe.
     ///
     /// # Errors
     /// As [`new`](Self::new).
@@ -117,6 +124,7 @@ impl Client {
 
     /// As [`new`](Self::new) or [`with_tls`](Self::with_tls), but tries a random endpoint first, so
     /// that short-lived clients spread over the members. A list of mixed schemes keeps its order.
+    /// Cancel safe.
     ///
     /// # Errors
     /// As [`new`](Self::new).
@@ -125,9 +133,9 @@ impl Client {
         Self::start(Arc::new(Dialer::new(config, tls)?), pool).await
     }
 
-    pub(crate) async fn start(dialer: Arc<Dialer>, pool: Pool) -> Result<Self, Error> {
+    pub(crate) fn without_login(dialer: Arc<Dialer>, pool: Pool) -> Self {
         let namespace = Namespace::default();
-        let client = Self {
+        Self {
             pool: SharedPool::new(Arc::clone(&dialer), pool),
             dialer,
             _auto_sync: None,
@@ -135,7 +143,11 @@ impl Client {
             namespace,
             timeout: None,
             response_bytes_max: usize::MAX,
-        };
+        }
+    }
+
+    pub(crate) async fn start(dialer: Arc<Dialer>, pool: Pool) -> Result<Self, Error> {
+        let client = Self::without_login(dialer, pool);
         if client.config().user.is_some() {
             let renewal = client.authenticate();
             tokio::time::timeout(client.config().options.dial_timeout, renewal)
@@ -201,16 +213,17 @@ impl Client {
     }
 
     /// Returns a connection to a reachable member. Cycles through the endpoints indefinitely, so
-    /// the caller must set a timeout.
+    /// the caller must set a timeout. Cancel safe.
     ///
     /// # Errors
     /// [`Error::Endpoint`] if no endpoint is a valid address.
     pub async fn channel(&self) -> Result<Channel, Error> {
-        Ok(self.connected().await?.0)
+        let (channel, generation) = self.connected().await?;
+        Ok(generation.reconnecting(channel).await)
     }
 
     /// Returns once a member responds to a health check; an open but silent port is not enough.
-    /// Cycles through the endpoints indefinitely, so the caller must set a timeout.
+    /// Cycles through the endpoints indefinitely, so the caller must set a timeout. Cancel safe.
     ///
     /// # Errors
     /// [`Error::Endpoint`] if no endpoint is a valid address.
@@ -228,6 +241,7 @@ impl Client {
     }
 
     /// Sends any unary request as it is, with token renewal and the retries that `safety` allows.
+    /// Cancel safe for a read. A write may still take effect.
     ///
     /// # Errors
     /// The error of the last attempt.
@@ -273,7 +287,7 @@ impl Client {
     }
 
     /// Sends a request on a generated client, with token renewal and the retries that `safety`
-    /// allows.
+    /// allows. Cancel safe for a read. A write may still take effect.
     ///
     /// # Errors
     /// The error of the last attempt.
@@ -376,6 +390,7 @@ impl Client {
     }
 
     /// Obtains a new token. Does nothing if no user is configured or authentication is disabled.
+    /// Cancel safe.
     ///
     /// # Errors
     /// If the `Authenticate` request fails.

@@ -65,7 +65,7 @@ impl Tuning {
 pub type Channel = InterceptedService<tonic::transport::Channel, Credentials>;
 
 /// Connection options.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Options {
     /// How long to wait for a connection.
     pub dial_timeout: Duration,
@@ -76,6 +76,18 @@ pub struct Options {
     pub keepalive_time: Duration,
     /// How long to wait for the response to a ping.
     pub keepalive_timeout: Duration,
+}
+
+/// Omits the token.
+impl std::fmt::Debug for Options {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Options")
+            .field("dial_timeout", &self.dial_timeout)
+            .field("keepalive_time", &self.keepalive_time)
+            .field("keepalive_timeout", &self.keepalive_timeout)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Default for Options {
@@ -91,9 +103,16 @@ impl Default for Options {
 
 /// Adds the auth token and the API version to a request's metadata. Clones share the token, so a
 /// renewed token takes effect on existing connections.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Credentials {
     token: Arc<RwLock<Option<MetadataValue<Ascii>>>>,
+}
+
+/// Omits the token.
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Credentials").finish_non_exhaustive()
+    }
 }
 
 impl Credentials {
@@ -125,6 +144,7 @@ impl Interceptor for Credentials {
 
 /// Connects to one endpoint: `host:port`, `:port`, `http://host:port`, `unix://path` or
 /// `unix:path`. With the scheme `https` or `unixs` it uses TLS and trusts the system's roots.
+/// Cancel safe.
 ///
 /// # Errors
 /// [`Error::Endpoint`] for an invalid address, [`Error::Connect`] if the dial fails or times out,
@@ -136,7 +156,7 @@ pub async fn connect(endpoint: &str, options: &Options) -> Result<Channel, Error
     connect_as(endpoint, options, Tuning::DEFAULT, tls.as_ref(), credentials).await
 }
 
-/// As [`connect`], with TLS for every endpoint but an `http://` one.
+/// As [`connect`], with TLS for every endpoint but an `http://` one. Cancel safe.
 ///
 /// # Errors
 /// As [`connect`], except that a failed TLS dial is an [`Error::Status`] with the code

@@ -25,7 +25,7 @@ pub struct Contact {
 }
 
 /// Connects to `endpoint`, over TLS if `tls` is given. `timeout` applies to the dial, and again to
-/// the response.
+/// the response. Cancel safe.
 pub async fn attempt(endpoint: &str, tls: Option<&Tls>, timeout: Duration) -> Contact {
     let mut contact = Contact::default();
     let Ok(target) = Target::parse(endpoint) else { return contact };

@@ -75,7 +75,7 @@ impl Problem {
 }
 
 /// Probes the endpoints at once, for at most `timeout`, and returns those that have a problem. Sends
-/// no password or token. `tls` is that of the client whose request failed.
+/// no password or token. `tls` is that of the client whose request failed. Cancel safe.
 pub async fn diagnose(
     endpoints: &[String],
     tls: Option<&Tls>,

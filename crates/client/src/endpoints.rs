@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::client::Client;
 use crate::error::Error;
+use crate::pool::Balancer;
 
 /// The timeout of a background request for the member list (clientv3's).
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,7 +25,7 @@ impl Client {
 
     /// Replaces the endpoints of this client and its clones, once one of the new ones responds.
     /// They must belong to the same cluster. Calls in flight, watches and lease renewals stay with
-    /// their member until it fails.
+    /// their member until it fails. Cancel safe.
     ///
     /// # Errors
     /// If the list is empty, an endpoint is invalid, or none responds within the dial timeout.
@@ -35,25 +36,36 @@ impl Client {
     ) -> Result<(), Error> {
         let endpoints = endpoints.into_iter().map(Into::into).collect();
         let dialer = Arc::new(self.dialer.with_endpoints(endpoints)?);
-        self.pool.replace(dialer).await
+        let balancer = Balancer::start(&dialer).await?;
+        self.pool.replace(dialer, balancer);
+        Ok(())
     }
 
     /// Sets the endpoints to the client URLs that the voting members advertise. It takes the URLs
-    /// with TLS if the first current endpoint uses TLS, and otherwise those without.
+    /// with TLS if the first current endpoint uses TLS, and otherwise those without. Cancel safe.
     ///
     /// # Errors
     /// As [`member_list`](Self::member_list) and [`set_endpoints`](Self::set_endpoints).
     pub async fn sync_endpoints(&self) -> Result<(), Error> {
-        let members = self.member_list().await?.members;
+        let list = self.member_list().await?;
         let dialer = self.pool.dialer();
+        if let Some(home) = &dialer.home {
+            home.set(list.header.unwrap_or_default().cluster_id);
+        }
         let uses_tls = dialer.uses_tls(&dialer.config.endpoints[0]);
         let mut urls = BTreeSet::<String>::new();
-        for member in members.into_iter().filter(|member| !member.is_learner) {
+        for member in list.members.into_iter().filter(|member| !member.is_learner) {
             urls.extend(member.client_urls);
         }
         urls.retain(|url| dialer.uses_tls(url) == uses_tls);
         let current: BTreeSet<String> = dialer.config.endpoints.iter().cloned().collect();
-        if urls == current { Ok(()) } else { self.set_endpoints(urls).await }
+        if urls != current {
+            let dialer = Arc::new(self.dialer.with_endpoints(urls.into_iter().collect())?);
+            let balancer = Balancer::spawn(&dialer, false)?;
+            balancer.reach_home(dialer.config.options.dial_timeout).await?;
+            self.pool.replace(dialer, balancer);
+        }
+        Ok(())
     }
 
     /// Follows the member list until this client and its later clones are dropped.

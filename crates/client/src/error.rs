@@ -39,7 +39,7 @@ pub enum Error {
     /// An error status from the server, or from the transport if no response arrived.
     #[error("{}", status_text(.0))]
     Status(Box<Status>),
-    /// The session's lease expired or was revoked.
+    /// The session's lease expired or was revoked, or its key in a lock or election was deleted.
     #[error("mutex: session is expired")]
     SessionExpired,
     /// A watch was canceled before the awaited event arrived.
@@ -85,6 +85,14 @@ impl Error {
     #[must_use]
     pub fn is_unimplemented(&self) -> bool {
         matches!(self, Self::Status(status) if status.code() == Code::Unimplemented)
+    }
+
+    /// Whether a message exceeded the client's gRPC size limit or the server's.
+    #[must_use]
+    pub fn is_too_large(&self) -> bool {
+        let Self::Status(status) = self else { return false };
+        matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted)
+            && self.known().is_none()
     }
 
     /// Whether a call failed with an HTTP/2 error code instead of a gRPC status, as it does when a
@@ -159,7 +167,11 @@ impl Error {
 
     /// Whether the request was not sent, because a closed connection could not be reopened.
     pub(crate) fn is_unsent(&self) -> bool {
-        self.causes().any(|cause| cause.is::<ConnectError>())
+        let is_refused = |error: &std::io::Error| {
+            error.get_ref().is_some_and(|it| it.is::<liveness::Reconnected>())
+        };
+        self.causes()
+            .any(|cause| cause.is::<ConnectError>() || cause.downcast_ref().is_some_and(is_refused))
     }
 
     /// Whether the request missed a closing connection: hyper still had it queued, or the server's

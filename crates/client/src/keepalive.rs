@@ -1,13 +1,15 @@
 //! Keeps a lease alive by renewing it after each third of its TTL.
 //!
 //! Invariant: a lease is considered lost only when the server reports that it no longer exists, or
-//! when its TTL has passed since the last renewal.
+//! when its TTL has passed since the last successful renewal was sent. The server counts from a
+//! later time, so the client never outlasts it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tokio::sync::mpsc::{Sender, channel};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -16,7 +18,7 @@ use types::LeaseId;
 use crate::client::Client;
 use crate::error::Error;
 use crate::grpc::etcdserverpb::lease_client::LeaseClient;
-use crate::pool::Generation;
+use crate::pool::{Generation, Slot};
 
 /// The TTL assumed until the server's first response (clientv3's default).
 const INITIAL_TTL: Duration = Duration::from_secs(5);
@@ -27,17 +29,42 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Renews a lease. Dropping it lets the lease expire.
 #[derive(Debug)]
 pub struct KeepAlive {
-    client: Arc<Client>,
-    lease: LeaseId,
-    stream: Option<OpenStream>,
+    /// `None` while a renewal is in flight.
+    renewer: Option<Renewer>,
+    /// The renewal in flight, which outlasts a canceled call. Its result is `None` after a timeout.
+    renewal: JoinSet<(Renewer, Option<Result<Renewed, Error>>)>,
     /// When the next renewal is due.
     next: Instant,
     /// When the lease expires unless it is renewed.
     deadline: Instant,
-    /// The generation of the connection that the stream is open on, or is being opened on.
-    generation: Option<Generation>,
     expired: bool,
     timed_out: bool,
+}
+
+#[derive(Debug)]
+struct Renewer {
+    client: Arc<Client>,
+    lease: LeaseId,
+    stream: Option<(OpenStream, Slot)>,
+    /// The generation of the connection that the stream is open on, or is being opened on.
+    generation: Option<Generation>,
+}
+
+struct Renewed {
+    sent_at: Instant,
+    response: LeaseKeepAliveResponse,
+}
+
+impl Renewed {
+    /// Zero if the lease does not exist.
+    fn ttl(&self) -> Duration {
+        Duration::from_secs(self.response.ttl.max(0).unsigned_abs())
+    }
+
+    /// Whether the lease may have expired again since this renewal.
+    fn is_outdated(&self) -> bool {
+        self.response.ttl > 0 && self.sent_at.elapsed() >= self.ttl()
+    }
 }
 
 #[derive(Debug)]
@@ -53,12 +80,10 @@ impl KeepAlive {
         let now = Instant::now();
         let deadline = now + INITIAL_TTL;
         Self {
-            client,
-            lease,
-            stream: None,
+            renewer: Some(Renewer { client, lease, stream: None, generation: None }),
+            renewal: JoinSet::new(),
             next: now,
             deadline,
-            generation: None,
             expired: false,
             timed_out: false,
         }
@@ -80,6 +105,8 @@ impl KeepAlive {
     /// Waits until a renewal is due, renews the lease and returns the response. Returns `None` once
     /// the lease has expired or was revoked.
     ///
+    /// Cancel safe: the renewal continues, and the next call returns its response.
+    ///
     /// # Errors
     /// If the server rejects the stream.
     pub async fn next(&mut self) -> Result<Option<LeaseKeepAliveResponse>, Error> {
@@ -87,20 +114,31 @@ impl KeepAlive {
         if self.expired {
             return Ok(None);
         }
-        // The deadline covers logins and failovers too, which wait while no member is reachable.
-        let result = tokio::time::timeout_at(self.deadline, self.renew_with_retries()).await;
-        self.timed_out = result.is_err();
-        let Some(response) = result.ok().transpose()?.filter(|response| response.ttl > 0) else {
+        if let Some(mut renewer) = self.renewer.take() {
+            let deadline = self.deadline;
+            self.renewal.spawn(async move {
+                // The deadline covers logins and failovers, which wait while no member is reachable.
+                let result = tokio::time::timeout_at(deadline, renewer.renew_with_retries()).await;
+                (renewer, result.ok())
+            });
+        }
+        // The task fails only if its runtime has stopped.
+        let (renewer, result) = self.renewal.join_next().await.and_then(Result::ok).unzip();
+        self.renewer = renewer;
+        let renewed = result.flatten().transpose()?.filter(|it| !it.is_outdated());
+        self.timed_out = renewed.is_none();
+        let Some(renewed) = renewed.filter(|it| it.response.ttl > 0) else {
             self.expired = true;
             return Ok(None);
         };
-        let ttl = Duration::from_secs(response.ttl.unsigned_abs());
-        self.next = Instant::now() + ttl / 3;
-        self.deadline = Instant::now() + ttl;
-        Ok(Some(response))
+        self.next = renewed.sent_at + renewed.ttl() / 3;
+        self.deadline = renewed.sent_at + renewed.ttl();
+        Ok(Some(renewed.response))
     }
+}
 
-    async fn renew_with_retries(&mut self) -> Result<LeaseKeepAliveResponse, Error> {
+impl Renewer {
+    async fn renew_with_retries(&mut self) -> Result<Renewed, Error> {
         let mut tries = 0;
         loop {
             let result = tokio::time::timeout(RENEWAL_TIMEOUT, self.renew()).await;
@@ -109,6 +147,7 @@ impl KeepAlive {
                     self.client.authenticate().await?;
                 }
                 Err(error) if error.is_temporary() || self.client.is_transient(&error) => {}
+                Ok(renewed) if renewed.is_outdated() => continue,
                 result => return result,
             }
             self.stream = None;
@@ -120,25 +159,33 @@ impl KeepAlive {
         }
     }
 
-    async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, Error> {
+    async fn renew(&mut self) -> Result<Renewed, Error> {
         let closed = || Error::from(tonic::Status::unavailable("the keepalive stream was closed"));
         let request = LeaseKeepAliveRequest { id: self.lease.0 };
+        let mut sent_at = Instant::now();
         let open = match &mut self.stream {
-            Some(open) => {
+            Some((open, _)) => {
                 open.requests.send(request).await.map_err(|_| closed())?;
                 open
             }
             empty => {
-                let (channel_to_use, generation) = self.client.connected().await?;
-                self.generation = Some(generation);
-                let (requests, receiver) = channel(1);
-                requests.try_send(request).expect("a new channel has room");
-                let mut client = LeaseClient::new(channel_to_use);
-                let responses = client.lease_keep_alive(ReceiverStream::new(receiver)).await?;
-                let responses = responses.into_inner();
-                empty.insert(OpenStream { requests, responses })
+                let (pooled, generation) = self.client.connected().await?;
+                let generation = self.generation.insert(generation);
+                sent_at = Instant::now();
+                let opened = generation.open_stream(pooled, |it| OpenStream::new(it, request));
+                &mut empty.insert(opened.await?).0
             }
         };
-        open.responses.message().await?.ok_or_else(closed)
+        Ok(Renewed { sent_at, response: open.responses.message().await?.ok_or_else(closed)? })
+    }
+}
+
+impl OpenStream {
+    async fn new(connection: crate::Channel, first: LeaseKeepAliveRequest) -> Result<Self, Error> {
+        let (requests, receiver) = channel(1);
+        requests.try_send(first).expect("a new channel has room");
+        let mut client = LeaseClient::new(connection);
+        let responses = client.lease_keep_alive(ReceiverStream::new(receiver)).await?;
+        Ok(Self { requests, responses: responses.into_inner() })
     }
 }

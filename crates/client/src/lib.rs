@@ -21,11 +21,15 @@
 //! # Ok(()) }
 //! ```
 //!
-//! The methods of [`Client`] cover etcd's API, and [`messages`] has their responses. [`Session`],
-//! [`Mutex`], [`Leadership`] and [`Observer`] provide locks and elections. At a lower level,
+//! The methods of [`Client`] cover etcd's API, and [`messages`] has their responses. A [`Session`]
+//! provides locks and elections. [`Client::local_copy`], [`Client::register`], [`Client::update`]
+//! and [`Get::pages`] are recipes for common tasks. At a lower level,
 //! [`Client::send`] takes any unary request, [`Client::call`] a client from [`grpc`], [`Watch`] and
 //! [`KeepAlive`] are streams that survive reconnects, and [`connect`] opens a single connection.
 //! A [`Relay`] forwards the encoded requests of other clients.
+//!
+//! Any future may be dropped, as `select!` and `timeout` do. One that is *cancel safe* then loses no
+//! response and leaves nothing behind. A write is not: it may still take effect, at most once.
 //!
 //! Invariant: a request that may have changed state is never sent twice.
 
@@ -38,15 +42,15 @@ mod connect;
 #[doc(hidden)]
 pub mod contact;
 mod diagnose;
-mod election;
 mod endpoints;
 mod error;
 mod keepalive;
 mod keys;
+mod locks;
 mod metrics;
-mod mutex;
 mod namespace;
 mod pool;
+mod recipes;
 mod relay;
 mod retry;
 mod route;
@@ -63,14 +67,16 @@ pub use api::{
 pub use client::{Client, Config, User};
 pub use connect::{Channel, Credentials, DIAL_TIMEOUT, Options, connect, connect_tls};
 pub use diagnose::{Problem, diagnose};
-pub use election::{Leadership, Observer};
 pub use error::{Error, status_text};
 pub use keepalive::KeepAlive;
 pub use keys::Keys;
+pub use locks::{LeaderGuard, LockGuard, Observer};
+#[allow(deprecated)]
+pub use locks::{Leadership, Mutex};
 pub use metrics::{fetch_metrics, fetch_path};
-pub use mutex::Mutex;
 pub use namespace::Namespace;
 pub use proto::error::Error as EtcdError;
+pub use recipes::{LocalCopy, Pages, Registration};
 pub use relay::{Relay, RelayCall, RelayConfig, RelayStream};
 pub use retry::Safety;
 pub use route::use_proxy_variables;

@@ -18,7 +18,7 @@ const BODY_BYTES_MAX: usize = 32 << 20;
 pub(crate) type FetchError = http1::Error;
 
 /// The metrics of the member at `endpoint` as Prometheus text, fetched over TLS if `tls` is given.
-/// The caller must set a timeout.
+/// The caller must set a timeout. Cancel safe.
 ///
 /// # Errors
 /// If the endpoint is invalid or unreachable, or the status is not 200.
@@ -26,7 +26,7 @@ pub async fn fetch_metrics(endpoint: &str, tls: Option<&Tls>) -> Result<Bytes, F
     fetch_path(endpoint, "/metrics", tls).await
 }
 
-/// As [`fetch_metrics`], for any path. This is internal to `etcdctl doctor`.
+/// As [`fetch_metrics`], for any path. This is internal to `etcdctl doctor`. Cancel safe.
 #[doc(hidden)]
 pub async fn fetch_path(
     endpoint: &str,

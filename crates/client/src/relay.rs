@@ -7,7 +7,7 @@
 //! does not take its connection away from other callers, unless the member is stopping, is out of
 //! service or is a learner.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
@@ -18,11 +18,11 @@ use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
-use crate::client::Config;
+use crate::client::{Client, Config};
 use crate::connect::{Channel, Options};
 use crate::error::Error;
 use crate::metrics::{FetchError, fetch_metrics};
-use crate::pool::{Balancer, Dialer};
+use crate::pool::{Balancer, Dialer, Home, Pool};
 use crate::retry::{RetryRules, Safety};
 use crate::secure::Tls;
 use crate::unary::{self, BytesCodec};
@@ -68,6 +68,8 @@ pub struct RelayCall<'a> {
 pub struct Relay {
     config: RelayConfig,
     members: RwLock<Arc<Members>>,
+    home: Option<Home>,
+    client: OnceLock<Client>,
 }
 
 /// The connections to one list of endpoints.
@@ -78,12 +80,24 @@ struct Members {
 }
 
 impl Members {
-    fn dial(endpoints: Vec<String>, config: &RelayConfig) -> Result<Arc<Self>, Error> {
+    fn dial(
+        endpoints: Vec<String>,
+        config: &RelayConfig,
+        home: Option<Home>,
+    ) -> Result<Arc<Self>, Error> {
         let options = Options { token: None, ..config.options.clone() };
-        let dialer = Dialer::new(Config { endpoints, options, user: None }, config.tls.clone())?;
+        let mut dialer =
+            Dialer::new(Config { endpoints, options, user: None }, config.tls.clone())?;
+        dialer.home = home;
         let dialer = Arc::new(dialer);
         let balancer = Balancer::spawn(&dialer, config.pings_while_idle)?;
         Ok(Arc::new(Self { dialer, balancer }))
+    }
+
+    /// A client discards connections after errors that a relay's callers must not suffer from, so
+    /// it has its own.
+    fn balancer_for_client(&self) -> Balancer {
+        Balancer::spawn(&self.dialer, false).expect("the endpoints were valid for the relay")
     }
 }
 
@@ -93,7 +107,45 @@ impl Relay {
     /// # Errors
     /// If there is no endpoint, or one is not a valid address.
     pub fn new(endpoints: Vec<String>, config: RelayConfig) -> Result<Self, Error> {
-        Ok(Self { members: RwLock::new(Members::dial(endpoints, &config)?), config })
+        Self::start(endpoints, config, None)
+    }
+
+    /// As [`new`](Self::new), for a relay that follows the member list. It avoids the endpoints of
+    /// other clusters, as a client with [`auto_sync`](crate::Connect::auto_sync) does.
+    ///
+    /// # Errors
+    /// As [`new`](Self::new).
+    pub fn for_one_cluster(endpoints: Vec<String>, config: RelayConfig) -> Result<Self, Error> {
+        Self::start(endpoints, config, Some(Home::default()))
+    }
+
+    fn start(
+        endpoints: Vec<String>,
+        config: RelayConfig,
+        home: Option<Home>,
+    ) -> Result<Self, Error> {
+        let members = RwLock::new(Members::dial(endpoints, &config, home.clone())?);
+        Ok(Self { members, config, home, client: OnceLock::new() })
+    }
+
+    /// Sets the cluster of a relay from [`for_one_cluster`](Self::for_one_cluster). Call it with the
+    /// ID in each member list, so that the relay follows a restored cluster.
+    pub fn set_cluster(&self, cluster_id: u64) {
+        if let Some(home) = &self.home {
+            home.set(cluster_id);
+        }
+    }
+
+    /// A client without a user, for the proxy's own requests. It follows the relay's endpoints.
+    #[must_use]
+    pub fn client(&self) -> &Client {
+        let members = self.members.read().unwrap_or_else(PoisonError::into_inner);
+        self.client.get_or_init(|| {
+            Client::without_login(
+                Arc::clone(&members.dialer),
+                Pool::Balanced(members.balancer_for_client()),
+            )
+        })
     }
 
     /// The current endpoints.
@@ -103,17 +155,23 @@ impl Relay {
     }
 
     /// Replaces the endpoints, once one of the new ones responds. Calls in flight continue.
+    /// Cancel safe.
     ///
     /// # Errors
     /// As [`new`](Self::new), or if none responds within the dial timeout. Nothing changes then.
     pub async fn set_endpoints(&self, endpoints: Vec<String>) -> Result<(), Error> {
-        let members = Members::dial(endpoints, &self.config)?;
-        members.balancer.pick_within(self.config.options.dial_timeout).await?;
-        *self.members.write().unwrap_or_else(PoisonError::into_inner) = members;
+        let members = Members::dial(endpoints, &self.config, self.home.clone())?;
+        members.balancer.reach_home(self.config.options.dial_timeout).await?;
+        let mut current = self.members.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(client) = self.client.get() {
+            client.pool.replace(Arc::clone(&members.dialer), members.balancer_for_client());
+        }
+        *current = members;
         Ok(())
     }
 
     /// Sends one message and returns the one response.
+    /// Cancel safe for a read. A write may still take effect.
     ///
     /// # Errors
     /// The member's status, or `Unavailable` if no member responded.
@@ -128,6 +186,7 @@ impl Relay {
     }
 
     /// Opens a stream with its first request. Unless `is_duplex`, that is also the last one.
+    /// Cancel safe for a read. A write may still take effect.
     ///
     /// # Errors
     /// As [`unary`](Self::unary).
@@ -155,7 +214,7 @@ impl Relay {
         Box::pin(self.retry(call.safety, send)).await
     }
 
-    /// The `/metrics` of the first endpoint that returns them within the dial timeout.
+    /// The `/metrics` of the first endpoint that returns them within the dial timeout. Cancel safe.
     ///
     /// # Errors
     /// The error of the last endpoint.
@@ -185,7 +244,7 @@ impl Relay {
         loop {
             let members = self.members();
             let endpoints = members.dialer.config.endpoints.len();
-            let (channel, generation) =
+            let (channel, id) =
                 members.balancer.pick_within(self.config.options.dial_timeout).await?;
             let grpc = Grpc::new(channel).max_decoding_message_size(self.config.receive_bytes_max);
             let status = match send(grpc, &members.dialer).await {
@@ -196,7 +255,7 @@ impl Relay {
             let rules = RetryRules { endpoints, is_balanced: true };
             let is_stopping = error.known() == Some(EtcdError::Stopped);
             if is_stopping || error.is_from_transport() || rules.skips_member(&error) {
-                members.balancer.discard(generation);
+                members.balancer.discard(id.generation);
             }
             // A stopping member's error counts by its text, whichever code it has.
             let may_repeat =

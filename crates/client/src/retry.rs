@@ -5,6 +5,7 @@
 use proto::error::Error as EtcdError;
 
 use crate::error::Error;
+use crate::pool::delay;
 
 /// Whether a request may be retried when its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,5 +52,19 @@ impl RetryRules {
         self.skips_member(error)
             || self.is_balanced && error.is_unsent()
             || self.endpoints > 1 && error.missed_connection()
+    }
+}
+
+/// Repeats `attempt`, which must be safe to execute twice, while its error is temporary.
+pub(crate) async fn repeat<T, F: Future<Output = Result<T, Error>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, Error> {
+    let mut failures = 0u32;
+    loop {
+        match Box::pin(attempt()).await {
+            Err(error) if error.is_temporary() => tokio::time::sleep(delay(failures)).await,
+            result => return result,
+        }
+        failures = failures.saturating_add(1);
     }
 }

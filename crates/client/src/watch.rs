@@ -13,20 +13,23 @@ use std::time::Duration;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse};
 use tokio::sync::mpsc::{Sender, channel};
+use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
 
 use crate::client::{Client, renewals_max};
 use crate::error::Error;
 use crate::grpc::etcdserverpb::watch_client::WatchClient;
-use crate::pool::Generation;
+use crate::pool::{Generation, Slot};
 
 /// Capacity of the request queue, which holds the create request and progress requests.
 const REQUESTS_MAX: usize = 16;
 
 /// The idle time after which a watch that tracks its progress requests it. The time doubles, up to
-/// the maximum, while the server does not respond; Go's gRPC proxy logs an error instead.
-const IDLE_TIME_MIN: Duration = Duration::from_secs(5);
+/// the maximum, while the server does not respond; Go's gRPC proxy logs an error instead. The
+/// minimum is below the three election timeouts after which a member without a leader closes the
+/// stream, so the watch then knows its latest revision.
+const IDLE_TIME_MIN: Duration = Duration::from_secs(2);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The watch ID in the response to a progress request.
@@ -56,6 +59,11 @@ struct OpenStream {
     requests: Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
     generation: Generation,
+    /// When to request progress, and the idle time that ends then. It outlasts a canceled call.
+    idle: Option<(Instant, Duration)>,
+    /// A progress request that the caller did not make has no response yet.
+    is_tracking: bool,
+    _slot: Slot,
 }
 
 impl OpenStream {
@@ -64,14 +72,19 @@ impl OpenStream {
         &mut self,
         idle_time: Option<Duration>,
     ) -> Result<Option<WatchResponse>, Status> {
-        let Some(mut idle_time) = idle_time else { return self.responses.message().await };
+        let Some(first) = idle_time else { return self.responses.message().await };
+        let after = |time| (Instant::now() + time, time);
         loop {
-            if let Ok(result) = tokio::time::timeout(idle_time, self.responses.message()).await {
+            let (due, idle_time) = *self.idle.get_or_insert_with(|| after(first));
+            if let Ok(result) = timeout_at(due, self.responses.message()).await {
+                self.idle = None;
+                self.is_tracking &= !matches!(&result, Ok(Some(it)) if is_requested_progress(it));
                 return result;
             }
             // If the stream has broken, the next read detects it.
             let _ = self.requests.try_send(progress_request());
-            idle_time = (idle_time * 2).min(IDLE_TIME_MAX);
+            self.is_tracking = true;
+            self.idle = Some(after((idle_time * 2).min(IDLE_TIME_MAX)));
         }
     }
 }
@@ -104,7 +117,7 @@ impl Watch {
         }
     }
 
-    /// Requests progress every 5 s while the watch is idle, without returning the responses.
+    /// Requests progress every 2 s while the watch is idle, without returning the responses.
     /// Otherwise a watch resumes after its last event, which fails once that is compacted.
     #[must_use]
     pub fn tracking_progress(self) -> Self {
@@ -170,6 +183,7 @@ impl Watch {
     }
 
     /// Requests a progress notification: the revision up to which all events have been sent.
+    /// Cancel safe.
     ///
     /// # Errors
     /// As [`next`](Self::next).
@@ -177,10 +191,12 @@ impl Watch {
         if self.canceled {
             return Ok(());
         }
-        self.progress_requests += 1;
         let open = self.open(&mut 0).await?;
         // If the stream has broken, `next` detects it.
         let _ = open.requests.send(progress_request()).await;
+        // The response to an earlier request must not take the place of this one's.
+        let earlier = usize::from(std::mem::take(&mut open.is_tracking));
+        self.progress_requests += 1 + earlier;
         Ok(())
     }
 
@@ -221,8 +237,23 @@ impl Watch {
     async fn open(&mut self, tries: &mut u32) -> Result<&mut OpenStream, Error> {
         while self.stream.is_none() {
             let (channel, generation) = self.client.connected().await?;
-            match self.create(channel, generation.clone()).await {
-                Ok(open) => self.stream = Some(open),
+            let create =
+                WatchCreateRequest { start_revision: self.next_revision, ..self.request.clone() };
+            match generation
+                .open_stream(channel, |channel| Self::create(channel, create.clone()))
+                .await
+            {
+                Ok(((requests, responses), _slot)) => {
+                    let (idle, is_tracking) = (None, false);
+                    self.stream = Some(OpenStream {
+                        requests,
+                        responses,
+                        generation,
+                        idle,
+                        is_tracking,
+                        _slot,
+                    });
+                }
                 Err(error) if self.may_renew(&error) => {
                     self.client.authenticate().await?;
                     self.renewals += 1;
@@ -240,13 +271,10 @@ impl Watch {
     }
 
     async fn create(
-        &self,
         connection: crate::Channel,
-        generation: Generation,
-    ) -> Result<OpenStream, Error> {
+        create: WatchCreateRequest,
+    ) -> Result<(Sender<WatchRequest>, Streaming<WatchResponse>), Error> {
         let (requests, receiver) = channel(REQUESTS_MAX);
-        let create =
-            WatchCreateRequest { start_revision: self.next_revision, ..self.request.clone() };
         let create = RequestUnion::CreateRequest(create);
         let first = WatchRequest { request_union: Some(create) };
         requests.try_send(first).expect("a new channel has room");
@@ -255,6 +283,6 @@ impl Watch {
         request.metadata_mut().insert("hasleader", "true".parse().expect("valid ASCII"));
         let mut client = WatchClient::new(connection).max_decoding_message_size(usize::MAX);
         let responses = client.watch(request).await?.into_inner();
-        Ok(OpenStream { requests, responses, generation })
+        Ok((requests, responses))
     }
 }

@@ -11,5 +11,5 @@ pub mod lock;
 mod queue;
 mod store;
 
-pub use queue::QueueEntry;
+pub use queue::{QueueEntry, session_key};
 pub use store::Store;

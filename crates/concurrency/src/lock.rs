@@ -24,7 +24,7 @@ pub async fn enqueue<S: Store>(
     Ok((entry, is_owner.then(|| response.header.unwrap_or_default())))
 }
 
-/// Waits until `entry` holds the lock. Returns `None` if its lease expired during the wait.
+/// Waits until `entry` holds the lock. Returns `None` if its key was deleted during the wait.
 ///
 /// # Errors
 /// If a range or a watch fails. The entry then stays in the queue.
@@ -34,5 +34,7 @@ pub async fn wait<S: Store>(
 ) -> Result<Option<ResponseHeader>, S::Error> {
     entry.wait_for_predecessors(store).await?;
     let response = store.range(entry.get()).await?;
-    Ok((!response.kvs.is_empty()).then(|| response.header.unwrap_or_default()))
+    // A key that was created again is at the end of the queue.
+    let exists = response.kvs.first().is_some_and(|kv| kv.create_revision == entry.revision);
+    Ok(exists.then(|| response.header.unwrap_or_default()))
 }

@@ -123,8 +123,9 @@ fn may_be_deleted(response: Option<WatchResponse>) -> bool {
     })
 }
 
-/// Formats the lease as Go's `%x` does, with a sign.
-fn session_key(name: &[u8], lease: i64) -> Bytes {
+/// A session's key in the queue `name`. Formats the lease as Go's `%x` does, with a sign.
+#[must_use]
+pub fn session_key(name: &[u8], lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     [name, format!("/{sign}{:x}", lease.unsigned_abs()).as_bytes()].concat().into()
 }

@@ -24,7 +24,6 @@ const REQUEST_BYTES_MAX: usize = 2 << 20;
 const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The parsed command line and the state that a command's clients share.
-#[derive(Debug)]
 pub struct Context {
     /// The flags that every command takes.
     pub globals: Globals,
@@ -252,6 +251,11 @@ impl Context {
             0 => usize::MAX,
             bytes => bytes,
         }
+    }
+
+    /// `client` with the limit of `--max-recv-bytes`.
+    pub fn limited(&self, client: &Client) -> Client {
+        client.with_response_limit(self.response_bytes_max())
     }
 
     /// Sends a request of the KV service.

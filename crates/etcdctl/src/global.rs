@@ -60,7 +60,7 @@ const REDACTED: &str = "[redacted]";
 const OTHER_VARIABLES: [&str; 3] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END", "ETCDCTL_API"];
 
 /// The values of the flags that every command takes.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Globals {
     /// The member endpoints to connect to.
     pub endpoints: Vec<String>,

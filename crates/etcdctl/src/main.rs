@@ -12,7 +12,6 @@ mod global;
 mod member_id;
 mod members;
 mod metrics;
-mod pages;
 mod print;
 
 use cli::failure;

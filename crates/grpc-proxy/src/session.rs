@@ -1,4 +1,4 @@
-//! A lease of the proxy itself, for its registration or its leasing keys.
+//! A lease of the proxy itself, for its leasing keys.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::upstream::{ANONYMOUS, Upstream};
 
 /// The pause before one of the proxy's own requests is repeated.
 pub const RETRY_DELAY: Duration = Duration::from_secs(1);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Fails one of the proxy's own requests if a member stalls on it.
 pub async fn bounded<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

@@ -15,4 +15,4 @@ mod stream;
 
 pub use detector::Schedule;
 pub use monitor::{Member, Monitor, PROBE_TIMEOUT, Probe};
-pub use stream::Monitored;
+pub use stream::{Monitored, Reconnected};

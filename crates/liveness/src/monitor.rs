@@ -26,11 +26,18 @@ pub struct Monitor(Arc<Mutex<Cluster>>);
 
 struct Cluster {
     detector: Detector,
-    members: Vec<(u64, Weak<Member>)>,
+    members: Vec<(u64, Weak<State>)>,
 }
 
 /// One endpoint of a cluster.
 pub struct Member {
+    pub(crate) state: Arc<State>,
+    /// For a handle that allows one connection, whether that was opened.
+    pub(crate) has_connected: Option<AtomicBool>,
+}
+
+/// What the handles of a member share.
+pub(crate) struct State {
     id: u64,
     monitor: Monitor,
     pub(crate) endpoint: String,
@@ -68,7 +75,7 @@ impl Monitor {
         probe: Box<dyn Fn() -> Probe + Send + Sync>,
     ) -> Arc<Member> {
         let mut cluster = self.lock();
-        let member = Arc::new(Member {
+        let state = Arc::new(State {
             id: cluster.detector.add(),
             monitor: Self(Arc::clone(&self.0)),
             endpoint,
@@ -78,8 +85,8 @@ impl Monitor {
             has_input: AtomicBool::new(false),
             connections: AtomicUsize::new(0),
         });
-        cluster.members.push((member.id, Arc::downgrade(&member)));
-        member
+        cluster.members.push((state.id, Arc::downgrade(&state)));
+        Arc::new(Member { state, has_connected: None })
     }
 
     fn tick(&self) {
@@ -107,29 +114,42 @@ impl Monitor {
 }
 
 impl Member {
+    /// Another handle of this member, whose second connection fails with
+    /// [`Reconnected`](crate::Reconnected) before it sends anything. A transport that reconnects on
+    /// its own then cannot reach another server at the member's address.
+    #[must_use]
+    pub fn for_one_connection(&self) -> Arc<Self> {
+        Arc::new(Self {
+            state: Arc::clone(&self.state),
+            has_connected: Some(AtomicBool::new(false)),
+        })
+    }
+
     /// Whether the member should get no requests.
     #[must_use]
     pub fn is_hung(&self) -> bool {
-        *self.is_hung.borrow()
+        *self.state.is_hung.borrow()
     }
 
     /// Resolves when the member is hung.
     pub async fn hung(&self) {
         // This cannot fail while `self` has the sender.
-        let _ = self.is_hung.subscribe().wait_for(|is_hung| *is_hung).await;
+        let _ = self.state.is_hung.subscribe().wait_for(|is_hung| *is_hung).await;
     }
 
     /// Whether the member has reacted recently, or reacts to a probe within 0.8 s.
     pub async fn confirm(self: &Arc<Self>) -> bool {
-        let is_silent = || self.monitor.lock().detector.is_silent(self.id);
-        let finished = self.probe_finished.notified();
+        let is_silent = || self.state.monitor.lock().detector.is_silent(self.state.id);
+        let finished = self.state.probe_finished.notified();
         if is_silent() && !self.is_hung() {
-            self.probe_if_due(&mut self.monitor.lock().detector, true);
+            self.state.probe_if_due(&mut self.state.monitor.lock().detector, true);
             let _ = timeout(PROMPT, finished).await;
         }
         !is_silent()
     }
+}
 
+impl State {
     fn probe_if_due(self: &Arc<Self>, detector: &mut Detector, is_used: bool) {
         if !detector.start_probe(self.id, is_used) {
             return;
@@ -165,7 +185,10 @@ impl Member {
 
 impl std::fmt::Debug for Member {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Member").field("endpoint", &self.endpoint).finish_non_exhaustive()
+        formatter
+            .debug_struct("Member")
+            .field("endpoint", &self.state.endpoint)
+            .finish_non_exhaustive()
     }
 }
 

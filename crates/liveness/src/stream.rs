@@ -10,11 +10,24 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::Member;
 
+/// The cause of the I/O error of a connection that [`Member::for_one_connection`] does not allow.
+#[derive(Debug)]
+pub struct Reconnected;
+
+impl std::fmt::Display for Reconnected {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("the connection to the member was closed")
+    }
+}
+
+impl std::error::Error for Reconnected {}
+
 /// A connection to a member. Once the member has hung, an operation that would block fails with
 /// [`io::ErrorKind::TimedOut`]. One task must drive both directions.
 pub struct Monitored<S> {
     stream: S,
     member: Arc<Member>,
+    is_refused: bool,
     /// `None` once it has resolved.
     hung: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
@@ -22,9 +35,20 @@ pub struct Monitored<S> {
 impl<S> Monitored<S> {
     /// The member counts as used until the result is dropped.
     pub fn new(stream: S, member: Arc<Member>) -> Self {
-        member.connections.fetch_add(1, Ordering::Relaxed);
+        member.state.connections.fetch_add(1, Ordering::Relaxed);
         let watched = Arc::clone(&member);
-        Self { stream, member, hung: Some(Box::pin(async move { watched.hung().await })) }
+        let is_refused =
+            member.has_connected.as_ref().is_some_and(|it| it.swap(true, Ordering::Relaxed));
+        Self {
+            stream,
+            member,
+            is_refused,
+            hung: Some(Box::pin(async move { watched.hung().await })),
+        }
+    }
+
+    fn check_allowed(&self) -> io::Result<()> {
+        if self.is_refused { Err(io::Error::other(Reconnected)) } else { Ok(()) }
     }
 
     fn unless_hung<T>(
@@ -39,14 +63,14 @@ impl<S> Monitored<S> {
             ready!(hung.as_mut().poll(context));
             self.hung = None;
         }
-        let text = format!("{} has stopped responding", self.member.endpoint);
+        let text = format!("{} has stopped responding", self.member.state.endpoint);
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, text)))
     }
 }
 
 impl<S> Drop for Monitored<S> {
     fn drop(&mut self) {
-        self.member.connections.fetch_sub(1, Ordering::Relaxed);
+        self.member.state.connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -59,7 +83,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Monitored<S> {
         let filled = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
         if buffer.filled().len() > filled {
-            self.member.has_input.store(true, Ordering::Relaxed);
+            self.member.state.has_input.store(true, Ordering::Relaxed);
         }
         self.unless_hung(polled, context)
     }
@@ -71,6 +95,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Monitored<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check_allowed()?;
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.unless_hung(polled, context)
     }
@@ -80,6 +105,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Monitored<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.check_allowed()?;
         let polled = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
         self.unless_hung(polled, context)
     }

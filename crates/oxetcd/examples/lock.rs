@@ -1,10 +1,10 @@
-//! Two workers take turns with a lock.
+//! Two workers take turns with a lock, and elect a leader.
 //!
 //! `cargo run -p oxetcd --features examples --example lock`
 
 use std::sync::Arc;
 
-use oxetcd::{Compare, Mutex, Put, SESSION_TTL, Server, Session};
+use oxetcd::{Put, SESSION_TTL, Server, Session};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -16,18 +16,26 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let first = Session::new(Arc::clone(&client), SESSION_TTL).await?;
     let second = Session::new(Arc::clone(&client), SESSION_TTL).await?;
 
-    let lock = Mutex::lock(&first, b"locks/report").await?;
-    assert!(Mutex::try_lock(&second, b"locks/report").await?.is_none());
+    let lock = first.lock("locks/report").await?;
+    assert!(second.try_lock("locks/report").await?.is_none());
     println!("the first worker holds the lock");
 
-    // A stalled worker can lose its lock without noticing, so the write checks for the lock's key.
-    let still_held = Compare::exists(lock.key());
-    assert!(client.txn().when(still_held).then(Put::new("report", "done")).await?.succeeded);
-    lock.unlock().await?;
+    // A stalled worker can lose its lock without noticing, so the write checks for ownership.
+    assert!(client.txn().when(lock.is_owner()).then(Put::new("report", "done")).await?.succeeded);
+    // An early return or a panic would release the lock too.
+    drop(lock);
 
-    let lock = Mutex::lock(&second, b"locks/report").await?;
+    let lock = second.lock("locks/report").await?;
     println!("the second worker holds the lock");
     lock.unlock().await?;
+
+    let leadership = first.campaign("scheduler", "first").await?;
+    assert_eq!(client.election_leader("scheduler").await?.ok_or("no leader")?.value, "first");
+    leadership.resign().await?;
+
+    // A change of a single key needs no lock.
+    client.update("report", |old| Some([&old?.value[..], b", checked"].concat())).await?;
+    assert_eq!(client.get("report").await?.kvs[0].value, "done, checked");
 
     first.close().await?;
     second.close().await?;

@@ -2,51 +2,35 @@
 //!
 //! `cargo run -p oxetcd --features examples --example service_discovery`
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use oxetcd::messages::EventType;
-use oxetcd::{Client, Error, Keys, SESSION_TTL, Server, Session, StreamExt};
-
-/// The address stays registered until the session is closed or its lease expires.
-async fn register(service: &Client, name: &str, address: &str) -> Result<Session, Error> {
-    let session = Session::new(Arc::new(service.clone()), SESSION_TTL).await?;
-    service.put(name, address).lease(session.lease()).await?;
-    Ok(session)
-}
+use oxetcd::{Keys, SESSION_TTL, Server};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // For an existing cluster, use `Client::connect(endpoints).await?`.
     let server = Server::builder().start().await?;
     let service = server.client().with_namespace("services/web/");
-    let old = register(&service, "old", "192.0.2.1:80").await?;
 
-    // The consumer lists the instances, and watches from the next revision to miss no change.
-    let list = service.get(Keys::all()).await?;
-    let revision = list.header.ok_or("no header")?.revision;
-    let mut instances: BTreeMap<_, _> = list.kvs.into_iter().map(|kv| (kv.key, kv.value)).collect();
-    let mut changes = service.watch(Keys::all()).start_revision(revision + 1).await?;
-    println!("{instances:?}");
+    // The address is registered again if an outage outlasts its lease.
+    let old = service.register("old", "192.0.2.1:80", SESSION_TTL).await?;
+    let mut instances = service.local_copy(Keys::all()).await?;
 
-    let new = register(&service, "new", "192.0.2.2:80").await?;
+    let new = service.register("new", "192.0.2.2:80", SESSION_TTL).await?;
     old.close().await?;
 
-    // A real consumer keeps going, and lists again if a compaction makes the watch fail.
-    while instances.contains_key(b"old".as_slice()) {
-        for event in changes.try_next().await?.ok_or("the watch has finished")?.events {
-            let kind = event.r#type();
-            let kv = event.kv.ok_or("no key")?;
-            match kind {
-                EventType::Put => instances.insert(kv.key, kv.value),
-                EventType::Delete => instances.remove(&kv.key),
-            };
-            println!("{instances:?}");
-        }
+    // A real consumer keeps going.
+    while instances.get("old").is_some() {
+        instances.changed().await?;
+        println!("{:?}", instances.kvs().keys());
     }
-    assert_eq!(instances.into_values().collect::<Vec<_>>(), ["192.0.2.2:80"]);
+    assert_eq!(instances.get("new").ok_or("not registered")?.value, "192.0.2.2:80");
 
-    drop(changes);
+    // Pages list a range of any size once, with bounded memory.
+    let mut pages = service.get(Keys::all()).pages();
+    while let Some(page) = pages.next().await? {
+        println!("a page of {} instances", page.kvs.len());
+    }
+
+    drop(instances);
     new.close().await?;
     Ok(server.shutdown().await?)
 }

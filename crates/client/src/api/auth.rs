@@ -24,22 +24,23 @@ use crate::retry::Safety;
 
 /// # Users and roles
 impl Client {
-    /// Returns whether authentication is enabled.
+    /// Returns whether authentication is enabled. Cancel safe.
     pub async fn auth_status(&self) -> Result<AuthStatusResponse, Error> {
         self.send(Safety::Read, &AuthStatusRequest {}).await
     }
 
     /// Enables authentication. The user `root` must exist and have the role `root`.
+    /// Not cancel safe: the request may still take effect.
     pub async fn auth_enable(&self) -> Result<AuthEnableResponse, Error> {
         self.send(Safety::Write, &AuthEnableRequest {}).await
     }
 
-    /// Disables authentication.
+    /// Disables authentication. Not cancel safe: the request may still take effect.
     pub async fn auth_disable(&self) -> Result<AuthDisableResponse, Error> {
         self.send(Safety::Write, &AuthDisableRequest {}).await
     }
 
-    /// Creates a user with a password.
+    /// Creates a user with a password. Not cancel safe: the request may still take effect.
     pub async fn user_add(&self, name: &str, password: &str) -> Result<AuthUserAddResponse, Error> {
         let request = AuthUserAddRequest {
             name: name.into(),
@@ -50,6 +51,7 @@ impl Client {
     }
 
     /// Creates a user that can authenticate only with a client certificate.
+    /// Not cancel safe: the request may still take effect.
     pub async fn user_add_without_password(
         &self,
         name: &str,
@@ -62,24 +64,25 @@ impl Client {
         self.send(Safety::Write, &request).await
     }
 
-    /// Returns a user's roles.
+    /// Returns a user's roles. Cancel safe.
     pub async fn user_get(&self, name: &str) -> Result<AuthUserGetResponse, Error> {
         let request = AuthUserGetRequest { name: name.into() };
         self.send(Safety::Read, &request).await
     }
 
-    /// Lists the names of all users.
+    /// Lists the names of all users. Cancel safe.
     pub async fn user_list(&self) -> Result<AuthUserListResponse, Error> {
         self.send(Safety::Read, &AuthUserListRequest {}).await
     }
 
-    /// Deletes a user.
+    /// Deletes a user. Not cancel safe: the request may still take effect.
     pub async fn user_delete(&self, name: &str) -> Result<AuthUserDeleteResponse, Error> {
         let request = AuthUserDeleteRequest { name: name.into() };
         self.send(Safety::Write, &request).await
     }
 
     /// Changes a user's password. Clients of that user must be created again.
+    /// Not cancel safe: the request may still take effect.
     pub async fn user_change_password(
         &self,
         name: &str,
@@ -93,7 +96,7 @@ impl Client {
         self.send(Safety::Write, &request).await
     }
 
-    /// Gives a user a role.
+    /// Gives a user a role. Not cancel safe: the request may still take effect.
     pub async fn user_grant_role(
         &self,
         user: &str,
@@ -103,7 +106,7 @@ impl Client {
         self.send(Safety::Write, &request).await
     }
 
-    /// Takes a role from a user.
+    /// Takes a role from a user. Not cancel safe: the request may still take effect.
     pub async fn user_revoke_role(
         &self,
         user: &str,
@@ -113,30 +116,32 @@ impl Client {
         self.send(Safety::Write, &request).await
     }
 
-    /// Creates a role without permissions.
+    /// Creates a role without permissions. Not cancel safe: the request may still take effect.
     pub async fn role_add(&self, name: &str) -> Result<AuthRoleAddResponse, Error> {
         let request = AuthRoleAddRequest { name: name.into() };
         self.send(Safety::Write, &request).await
     }
 
-    /// Returns a role's permissions.
+    /// Returns a role's permissions. Cancel safe.
     pub async fn role_get(&self, name: &str) -> Result<AuthRoleGetResponse, Error> {
         let request = AuthRoleGetRequest { role: name.into() };
         self.send(Safety::Read, &request).await
     }
 
-    /// Lists the names of all roles.
+    /// Lists the names of all roles. Cancel safe.
     pub async fn role_list(&self) -> Result<AuthRoleListResponse, Error> {
         self.send(Safety::Read, &AuthRoleListRequest {}).await
     }
 
     /// Deletes a role, and takes it from all users.
+    /// Not cancel safe: the request may still take effect.
     pub async fn role_delete(&self, name: &str) -> Result<AuthRoleDeleteResponse, Error> {
         let request = AuthRoleDeleteRequest { role: name.into() };
         self.send(Safety::Write, &request).await
     }
 
     /// Gives a role access to `keys`, which are full keys even if the client has a namespace.
+    /// Not cancel safe: the request may still take effect.
     pub async fn role_grant_permission(
         &self,
         role: &str,
@@ -152,6 +157,7 @@ impl Client {
     }
 
     /// Removes the permission that was granted for exactly these `keys`.
+    /// Not cancel safe: the request may still take effect.
     pub async fn role_revoke_permission(
         &self,
         role: &str,

@@ -16,13 +16,14 @@ use crate::retry::Safety;
 
 /// # Members
 impl Client {
-    /// Lists the members. The read is linearizable, so it needs a quorum.
+    /// Lists the members. The read is linearizable, so it needs a quorum. Cancel safe.
     pub async fn member_list(&self) -> Result<MemberListResponse, Error> {
         let request = MemberListRequest { linearizable: true };
         self.send(Safety::Read, &request).await
     }
 
     /// Adds a voting member, which counts towards the quorum even before it has started.
+    /// Not cancel safe: the request may still take effect.
     pub async fn member_add(
         &self,
         peer_urls: impl IntoIterator<Item = impl Into<String>>,
@@ -32,6 +33,7 @@ impl Client {
     }
 
     /// Adds a member that replicates the log but does not vote.
+    /// Not cancel safe: the request may still take effect.
     pub async fn member_add_learner(
         &self,
         peer_urls: impl IntoIterator<Item = impl Into<String>>,
@@ -41,6 +43,7 @@ impl Client {
     }
 
     /// Makes a learner a voting member. Fails until the learner has caught up with the leader.
+    /// Not cancel safe: the request may still take effect.
     pub async fn member_promote(
         &self,
         member: impl Into<MemberId>,
@@ -49,7 +52,7 @@ impl Client {
         self.send(Safety::Write, &request).await
     }
 
-    /// Replaces a member's peer URLs.
+    /// Replaces a member's peer URLs. Not cancel safe: the request may still take effect.
     pub async fn member_update(
         &self,
         member: impl Into<MemberId>,
@@ -59,7 +62,7 @@ impl Client {
         self.send(Safety::Write, &request).await
     }
 
-    /// Removes a member.
+    /// Removes a member. Not cancel safe: the request may still take effect.
     pub async fn member_remove(
         &self,
         member: impl Into<MemberId>,

@@ -7,12 +7,12 @@ use super::Pending;
 use crate::client::{Client, Config, User};
 use crate::connect::Options;
 use crate::error::Error;
-use crate::pool::{Balancer, Dialer, Pool};
+use crate::pool::{Balancer, Dialer, Home, Pool};
 use crate::secure::Tls;
 
 impl Client {
     /// Connects to a cluster. The client sends its requests to the reachable endpoints in turn, and
-    /// redials the others in the background.
+    /// redials the others in the background. Cancel safe.
     ///
     /// An endpoint is `host:port`, or a URL with the scheme `http`, `https`, `unix` or `unixs`.
     /// Awaiting the result fails if an endpoint is invalid, if none responds within the dial
@@ -51,6 +51,9 @@ impl Connect {
 
     /// Calls [`Client::sync_endpoints`] in the background, after connecting and then at this
     /// interval. Zero, the default, turns that off.
+    ///
+    /// An endpoint of another cluster is then used only if no member of the client's own cluster
+    /// responds, as after a restore.
     pub fn auto_sync(mut self, interval: Duration) -> Self {
         self.sync_interval = interval;
         self
@@ -69,7 +72,9 @@ impl IntoFuture for Connect {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let dialer = Arc::new(Dialer::new(self.config, self.tls)?);
+            let mut dialer = Dialer::new(self.config, self.tls)?;
+            dialer.home = (!self.sync_interval.is_zero()).then(Home::default);
+            let dialer = Arc::new(dialer);
             let balancer = Balancer::start(&dialer).await?;
             let mut client = Client::start(dialer, Pool::Balanced(balancer)).await?;
             if !self.sync_interval.is_zero() {

@@ -13,18 +13,19 @@ use crate::messages::inspect::{
 /// Each method describes the member at `endpoint`, and requires the root role while auth is on. A
 /// Go member returns an error for which [`Error::is_unimplemented`] is true.
 impl Client {
-    /// Returns a member's settings, recent latencies, peers, certificates and events.
+    /// Returns a member's settings, recent latencies, peers, certificates and events. Cancel safe.
     pub async fn report(&self, endpoint: &str) -> Result<ReportResponse, Error> {
         self.send_to(endpoint, &ReportRequest {}).await
     }
 
-    /// Makes a member check its disks, TLS files, flags and peers.
+    /// Makes a member check its disks, TLS files, flags and peers. Cancel safe.
     pub async fn self_check(&self, endpoint: &str) -> Result<SelfCheckResponse, Error> {
         self.send_to(endpoint, &SelfCheckRequest {}).await
     }
 
     /// Makes a member restart and replace its database with a peer's. Returns before the restart;
     /// [`self_check`](Self::self_check) reports the outcome.
+    /// Not cancel safe: the request may still take effect.
     pub async fn resync(
         &self,
         endpoint: &str,
@@ -34,7 +35,7 @@ impl Client {
     }
 
     /// Measures a member's database and its largest prefixes. The member reads every record below
-    /// the request's prefix, so a large database needs a long timeout.
+    /// the request's prefix, so a large database needs a long timeout. Cancel safe.
     pub async fn space(
         &self,
         endpoint: &str,
@@ -44,17 +45,19 @@ impl Client {
     }
 
     /// Returns the state of the continuous backup, which is absent without `--backup-url`.
+    /// Cancel safe.
     pub async fn backup_status(&self, endpoint: &str) -> Result<BackupResponse, Error> {
         self.send_to(endpoint, &BackupStatusRequest {}).await
     }
 
     /// Makes a member with `--backup-url` upload a full snapshot, and waits until it is stored.
+    /// Not cancel safe: the request may still take effect.
     pub async fn backup_now(&self, endpoint: &str) -> Result<BackupResponse, Error> {
         self.send_to(endpoint, &BackupNowRequest {}).await
     }
 
     /// Searches a member's audit files for the calls that made up to 10,000 revisions. Each member
-    /// has only the calls that it received.
+    /// has only the calls that it received. Cancel safe.
     pub async fn authors(
         &self,
         endpoint: &str,
@@ -63,7 +66,7 @@ impl Client {
         self.send_to(endpoint, &AuthorsRequest { revisions: revisions.to_vec() }).await
     }
 
-    /// Returns a member's recent requests by client, user and prefix.
+    /// Returns a member's recent requests by client, user and prefix. Cancel safe.
     pub async fn activity(
         &self,
         endpoint: &str,

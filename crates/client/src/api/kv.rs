@@ -18,32 +18,36 @@ use crate::messages::{
     CompactionResponse, DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, SortOrder,
     SortTarget,
 };
+use crate::recipes::Pages;
 use crate::retry::Safety;
 
 /// # Keys
 impl Client {
     /// Reads a key or a range of [`Keys`]. The response has no entry for a missing key.
+    /// Cancel safe.
     pub fn get(&self, keys: impl Into<Keys>) -> Get<Self> {
         Get { client: self.clone(), request: Get::new(keys).request }
     }
 
-    /// Sets the value of a key.
+    /// Sets the value of a key. Not cancel safe: the request may still take effect.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Put<Self> {
         Put { client: self.clone(), request: Put::new(key, value).request }
     }
 
-    /// Deletes a key or a range of [`Keys`].
+    /// Deletes a key or a range of [`Keys`]. Not cancel safe: the request may still take effect.
     pub fn delete(&self, keys: impl Into<Keys>) -> Delete<Self> {
         Delete { client: self.clone(), request: Delete::new(keys).request }
     }
 
     /// Discards the history before `revision`, in all namespaces.
+    /// Not cancel safe: the request may still take effect.
     pub async fn compact(&self, revision: i64) -> Result<CompactionResponse, Error> {
         let request = CompactionRequest { revision, physical: false };
         self.send(Safety::Write, &request).await
     }
 
     /// As [`compact`](Self::compact), but returns only when the history has left the database.
+    /// Not cancel safe: the request may still take effect.
     pub async fn compact_physical(&self, revision: i64) -> Result<CompactionResponse, Error> {
         let request = CompactionRequest { revision, physical: true };
         self.send(Safety::Write, &request).await
@@ -124,6 +128,14 @@ impl<C> Get<C> {
     pub fn created_in(mut self, revisions: impl RangeBounds<i64>) -> Self {
         (self.request.min_create_revision, self.request.max_create_revision) = min_max(&revisions);
         self
+    }
+}
+
+impl Get<Client> {
+    /// Reads the keys in pages of bounded size, all at one revision. A range that is not sorted by
+    /// key is a single page.
+    pub fn pages(self) -> Pages {
+        Pages::new(self.client, self.request)
     }
 }
 

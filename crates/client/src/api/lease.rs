@@ -24,12 +24,14 @@ use crate::retry::Safety;
 /// # Leases
 impl Client {
     /// Creates a lease that expires after `ttl` seconds unless it is renewed.
+    /// Not cancel safe: the request may still take effect.
     pub async fn lease_grant(&self, ttl: i64) -> Result<LeaseGrantResponse, Error> {
         let request = LeaseGrantRequest { ttl, id: 0 };
         self.send(Safety::Write, &request).await
     }
 
     /// Revokes a lease and deletes its keys, in all namespaces.
+    /// Not cancel safe: the request may still take effect.
     pub async fn lease_revoke(
         &self,
         lease: impl Into<LeaseId>,
@@ -39,6 +41,7 @@ impl Client {
     }
 
     /// Returns a lease's remaining TTL in seconds, which is -1 if the lease does not exist.
+    /// Cancel safe.
     pub async fn lease_time_to_live(
         &self,
         lease: impl Into<LeaseId>,
@@ -48,7 +51,7 @@ impl Client {
     }
 
     /// As [`lease_time_to_live`](Self::lease_time_to_live), with the lease's keys in this client's
-    /// namespace.
+    /// namespace. Cancel safe.
     pub async fn lease_keys(
         &self,
         lease: impl Into<LeaseId>,
@@ -59,7 +62,7 @@ impl Client {
         Ok(response)
     }
 
-    /// Lists the leases of all namespaces.
+    /// Lists the leases of all namespaces. Cancel safe.
     pub async fn lease_list(&self) -> Result<LeaseLeasesResponse, Error> {
         self.send(Safety::Read, &LeaseLeasesRequest {}).await
     }
@@ -81,6 +84,7 @@ impl Client {
     }
 
     /// Renews a lease once. Fails with [`EtcdError::LeaseNotFound`] if it does not exist.
+    /// Cancel safe.
     pub async fn lease_keep_alive_once(
         &self,
         lease: impl Into<LeaseId>,

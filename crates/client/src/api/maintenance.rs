@@ -25,17 +25,18 @@ use crate::retry::Safety;
 /// A method with an `endpoint` concerns that member alone, and fails if it is unreachable. The
 /// endpoint need not be one of the client's; it gets the client's token and certificate.
 impl Client {
-    /// Returns a member's version, database size, leader and raft progress.
+    /// Returns a member's version, database size, leader and raft progress. Cancel safe.
     pub async fn status(&self, endpoint: &str) -> Result<StatusResponse, Error> {
         self.send_to(endpoint, &StatusRequest {}).await
     }
 
     /// Rewrites a member's database to release its free space.
+    /// Not cancel safe: the request may still take effect.
     pub async fn defragment(&self, endpoint: &str) -> Result<DefragmentResponse, Error> {
         self.send_to(endpoint, &DefragmentRequest {}).await
     }
 
-    /// Hashes a member's keys and their history up to `revision`; 0 means the latest.
+    /// Hashes a member's keys and their history up to `revision`; 0 means the latest. Cancel safe.
     pub async fn hash_kv(&self, endpoint: &str, revision: i64) -> Result<HashKvResponse, Error> {
         let request = HashKvRequest { revision };
         self.send_to(endpoint, &request).await
@@ -43,6 +44,7 @@ impl Client {
 
     /// Streams a backup of a member's database. The concatenated `blob`s are a snapshot file, which
     /// ends with its SHA-256 hash. The file is incomplete if the stream returns an error.
+    /// Cancel safe.
     pub async fn snapshot(
         &self,
         endpoint: &str,
@@ -62,6 +64,7 @@ impl Client {
 
     /// Transfers leadership to a voting member. The current leader must be one of the client's
     /// endpoints; otherwise this fails with [`EtcdError::NotLeader`].
+    /// Not cancel safe: the request may still take effect.
     pub async fn move_leader(
         &self,
         member: impl Into<MemberId>,
@@ -90,13 +93,14 @@ impl Client {
         }
     }
 
-    /// Lists the active alarms.
+    /// Lists the active alarms. Cancel safe.
     pub async fn alarm_list(&self) -> Result<AlarmResponse, Error> {
         let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
         self.send(Safety::Read, &request).await
     }
 
     /// Clears a member's alarm. The response lists the alarm if it was active.
+    /// Not cancel safe: the request may still take effect.
     pub async fn alarm_disarm(
         &self,
         member: impl Into<MemberId>,
@@ -107,17 +111,17 @@ impl Client {
         self.send(Safety::Write, &request).await
     }
 
-    /// Checks that the cluster can be downgraded to `version`, such as `"3.6"`.
+    /// Checks that the cluster can be downgraded to `version`, such as `"3.6"`. Cancel safe.
     pub async fn downgrade_validate(&self, version: &str) -> Result<DowngradeResponse, Error> {
         self.downgrade(Safety::Read, DowngradeAction::Validate, version).await
     }
 
-    /// Starts a downgrade to `version`.
+    /// Starts a downgrade to `version`. Not cancel safe: the request may still take effect.
     pub async fn downgrade_enable(&self, version: &str) -> Result<DowngradeResponse, Error> {
         self.downgrade(Safety::Write, DowngradeAction::Enable, version).await
     }
 
-    /// Cancels the downgrade in progress.
+    /// Cancels the downgrade in progress. Not cancel safe: the request may still take effect.
     pub async fn downgrade_cancel(&self) -> Result<DowngradeResponse, Error> {
         self.downgrade(Safety::Write, DowngradeAction::Cancel, "").await
     }

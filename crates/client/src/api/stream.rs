@@ -9,12 +9,13 @@ use futures_util::stream::{BoxStream, Stream, StreamExt};
 use crate::error::Error;
 
 /// A [`Stream`] of responses. It finishes after its first error, and dropping it cancels the call.
+/// Waiting for the next response is cancel safe.
 #[must_use = "a stream does nothing unless it is polled"]
 pub struct ResponseStream<T>(BoxStream<'static, Result<T, Error>>);
 
 impl<T: 'static> ResponseStream<T> {
     /// A stream that calls `next` for each response, with the state that the last call returned.
-    pub(super) fn unfold<S, F>(state: S, next: impl FnMut(S) -> F + Send + 'static) -> Self
+    pub(crate) fn unfold<S, F>(state: S, next: impl FnMut(S) -> F + Send + 'static) -> Self
     where
         S: Send + 'static,
         F: Future<Output = Result<Option<(T, S)>, Error>> + Send + 'static,

@@ -15,6 +15,7 @@ use crate::retry::Safety;
 /// # Transactions
 impl Client {
     /// Starts a transaction, which checks its conditions and runs one of its branches atomically.
+    /// Not cancel safe: the request may still take effect.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {

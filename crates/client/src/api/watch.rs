@@ -19,7 +19,7 @@ use crate::watch::Watch;
 /// # Watches
 impl Client {
     /// Watches a key or a range of [`Keys`]. Awaiting the result returns once the server has
-    /// created the watch, so the stream has every later change.
+    /// created the watch, so the stream has every later change. Cancel safe.
     pub fn watch(&self, keys: impl Into<Keys>) -> WatchBuilder {
         let Keys { key, range_end } = keys.into();
         let request = WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() };
@@ -74,7 +74,7 @@ impl IntoFuture for WatchBuilder {
     fn into_future(self) -> Self::IntoFuture {
         let Self { client, request } = self;
         Box::pin(async move {
-            let mut watch = Watch::new(Arc::new(client.clone()), request);
+            let mut watch = Watch::new(Arc::new(client.clone()), request).tracking_progress();
             reject_canceled(client.within_timeout(watch.receive()).await?)?;
             let progress = Arc::new(Notify::new());
             let responses = ResponseStream::unfold((watch, Arc::clone(&progress)), next_response);
@@ -110,6 +110,7 @@ fn reject_canceled(response: Option<WatchResponse>) -> Result<Option<WatchRespon
 /// If its member fails, the watch resumes on another without losing or repeating an event. All
 /// events of a revision are in one response, and a response without events reports progress. The
 /// stream finishes only after an error, such as a [compaction](Error::compact_revision).
+/// Waiting for the next response is cancel safe.
 #[derive(Debug)]
 #[must_use = "dropping the stream cancels the watch"]
 pub struct WatchStream {

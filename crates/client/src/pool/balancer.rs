@@ -1,29 +1,28 @@
 //! Round-robin balancing. A task per endpoint keeps a connection to it in the rotation.
 //!
 //! Invariants: a connection enters the rotation only after its member has responded on it. Requests
-//! never dial an endpoint that is out of the rotation, so a dead member does not delay them.
+//! never dial an endpoint that is out of the rotation, so a dead member does not delay them. A
+//! connection to another cluster than the [`Home`] is picked only once no endpoint can be a
+//! responding member of the home cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use proto::error::Error as EtcdError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::Status;
 
 use super::dialer::{BACKOFF_MAX, Dialer, delay};
+use super::{ConnectionId, Home, tuning};
 use crate::connect::{Channel, Tuning, invalid};
 use crate::error::Error;
 use crate::target::Target;
 
-/// The connection flow control window. It is far above the window of a stream, which bounds memory,
-/// so that watches that are not being read do not block the other calls on their connection.
-const WINDOW_BYTES: u32 = 1 << 30;
-
 #[derive(Debug)]
 pub(crate) struct Balancer {
     state: watch::Sender<State>,
+    home: Home,
     /// Counts the picks.
     turn: AtomicUsize,
     /// Aborts the endpoints' tasks on drop, which closes the connections.
@@ -33,10 +32,30 @@ pub(crate) struct Balancer {
 #[derive(Debug)]
 struct State {
     /// The usable connections, each with its generation.
-    rotation: Vec<(Channel, u64)>,
+    rotation: Vec<(Channel, ConnectionId)>,
     last_generation: u64,
     /// For each endpoint, why it has not connected. Explains a failed start.
     causes: Vec<String>,
+    /// For each endpoint, the outcome of the latest dial.
+    dials: Vec<Dial>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Dial {
+    Pending,
+    Failed,
+    Reached { cluster: u64 },
+}
+
+impl State {
+    /// The connection for the pick number `turn`, if one may be used.
+    fn choose(&self, home: &Home, turn: usize) -> Option<(Channel, ConnectionId)> {
+        let own = [Dial::Pending, Dial::Reached { cluster: home.get() }];
+        let is_home_gone = !self.dials.iter().any(|dial| own.contains(dial));
+        let mut usable =
+            self.rotation.iter().filter(|(_, id)| is_home_gone || home.admits(id.cluster));
+        usable.nth(turn.checked_rem(usable.clone().count())?).cloned()
+    }
 }
 
 impl Balancer {
@@ -49,13 +68,15 @@ impl Balancer {
 
     /// Dials all endpoints in the background.
     pub(crate) fn spawn(dialer: &Arc<Dialer>, pings_while_idle: bool) -> Result<Self, Error> {
-        let tuning = Tuning { window_bytes: WINDOW_BYTES, pings_while_idle, member: None };
+        let tuning = Tuning { pings_while_idle, ..tuning() };
         let endpoints = &dialer.config.endpoints;
         for endpoint in endpoints {
             Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
         }
         let causes = endpoints.iter().map(|it| format!("connect to {it}: no response")).collect();
-        let state = watch::Sender::new(State { rotation: Vec::new(), last_generation: 0, causes });
+        let dials = vec![Dial::Pending; endpoints.len()];
+        let state =
+            watch::Sender::new(State { rotation: Vec::new(), last_generation: 0, causes, dials });
         let mut tasks = JoinSet::new();
         for position in 0..endpoints.len() {
             tasks.spawn(keep_connected(
@@ -65,11 +86,23 @@ impl Balancer {
                 state.clone(),
             ));
         }
-        Ok(Self { state, turn: AtomicUsize::new(0), _tasks: tasks })
+        let home = dialer.home.clone().unwrap_or_default();
+        Ok(Self { state, home, turn: AtomicUsize::new(0), _tasks: tasks })
+    }
+
+    /// Waits until a member of the home cluster responds. Fails if only another cluster does.
+    pub(crate) async fn reach_home(&self, timeout: Duration) -> Result<(), Status> {
+        let (_, id) = self.pick_within(timeout).await?;
+        let other =
+            || Status::failed_precondition("the members' client URLs lead to another cluster");
+        self.home.admits(id.cluster).then_some(()).ok_or_else(other)
     }
 
     /// As [`pick`](Self::pick), but fails with the endpoints' errors after `timeout`.
-    pub(crate) async fn pick_within(&self, timeout: Duration) -> Result<(Channel, u64), Status> {
+    pub(crate) async fn pick_within(
+        &self,
+        timeout: Duration,
+    ) -> Result<(Channel, ConnectionId), Status> {
         tokio::time::timeout(timeout, self.pick()).await.map_err(|_| {
             let causes = self.state.borrow().causes.join("; ");
             Status::unavailable(format!("no member is reachable: {causes}"))
@@ -77,11 +110,15 @@ impl Balancer {
     }
 
     /// Returns the next connection of the rotation, waiting for as long as that is empty.
-    pub(super) async fn pick(&self) -> (Channel, u64) {
+    pub(super) async fn pick(&self) -> (Channel, ConnectionId) {
         let mut changes = self.state.subscribe();
-        let state = changes.wait_for(|state| !state.rotation.is_empty()).await;
-        let rotation = &state.expect("the balancer owns a sender").rotation;
-        rotation[self.turn.fetch_add(1, Ordering::Relaxed) % rotation.len()].clone()
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        loop {
+            if let Some(picked) = changes.borrow_and_update().choose(&self.home, turn) {
+                return picked;
+            }
+            changes.changed().await.expect("the balancer owns a sender");
+        }
     }
 
     /// Takes a connection out of the rotation, which makes its task dial again.
@@ -100,10 +137,10 @@ async fn keep_connected(
     let prober = &dialer.probers[endpoint];
     let mut failures = 0u32;
     loop {
-        match open(&dialer, endpoint, tuning.clone()).await {
-            Ok(channel) => {
+        match dialer.open(endpoint, tuning.clone()).await {
+            Ok((channel, cluster)) => {
                 let _shared = prober.share(channel.clone());
-                let generation = add(&state, channel);
+                let generation = add(&state, channel, position, cluster);
                 let removed = || async {
                     tokio::select! {
                         () = discarded(&state, generation) => {}
@@ -116,43 +153,36 @@ async fn keep_connected(
                     removed().await;
                 }
             }
-            Err(cause) => state.send_modify(|state| state.causes[position] = cause),
+            Err(cause) => state.send_modify(|state| {
+                state.causes[position] = cause;
+                state.dials[position] = Dial::Failed;
+            }),
         }
         tokio::time::sleep(delay(failures)).await;
         failures = failures.saturating_add(1);
     }
 }
 
-/// Returns a connection on which the member has responded, or the cause of the failure.
-async fn open(dialer: &Dialer, endpoint: &str, tuning: Tuning) -> Result<Channel, String> {
-    let channel = dialer.dial(endpoint, tuning).await.map_err(|error| error.with_cause())?;
-    match dialer.check(&channel).await {
-        // A Go 3.5 learner rejects the check as unavailable, but serves serializable reads.
-        Err(error) if error.known() != Some(EtcdError::NotSupportedForLearner) => {
-            Err(format!("check the health of {endpoint}: {error}"))
-        }
-        Ok(()) | Err(_) => Ok(channel),
-    }
-}
-
 /// Adds a connection to the rotation and returns its generation.
-fn add(state: &watch::Sender<State>, channel: Channel) -> u64 {
+fn add(state: &watch::Sender<State>, channel: Channel, position: usize, cluster: u64) -> u64 {
     let mut generation = 0;
     state.send_modify(|state| {
         state.last_generation += 1;
         generation = state.last_generation;
-        state.rotation.push((channel, generation));
+        state.rotation.push((channel, ConnectionId { generation, position, cluster }));
+        state.dials[position] = Dial::Reached { cluster };
     });
     generation
 }
 
 fn remove(state: &watch::Sender<State>, generation: u64) {
-    state.send_modify(|state| state.rotation.retain(|(_, other)| *other != generation));
+    state.send_modify(|state| state.rotation.retain(|(_, other)| other.generation != generation));
 }
 
 /// Waits until the connection of `generation` has left the rotation.
 async fn discarded(state: &watch::Sender<State>, generation: u64) {
-    let is_gone = |state: &State| state.rotation.iter().all(|(_, other)| *other != generation);
+    let is_gone =
+        |state: &State| state.rotation.iter().all(|(_, other)| other.generation != generation);
     // This cannot fail while `state` is a sender.
     let _ = state.subscribe().wait_for(is_gone).await;
 }

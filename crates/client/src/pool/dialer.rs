@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use liveness::Monitor;
+use proto::error::Error as EtcdError;
 use proto::grpc::health::v1::HealthCheckRequest;
 use tonic::Status;
 
+use super::home::{Home, UNKNOWN, cluster_of};
 use super::prober::{Prober, SCHEDULE};
+use super::streams::Streams;
 use crate::client::Config;
 use crate::connect::{Channel, Credentials, Tuning, connect_as, system_tls};
 use crate::error::Error;
@@ -31,6 +34,10 @@ pub(crate) struct Dialer {
     is_tls_by_default: bool,
     /// One for each configured endpoint.
     pub(super) probers: BTreeMap<String, Prober>,
+    /// In the order of the endpoints.
+    pub(super) streams: Vec<Streams>,
+    /// Set with `auto_sync`. The cluster of each connection is then checked.
+    pub home: Option<Home>,
 }
 
 impl Dialer {
@@ -45,8 +52,16 @@ impl Dialer {
             Some(tls) => Some(tls),
             None => system_tls(config.endpoints.iter().map(String::as_str))?,
         };
-        let mut dialer =
-            Self { config, credentials, tls, is_tls_by_default, probers: BTreeMap::new() };
+        let streams = config.endpoints.iter().map(|_| Streams::default()).collect();
+        let mut dialer = Self {
+            config,
+            credentials,
+            tls,
+            is_tls_by_default,
+            probers: BTreeMap::new(),
+            streams,
+            home: None,
+        };
         let monitor = Monitor::start(SCHEDULE);
         for endpoint in &dialer.config.endpoints {
             let prober = Prober::new(&monitor, endpoint.clone(), dialer.tls_for(endpoint).cloned());
@@ -61,7 +76,7 @@ impl Dialer {
         let keeps_tls = self.is_tls_by_default || self.uses_tls(&self.config.endpoints[0]);
         let tls = if keeps_tls { self.tls.clone() } else { None };
         let dialer = Self::new(Config { endpoints, ..self.config.clone() }, tls)?;
-        Ok(Self { credentials: self.credentials.clone(), ..dialer })
+        Ok(Self { credentials: self.credentials.clone(), home: self.home.clone(), ..dialer })
     }
 
     /// Whether a configured endpoint has stopped responding, while another one responds.
@@ -74,8 +89,35 @@ impl Dialer {
         if self.is_hung(endpoint) {
             return Err(Status::unavailable(format!("{endpoint} has stopped responding")).into());
         }
-        let tuning = Tuning { member: Some(Arc::clone(&self.probers[endpoint].member)), ..tuning };
+        let member = &self.probers[endpoint].member;
+        // tonic would reconnect without a check of the cluster.
+        let member =
+            if self.home.is_some() { member.for_one_connection() } else { Arc::clone(member) };
+        let tuning = Tuning { member: Some(member), ..tuning };
         self.dial_with(endpoint, tuning, self.tls.as_ref()).await
+    }
+
+    /// Returns a connection on which the member has responded and the member's cluster ID, or the
+    /// cause of the failure.
+    pub(super) async fn open(
+        &self,
+        endpoint: &str,
+        tuning: Tuning,
+    ) -> Result<(Channel, u64), String> {
+        let channel = self.dial(endpoint, tuning).await.map_err(|error| error.with_cause())?;
+        // A Go 3.5 learner rejects the check as unavailable, but serves serializable reads.
+        if let Err(error) = self.check(&channel).await
+            && error.known() != Some(EtcdError::NotSupportedForLearner)
+        {
+            return Err(format!("check the health of {endpoint}: {error}"));
+        }
+        let Some(home) = &self.home else { return Ok((channel, UNKNOWN)) };
+        let cluster = tokio::time::timeout(self.config.options.dial_timeout, cluster_of(&channel));
+        let cluster = cluster.await.unwrap_or(Err(Error::Deadline));
+        let cluster =
+            cluster.map_err(|error| format!("read the cluster ID of {endpoint}: {error}"))?;
+        home.set_if_unknown(cluster);
+        Ok((channel, cluster))
     }
 
     /// Dials any endpoint. It may require TLS although no configured endpoint does.
@@ -134,6 +176,6 @@ impl Dialer {
 }
 
 /// The delay after a member has failed `failures` times in a row.
-pub(super) fn delay(failures: u32) -> Duration {
+pub(crate) fn delay(failures: u32) -> Duration {
     BACKOFF_MIN.saturating_mul(1 << failures.min(6)).min(BACKOFF_MAX)
 }

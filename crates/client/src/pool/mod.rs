@@ -5,17 +5,38 @@
 
 mod balancer;
 mod dialer;
+mod home;
 mod prober;
 mod shared;
 mod sticky;
+mod streams;
 
 pub(crate) use balancer::Balancer;
-pub(crate) use dialer::Dialer;
+pub(crate) use dialer::{Dialer, delay};
+pub(crate) use home::Home;
 pub(crate) use shared::{Generation, SharedPool};
+pub(crate) use streams::Slot;
 
-use crate::connect::Channel;
+use crate::connect::{Channel, Tuning};
 use crate::error::Error;
 use sticky::Sticky;
+
+/// The connection flow control window. It is far above the window of a stream, which bounds memory,
+/// so that watches that are not being read do not block the other calls on their connection.
+const WINDOW_BYTES: u32 = 1 << 30;
+
+fn tuning() -> Tuning {
+    Tuning { window_bytes: WINDOW_BYTES, ..Tuning::DEFAULT }
+}
+
+/// Identifies a connection of a pool, and its member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ConnectionId {
+    pub generation: u64,
+    /// The index of its endpoint.
+    position: usize,
+    cluster: u64,
+}
 
 #[derive(Debug)]
 pub(crate) enum Pool {
@@ -37,7 +58,7 @@ impl Pool {
     }
 
     /// Returns a connection and its generation. Waits for as long as no member is reachable.
-    pub(crate) async fn pick(&self, dialer: &Dialer) -> Result<(Channel, u64), Error> {
+    pub(crate) async fn pick(&self, dialer: &Dialer) -> Result<(Channel, ConnectionId), Error> {
         match self {
             Self::Sticky(sticky) => sticky.pick(dialer).await,
             Self::Balanced(balancer) => Ok(balancer.pick().await),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{Balancer, Dialer, Pool};
+use super::{Balancer, ConnectionId, Dialer, Pool};
 use crate::connect::Channel;
 use crate::error::Error;
 
@@ -18,8 +18,8 @@ pub(crate) struct SharedPool(watch::Sender<(Arc<Dialer>, Arc<Pool>)>);
 #[derive(Clone, Debug)]
 pub(crate) struct Generation {
     /// Also keeps the connection's member monitored after the pool has been replaced.
-    dialer: Arc<Dialer>,
-    number: u64,
+    pub(super) dialer: Arc<Dialer>,
+    pub(super) id: ConnectionId,
 }
 
 impl SharedPool {
@@ -36,12 +36,10 @@ impl SharedPool {
         self.0.borrow().1.is_balanced()
     }
 
-    /// Switches to the endpoints of `dialer` once one of them responds.
-    pub(crate) async fn replace(&self, dialer: Arc<Dialer>) -> Result<(), Error> {
-        let balancer = Balancer::start(&dialer).await?;
+    /// Switches to the endpoints of `dialer`, which `balancer` connects to.
+    pub(crate) fn replace(&self, dialer: Arc<Dialer>, balancer: Balancer) {
         let pool = if self.is_balanced() { Pool::Balanced(balancer) } else { Pool::sticky() };
         self.0.send_replace((dialer, Arc::new(pool)));
-        Ok(())
     }
 
     /// As [`Pool::pick`].
@@ -49,12 +47,12 @@ impl SharedPool {
         let mut replacements = self.0.subscribe();
         loop {
             let (dialer, pool) = replacements.borrow_and_update().clone();
-            let (channel, number) = tokio::select! {
+            let (channel, id) = tokio::select! {
                 biased;
                 picked = pool.pick(&dialer) => picked?,
                 _ = replacements.changed() => continue,
             };
-            return Ok((channel, Generation { dialer, number }));
+            return Ok((channel, Generation { dialer, id }));
         }
     }
 
@@ -62,7 +60,7 @@ impl SharedPool {
     pub(crate) async fn discard(&self, generation: Generation) {
         let (dialer, pool) = self.0.borrow().clone();
         if Arc::ptr_eq(&dialer, &generation.dialer) {
-            pool.discard(generation.number).await;
+            pool.discard(generation.id.generation).await;
         }
     }
 }

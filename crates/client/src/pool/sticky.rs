@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-use super::Dialer;
-use crate::connect::{Channel, Tuning};
+use super::home::UNKNOWN;
+use super::{ConnectionId, Dialer, tuning};
+use crate::connect::Channel;
 use crate::error::Error;
 use crate::target::Security;
 
@@ -38,7 +39,7 @@ impl Sticky {
     }
 
     /// Returns the current connection and its generation, connecting first if necessary.
-    pub(super) async fn pick(&self, dialer: &Dialer) -> Result<(Channel, u64), Error> {
+    pub(super) async fn pick(&self, dialer: &Dialer) -> Result<(Channel, ConnectionId), Error> {
         let mut connection = self.0.lock().await;
         let mut tries = 0;
         loop {
@@ -46,12 +47,15 @@ impl Sticky {
             let endpoint = &dialer.config.endpoints[connection.position % count];
             if let Some(channel) = &connection.channel {
                 if !dialer.is_hung(endpoint) {
-                    return Ok((Channel::clone(channel), connection.generation));
+                    let (generation, position) =
+                        (connection.generation, connection.position % count);
+                    let id = ConnectionId { generation, position, cluster: UNKNOWN };
+                    return Ok((Channel::clone(channel), id));
                 }
                 connection.move_on();
                 continue;
             }
-            match dialer.dial(endpoint, Tuning::DEFAULT).await {
+            match dialer.dial(endpoint, tuning()).await {
                 // A write cannot be retried elsewhere, so a stalled member is skipped beforehand.
                 Ok(channel) if count == 1 || dialer.check(&channel).await.is_ok() => {
                     connection.channel = Some(dialer.probers[endpoint].share(channel));

@@ -137,3 +137,27 @@ async fn client_certificates(program: &Path) {
     let error = refused.unwrap_err().to_string();
     assert!(error.contains("unknown authority"), "{error}");
 }
+
+#[tokio::test]
+async fn debug_output_has_no_secrets() {
+    use proto::etcdserverpb as pb;
+
+    let secret = || "hunter2".to_owned();
+    let options = client::Options { token: Some(secret()), ..Default::default() };
+    // Without a user, this client connects only on first use.
+    let config = client::Config { endpoints: vec!["unix:unused".to_owned()], options, user: None };
+    let client = client::Client::new(config).await.unwrap();
+    let values: [&dyn std::fmt::Debug; 9] = [
+        &client,
+        &client.get("k"),
+        &client::Client::connect(["unix:unused"]).user("root", &secret()),
+        &pb::AuthenticateRequest { password: secret(), ..Default::default() },
+        &pb::AuthenticateResponse { token: secret(), header: None },
+        &pb::AuthUserAddRequest { password: secret(), ..Default::default() },
+        &pb::AuthUserChangePasswordRequest { hashed_password: secret(), ..Default::default() },
+        &pb::InternalAuthenticateRequest { simple_token: secret(), ..Default::default() },
+        &proto::authpb::User { password: secret().into(), ..Default::default() },
+    ];
+    let text = format!("{values:?}");
+    assert!(text.contains("root") && !text.contains(&secret()), "{text}");
+}

@@ -4,12 +4,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, Config, Error, EtcdError, Mutex, Session, StreamExt};
+use client::grpc::etcdserverpb::kv_client::KvClient;
+use client::{Client, Config, Error, EtcdError, Session, StreamExt};
 use harness::poll::until_async;
+use proto::etcdserverpb::PutRequest;
 
-use crate::support::{assert_fails, connect, events, options, start};
+use crate::support::{assert_fails, cluster, connect, events, options, read, start};
 
-on_both_servers!(clients_move_to_new_endpoints, required_leader_fails_calls_and_watches);
+on_both_servers!(
+    clients_move_to_new_endpoints,
+    required_leader_fails_calls_and_watches,
+    auto_sync_stays_with_its_cluster_while_that_responds,
+    auto_sync_recognizes_a_cluster_that_rejects_its_token,
+    auto_sync_fails_no_write_after_a_restart
+);
 
 async fn clients_move_to_new_endpoints(program: &Path) {
     let (mut cluster, writer) = start(program, 3, &[]).await;
@@ -63,8 +71,73 @@ async fn required_leader_fails_calls_and_watches(program: &Path) {
     plain.get("k").serializable().await.unwrap();
 
     // A lock waits, because it could not leave the queue without a leader.
-    let lock = Box::pin(Mutex::lock(&session, b"lock"));
+    let lock = Box::pin(session.lock("lock"));
     if let Ok(result) = tokio::time::timeout(Duration::from_millis(200), lock).await {
         assert_ne!(result.unwrap_err().known(), Some(EtcdError::NoLeader));
     }
+}
+
+async fn auto_sync_stays_with_its_cluster_while_that_responds(program: &Path) {
+    let (mut own, _) = start(program, 3, &[]).await;
+    let client = connect(own.endpoints()).auto_sync(Duration::from_millis(200)).await.unwrap();
+    until_async("a sync", async || client.current_endpoints() != own.endpoints()).await;
+    let header = async || client.get("k").await.unwrap().header.unwrap();
+    let mut members = std::collections::BTreeSet::new();
+    until_async("three members serve", async || {
+        members.insert(header().await.member_id);
+        members.len() == 3
+    })
+    .await;
+    let own_id = header().await.cluster_id;
+
+    own.member(0).kill().unwrap();
+    let mut other = cluster(program, 1, &[]);
+    other.member(0).address.client = own.member(0).address.client;
+    other.start().unwrap();
+    for _ in 0..20 {
+        let put = until_async("a write", async || client.put("k", "own").await).await;
+        assert_eq!(put.header.unwrap().cluster_id, own_id);
+        client.sync_endpoints().await.unwrap();
+    }
+    assert_eq!(client.current_endpoints().len(), 3);
+    assert_eq!(read(connect(other.endpoints()).await.unwrap().get("k")).await, "");
+
+    // This is how a restored cluster looks.
+    own.member(1).kill().unwrap();
+    own.member(2).kill().unwrap();
+    assert_ne!(header().await.cluster_id, own_id);
+    until_async("its member list", async || client.current_endpoints().len() == 1).await;
+}
+
+async fn auto_sync_recognizes_a_cluster_that_rejects_its_token(program: &Path) {
+    let mut clusters = Vec::new();
+    for password in ["own", "other"] {
+        let (cluster, admin) = start(program, 1, &[]).await;
+        admin.user_add("root", password).await.unwrap();
+        admin.user_grant_role("root", "root").await.unwrap();
+        admin.auth_enable().await.unwrap();
+        clusters.push(cluster);
+    }
+    let hourly = connect(clusters[0].endpoints()).auto_sync(Duration::from_secs(3600));
+    let client = hourly.user("root", "own").await.unwrap();
+    until_async("a sync", async || client.current_endpoints() != client.endpoints()).await;
+    client.set_endpoints(clusters.iter().flat_map(|it| it.endpoints())).await.unwrap();
+    for _ in 0..20 {
+        client.put("k", "").await.unwrap();
+        // The other cluster would reject the password.
+        client.authenticate().await.unwrap();
+    }
+}
+
+async fn auto_sync_fails_no_write_after_a_restart(program: &Path) {
+    let (mut cluster, _) = start(program, 1, &[]).await;
+    let client = connect(cluster.endpoints()).auto_sync(Duration::from_secs(3600)).await.unwrap();
+    until_async("a sync", async || client.current_endpoints() != client.endpoints()).await;
+    let mut kept = KvClient::new(client.channel().await.unwrap());
+    cluster.member(0).kill().unwrap();
+    cluster.start().unwrap();
+    // Meanwhile the runtime notices the closed connections, so no write is sent on them.
+    client.status(&client.endpoints()[0]).await.unwrap();
+    client.put("k", "").await.unwrap();
+    kept.put(PutRequest { key: "k".into(), ..PutRequest::default() }).await.unwrap();
 }

@@ -24,14 +24,19 @@ macro_rules! on_both_servers {
 mod admin;
 mod auth;
 mod balancing;
+mod contention;
 mod endpoints;
 mod keys;
 mod locks;
 mod namespaces;
+mod recipes;
+mod released_locks;
+mod renewals;
 mod resume;
 mod retries;
 mod streams;
 mod support;
+mod waits;
 
 /// The crate's first example runs as a doc test, so the manual's copy of it works too.
 #[test]

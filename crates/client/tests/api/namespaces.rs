@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use client::messages::CompareResult::Equal;
 use client::{
-    Compare, Delete, EtcdError, Get, Keys, Leadership, Mutex, Observer, OpResponse, Put, Session,
-    Txn, Watch,
+    Compare, Delete, EtcdError, Get, Keys, Observer, OpResponse, Put, Session, Txn, Watch,
 };
 use proto::etcdserverpb::WatchCreateRequest;
 
@@ -79,13 +78,13 @@ async fn watches_leases_and_locks(program: &Path) {
     assert_eq!(root.lease_keys(lease).await.unwrap().keys.len(), 3);
 
     let session = Session::new(client.clone(), 600).await.unwrap();
-    let lock = Mutex::lock(&session, b"lock").await.unwrap();
+    let lock = session.lock("lock").await.unwrap();
     let id = session.lease();
     assert_eq!(lock.key(), &format!("lock/{id}"));
     assert_eq!(read(root.get(Keys::prefix("n/lock"))).await, format!("n/lock/{id}="));
     lock.unlock().await.unwrap();
     assert_eq!(read(root.get(Keys::prefix("n/lock"))).await, "");
-    let _leadership = Leadership::campaign(&session, b"vote", b"me").await.unwrap();
+    let _leadership = session.campaign("vote", "me").await.unwrap();
     let leader = Observer::new(client.clone(), b"vote").next().await.unwrap();
     assert_eq!(pairs(&leader.kvs), format!("vote/{id}=me"));
     assert_eq!(read(root.get(Keys::prefix("vote"))).await, "");

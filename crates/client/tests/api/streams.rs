@@ -3,10 +3,19 @@
 use std::path::Path;
 
 use client::{EtcdError, Keys, StreamExt};
+use futures_util::future::join_all;
+use harness::poll::until_async;
 
-use crate::support::{assert_fails, events, read, start, write};
+use crate::support::{assert_fails, connect, events, read, start, write};
+use crate::waits::{session, soon, sticky};
 
-on_both_servers!(watches, unread_watches_block_no_other_call, leases);
+on_both_servers!(
+    watches,
+    unread_watches_block_no_other_call,
+    streams_may_exceed_the_limit_of_a_connection,
+    quiet_watch_survives_a_compaction_and_an_election,
+    leases
+);
 
 async fn watches(program: &Path) {
     let flags = ["--experimental-watch-progress-notify-interval=200ms"];
@@ -47,15 +56,46 @@ async fn watches(program: &Path) {
 
 /// Each watch fills its stream's window of 2 MiB. The read is larger than gRPC's default limit.
 async fn unread_watches_block_no_other_call(program: &Path) {
-    let (_cluster, client) = start(program, 1, &[]).await;
+    let (cluster, client) = start(program, 1, &[]).await;
+    let sticky = sticky(cluster.endpoints()).await;
     let mut watches = Vec::new();
     for _ in 0..5 {
         watches.push(client.watch(Keys::all()).await.unwrap());
+        watches.push(sticky.watch(Keys::all()).await.unwrap());
     }
     for key in 1..=5 {
         client.put([key], vec![0; 1 << 20]).await.unwrap();
     }
     assert_eq!(client.get(Keys::all()).await.unwrap().kvs.len(), 5);
+    assert_eq!(soon(sticky.get(Keys::all())).await.unwrap().kvs.len(), 5);
+}
+
+async fn streams_may_exceed_the_limit_of_a_connection(program: &Path) {
+    let (cluster, balanced) = start(program, 1, &["--max-concurrent-streams=16"]).await;
+    for client in [balanced, sticky(cluster.endpoints()).await] {
+        client.get("k").await.unwrap();
+        let watches = join_all((0..40).map(|_| soon(client.watch("k")))).await;
+        let _sessions = join_all((0..17).map(|_| soon(session(&client)))).await;
+        soon(client.put("k", "1")).await.unwrap();
+        for watch in watches {
+            assert_eq!(events(&mut watch.unwrap(), 1).await, "+k=1");
+        }
+    }
+}
+
+async fn quiet_watch_survives_a_compaction_and_an_election(program: &Path) {
+    let (mut cluster, _) = start(program, 2, &["--election-timeout=2000"]).await;
+    let client = connect(cluster.endpoints()[..1].to_vec()).await.unwrap();
+    let mut quiet = client.watch("k").await.unwrap();
+    let event = tokio::spawn(async move { events(&mut quiet, 1).await });
+    let mut strict = client.with_require_leader().watch("k").await.unwrap();
+    write(&client, "a=2 a=3 a=4").await;
+    client.compact_physical(4).await.unwrap();
+    cluster.member(1).kill().unwrap();
+    assert_fails(strict.try_next().await, EtcdError::NoLeader);
+    cluster.member(1).spawn().unwrap();
+    until_async("a write", async || client.put("k", "1").await.is_ok()).await;
+    assert!(event.await.unwrap().starts_with("+k=1"));
 }
 
 async fn leases(program: &Path) {

@@ -2,7 +2,7 @@
 
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
-use client::{Client, Leadership, Observer, SESSION_TTL};
+use client::{Client, Observer, SESSION_TTL};
 use std::sync::Arc;
 
 use super::queue::{Participant, leave};
@@ -65,10 +65,11 @@ async fn campaign(context: &Context) -> Result<(), Failure> {
     let (name, value) = (context.positional(0), context.positional(1));
     loop {
         let session = candidate.session(SESSION_TTL).await?;
-        let campaign = async || Leadership::campaign(&session, &name, &value).await;
+        let campaign = session.campaign(&name, &value);
         let Some(leadership) = candidate.wait(&session, campaign).await? else { continue };
         let announce = |leader| context.print(&leader);
-        candidate.hold(&session, leadership.key(), &announce, "elect: session expired").await?;
+        let (key, lost) = (leadership.key(), leadership.lost());
+        candidate.hold(&session, key, lost, &announce, "elect: session expired").await?;
         return leave(&session, context.globals.command_timeout, leadership.resign()).await;
     }
 }

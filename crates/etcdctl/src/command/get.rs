@@ -3,14 +3,13 @@
 use cli::failure::Failure;
 use cli::{Flag, Spec, flags};
 use client::grpc::etcdserverpb::kv_client::KvClient;
-use client::{Client, Safety};
+use client::{Client, Pages, Safety};
 use kv_cli::RangeWriter;
 use kv_cli::get::{CONSISTENCY, range_format, request};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
 use std::io::Stdout;
 
 use crate::context::Context;
-use crate::pages::Pages;
 
 const STREAM: Flag<bool> =
     Flag::new("stream", "stream the response in chunks (needs a 3.7 server)");
@@ -38,16 +37,16 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     // `--max-recv-bytes` limits the whole result, as in Go.
     let mut pages = match context.globals.max_recv_bytes {
-        0 => Pages::new(request),
-        _ => Pages::single(request),
+        0 => Pages::new(context.limited(&client), request),
+        _ => Pages::single(context.limited(&client), request),
     };
-    let first = context.timed(pages.next(context, &client)).await?;
+    let first = context.timed(pages.next()).await?;
     let first = first.expect("a range has at least one page");
     let (mut more, count) = (first.more, first.count);
     let mut writer = writer(context, first.header.unwrap_or_default())?;
     writer.keys(&first.kvs)?;
     drop(first);
-    while let Some(page) = context.timed(pages.next(context, &client)).await? {
+    while let Some(page) = context.timed(pages.next()).await? {
         writer.keys(&page.kvs)?;
         more = page.more;
     }
@@ -66,7 +65,7 @@ async fn print_stream(
     let key = request.key.clone();
     let probe =
         RangeRequest { key, revision, serializable, count_only: true, ..Default::default() };
-    let probe = context.timed(Pages::single(probe).next(context, client)).await?;
+    let probe = context.timed(Pages::single(context.limited(client), probe).next()).await?;
     let header = probe.and_then(|response| response.header).unwrap_or_default();
     if request.revision == 0 {
         request.revision = header.revision;

@@ -2,7 +2,7 @@
 
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
-use client::Mutex;
+use client::{LockGuard, Session};
 use proto::etcdserverpb::RangeResponse;
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
@@ -13,11 +13,21 @@ use std::time::Duration;
 use tokio::process::{Child, Command};
 
 use super::queue::{Participant, leave};
+use super::retry::retry;
 use super::signal::Signals;
-use crate::context::Context;
+use crate::context::{Context, warn};
 
 const TTL: Flag<i64> =
     Flag::new("ttl", "session TTL in seconds; frees the lock if its holder dies").default("10");
+const STOP_ON_LOSS: Flag<bool> = Flag::new(
+    "stop-on-loss",
+    "if the lock is lost, send the command SIGTERM, and SIGKILL after 5s",
+);
+
+/// The time from SIGTERM to SIGKILL.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+const LOST: &str = "the lock was lost while the command ran";
 
 /// How long the release of the lock is tried after the program has exited.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,13 +38,13 @@ pub fn spec() -> Spec {
         name: "lock",
         arguments: "<lockname> [exec-command arg1 arg2 ...]",
         summary: "Acquires a lock and holds it, or runs a command while holding it",
-        flags: flags![TTL],
+        flags: flags![TTL, STOP_ON_LOSS],
         ..Spec::default()
     }
 }
 
 /// Holds the lock until SIGINT or SIGTERM, or while the given program runs. The program's exit code
-/// becomes etcdctl's.
+/// becomes etcdctl's, unless it is 0 and the lock was lost.
 ///
 /// # Errors
 /// If the arguments are invalid, the session is lost, or a request or the program fails.
@@ -47,11 +57,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let (name, timeout) = (context.positional(0), context.globals.command_timeout);
     loop {
         let session = participant.session(context.arguments.get(TTL)).await?;
-        let lock = async || Mutex::lock(&session, &name).await;
-        let Some(mutex) = participant.wait(&session, lock).await? else { continue };
+        let Some(guard) = participant.wait(&session, session.lock(&name)).await? else { continue };
         if context.count() > 1 {
-            let outcome = run_with_lock(context, &mutex, &mut participant.signals).await;
-            return outcome.and(leave(&session, timeout.max(UNLOCK_TIMEOUT), mutex.unlock()).await);
+            return run_with_lock(context, &session, guard, &mut participant.signals).await;
         }
         let announce = |holder: RangeResponse| {
             if holder.kvs.is_empty() {
@@ -59,48 +67,88 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             }
             context.print(&holder)
         };
-        participant.hold(&session, mutex.key(), &announce, "session expired").await?;
-        return leave(&session, timeout, mutex.unlock()).await;
+        participant.hold(&session, guard.key(), guard.lost(), &announce, "session expired").await?;
+        return leave(&session, timeout, guard.unlock()).await;
     }
 }
 
-/// Runs the program named in the arguments while the lock is held.
+/// Runs the program named in the arguments, and then releases the lock.
 async fn run_with_lock(
     context: &Context,
-    mutex: &Mutex<'_>,
+    session: &Session,
+    guard: LockGuard,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
     let words = &context.arguments.positional[1..];
     let program = OsStr::from_bytes(&words[0]);
     let child = Command::new(program)
         .args(words[1..].iter().map(|word| OsStr::from_bytes(word)))
-        .env("ETCD_LOCK_KEY", OsStr::from_bytes(mutex.key()))
-        .env("ETCD_LOCK_REV", mutex.header().revision.to_string())
+        .env("ETCD_LOCK_KEY", OsStr::from_bytes(guard.key()))
+        .env("ETCD_LOCK_REV", guard.header().revision.to_string())
         .stdin(std::process::Stdio::null())
         .spawn();
-    match async { wait_for_exit(child?, signals).await }.await {
-        Ok(status) if status.success() => Ok(()),
+    let mut is_lost = false;
+    let stops = context.arguments.get(STOP_ON_LOSS);
+    let exit = async {
+        let mut child = child?;
+        tokio::select! {
+            biased;
+            () = guard.lost() => is_lost = true,
+            status = wait_for_exit(&mut child, signals) => return status,
+        }
+        let action = if stops { "stopping the command" } else { "the command keeps running" };
+        warn(action, &session.client().endpoints().join(","), LOST);
+        if stops {
+            stop(&mut child).await;
+        }
+        wait_for_exit(&mut child, signals).await
+    };
+    let outcome = match exit.await {
+        Ok(status) if status.success() || is_lost && stops && status.code().is_none() => Ok(()),
         Ok(status) => {
             let code = status.code().and_then(|code| u8::try_from(code).ok());
             // Go exits with the status -1 that it reports for a program killed by a signal.
             Err(Failure::new(code.unwrap_or(u8::MAX), describe(status)))
         }
         Err(error) => Err(Failure::new(ERROR, not_started(program, &error))),
+    };
+    let timeout = context.globals.command_timeout;
+    let timeout = if is_lost { timeout } else { timeout.max(UNLOCK_TIMEOUT) };
+    let release = async {
+        // The program may have exited before the loss was reported.
+        let client = session.client();
+        let kvs = retry(client, async || client.get(guard.key()).await).await?.kvs;
+        is_lost |= kvs.first().is_none_or(|kv| kv.create_revision != guard.fencing_token());
+        guard.unlock().await
+    };
+    let released = leave(session, timeout, Box::pin(release)).await;
+    outcome.and(if is_lost { Err(Failure::new(ERROR, LOST)) } else { released })
+}
+
+async fn stop(child: &mut Child) {
+    send(child, Signal::TERM);
+    if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
+        send(child, Signal::KILL);
+    }
+}
+
+fn send(child: &Child, signal: Signal) {
+    if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+        // A program that may not be signaled keeps running.
+        let _ = kill_process(pid, signal);
     }
 }
 
 /// The lock must outlast the program, so signals do not stop the wait. A container is stopped by a
 /// signal to PID 1 alone, which therefore passes it on.
-async fn wait_for_exit(mut child: Child, signals: &mut Signals) -> std::io::Result<ExitStatus> {
+async fn wait_for_exit(child: &mut Child, signals: &mut Signals) -> std::io::Result<ExitStatus> {
     loop {
         let code = tokio::select! {
             status = child.wait() => return status,
             code = signals.next(), if cli::signals::is_pid_1() => code,
         };
-        let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        if let Some((pid, signal)) = pid.zip(Signal::from_named_raw(i32::from(code) - 128)) {
-            // A program that may not be signaled keeps the lock.
-            let _ = kill_process(pid, signal);
+        if let Some(signal) = Signal::from_named_raw(i32::from(code) - 128) {
+            send(child, signal);
         }
     }
 }

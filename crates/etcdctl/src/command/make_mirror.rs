@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Arguments, Flag, Spec, flags, write_out};
-use client::{Client, Safety, TlsOptions, Watch};
+use client::{Client, Pages, Safety, TlsOptions, Watch};
 use kv_cli::range::prefix_range;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -31,7 +31,6 @@ use super::password::prompt_password;
 use super::retry::retry;
 use crate::context::Context;
 use crate::global::Globals;
-use crate::pages::Pages;
 
 const MAX_TXN_OPS: Flag<u64> =
     Flag::new("max-txn-ops", "most operations in one transaction").default("128");
@@ -189,9 +188,10 @@ impl Mirror<'_> {
     /// Copies the current keys and returns the revision at which they were read.
     async fn copy(&self) -> Result<i64, Failure> {
         let (key, range_end) = prefix_range(&self.prefix);
-        let mut pages = Pages::new(RangeRequest { key, range_end, ..RangeRequest::default() });
+        let request = RangeRequest { key, range_end, ..RangeRequest::default() };
+        let mut pages = Pages::new(self.context.limited(&self.source), request);
         let mut revision = None;
-        let mut next_page = async || pages.next(self.context, &self.source).await;
+        let mut next_page = async || pages.next().await;
         while let Some(page) = retry(&self.source, &mut next_page).await? {
             revision.get_or_insert(page.header.unwrap_or_default().revision);
             for kv in &page.kvs {

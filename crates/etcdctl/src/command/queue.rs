@@ -45,11 +45,11 @@ impl<'a> Participant<'a> {
     pub async fn wait<T>(
         &mut self,
         session: &Session,
-        acquire: impl AsyncFnMut() -> Result<T, Error>,
+        acquire: impl Future<Output = Result<T, Error>>,
     ) -> Result<Option<T>, Failure> {
         let client = &self.client;
         let waited = async {
-            let acquired = retry(client, acquire).await;
+            let acquired = acquire.await;
             if !session.has_timed_out() {
                 return acquired.map(Some);
             }
@@ -66,11 +66,12 @@ impl<'a> Participant<'a> {
     }
 
     /// Passes the session's `key` to `announce`, and holds it until a signal arrives. Fails with
-    /// `expired` if the session is lost first.
+    /// `expired` if `lost` finishes first.
     pub async fn hold(
         &mut self,
         session: &Session,
         key: &Bytes,
+        lost: impl Future<Output = ()>,
         announce: &dyn Fn(RangeResponse) -> Result<(), Failure>,
         expired: &str,
     ) -> Result<(), Failure> {
@@ -80,7 +81,7 @@ impl<'a> Participant<'a> {
         tokio::select! {
             biased;
             _ = self.signals.next() => Ok(()),
-            () = session.lost() => {
+            () = lost => {
                 let failure = Failure::new(ERROR, expired);
                 Err(if session.has_timed_out() { failure.with_cause(Error::Deadline) } else { failure })
             }

@@ -135,6 +135,37 @@ fn after_its_session_expired_a_waiter_queues_again_and_a_holder_fails() {
     assert!(waiter.out().starts_with(&keys(&member, "queue/")[0]));
 }
 
+/// Runs `script` under a lock, and revokes the lease. The script finishes when its file is removed.
+fn lose_lock(member: &Member, flags: &str, script: &str) -> Running {
+    let file = member.folder.path().join("script");
+    let wait = r#"echo "$ETCD_LOCK_KEY"; while [ -e "$0" ]; do sleep 0.1; done"#;
+    std::fs::write(&file, script.replace("WAIT", wait)).unwrap();
+    let line = format!("lock queue --ttl=600 {flags} sh {}", file.display());
+    let mut holder = start(&member.endpoint(), &line);
+    holder.prints("queue/");
+    member.ok(&format!("lease revoke {}", &holder.out()["queue/".len()..]));
+    holder
+}
+
+#[test]
+fn lock_reports_its_loss_while_the_program_runs() {
+    let member = Member::go();
+    for (script, code) in [("WAIT", 1), ("WAIT; exit 7", 7)] {
+        let mut holder = lose_lock(&member, "", script);
+        holder.prints("the lock was lost");
+        std::fs::remove_file(member.folder.path().join("script")).unwrap();
+        holder.exits_with(code);
+    }
+}
+
+#[test]
+fn lock_can_stop_the_program_at_the_loss() {
+    let member = Member::go();
+    for script in ["WAIT", "trap '' TERM; WAIT"] {
+        lose_lock(&member, "--stop-on-loss", script).exits_with(1);
+    }
+}
+
 #[test]
 fn listener_prints_the_leaders_that_came_and_went_during_an_outage() {
     let (member, relay) = relayed();

@@ -3,16 +3,13 @@
 //!
 //! The records are those of clientv3's `naming/endpoints` package.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use proto::etcdserverpb::{self as pb, Member};
 use serde_json::{Value, json};
-use service::Error;
 
 use crate::kv::Store;
-use crate::kv::op::Op;
-use crate::session::{RETRY_DELAY, Session, bounded};
+use crate::session::{REQUEST_TIMEOUT, RETRY_DELAY, bounded};
 use crate::upstream::ANONYMOUS;
 
 /// `--resolver-prefix` and `--resolver-ttl`.
@@ -60,35 +57,21 @@ impl Registration {
     }
 
     async fn run(self: Arc<Self>, resolver: Resolver) {
-        loop {
-            match Session::grant(&self.store.upstream, resolver.ttl_seconds).await {
-                Ok(mut session) => {
-                    let Err(error) = self.stay_registered(&resolver, &mut session).await;
-                    tracing::warn!(%error, "creating a new session to rejoin");
-                    session.close().await;
-                }
+        let client = self.store.upstream.relay.client().with_timeout(REQUEST_TIMEOUT);
+        let (addr, ttl) = (self.address.as_str(), resolver.ttl_seconds);
+        let key = self.store.namespace.join(format!("{}/{addr}", resolver.prefix).as_bytes());
+        let mut registration = loop {
+            match client.register(key.clone(), record(&self.host_name, addr), ttl).await {
+                Ok(registration) => break registration,
                 Err(error) => tracing::warn!(%error, "failed to create a session"),
             }
             tokio::time::sleep(RETRY_DELAY).await;
-        }
-    }
-
-    async fn stay_registered(
-        &self,
-        resolver: &Resolver,
-        session: &mut Session,
-    ) -> Result<Infallible, Error> {
-        let put = pb::PutRequest {
-            key: format!("{}/{}", resolver.prefix, self.address).into(),
-            value: record(&self.host_name, &self.address).into(),
-            lease: session.lease,
-            ..pb::PutRequest::default()
         };
-        bounded(self.store.execute(ANONYMOUS, Op::RequestPut(put))).await?;
-        let (addr, ttl) = (self.address.as_str(), resolver.ttl_seconds);
-        tracing::info!(addr, "lease-ttl" = ttl, "registered session with lease");
         loop {
-            session.renew().await?;
+            tracing::info!(addr, "lease-ttl" = ttl, "registered session with lease");
+            while let Err(error) = registration.changed().await {
+                tracing::warn!(%error, "creating a new session to rejoin");
+            }
         }
     }
 }

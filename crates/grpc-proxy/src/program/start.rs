@@ -44,7 +44,9 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
     let metrics_listener = bind_metrics(&options.metrics_url, listener_tls.as_ref()).await?;
 
     let send_bytes_max = options.relay.send_bytes_max;
-    let relay = Relay::new(endpoints, RelayConfig { tls: upstream_tls, ..options.relay });
+    let syncs = !options.proxy.auto_sync_interval.is_zero();
+    let new_relay = if syncs { Relay::for_one_cluster } else { Relay::new };
+    let relay = new_relay(endpoints, RelayConfig { tls: upstream_tls, ..options.relay });
     let relay = relay.map_err(|error| error.to_string())?;
     let registry = Registry::new();
     (host.register_metrics)(&registry);

@@ -1,7 +1,7 @@
 //! The keys of a range at one revision, in order, and the errors of reading them.
 
 use cli::failure::{BAD_CONNECTION, ERROR, Failure};
-use client::{Client, EtcdError, Safety, StreamExt};
+use client::{Client, EtcdError, Pages, Safety, StreamExt};
 use kv_cli::range::prefix_range;
 use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use super::backup::Backup;
 use crate::context::{Context, Dialer};
-use crate::pages::Pages;
 
 /// A cursor over the old keys, with the methods of [`Source`].
 pub enum Old<'a> {
@@ -64,7 +63,7 @@ pub struct Source<'a> {
 impl<'a> Source<'a> {
     /// Reads from the cluster that is reverted.
     pub fn new(context: &'a Context, client: Arc<Client>, range: RangeRequest) -> Self {
-        let pages = Pages::new(range.clone());
+        let pages = Pages::new(context.limited(&client), range.clone());
         Self { context, client, is_restored: false, range, pages, kvs: VecDeque::new() }
     }
 
@@ -96,7 +95,7 @@ impl<'a> Source<'a> {
     /// If a page cannot be read.
     pub async fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
         while self.kvs.is_empty() {
-            let page = Box::pin(self.pages.next(self.context, &self.client));
+            let page = Box::pin(self.pages.next());
             let page = match self.context.timed(page).await {
                 Ok(Some(page)) => page,
                 Ok(None) => break,

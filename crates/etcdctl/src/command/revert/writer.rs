@@ -17,7 +17,6 @@ use std::collections::HashMap;
 
 use super::diff::{Action, BATCH_BYTES, Change, Outcome};
 use crate::context::Context;
-use crate::pages::is_too_large;
 
 /// The number of leases at which their cache is cleared.
 const LEASES_MAX: usize = 4096;
@@ -101,7 +100,7 @@ impl<'a> Writer<'a> {
         match error.known() {
             Some(EtcdError::LeaseNotFound) => return Ok(Outcome::LeaseNotFound),
             Some(EtcdError::TooManyOps) if ops > 1 => self.ops_max = ops.div_ceil(2),
-            known if known == Some(EtcdError::RequestTooLarge) || is_too_large(&error) => {
+            known if known == Some(EtcdError::RequestTooLarge) || error.is_too_large() => {
                 self.bytes_max = self.bytes_max.min(bytes * 3 / 4);
             }
             _ => return Err(error),

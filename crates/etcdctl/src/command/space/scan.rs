@@ -4,14 +4,13 @@
 //! and the largest finished ones are in memory.
 
 use bytes::Bytes;
-use client::Client;
+use client::{Client, Pages};
 use kv_cli::range::prefix_range;
 use prost::Message;
 use proto::etcdserverpb::RangeRequest;
 use proto::oxetcd::v1::{PrefixUsage, SpaceRequest, SpaceResponse};
 
 use crate::context::Context;
-use crate::pages::Pages;
 
 /// The length at which prefixes are cut, as on the server.
 const PREFIX_BYTES_MAX: usize = 1024;
@@ -26,10 +25,12 @@ pub async fn live_keys(
     request: &SpaceRequest,
 ) -> Result<SpaceResponse, client::Error> {
     let (key, range_end) = prefix_range(&Bytes::new());
-    let mut pages =
-        Pages::new(RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() });
+    let mut pages = Pages::new(
+        context.limited(client),
+        RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() },
+    );
     let mut tally = Tally::new(request.depth as usize, request.limit as usize);
-    while let Some(page) = pages.next(context, client).await? {
+    while let Some(page) = pages.next().await? {
         page.kvs.iter().for_each(|kv| tally.add(&kv.key, kv.encoded_len() as u64));
     }
     Ok(tally.finish())

@@ -6,14 +6,13 @@
 //! Invariant: the pages' keys, in order, are those of a single response to the same request. The
 //! first page has that response's header and `count`, and the last page has its `more`.
 
-use client::{Client, Safety};
 use prost::Message;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use proto::mvccpb::KeyValue;
-use tonic::Code;
 
-use crate::context::Context;
+use crate::client::Client;
+use crate::error::Error;
 
 /// The largest page that is accepted, unless it has a single key. Pages aim for half of this.
 const PAGE_BYTES_MAX: usize = 48 << 20;
@@ -24,9 +23,19 @@ const FIRST_PAGE_KEYS: i64 = 1000;
 /// The factor by which the number of keys may grow from one page to the next.
 const GROWTH_MAX: i64 = 16;
 
-/// A range that is being read.
+/// A range that is read in pages at one revision, from [`Get::pages`](crate::Get::pages).
+///
+/// A page has about 24 MiB, or half of the client's [limit](Client::with_response_limit) if that is
+/// less. The first page has the range's revision and `count`.
 #[derive(Debug)]
+#[must_use = "pages are read only by `next`"]
 pub struct Pages {
+    client: Client,
+    cursor: Cursor,
+}
+
+#[derive(Debug)]
+struct Cursor {
     /// The part of the range that has not been read; `None` after the last page.
     rest: Option<RangeRequest>,
     /// The number of keys to request next; `None` if the range is read in one response.
@@ -35,45 +44,47 @@ pub struct Pages {
 
 impl Pages {
     /// Reads a range in pages if it is ordered by key. No request can resume another order.
-    pub fn new(request: RangeRequest) -> Self {
-        let is_paged = request.sort_target() == SortTarget::Key
-            && !request.range_end.is_empty()
-            && !request.count_only;
-        Self { rest: Some(request), page_keys: is_paged.then_some(FIRST_PAGE_KEYS) }
+    pub fn new(client: Client, request: RangeRequest) -> Self {
+        Self { client, cursor: Cursor::new(request) }
     }
 
-    /// Reads a range as a single page of any size.
-    pub const fn single(request: RangeRequest) -> Self {
-        Self { rest: Some(request), page_keys: None }
+    /// Reads a range as a single page.
+    pub fn single(client: Client, request: RangeRequest) -> Self {
+        Self { client, cursor: Cursor { rest: Some(request), page_keys: None } }
     }
 
     /// Returns the next page, or `None` after the last. There is at least one page.
     ///
+    /// Cancel safe: the next call reads the same page, as it does after an error.
+    ///
     /// # Errors
     /// If a request fails, for example because the revision has been compacted meanwhile.
-    pub async fn next(
-        &mut self,
-        context: &Context,
-        client: &Client,
-    ) -> Result<Option<RangeResponse>, client::Error> {
-        let bytes_max = match context.globals.max_recv_bytes {
-            0 => PAGE_BYTES_MAX,
-            bytes => bytes.min(PAGE_BYTES_MAX),
-        };
-        while let Some(request) = self.request() {
-            let can_shrink = self.page_keys.is_some() && request.limit > 1;
-            let limit = if can_shrink { bytes_max } else { context.response_bytes_max() };
-            match client.with_response_limit(limit).send(Safety::Read, &request).await {
+    pub async fn next(&mut self) -> Result<Option<RangeResponse>, Error> {
+        let Self { client, cursor } = self;
+        let bytes_max = client.response_bytes_max.min(PAGE_BYTES_MAX);
+        while let Some(request) = cursor.request() {
+            let can_shrink = cursor.page_keys.is_some() && request.limit > 1;
+            let limit = if can_shrink { bytes_max } else { client.response_bytes_max };
+            match client.with_response_limit(limit).send_range(request).await {
                 Ok(page) => {
-                    self.advance(&page, bytes_max / 2);
+                    cursor.advance(&page, bytes_max / 2);
                     return Ok(Some(page));
                 }
                 // The keys' size is unknown, and each oversized page is costly for the server.
-                Err(error) if can_shrink && is_too_large(&error) => self.page_keys = Some(1),
+                Err(error) if can_shrink && error.is_too_large() => cursor.page_keys = Some(1),
                 Err(error) => return Err(error),
             }
         }
         Ok(None)
+    }
+}
+
+impl Cursor {
+    fn new(request: RangeRequest) -> Self {
+        let is_paged = request.sort_target() == SortTarget::Key
+            && !request.range_end.is_empty()
+            && !request.count_only;
+        Self { rest: Some(request), page_keys: is_paged.then_some(FIRST_PAGE_KEYS) }
     }
 
     /// The request for the next page.
@@ -116,12 +127,6 @@ impl Pages {
     }
 }
 
-/// Whether a message exceeded the client's gRPC limit (`OutOfRange`) or the server's.
-pub fn is_too_large(error: &client::Error) -> bool {
-    let client::Error::Status(status) = error else { return false };
-    matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted) && error.known().is_none()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -137,7 +142,7 @@ mod tests {
     #[test]
     fn pages_keep_the_first_revision_and_adapt_to_the_size_of_keys() {
         let range = RangeRequest { key: "a".into(), range_end: "z".into(), ..Default::default() };
-        let mut pages = Pages::new(range);
+        let mut pages = Cursor::new(range);
         assert_eq!(pages.request().unwrap().limit, FIRST_PAGE_KEYS);
         for (page, limit) in [
             (page(1000, 1, 7), 16_000),

@@ -1,72 +1,77 @@
-//! Leader election: one session is the leader at a time, and any client can observe which.
+//! Reads and observes the leader of an election. Also has the deprecated `Leadership`.
+
+#![allow(deprecated)]
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use concurrency::{QueueEntry, election};
+use concurrency::election;
 use proto::etcdserverpb::{RangeResponse, ResponseHeader};
 
+use super::ticket::Ticket;
 use crate::client::Client;
 use crate::error::Error;
+use crate::keys::copy;
+use crate::messages::KeyValue;
 use crate::session::Session;
 use crate::store::ClientStore;
 use crate::watch::Watch;
 
-/// Leadership of an election, held by a session.
+/// Leadership of an election, held by a session. Dropping it does not resign.
+#[deprecated(note = "use `Session::campaign`, whose guard resigns when it is dropped")]
 #[derive(Debug)]
 pub struct Leadership<'a> {
     session: &'a Session,
-    entry: QueueEntry,
+    ticket: Ticket,
 }
 
 impl<'a> Leadership<'a> {
     /// Waits until the session is the leader, publishing `value` to observers. On failure the
     /// candidate's key is removed.
     ///
+    /// Cancel safe: a dropped call leaves the queue, unless another handle uses the key.
+    ///
     /// # Errors
     /// [`Error::SessionExpired`] if the session is lost while waiting, or the error of a request.
     pub async fn campaign(session: &'a Session, name: &[u8], value: &[u8]) -> Result<Self, Error> {
-        let store = ClientStore::for_session(session);
-        let (name, value) = (Bytes::copy_from_slice(name), Bytes::copy_from_slice(value));
-        let enqueued = election::enqueue(&store, name, session.lease().0, value).await?;
-        let (entry, _) = enqueued.ok_or(Error::SessionExpired)?;
-        let waited = tokio::select! {
-            waited = entry.wait_for_predecessors(&store) => waited,
-            () = session.lost() => Err(Error::SessionExpired),
-        };
-        if waited.is_err() {
-            // If this fails too, the key is deleted when its lease expires.
-            let _ = entry.remove(&store).await;
-        }
-        waited.map(|()| Self { session, entry })
+        let (ticket, _) = Ticket::acquire_kept(session, name, Some(copy(value))).await?;
+        Ok(Self { session, ticket })
     }
 
-    /// Publishes a new value without a new election.
+    /// Publishes a new value without a new election. Not cancel safe: it may still take effect.
     ///
     /// # Errors
     /// [`Error::SessionExpired`] if the session is no longer the leader, or the error of the
     /// request.
     pub async fn proclaim(&self, value: &[u8]) -> Result<ResponseHeader, Error> {
-        let value = Bytes::copy_from_slice(value);
-        election::proclaim(&self.store(), &self.entry, value).await?.ok_or(Error::SessionExpired)
+        self.ticket.proclaim(copy(value)).await
     }
 
     /// The leader key, `<name>/<lease ID in hexadecimal>`.
     #[must_use]
     pub fn key(&self) -> &Bytes {
-        &self.entry.key
+        &self.ticket.entry.key
     }
 
-    /// Gives up leadership by deleting the leader key.
+    /// Gives up leadership by deleting the leader key. Not cancel safe: the key may stay.
     ///
     /// # Errors
     /// If the request fails.
     pub async fn resign(self) -> Result<ResponseHeader, Error> {
-        self.entry.remove(&self.store()).await
+        self.session.places.release_kept(&self.session.lease, &self.ticket.entry).await
     }
+}
 
-    fn store(&self) -> ClientStore {
-        ClientStore::for_session(self.session)
+/// # Elections
+impl Client {
+    /// The key and the value of the current leader of the election `name`, if it has one. An
+    /// [`Observer`] follows the changes. Cancel safe.
+    ///
+    /// # Errors
+    /// If the read fails.
+    pub async fn election_leader(&self, name: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
+        let (store, name) = (ClientStore(Arc::new(self.clone())), copy(name));
+        Ok(election::leader(&store, &name).await?.1)
     }
 }
 
@@ -87,6 +92,7 @@ impl Observer {
 
     /// Returns the next leader value, in a response without a count, as clientv3 does.
     /// Values that were compacted before they could be read are skipped, but never the newest.
+    /// Cancel safe.
     ///
     /// # Errors
     /// [`Error::WatchLost`] if a watch is canceled, or the error of a request.

@@ -1,0 +1,230 @@
+//! A session's place in one queue. The session has one key there, which its tasks share or take in
+//! turns.
+//!
+//! Invariants: the key is deleted once no [`Ticket`] uses it, unless a deprecated handle keeps it.
+//! That deletion names the key's create revision, and finishes before the key is created again. A
+//! creation runs to its end even if its caller gives up.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use concurrency::{QueueEntry, election, lock, session_key};
+use proto::etcdserverpb::ResponseHeader;
+use proto::mvccpb::event::EventType;
+use tokio::sync::{OwnedRwLockWriteGuard, RwLock, oneshot};
+use tokio::time::sleep;
+
+use super::ticket::Ticket;
+use crate::error::Error;
+use crate::retry::repeat;
+use crate::session::{Lease, Session};
+use crate::store::RETRY_DELAY;
+
+/// The places of a session, by the name of their queue.
+#[derive(Debug, Default)]
+pub(crate) struct Places {
+    used: Mutex<HashMap<Bytes, Weak<Place>>>,
+    /// The create revisions of the keys that a `Mutex` or a `Leadership` has acquired and not
+    /// released. They outlast those handles.
+    kept: Mutex<HashMap<Bytes, i64>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Place {
+    name: Bytes,
+    key: Bytes,
+    pub lease: Arc<Lease>,
+    places: Arc<Places>,
+    /// A guard and its wait have this exclusively. The waits of deprecated handles share it.
+    pub turn: Arc<RwLock<()>>,
+    /// The create revision of the key that may need deletion. Locked during each request that
+    /// creates or deletes the key.
+    created: Arc<tokio::sync::Mutex<Option<i64>>>,
+    /// The number of tickets. It grows only while `created` is locked.
+    tickets: AtomicUsize,
+    is_swept: AtomicBool,
+}
+
+/// Excludes the session's other tasks from a place.
+pub(super) type Turn = OwnedRwLockWriteGuard<()>;
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Places {
+    /// Deletes the key of a deprecated handle.
+    pub(super) async fn release_kept(
+        &self,
+        lease: &Lease,
+        entry: &QueueEntry,
+    ) -> Result<ResponseHeader, Error> {
+        let header = entry.remove(&lease.store).await?;
+        self.stop_keeping(&entry.name, entry.revision);
+        Ok(header)
+    }
+
+    fn stop_keeping(&self, name: &Bytes, revision: i64) {
+        let mut kept = locked(&self.kept);
+        if kept.get(name) == Some(&revision) {
+            kept.remove(name);
+        }
+    }
+}
+
+impl Place {
+    pub(super) fn of(session: &Session, name: &[u8]) -> Arc<Self> {
+        let mut used = locked(&session.places.used);
+        if let Some(place) = used.get(name).and_then(Weak::upgrade) {
+            return place;
+        }
+        let place = Arc::new(Self {
+            name: Bytes::copy_from_slice(name),
+            key: session_key(name, session.lease.id.0),
+            lease: Arc::clone(&session.lease),
+            places: Arc::clone(&session.places),
+            turn: Arc::default(),
+            created: Arc::default(),
+            tickets: AtomicUsize::new(0),
+            is_swept: AtomicBool::new(false),
+        });
+        used.insert(place.name.clone(), Arc::downgrade(&place));
+        place
+    }
+
+    /// Waits until no other task of the session holds or awaits the head of the queue.
+    pub(super) async fn take_turn(&self) -> Turn {
+        loop {
+            let turn = Arc::clone(&self.turn).write_owned().await;
+            let Some(kept) = self.kept() else { return turn };
+            // The holder may have to enter again in order to unlock.
+            drop(turn);
+            self.lease.store.deleted(&self.key, kept).await;
+            self.places.stop_keeping(&self.name, kept);
+        }
+    }
+
+    /// As [`take_turn`](Self::take_turn), but returns `None` instead of waiting.
+    pub(super) async fn try_turn(&self) -> Result<Option<Turn>, Error> {
+        let Ok(turn) = Arc::clone(&self.turn).try_write_owned() else { return Ok(None) };
+        let kept = self.kept();
+        let is_held = kept.is_some() && self.lease.store.created(&self.key).await?.0 == kept;
+        Ok((!is_held).then_some(turn))
+    }
+
+    /// Exempts the key with this create revision from deletion.
+    pub(super) fn keep(&self, revision: i64) {
+        let mut kept = locked(&self.places.kept);
+        let newest = kept.entry(self.name.clone()).or_default();
+        *newest = revision.max(*newest);
+    }
+
+    fn kept(&self) -> Option<i64> {
+        locked(&self.places.kept).get(&self.name).copied()
+    }
+
+    /// Makes one attempt to join the queue: of an election with `value`, and of a lock without.
+    pub(super) async fn enter(self: &Arc<Self>, value: Option<Bytes>) -> Result<Ticket, Error> {
+        let mut created = Arc::clone(&self.created).lock_owned().await;
+        let (place, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
+        self.lease.runtime.spawn(async move {
+            let ticket =
+                place.lease.until_expired(Box::pin(place.create(&mut created, value))).await;
+            // If the caller has given up, this drops the ticket before the next task enters.
+            drop(sender.send(ticket));
+        });
+        receiver.await.unwrap_or(Err(Error::SessionExpired))
+    }
+
+    async fn create(
+        self: &Arc<Self>,
+        created: &mut Option<i64>,
+        value: Option<Bytes>,
+    ) -> Result<Ticket, Error> {
+        self.delete_if_unused(created).await?;
+        let (store, name, lease) = (&self.lease.store, self.name.clone(), self.lease.id.0);
+        let enqueued = match value {
+            None => lock::enqueue(store, name, lease).await,
+            Some(value) => election::enqueue(store, name, lease, value)
+                .await
+                .and_then(|enqueued| Ok((enqueued.ok_or(Error::SessionExpired)?.0, None))),
+        };
+        // A member can execute a write and then report that it exceeded the quota.
+        let may_be_executed = |error: &Error| {
+            error.is_temporary() || error.known() == Some(proto::error::Error::NoSpace)
+        };
+        if enqueued.as_ref().is_err_and(may_be_executed) && !self.is_swept.swap(true, SeqCst) {
+            self.lease.runtime.spawn(Arc::clone(self).sweep());
+        }
+        let (entry, acquired) = enqueued?;
+        *created = Some(entry.revision);
+        self.tickets.fetch_add(1, SeqCst);
+        Ok(Ticket::new(Arc::clone(self), entry, acquired))
+    }
+
+    /// Takes back a ticket, and deletes an unused key in the background.
+    pub(super) fn leave(self: &Arc<Self>) {
+        self.tickets.fetch_sub(1, SeqCst);
+        let place = Arc::clone(self);
+        self.lease.runtime.spawn(async move {
+            let deletion = async {
+                // Even a denied permission can return, and until then the key blocks the queue.
+                while repeat(|| place.clean_up()).await.is_err() {
+                    sleep(RETRY_DELAY).await;
+                }
+                Ok(())
+            };
+            place.lease.until_expired(deletion).await
+        });
+    }
+
+    /// Makes one attempt to delete an unused key.
+    pub(super) async fn clean_up(&self) -> Result<(), Error> {
+        self.delete_if_unused(&mut *self.created.lock().await).await
+    }
+
+    async fn delete_if_unused(&self, created: &mut Option<i64>) -> Result<(), Error> {
+        if self.tickets.load(SeqCst) > 0 {
+            return Ok(());
+        }
+        if let Some(revision) = created.filter(|it| Some(*it) != self.kept()) {
+            let (name, key, lease) = (self.name.clone(), self.key.clone(), self.lease.id.0);
+            QueueEntry { name, key, revision, lease }.remove(&self.lease.store).await?;
+        }
+        *created = None;
+        Ok(())
+    }
+
+    /// Deletes the key whenever it appears without a ticket, for the rest of the session. A stalled
+    /// member can execute a creation with an unknown outcome at any later time.
+    async fn sweep(self: Arc<Self>) {
+        loop {
+            match self.lease.while_alive(Box::pin(self.sweep_once())).await {
+                Ok(()) => {}
+                Err(Error::SessionExpired) => return,
+                Err(_) => sleep(RETRY_DELAY).await,
+            }
+        }
+    }
+
+    async fn sweep_once(&self) -> Result<(), Error> {
+        let mut created = self.created.lock().await;
+        let (found, revision) = self.lease.store.created(&self.key).await?;
+        *created = found;
+        self.delete_if_unused(&mut created).await?;
+        drop(created);
+        self.lease.store.event(&self.key, EventType::Put, revision).await.map(drop)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut used = locked(&self.places.used);
+        // Another thread may have replaced the entry already.
+        if used.get(&self.name).is_some_and(|place| place.strong_count() == 0) {
+            used.remove(&self.name);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! One use of a session's key in a queue, from the start of a wait until the release.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concurrency::{QueueEntry, election, lock};
+use proto::etcdserverpb::ResponseHeader;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::place::Place;
+use crate::error::Error;
+use crate::session::Session;
+
+/// A key is watched only after this time, so that a short critical section costs no watch.
+const MONITOR_DELAY: Duration = Duration::from_millis(50);
+
+/// Keeps the key in the queue, and notices its deletion.
+#[derive(Debug)]
+pub(super) struct Ticket {
+    pub place: Arc<Place>,
+    pub entry: QueueEntry,
+    /// The header of the transaction that joined the queue, if that showed the key at its head.
+    pub acquired: Option<ResponseHeader>,
+    /// The place no longer counts this ticket.
+    is_kept: bool,
+    is_lost: watch::Receiver<bool>,
+    _monitor: JoinSet<()>,
+}
+
+impl Ticket {
+    /// `place` must have counted the ticket.
+    pub(super) fn new(
+        place: Arc<Place>,
+        entry: QueueEntry,
+        acquired: Option<ResponseHeader>,
+    ) -> Self {
+        let (sender, is_lost) = watch::channel(false);
+        let (lease, key, revision) = (Arc::clone(&place.lease), entry.key.clone(), entry.revision);
+        let mut monitor = JoinSet::new();
+        monitor.spawn(async move {
+            tokio::time::sleep(MONITOR_DELAY).await;
+            tokio::select! {
+                () = lease.store.deleted(&key, revision) => {}
+                () = lease.lost() => return,
+            }
+            // The check outlasts the ticket, which its owner drops next.
+            tokio::spawn(async move { lease.check_revocation().await });
+            sender.send_replace(true);
+        });
+        Self { place, entry, acquired, is_kept: false, is_lost, _monitor: monitor }
+    }
+
+    /// Waits for the head of a queue on behalf of a deprecated handle, and keeps the key.
+    pub(super) async fn acquire_kept(
+        session: &Session,
+        name: &[u8],
+        value: Option<Bytes>,
+    ) -> Result<(Self, ResponseHeader), Error> {
+        let place = Place::of(session, name);
+        let _turn = tokio::select! {
+            biased;
+            turn = place.turn.read() => turn,
+            () = session.lost() => return Err(Error::SessionExpired),
+        };
+        let mut ticket = place.enter(value).await?;
+        match ticket.wait().await {
+            Ok(header) => {
+                ticket.keep();
+                Ok((ticket, header))
+            }
+            Err(error) => {
+                drop(ticket);
+                // If this fails too, it is repeated in the background.
+                let _ = place.clean_up().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Leaves the key to the session. A handle can outlast its key, and must not protect a later one.
+    pub(super) fn keep(&mut self) {
+        self.place.keep(self.entry.revision);
+        self.is_kept = true;
+        self.place.leave();
+    }
+
+    /// Waits for the head of the queue. The key is there at the revision of the returned header.
+    pub(super) async fn wait(&self) -> Result<ResponseHeader, Error> {
+        if let Some(header) = self.acquired {
+            return Ok(header);
+        }
+        let wait = Box::pin(lock::wait(&self.place.lease.store, &self.entry));
+        tokio::select! {
+            biased;
+            () = self.lost() => Err(Error::SessionExpired),
+            header = wait => header?.ok_or(Error::SessionExpired),
+        }
+    }
+
+    /// Waits until the key is deleted or the lease is lost.
+    pub(super) async fn lost(&self) {
+        let mut is_lost = self.is_lost.clone();
+        tokio::select! {
+            _ = is_lost.wait_for(|is_lost| *is_lost) => {}
+            () = self.place.lease.lost() => {}
+        }
+    }
+
+    pub(super) async fn proclaim(&self, value: Bytes) -> Result<ResponseHeader, Error> {
+        let header = election::proclaim(&self.place.lease.store, &self.entry, value).await?;
+        header.ok_or(Error::SessionExpired)
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        if !self.is_kept {
+            self.place.leave();
+        }
+    }
+}

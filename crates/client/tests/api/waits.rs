@@ -1,0 +1,40 @@
+//! Clients, sessions and conditions for the scenarios in which calls wait.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use client::{Client, Config, Keys, Session};
+use harness::poll::{DEADLINE, until_async};
+
+use crate::support::options;
+
+/// A client that uses one member at a time.
+pub async fn sticky(endpoints: Vec<String>) -> Client {
+    Client::new(Config { endpoints, options: options(), user: None }).await.unwrap()
+}
+
+/// A session whose second renewal is due only after the test.
+pub async fn session(client: &Client) -> Session {
+    Session::new(Arc::new(client.clone()), 3600).await.unwrap()
+}
+
+/// Awaits `future`, which must not hang.
+pub fn soon<F: IntoFuture>(future: F) -> impl Future<Output = F::Output> {
+    let future = Box::pin(future.into_future());
+    async { tokio::time::timeout(DEADLINE, future).await.expect("the call hangs") }
+}
+
+/// Waits until the lock or election `q` has `count` keys.
+pub async fn queued(client: &Client, count: i64) {
+    let length = async || client.get(Keys::prefix("q/")).await.unwrap().count;
+    until_async("the queue's length", async || length().await == count).await;
+}
+
+/// Polls `wait`, which must not finish, until `condition` has.
+pub async fn pending_until(wait: impl Future<Output: Debug>, condition: impl Future) {
+    tokio::select! {
+        biased;
+        result = wait => panic!("the wait returned {result:?}"),
+        _ = condition => {}
+    }
+}
