@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use client::{Client, EtcdError, Security, Tls};
 use doctor::collect::{
-    HASH_TIMEOUT, Probe, Refusal, RefusalKind, Responses, SELF_CHECK_TIMEOUT, collect,
-    compare_hashes,
+    HASH_TIMEOUT, Probe, Refusal, RefusalKind, Responses, collect, compare_hashes,
 };
 use doctor::{Cause, Facts, Metrics, Presented};
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_ok};
 use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
+use proto::outage::Outage;
 use proto::oxetcd::v1::{
     ActivityRequest, ActivityResponse, Author, ReportResponse, SelfCheckResponse,
 };
@@ -27,7 +27,7 @@ use crate::Source;
 /// The wait for a member's first response.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The wait for a report. The page must appear even if a file system hangs.
-const REPORT_TIMEOUT: Duration = SELF_CHECK_TIMEOUT;
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const REASON_CHARS_MAX: usize = 300;
 
@@ -41,7 +41,7 @@ pub(crate) struct Cluster<'a, S> {
 pub(crate) struct Contact {
     pub(crate) info: Member,
     /// The error is printable, as are all reasons in this module.
-    link: Result<Link, String>,
+    link: Result<Link, Refusal>,
 }
 
 struct Link {
@@ -71,7 +71,7 @@ pub(crate) struct Row {
 
 impl Contact {
     fn link(&self) -> Result<&Link, String> {
-        self.link.as_ref().map_err(String::clone)
+        self.link.as_ref().map_err(Refusal::to_string)
     }
 
     async fn authors(&self, revisions: &[i64]) -> Result<Vec<Author>, String> {
@@ -107,7 +107,14 @@ impl<'a, S: Source> Cluster<'a, S> {
             };
             Contact { info, link }
         });
-        Ok(Self { source, caller, members: join_all(contacts).await })
+        let mut members = join_all(contacts).await;
+        // The local member may advertise another member's URL.
+        let links = members.iter_mut().flat_map(|member| &mut member.link);
+        let (local, others): (Vec<_>, Vec<_>) = links.partition(|link| link.client.is_none());
+        for link in local.into_iter().filter(|own| others.iter().any(|it| it.url == own.url)) {
+            link.url.clear();
+        }
+        Ok(Self { source, caller, members })
     }
 
     /// A member's recent requests, with up to `limit` rows in each table.
@@ -173,8 +180,8 @@ impl<S: Source> Probe for Visit<'_, S> {
         &self.member.info
     }
 
-    fn found(&self) -> Result<(&str, &StatusResponse), String> {
-        self.member.link().map(|link| (&*link.url, &link.status))
+    fn found(&self) -> Result<(&str, &StatusResponse), Refusal> {
+        self.member.link.as_ref().map(|link| (&*link.url, &link.status)).map_err(Refusal::clone)
     }
 
     async fn status(&self) -> Result<StatusResponse, Refusal> {
@@ -191,10 +198,21 @@ impl<S: Source> Probe for Visit<'_, S> {
         }
     }
 
-    async fn self_check(&self) -> Result<SelfCheckResponse, Refusal> {
+    async fn read(&self, limit: Duration) -> Result<(), Refusal> {
         match self.member.link()? {
-            Link { url, client: Some(client), .. } => client.self_check(url).await.map_err(refusal),
-            _ => locally(REPORT_TIMEOUT, self.cluster.source.self_check(self.cluster.caller)).await,
+            Link { url, client: Some(client), .. } => {
+                client.with_timeout(limit).try_read(url).await.map_err(refusal)
+            }
+            _ => locally(limit, self.cluster.source.try_read()).await,
+        }
+    }
+
+    async fn self_check(&self, limit: Duration) -> Result<SelfCheckResponse, Refusal> {
+        match self.member.link()? {
+            Link { url, client: Some(client), .. } => {
+                client.with_timeout(limit).self_check(url).await.map_err(refusal)
+            }
+            _ => locally(limit, self.cluster.source.self_check(self.cluster.caller)).await,
         }
     }
 
@@ -239,14 +257,17 @@ async fn locally<T>(
     request: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Refusal> {
     let response = timeout(limit, request).await.map_err(|_| refusal(client::Error::Deadline))?;
-    response.map_err(|error| line(&*error.message).into())
+    response.map_err(|Error { message, .. }| {
+        let kind = RefusalKind::of(EtcdError::from_text(&message), Outage::from_text(&message));
+        Refusal { kind, reason: line(&*message) }
+    })
 }
 
 fn refusal(error: client::Error) -> Refusal {
     let kind = match error {
         client::Error::Deadline => RefusalKind::TimedOut,
         _ if error.is_unimplemented() => RefusalKind::Unimplemented,
-        _ => RefusalKind::Failed,
+        _ => RefusalKind::of(error.known(), error.outage()),
     };
     Refusal { kind, reason: describe(error) }
 }
@@ -257,7 +278,7 @@ async fn link(
     caller: &Caller,
     member: &Member,
     cluster_id: u64,
-) -> Result<Link, String> {
+) -> Result<Link, Refusal> {
     let mut attempts = Vec::new();
     for url in source.client_urls(caller, member) {
         let tls = tls_for(source, &url).cloned();
@@ -270,7 +291,8 @@ async fn link(
                 "its client URLs are local to its machine, or lack the TLS that this member has"
             }
         }
-        .to_owned());
+        .to_owned()
+        .into());
     }
     Ok(select_ok(attempts).await?.0)
 }
@@ -281,19 +303,16 @@ async fn dial(
     tls: Option<Tls>,
     token: Option<String>,
     ids: (u64, u64),
-) -> Result<Link, String> {
+) -> Result<Link, Refusal> {
     let options = client::Options { token, dial_timeout: CONTACT_TIMEOUT, ..Default::default() };
     let config = client::Config { endpoints: vec![url.clone()], options, user: None };
     let client = match tls {
         Some(tls) => Client::with_tls(config, tls).await,
         None => Client::new(config).await,
     };
-    let client = client.map_err(describe)?.with_response_limit(RESPONSE_BYTES_MAX);
-    let status = client.with_timeout(CONTACT_TIMEOUT).status(&url).await.map_err(describe)?;
-    let header = status.header.unwrap_or_default();
-    if (header.cluster_id, header.member_id) != ids {
-        return Err(format!("another member responds at {}", display::name(url)));
-    }
+    let client = client.map_err(refusal)?.with_response_limit(RESPONSE_BYTES_MAX);
+    let status = client.with_timeout(CONTACT_TIMEOUT).status(&url).await.map_err(refusal)?;
+    Refusal::unless_from(&status, ids).map_err(|refusal| refusal.at(&url))?;
     Ok(Link { url, client: Some(client.with_timeout(REPORT_TIMEOUT)), status })
 }
 

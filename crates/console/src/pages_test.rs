@@ -20,6 +20,10 @@ impl Source for Samples {
         None
     }
 
+    async fn try_read(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
     async fn self_check(&self, _: &Caller) -> Result<v1::SelfCheckResponse, Error> {
         let mut check = v1::SelfCheckResponse::default();
         let (file, reason) = (MARKUP.to_owned(), MARKUP.to_owned());

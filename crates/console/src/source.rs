@@ -61,6 +61,9 @@ pub trait Source: Send + Sync + 'static {
     fn status(&self, caller: &Caller)
     -> impl Future<Output = Result<StatusResponse, Error>> + Send;
 
+    /// Tries a linearizable read as `/readyz` does, which needs no permission.
+    fn try_read(&self) -> impl Future<Output = Result<(), Error>> + Send;
+
     /// The hash of the member's keys up to a revision.
     fn hash(
         &self,

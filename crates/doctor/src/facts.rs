@@ -86,8 +86,12 @@ pub enum Cause {
     OutOfService(Outage),
     /// It served one of the caller's requests, and failed another.
     Slow,
-    /// Its URLs are meant for its own machine: they are local, and other members advertise them too.
+    /// Its URLs are meant for its own machine: they are local, and other voters advertise them too.
     LocalUrls,
+    /// It is a learner that [advertises](is_hidden) only voters' URLs.
+    Hidden,
+    /// The cluster with this ID responds there.
+    OtherCluster(u64),
     /// The connection fails, or the cause is unknown.
     Other,
 }
@@ -127,6 +131,15 @@ pub struct Hash {
 #[must_use]
 pub fn label(member: &pb::Member) -> String {
     if member.name.is_empty() { format!("{:x}", member.id) } else { display::name(&member.name) }
+}
+
+/// Whether `member` is a learner that advertises only the client URLs of voters among `all`, so that
+/// clients do not discover it.
+pub fn is_hidden<'a>(member: &pb::Member, all: impl IntoIterator<Item = &'a pb::Member>) -> bool {
+    let voters = all.into_iter().filter(|it| !it.is_learner);
+    let (urls, of_voters) =
+        (&member.client_urls, Vec::from_iter(voters.flat_map(|it| &it.client_urls)));
+    member.is_learner && !urls.is_empty() && urls.iter().all(|url| of_voters.contains(&url))
 }
 
 impl Facts {
@@ -232,6 +245,17 @@ impl Member {
             State::Observed(observation) => Some(observation),
             _ => None,
         }
+    }
+
+    /// The advertised client URL at which the member responded.
+    pub(crate) fn working_url(&self) -> Option<&str> {
+        let endpoint = self.observation()?.endpoint.as_ref()?;
+        self.info.client_urls.contains(endpoint).then_some(endpoint)
+    }
+
+    /// Where the member responded, if it did so at none of its client URLs.
+    pub(crate) fn unadvertised_endpoint(&self) -> Option<&str> {
+        self.observation()?.endpoint.as_deref().filter(|_| self.working_url().is_none())
     }
 
     /// Why the member is out of service.

@@ -1,7 +1,7 @@
 //! The rules of `etcdctl doctor` and of the console's overview: [`Facts`] in, a [`Report`] out.
 //!
-//! Healthy means that the members hold the same data, that any one of them can be stopped and started
-//! again, and that any voter can lead.
+//! Healthy means that every voter serves reads, that the members hold the same data, that any one of
+//! them can be stopped and started again, and that any voter can lead.
 //!
 //! [`collect`] gathers the facts. A member that it could not query is known through its peers'
 //! reports. Of a Go member, only the status and the metrics are known.
@@ -20,13 +20,15 @@ mod report;
 mod rules;
 mod shell;
 
-pub use facts::{Cause, Facts, Hash, LEADER_PRIORITY, Member, Presented, State, View, label};
+pub use facts::{
+    Cause, Facts, Hash, LEADER_PRIORITY, Member, Presented, State, View, is_hidden, label,
+};
 pub use metrics::{HeldBack, Metrics};
 pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shortage};
-pub use report::{Finding, Remedy, Report, Severity, Unchecked};
-pub use rules::{QUOTA_COLUMNS, RotationStep, is_safe_to_rotate, quota_cells, quota_notes};
+pub use report::{Finding, Note, Remedy, Report, Severity, Unchecked};
 pub use rules::{
-    QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backup_state, backups_are_split,
+    BackupState, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backups_are_split,
     examine, lacks_quorum, percent,
 };
+pub use rules::{QUOTA_COLUMNS, RotationStep, is_safe_to_rotate, quota_cells, quota_notes};
 pub use shell::quote;

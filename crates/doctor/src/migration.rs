@@ -6,7 +6,7 @@ use proto::version::{V3_5, V3_6, Version};
 use serde_json::Value;
 
 use crate::collect::RefusalKind;
-use crate::{Facts, Finding, Member, Observation, Report, Severity, Unchecked};
+use crate::{Facts, Finding, Member, Note, Observation, Report, Severity, Unchecked};
 
 /// Parts of the names of the flags and feature gates that oxetcd accepts and ignores.
 const WITHOUT_EFFECT: [&str; 8] = [
@@ -43,43 +43,32 @@ pub struct Pages {
     pub serves_v2: bool,
 }
 
-/// Something to do or to know before the first swap.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Step {
-    /// The identifier for scripts.
-    pub name: &'static str,
-    /// Printable sentences.
-    pub text: String,
-    /// A shell command, as in a [`Finding`].
-    pub command: Option<String>,
-}
-
-impl Step {
+impl Note {
     fn new(name: &'static str, text: impl Into<String>) -> Self {
         Self { name, text: text.into(), command: None }
     }
 }
 
 /// Returns the steps for this cluster, and adds what blocks them or was not checked to `report`.
-pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Step> {
+pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Note> {
     let go = Vec::from_iter(facts.observed().filter(|(_, it)| is_go(it)));
     if go.is_empty() {
         let text = "None of the members that responded runs Go etcd.";
-        return vec![Step::new("no-go-member", text)];
+        return vec![Note::new("no-go-member", text)];
     }
     report.findings.splice(..0, too_old(facts));
     let save = facts.etcdctl("snapshot save before-migration.db");
-    let mut steps = vec![Step { command: Some(save), ..Step::new("backup", "Take a backup.") }];
+    let mut steps = vec![Note { command: Some(save), ..Note::new("backup", "Take a backup.") }];
     steps.extend(version_steps(facts, &go));
     if pages.iter().any(|it| it.serves_v2) {
         let text = "The v2 API is served. Keep --enable-v2; it holds the cluster version at 3.5. \
                     oxetcd's etcdctl has no v2 mode, so keep Go's for that.";
-        steps.push(Step::new("v2", text));
+        steps.push(Note::new("v2", text));
     }
     if go.iter().any(|(_, it)| it.listeners.iter().any(|listener| listener.tls)) {
         let text = "Check the TLS files: RSA keys need 2048 to 8192 bits, P-224 is not supported, \
                     and a CA file must not be empty.";
-        steps.push(Step::new("tls", text));
+        steps.push(Note::new("tls", text));
     }
     let pages = pages.iter().filter(|it| go.iter().any(|(go, _)| go.info.id == it.member_id));
     steps.extend(flag_steps(facts, pages, &mut report.unchecked));
@@ -113,9 +102,9 @@ fn too_old(facts: &Facts) -> Option<Finding> {
     })
 }
 
-fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Step> {
+fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Note> {
     let mut steps = Vec::new();
-    let mut add = |name, text: &str| steps.push(Step::new(name, text));
+    let mut add = |name, text: &str| steps.push(Note::new(name, text));
     let unlike = Vec::from_iter(go.iter().filter_map(|(member, observation)| {
         let version = version(observation).filter(|_| facts.members.len() > 1)?;
         let advised = match (version.minor, version.patch) {
@@ -176,7 +165,7 @@ fn flag_steps<'a>(
     facts: &Facts,
     pages: impl Iterator<Item = &'a Pages>,
     unchecked: &mut Vec<Unchecked>,
-) -> Vec<Step> {
+) -> Vec<Note> {
     let mut lines = Vec::new();
     for page in pages {
         let label = facts.label_of(page.member_id);
@@ -198,11 +187,11 @@ fn flag_steps<'a>(
     };
     let ignored = WITHOUT_EFFECT.iter().filter_map(|setting| {
         let text = format!("{setting}, set on {}, is accepted and has no effect.", users(setting)?);
-        Some(Step::new("setting-without-effect", text))
+        Some(Note::new("setting-without-effect", text))
     });
     let changed = CHANGED.iter().filter_map(|(setting, change)| {
         let text = format!("With {setting}, set on {}, {change}.", users(setting)?);
-        Some(Step::new("setting-changed", text))
+        Some(Note::new("setting-changed", text))
     });
     ignored.chain(changed).collect()
 }
@@ -221,7 +210,7 @@ fn sets(word: &str, setting: &str) -> bool {
     is_flag && value != "simple" || is_gate
 }
 
-fn swap(facts: &Facts, mut go: Vec<(&Member, &Observation)>) -> Step {
+fn swap(facts: &Facts, mut go: Vec<(&Member, &Observation)>) -> Note {
     // With the leader last, there is only one election.
     go.sort_by_key(|(member, observation)| observation.status.leader == member.info.id);
     let order = Vec::from_iter(go.iter().map(|(member, _)| member.label())).join(", ");
@@ -233,7 +222,7 @@ fn swap(facts: &Facts, mut go: Vec<(&Member, &Observation)>) -> Step {
         "Swap one member at a time: {order}. Stop it with SIGTERM, and start oxetcd with the same \
          flags and data directory. {effect} Before the next swap, wait until it is healthy."
     );
-    Step { command: Some(facts.etcdctl("endpoint health --cluster")), ..Step::new("swap", text) }
+    Note { command: Some(facts.etcdctl("endpoint health --cluster")), ..Note::new("swap", text) }
 }
 
 #[cfg(test)]

@@ -1,14 +1,15 @@
 //! The facts about one member, from oxetcd's report or from etcd's status and metrics.
 
-use proto::etcdserverpb::{self as pb, AlarmMember, AlarmType, StatusResponse};
+use proto::etcdserverpb::{self as pb, AlarmMember, StatusResponse};
 use proto::outage::Outage;
 use proto::oxetcd::v1::{
     Certificate, Latency, Listener, Peer, ReportResponse, SelfCheckResponse, event, listener,
 };
+use proto::status_error::StatusError;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::collect::RefusalKind;
+use crate::collect::{Refusal, RefusalKind};
 use crate::{Metrics, Unchecked};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -17,6 +18,10 @@ const HOUR: Duration = Duration::from_secs(3600);
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
     pub(crate) status: StatusResponse,
+    /// Where it responded, if that is known.
+    pub(crate) endpoint: Option<String>,
+    /// Why its linearizable read failed.
+    pub(crate) failed_read: Option<Refusal>,
     /// `None` if there is no limit or it is unknown.
     pub(crate) quota: Option<u64>,
     /// The version that its peers see; empty if unknown.
@@ -39,7 +44,7 @@ pub struct Observation {
     pub(crate) check: SelfCheckResponse,
     /// The member responds, but not to the request that needs its file systems.
     pub(crate) check_timed_out: bool,
-    /// Why the report or the self-check is missing.
+    /// Why the report, the self-check or the read is missing.
     pub(crate) refused: Option<RefusalKind>,
     pub(crate) unchecked: Vec<Unchecked>,
 }
@@ -71,9 +76,9 @@ pub enum DiskShortage {
 /// The shortage among the errors of a status. Go etcd reports none.
 #[must_use]
 pub fn disk_shortage(status: &StatusResponse) -> Option<DiskShortage> {
-    status.errors.iter().find_map(|error| match error.split_once(':')?.0 {
-        "disk nearly full" => Some(DiskShortage::NearlyFull),
-        "disk full" => Some(DiskShortage::Full),
+    StatusError::all(status).find_map(|error| match error {
+        StatusError::DiskNearlyFull => Some(DiskShortage::NearlyFull),
+        StatusError::DiskFull | StatusError::Outage(Outage::DiskFull) => Some(DiskShortage::Full),
         _ => None,
     })
 }
@@ -130,7 +135,7 @@ impl Observation {
             },
             check_timed_out: matches!(check, Err(NoCheck::TimedOut)),
             check: check.unwrap_or_default(),
-            refused: None,
+            ..Self::default()
         }
     }
 
@@ -213,11 +218,9 @@ impl Observation {
 
     /// The active alarms. `Status` lists them as text, and unlike `Alarm` needs no leader.
     pub(crate) fn alarms(&self) -> impl Iterator<Item = AlarmMember> {
-        self.status.errors.iter().filter_map(|error| {
-            let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
-            let alarm = AlarmType::from_str_name(field("alarm:")?)?.into();
-            let member_id = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or(0);
-            Some(AlarmMember { member_id, alarm })
+        StatusError::all(&self.status).filter_map(|error| match error {
+            StatusError::Alarm(alarm) => Some(alarm),
+            _ => None,
         })
     }
 }

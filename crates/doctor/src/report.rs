@@ -52,6 +52,17 @@ pub struct Remedy {
     pub command: String,
 }
 
+/// Something that the operator should know, and that does not affect the verdict.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Note {
+    /// The identifier for scripts.
+    pub name: &'static str,
+    /// What applies, and what to do.
+    pub text: String,
+    /// A shell command, as in a [`Finding`].
+    pub command: Option<String>,
+}
+
 /// Checks that lacked their facts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unchecked {
@@ -66,6 +77,8 @@ pub struct Unchecked {
 pub struct Report {
     /// Critical findings first.
     pub findings: Vec<Finding>,
+    /// A healthy cluster may have these.
+    pub notes: Vec<Note>,
     /// What the findings do not cover.
     pub unchecked: Vec<Unchecked>,
     /// One of those checks should have been possible, so the cluster is not known to be healthy.

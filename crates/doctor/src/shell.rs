@@ -33,6 +33,16 @@ impl Facts {
         self.etcdctl_at(self.endpoint.as_deref(), words)
     }
 
+    /// An `etcdctl` command that also reaches the members that the member list does not lead to.
+    pub(crate) fn etcdctl_for_all(&self, words: &str) -> String {
+        let endpoints = self.endpoint.as_deref().map(|first| {
+            let others = self.members.iter().filter(|it| !it.info.client_urls.is_empty());
+            let others = others.filter_map(Member::unadvertised_endpoint);
+            Vec::from_iter([first].into_iter().chain(others.filter(|it| *it != first))).join(",")
+        });
+        self.etcdctl_at(endpoints.as_deref(), words)
+    }
+
     /// The argument for the member `id` in a command: its name if that is unambiguous, or else its ID.
     pub(crate) fn argument(&self, id: u64) -> String {
         let name = &self.label_of(id);

@@ -1,13 +1,16 @@
 //! Finds every member of the cluster, and an endpoint at which each responds. This needs no leader,
 //! except to log in.
 
-use cli::failure::{BAD_CONNECTION, Failure};
-use client::{Client, Safety};
+use cli::failure::{BAD_CONNECTION, ERROR, Failure};
+use client::{Client, EtcdError, Safety};
+use doctor::collect::{Refusal, RefusalKind};
 use futures_util::StreamExt;
 use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use proto::etcdserverpb::{self as pb, MemberListRequest, MemberListResponse, StatusResponse};
 use proto::outage::Outage;
+use proto::oxetcd::v1::SelfCheckResponse;
+use proto::self_check::Timeouts;
 use std::error::Error;
 use std::time::Duration;
 
@@ -18,21 +21,13 @@ const ERROR_CHARS_MAX: usize = 300;
 /// How long to wait for a member that is in service, once another one has responded.
 const IN_SERVICE_WAIT: Duration = Duration::from_secs(1);
 
-/// Why a member has no [`Link`].
-enum LinkError {
-    /// A printable reason.
-    Unreachable(String),
-    /// It responds only after a login.
-    NotLoggedIn,
-}
-
 /// An entry of the member list.
 #[derive(Debug)]
 pub struct Member {
     /// Its ID, name and URLs.
     pub info: pb::Member,
-    /// The error is a printable reason why the member cannot be reached.
-    pub link: Result<Link, String>,
+    /// The error says why the member cannot be reached.
+    pub link: Result<Link, Refusal>,
     /// It returned the member list, so it runs even if it has no link.
     pub served_list: bool,
 }
@@ -87,20 +82,14 @@ pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>,
         let message = "the endpoint is a gRPC proxy; name a member in --endpoints";
         return Err(Failure::new(BAD_CONNECTION, message));
     }
-    let (client, header) = (&client, list.header.unwrap_or_default());
-    let members = list.members.into_iter().map(|info| async move {
-        let link = match link(client, dialer, header.cluster_id, &info).await {
-            Ok(link) => Ok(link),
-            Err(LinkError::Unreachable(reason)) => Err(reason),
-            // Members can differ in whether auth is on, and in the tokens that they accept.
-            Err(LinkError::NotLoggedIn) if dialer.config.user.is_some() => {
-                link_alone(context, dialer, &info).await.map_err(|it| it.message().to_owned())
-            }
-            Err(LinkError::NotLoggedIn) => {
-                return Err(Failure::new(BAD_CONNECTION, "authentication is enabled; pass --user"));
-            }
-        };
-        Ok(Member { served_list: info.id == header.member_id, info, link })
+    let (client, list) = (&client, &list);
+    let members = list.members.iter().cloned().map(|info| async move {
+        let link = link(context, dialer, Some(client), list, &info).await;
+        let needs_login = link.as_ref().is_err_and(|it| it.kind == RefusalKind::NotLoggedIn);
+        if needs_login && dialer.config.user.is_none() {
+            return Err(Failure::new(BAD_CONNECTION, "authentication is enabled; pass --user"));
+        }
+        Ok(Member { served_list: info.id == list.header.unwrap_or_default().member_id, info, link })
     });
     let mut members = try_join_all(members).await?;
     members.sort_by_key(Member::label);
@@ -141,82 +130,140 @@ pub async fn first_member_list(
             Err(error) => failure = error,
         }
     }
+    if failure.known() == Some(EtcdError::NotSupportedForLearner) {
+        let lists = dialer.config.endpoints.iter().map(|it| learners_list(context, dialer, it));
+        return join_all(lists).await.into_iter().flatten().next().ok_or(failure);
+    }
     Err(failure)
 }
 
-/// Prefers the member's own URLs, since one of `--endpoints` may be a load balancer.
-async fn link(
-    client: &Client,
+/// A learner refuses `MemberList`, but oxetcd's report has the members.
+async fn learners_list(
+    context: &Context,
     dialer: &Dialer,
-    cluster_id: u64,
-    member: &pb::Member,
-) -> Result<Link, LinkError> {
-    let attempt = async |endpoint: &String| {
-        let shown = display::name(endpoint);
-        let failed = |reason: &str| LinkError::Unreachable(format!("{shown}: {reason}"));
-        if dialer.would_expose_credentials(endpoint) {
-            return Err(failed("not tried, because it would get credentials without TLS"));
-        }
-        let status = client.status(endpoint).await.map_err(|error| match error.known() {
-            Some(client::EtcdError::UserEmpty | client::EtcdError::InvalidAuthToken) => {
-                LinkError::NotLoggedIn
-            }
-            _ => failed(&describe(&error)),
-        })?;
-        let header = status.header.unwrap_or_default();
-        if (header.cluster_id, header.member_id) != (cluster_id, member.id) {
-            return Err(failed(&format!("another member responds, {:x}", header.member_id)));
-        }
-        Ok(Link { endpoint: endpoint.clone(), client: client.clone(), status })
-    };
-    let mut reasons = Vec::new();
-    // Without a quorum, a member that runs cannot publish its URLs, but may be one of the endpoints.
-    if member.client_urls.is_empty() {
-        reasons.push("added, but never started".to_owned());
-    }
-    for result in join_all(member.client_urls.iter().map(&attempt)).await {
-        match result {
-            Err(LinkError::Unreachable(reason)) => reasons.push(reason),
-            result => return result,
-        }
-    }
-    let others = dialer.config.endpoints.iter().filter(|endpoint| !advertises(member, endpoint));
-    let link = join_all(others.map(&attempt)).await.into_iter().flatten().next();
-    link.ok_or(LinkError::Unreachable(reasons.join("; ")))
+    endpoint: &str,
+) -> Option<(Client, MemberListResponse)> {
+    let client = dialer.only(endpoint).client().await.ok()?;
+    let client = client.with_timeout(context.globals.command_timeout);
+    let report = client.report(endpoint).await.ok()?;
+    Some((client, MemberListResponse { header: report.header, members: report.members }))
 }
 
-/// Reaches a member with a login of its own, since its users may differ from its peers'.
+/// The endpoints of `--cluster` in oxetcd's own commands.
+pub struct ClusterEndpoints {
+    /// The members' client URLs, each once. For a member that may advertise another's, the one of
+    /// `--endpoints` that leads to it.
+    pub urls: Vec<String>,
+    /// What to do if they do not lead to every member.
+    pub gap: Option<String>,
+}
+
+/// Finds the endpoints of all members.
+///
+/// # Errors
+/// If no endpoint returns the member list.
+pub async fn cluster_endpoints(
+    context: &Context,
+    dialer: &Dialer,
+) -> Result<ClusterEndpoints, Failure> {
+    let (client, list) = first_member_list(context, dialer).await.map_err(|error| {
+        let message = "failed to fetch endpoints from etcd cluster member list";
+        Failure::new(ERROR, format!("{message}: {}", describe(&error))).with_cause(error)
+    })?;
+    let (mut urls, mut gap) = (Vec::new(), None);
+    let is_shared = |url| list.members.iter().filter(|it| it.client_urls.contains(url)).count() > 1;
+    for member in &list.members {
+        let mut own = member.client_urls.clone();
+        if member.is_learner || member.client_urls.iter().any(is_shared) {
+            let found = link(context, dialer, Some(&client), &list, member).await.ok();
+            own =
+                found.filter(|it| !own.contains(&it.endpoint)).map_or(own, |it| vec![it.endpoint]);
+        }
+        for url in own {
+            if urls.contains(&url) {
+                let url = display::name(url);
+                gap = Some(format!(
+                    "several members advertise {url}; add their own URLs to --endpoints"
+                ));
+            } else {
+                urls.push(url);
+            }
+        }
+    }
+    Ok(ClusterEndpoints { urls, gap })
+}
+
+/// Reaches a member of `list`. Prefers its own URLs, since one of `--endpoints` may be a load
+/// balancer. Without a `shared` client, the member gets a login of its own.
 ///
 /// # Errors
 /// If neither one of its client URLs nor one of `--endpoints` leads to it.
-pub async fn link_alone(
+pub async fn link(
     context: &Context,
     dialer: &Dialer,
+    shared: Option<&Client>,
+    list: &MemberListResponse,
     member: &pb::Member,
-) -> Result<Link, Failure> {
-    let mut reasons = Vec::new();
-    let others = dialer.config.endpoints.iter().filter(|endpoint| !advertises(member, endpoint));
-    for endpoint in member.client_urls.iter().chain(others) {
-        if dialer.would_expose_credentials(endpoint) {
-            continue;
-        }
-        let linked = context.timed(async {
-            let client = dialer.only(endpoint).client().await?;
-            let client = client.with_timeout(context.globals.command_timeout);
-            Ok(Link { status: client.status(endpoint).await?, endpoint: endpoint.clone(), client })
-        });
-        match linked.await {
-            Ok(link) if link.status.header.is_some_and(|it| it.member_id == member.id) => {
-                return Ok(link);
-            }
-            Ok(_) => {}
-            Err(error) => {
-                reasons.push(format!("; {}: {}", display::name(endpoint), describe(&error)))
-            }
+) -> Result<Link, Refusal> {
+    let ids = (list.header.unwrap_or_default().cluster_id, member.id);
+    let attempt = async |endpoint: &String| {
+        let link = Box::pin(link_at(context, dialer, shared, endpoint)).await;
+        let link = link.and_then(|it| Refusal::unless_from(&it.status, ids).map(|()| it));
+        link.map_err(|refusal| refusal.at(endpoint))
+    };
+    let mut refusals = Vec::new();
+    for result in join_all(member.client_urls.iter().map(&attempt)).await {
+        match result {
+            Ok(link) => return Ok(link),
+            Err(refusal) => refusals.push(refusal),
         }
     }
-    let message = format!("cannot reach {}{}", doctor::label(member), reasons.concat());
-    Err(Failure::new(BAD_CONNECTION, message))
+    let reason = if doctor::is_hidden(member, &list.members) {
+        "it advertises a voter's client URL, and responds at none of --endpoints".to_owned()
+    } else if refusals.is_empty() {
+        // Without a quorum, a member that runs cannot publish its URLs, but may be an endpoint.
+        "added, but never started".to_owned()
+    } else {
+        Vec::from_iter(refusals.iter().map(Refusal::to_string)).join("; ")
+    };
+    let kind = refusals.iter().map(|it| it.kind).find(|kind| *kind != RefusalKind::Failed);
+    let others = dialer.config.endpoints.iter().filter(|endpoint| !advertises(member, endpoint));
+    let link = join_all(others.map(&attempt)).await.into_iter().flatten().next();
+    link.ok_or(Refusal { kind: kind.unwrap_or(RefusalKind::Failed), reason })
+}
+
+/// Reaches whichever member is at `endpoint`.
+async fn link_at(
+    context: &Context,
+    dialer: &Dialer,
+    shared: Option<&Client>,
+    endpoint: &str,
+) -> Result<Link, Refusal> {
+    if dialer.would_expose_credentials(endpoint) {
+        return Err("not tried, because it would get credentials without TLS".to_owned().into());
+    }
+    let through = async |client: Client| {
+        Ok(Link { status: client.status(endpoint).await?, endpoint: endpoint.to_owned(), client })
+    };
+    let failed = |error: client::Error| {
+        let kind = match error.known() {
+            Some(EtcdError::UserEmpty) => RefusalKind::NotLoggedIn,
+            known => RefusalKind::of(known, error.outage()),
+        };
+        Refusal { kind, reason: describe(&error) }
+    };
+    if let Some(client) = shared {
+        match through(client.clone()).await.map_err(failed) {
+            // Members can differ in whether auth is on, and in the tokens that they accept.
+            Err(it) if it.kind == RefusalKind::NotLoggedIn && dialer.config.user.is_some() => {}
+            result => return result,
+        }
+    }
+    let alone = context.timed(async {
+        let client = dialer.only(endpoint).client().await?;
+        through(client.with_timeout(context.globals.command_timeout)).await
+    });
+    alone.await.map_err(failed)
 }
 
 /// Whether `endpoint`, which may lack a scheme, is one of the member's client URLs.
@@ -235,6 +282,35 @@ pub fn describe(error: &client::Error) -> String {
         other => other.to_string(),
     };
     display::line(text, ERROR_CHARS_MAX)
+}
+
+/// Classifies the error of a request to one member.
+pub fn refusal(error: client::Error) -> Refusal {
+    let kind = match error {
+        client::Error::Deadline => {
+            let reason = "timed out; raise --command-timeout".to_owned();
+            return Refusal { kind: RefusalKind::TimedOut, reason };
+        }
+        _ if error.is_unimplemented() => RefusalKind::Unimplemented,
+        _ if needs_root(&error) => RefusalKind::NeedsRoot,
+        _ => RefusalKind::of(error.known(), error.outage()),
+    };
+    Refusal { kind, reason: describe_refusal(&error) }
+}
+
+/// Requests a self-check, in which the member may wait for its peers beyond the command timeout.
+///
+/// # Errors
+/// If the member does not return it.
+pub async fn self_check(
+    context: &Context,
+    client: &Client,
+    endpoint: &str,
+) -> Result<SelfCheckResponse, client::Error> {
+    let report = context.timed(client.report(endpoint)).await?;
+    let election = Duration::from_millis(report.election_timeout_ms);
+    let timeout = Timeouts::new(election).self_check.max(context.globals.command_timeout);
+    client.with_timeout(timeout).self_check(endpoint).await
 }
 
 /// Why a member refused a method of oxetcd's own service.

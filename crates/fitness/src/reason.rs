@@ -1,5 +1,6 @@
 //! The core's explanations, for the log and for `etcdctl doctor`.
 
+use proto::self_check::Subject;
 use types::MemberId;
 
 /// Why a member is out of service, or holds an action back.
@@ -30,15 +31,17 @@ pub enum Reason {
 impl Reason {
     /// The `subject` of `oxetcd.v1.Reason`, by which `doctor` assigns it to a finding.
     #[must_use]
-    pub const fn subject(self) -> &'static str {
+    pub const fn subject(self) -> Subject {
         match self {
-            Self::Diverged | Self::Unconfirmed | Self::DiskFull | Self::NoVoterServes => "outage",
-            Self::NoQuorumHasRoom => "alarm",
+            Self::Diverged | Self::Unconfirmed | Self::DiskFull | Self::NoVoterServes => {
+                Subject::Outage
+            }
+            Self::NoQuorumHasRoom => Subject::Alarm,
             Self::AwaitsCorruptAlarm
             | Self::ServesWithFullDisk
             | Self::NoSuccessor
             | Self::SuccessorLacksLink(..)
-            | Self::ResyncWaits(_) => "waiting",
+            | Self::ResyncWaits(_) => Subject::Waiting,
         }
     }
 

@@ -27,8 +27,6 @@ use crate::{Error, files};
 pub const REPORT_PATH: &str = node::peer_api::JOIN_REPORT.path;
 /// The rounds without any response after which a removed member exits.
 const SILENT_ROUNDS_MAX: u32 = 3;
-/// The timeout of a rehearsal's probes, which must fit into a self-check.
-const REHEARSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The join state of one start of a member.
 pub struct Joiner {
@@ -129,7 +127,7 @@ impl Joiner {
         let members: Vec<Member> = node.view().cluster.members().cloned().collect();
         let others = members.iter().filter(|member| member.id != node.ids().1);
         let urls = others.flat_map(|member| member.peer_urls.clone()).collect();
-        let probes = self.probe_all(network, urls, REHEARSAL_TIMEOUT).await;
+        let probes = self.probe_all(network, urls, self.probe_timeout).await;
         self.identity.rehearse(members, probes)
     }
 

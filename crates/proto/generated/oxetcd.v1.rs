@@ -1337,6 +1337,12 @@ pub struct SelfCheckResponse {
     pub force_new_cluster: bool,
     #[prost(bool, tag = "8")]
     pub unsafe_no_fsync: bool,
+    /// `--join-as-learner`. False in older releases.
+    #[prost(bool, tag = "60")]
+    pub join_as_learner: bool,
+    /// The program is a debug build. False in older releases.
+    #[prost(bool, tag = "61")]
+    pub unoptimized: bool,
     /// `--initial-cluster`, if it lists more members than this cluster has ever had; otherwise empty.
     #[prost(string, tag = "9")]
     pub ignored_initial_cluster: crate::runtime::alloc::string::String,
@@ -1344,7 +1350,7 @@ pub struct SelfCheckResponse {
     #[prost(string, repeated, tag = "25")]
     pub unrestored_timelines:
         crate::runtime::alloc::vec::Vec<crate::runtime::alloc::string::String>,
-    /// The members that neither responded to a request within a second nor refused it.
+    /// The members that neither responded to a request within an election timeout nor refused it.
     #[prost(uint64, repeated, tag = "10")]
     pub silent_peers: crate::runtime::alloc::vec::Vec<u64>,
     /// The reasons for the member's automatic decisions. Empty in older releases.

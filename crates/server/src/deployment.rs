@@ -36,6 +36,7 @@ pub struct Deployment {
     paths: Paths,
     force_new_cluster: bool,
     unsafe_no_fsync: bool,
+    join_as_learner: bool,
     backup: Option<backup::Monitor>,
     rehearsal: Option<Rehearsal>,
     audit_log: Option<Arc<AuditLog>>,
@@ -59,6 +60,7 @@ impl Deployment {
             contexts: security.contexts(),
             peer_connections: None,
             unrestored: None,
+            join_as_learner: config.join.as_ref().is_some_and(|join| join.as_learner),
             trials: None,
             disk: Arc::clone(disk),
             paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
@@ -167,6 +169,8 @@ impl api::Deployment for Deployment {
         check.tls_defects = self.tls_defects();
         check.force_new_cluster = self.force_new_cluster;
         check.unsafe_no_fsync = self.unsafe_no_fsync;
+        check.join_as_learner = self.join_as_learner;
+        check.unoptimized = crate::startup_log::IS_UNOPTIMIZED;
         (check.open_files, check.open_files_max) = crate::metrics::open_files().unwrap_or_default();
     }
 

@@ -14,6 +14,9 @@ use telemetry::json_strings;
 /// How etcd 3.7 treats v2 API data, regardless of the flag.
 const V2_DEPRECATION: &str = "write-only";
 
+/// Whether this is a build of cargo's `dev` profile.
+pub const IS_UNOPTIMIZED: bool = cfg!(debug_assertions);
+
 /// Logs the settings. Call this before the member starts, because the line reports whether the
 /// member was already initialized.
 pub fn log(config: &Config, disk: &dyn Disk) {
@@ -66,6 +69,11 @@ pub fn log(config: &Config, disk: &dyn Disk) {
         "v2-deprecation" = V2_DEPRECATION,
         "starting an etcd server"
     );
+    if IS_UNOPTIMIZED {
+        tracing::info!(
+            "this is an unoptimized build; for real load or measurements, build with --release"
+        );
+    }
 }
 
 /// Whether the WAL directory has any files. An unreadable directory is reported when the member

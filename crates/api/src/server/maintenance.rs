@@ -6,6 +6,7 @@ use node::ApplyResult;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{self as pb, AlarmMember, AlarmType, InternalRaftRequest};
+use proto::status_error::StatusError;
 use proto::version::{SERVER, Version};
 use types::MemberId;
 
@@ -38,13 +39,12 @@ pub(crate) async fn status(
         return Err(EtcdError::UserEmpty.into());
     }
     let (raft, sizes) = (server.node.raft(), server.node.maintenance().sizes());
-    let no_leader = (raft.leader == MemberId(0)).then(|| EtcdError::NoLeader.text().to_owned());
-    let alarms = view.alarms.of_kind(AlarmType::None.into());
-    let mut problems: Vec<_> = server.node.outages().all().map(service::Outage::text).collect();
-    let disk = server.node.maintenance().disk_problem().filter(|it| !problems.contains(it));
-    problems.extend(disk);
-    problems
-        .extend(raft.has_conflict.then_some("log conflict: the leader lacks a committed entry"));
+    let mut errors = Vec::from_iter((raft.leader == MemberId(0)).then_some(StatusError::NoLeader));
+    errors.extend(server.node.outages().all().map(StatusError::Outage));
+    let disk = server.node.maintenance().disk_problem().filter(|it| !errors.contains(it));
+    errors.extend(disk);
+    errors.extend(raft.has_conflict.then_some(StatusError::LogConflict));
+    errors.extend(view.alarms.of_kind(AlarmType::None.into()).into_iter().map(StatusError::Alarm));
     let downgrade = view.cluster.downgrade();
     Ok(pb::StatusResponse {
         header: server.header(view.read.revision()),
@@ -54,11 +54,7 @@ pub(crate) async fn status(
         raft_index: raft.committed.get(),
         raft_term: raft.term.get(),
         raft_applied_index: view.index.get(),
-        errors: no_leader
-            .into_iter()
-            .chain(problems.into_iter().map(str::to_owned))
-            .chain(alarms.iter().map(alarm_text))
-            .collect(),
+        errors: errors.iter().map(ToString::to_string).collect(),
         db_size_in_use: sizes.reported_in_use() as i64,
         is_learner: server.node.is_learner(),
         storage_version: schema_version(server).map_or_else(String::new, |v| v.to_string()),
@@ -76,18 +72,6 @@ pub(crate) fn quota_bytes(server: &Server) -> i64 {
         Quota::Unlimited => -1,
         Quota::Bytes(bytes) => bytes as i64,
     }
-}
-
-/// An alarm in protobuf text format as 3.5 and 3.6 print it, with a space after each field. (3.7
-/// randomly puts one or two spaces between fields.)
-fn alarm_text(alarm: &AlarmMember) -> String {
-    let member = (alarm.member_id != 0).then(|| format!("memberID:{}", alarm.member_id));
-    let kind = match AlarmType::try_from(alarm.alarm) {
-        Ok(AlarmType::None) => None,
-        Ok(kind) => Some(format!("alarm:{}", kind.as_str_name())),
-        Err(_) => Some(format!("alarm:{}", alarm.alarm)),
-    };
-    member.into_iter().chain(kind).map(|field| field + " ").collect()
 }
 
 /// The database's schema version; `None` if it cannot be detected.
@@ -194,7 +178,8 @@ mod tests {
 
     #[test]
     fn alarms_are_printed_in_protobuf_text_format() {
-        let text = |member_id, alarm| alarm_text(&AlarmMember { member_id, alarm });
+        let text =
+            |member_id, alarm| StatusError::Alarm(AlarmMember { member_id, alarm }).to_string();
         let cases = [
             (text(7, AlarmType::Nospace.into()), "memberID:7 alarm:NOSPACE "),
             (

@@ -216,11 +216,11 @@ impl Key {
         self.method
     }
 
-    /// The method and the fingerprint.
-    pub(super) fn describe(&self) -> String {
-        let is_public = matches!(self.material, Material::Pair(_, None));
-        let kind = if is_public { "verify-only key" } else { "key" };
-        format!("{} with {kind} {}", self.method.name, self.fingerprint())
+    /// The token setting of a member that has this key, and tokens that last for `ttl`.
+    pub(super) fn describe(&self, ttl: &str) -> String {
+        let can_sign = !matches!(self.material, Material::Pair(_, None));
+        let (method, fingerprint) = (self.method.name, &self.fingerprint());
+        proto::self_check::JwtSetting { method, can_sign, fingerprint, ttl }.to_string()
     }
 
     /// The fingerprint of a secret is derived from one signature, so it reveals less than a token.

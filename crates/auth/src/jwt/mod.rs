@@ -107,8 +107,7 @@ impl Jwt {
     }
 
     pub(crate) fn describe(&self) -> String {
-        let key = self.keys.current().own.describe();
-        format!("jwt, {key}, ttl {}", go_format::GoDuration::from(self.ttl))
+        self.keys.current().own.describe(&go_format::GoDuration::from(self.ttl).to_string())
     }
 
     /// Issues a token. With a large RSA key this takes milliseconds of CPU time.

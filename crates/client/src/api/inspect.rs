@@ -1,4 +1,6 @@
-//! The Inspect service, which only oxetcd has.
+//! The Inspect service, which only oxetcd has, and a read that tests one member.
+
+use proto::etcdserverpb::RangeRequest;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -73,5 +75,24 @@ impl Client {
         request: ActivityRequest,
     ) -> Result<ActivityResponse, Error> {
         self.send_to(endpoint, &request).await
+    }
+}
+
+impl Client {
+    /// Tries a linearizable read at the voter at `endpoint`, which may run Go etcd. A member checks
+    /// permissions only once it could serve the read, so a denial counts as a success.
+    /// Cancel safe.
+    pub async fn try_read(&self, endpoint: &str) -> Result<(), Error> {
+        use crate::EtcdError::{LeaderChanged, PermissionDenied, UserEmpty, UserNotFound};
+        let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
+        let mut result = self.send_to(endpoint, &request).await;
+        // Go etcd leaves it to its clients to repeat a read that an election interrupts.
+        if result.as_ref().is_err_and(|error| error.known() == Some(LeaderChanged)) {
+            result = self.send_to(endpoint, &request).await;
+        }
+        result.map(drop).or_else(|error| match error.known() {
+            Some(PermissionDenied | UserEmpty | UserNotFound) => Ok(()),
+            _ => Err(error),
+        })
     }
 }

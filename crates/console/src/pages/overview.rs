@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use doctor::{Finding, Report, Severity};
+use doctor::{BackupState, Finding, Note, Report, Severity};
 use maud::{Markup, html};
 use proto::etcdserverpb::StatusResponse;
 use proto::oxetcd::v1::{Backup, ReportResponse};
@@ -34,6 +34,7 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
     html! {
         (verdict(survey, &diagnosis))
         @for each in &diagnosis.findings { (finding(each)) }
+        @for each in &diagnosis.notes { (note(each)) }
         (members::table(survey))
         div.split.level { (checks(survey, &diagnosis)) (space(report, &status, disk_free)) }
         @if let Some(it) = &check.quotas { (quotas::table(it)) }
@@ -44,7 +45,7 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
 
 fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
     let (tone, sign, title) = match diagnosis.worst() {
-        None if diagnosis.is_incomplete || survey.rows.iter().any(|row| row.report.is_none()) => {
+        None if diagnosis.is_incomplete => {
             ("accent", "?", "No findings, but some checks are missing")
         }
         None => ("good", "✓", "The cluster is healthy"),
@@ -135,6 +136,16 @@ fn finding(finding: &Finding) -> Markup {
     }
 }
 
+fn note(note: &Note) -> Markup {
+    html! {
+        section.card {
+            header { span.badge { "Note" } code.end.muted { (note.name) } }
+            div.body { p { (note.text) } }
+            @if let Some(command) = &note.command { pre { (command) } }
+        }
+    }
+}
+
 fn space(report: &ReportResponse, status: &StatusResponse, disk_free: Option<u64>) -> Markup {
     let (size, in_use, quota) = (status.db_size, status.db_size_in_use, status.db_size_quota);
     let width = |bytes: i64| percent(bytes as f64, quota.max(size) as f64);
@@ -172,12 +183,13 @@ fn space(report: &ReportResponse, status: &StatusResponse, disk_free: Option<u64
 }
 
 fn backup(backup: &Backup) -> Markup {
-    let is_good = !backup.stale && backup.error.is_empty() && backup.replaced.is_empty();
+    let state = BackupState::of(backup);
+    let is_good = matches!(state, BackupState::Starting | BackupState::Ok);
     html! {
         section.card #backup {
             header {
                 h2 { "Backup" }
-                span.badge.(if is_good { "good" } else { "warning" }) { (doctor::backup_state(backup)) }
+                span.badge.(if is_good { "good" } else { "warning" }) { (state.name()) }
             }
             dl.facts {
                 @for (name, value) in doctor::backup_facts(backup) { div { dt { (name) } dd { (value) } } }

@@ -17,7 +17,7 @@ struct Scripted {
     agreement: Option<Agreement>,
     now_unix_ms: i64,
     /// The error of every request.
-    error: Option<String>,
+    error: Option<Refusal>,
     /// The method that fails.
     refuses: Option<(&'static str, RefusalKind)>,
     /// The first hash precedes a compaction that the others have applied.
@@ -42,7 +42,7 @@ impl Probe for Scripted {
         &self.info
     }
 
-    fn found(&self) -> Result<(&str, &StatusResponse), String> {
+    fn found(&self) -> Result<(&str, &StatusResponse), Refusal> {
         self.error.clone().map_or(Ok(("", &self.status)), Err)
     }
 
@@ -55,7 +55,11 @@ impl Probe for Scripted {
         self.respond("report", ReportResponse { status, now_unix_ms, ..Default::default() })
     }
 
-    async fn self_check(&self) -> Result<SelfCheckResponse, Refusal> {
+    async fn read(&self, _: Duration) -> Result<(), Refusal> {
+        self.respond("read", ())
+    }
+
+    async fn self_check(&self, _: Duration) -> Result<SelfCheckResponse, Refusal> {
         let mut check = SelfCheckResponse::default();
         check.trial = Some(self.trial.clone());
         check.agreement.clone_from(&self.agreement);
@@ -107,6 +111,7 @@ fn a_possible_check_that_fails_is_never_healthy() {
         (3, "report", TimedOut, true),
         (3, "check", Failed, true),
         (3, "hash", TimedOut, true),
+        (3, "read", RefusalKind::NotLoggedIn, true),
         (1, "check", Failed, false),
         (1, "report", NeedsRoot, true),
     ] {
@@ -192,7 +197,10 @@ fn a_setting_is_compared_among_the_members_that_report_it() {
 fn a_member_that_is_out_of_service_is_reported_with_its_reason() {
     let text = proto::outage::Outage::Repairing.text();
     let listed = facts(3, |it| it[1].status.errors.push(text.to_owned()));
-    for facts in [listed, facts(3, |it| it[1].error = Some(format!("url: {text}")))] {
+    let kind = RefusalKind::OutOfService(Outage::Repairing);
+    for facts in
+        [listed, facts(3, |it| it[1].error = Some(Refusal { kind, reason: String::new() }))]
+    {
         assert_eq!(names(&facts), "member-out-of-service no-failure-tolerated");
         assert_eq!(examine(&facts).findings[0].evidence, [format!("m2: {text}")]);
     }
@@ -202,4 +210,26 @@ fn a_member_that_is_out_of_service_is_reported_with_its_reason() {
 fn clocks_may_differ_by_a_minute() {
     let ahead = |millis| names(&facts(3, |it| it[1].now_unix_ms = millis));
     assert_eq!([60_000, 61_000].map(ahead), ["", "clock-skew"]);
+}
+
+#[test]
+fn a_failed_read_is_a_finding_only_at_a_voter() {
+    let found = |is_learner, kind| {
+        names(&facts(4, |it| {
+            (it[3].info.is_learner, it[3].status.is_learner) = (is_learner, is_learner);
+            it[3].refuses = Some(("read", kind));
+        }))
+    };
+    assert_eq!(found(false, RefusalKind::TimedOut), "read-failing no-failure-tolerated");
+    assert_eq!([false, true].map(|it| found(it, RefusalKind::Failed)), ["read-failing", ""]);
+}
+
+#[test]
+fn a_peers_dial_shows_another_cluster_that_the_caller_cannot_reach() {
+    let facts = facts(3, |it| {
+        it[2].error = Some("refused".to_owned().into());
+        let error = proto::self_check::OtherCluster(7).to_string();
+        it[0].trial.dials.push(Dial { member_id: 3, url: "u".into(), error });
+    });
+    assert_eq!(names(&facts), "separate-clusters no-failure-tolerated");
 }

@@ -59,7 +59,7 @@ async fn voter_revision(probe: &impl Probe) -> Option<i64> {
 /// Whether a member had compacted more than another, or did not have the revision.
 fn is_spoiled(results: &[Result<HashKvResponse, Refusal>]) -> bool {
     let compacted = || results.iter().flatten().map(|response| response.compact_revision);
-    let lacks_revision = |it: &Refusal| it.reason.contains("required revision");
+    let lacks_revision = |it: &Refusal| it.kind == RefusalKind::NoRevision;
     compacted().min() != compacted().max()
         || results.iter().any(|result| result.as_ref().is_err_and(lacks_revision))
 }

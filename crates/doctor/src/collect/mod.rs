@@ -5,15 +5,20 @@ mod hashes;
 mod probe;
 
 pub use hashes::compare_hashes;
-pub use probe::{HASH_TIMEOUT, Probe, Refusal, RefusalKind, SELF_CHECK_TIMEOUT};
+pub use probe::{HASH_TIMEOUT, Probe, Refusal, RefusalKind};
+
+use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use proto::etcdserverpb::StatusResponse;
 use proto::outage::Outage;
 use proto::oxetcd::v1::ReportResponse;
+use proto::self_check::Timeouts;
 
 use crate::observation::is_local;
-use crate::{Cause, Facts, Member, NoCheck, Observation, Presented, State, View};
+use crate::{
+    Cause, Facts, Member, NoCheck, Observation, Presented, State, Unchecked, View, is_hidden,
+};
 
 /// The responses of one member, for a caller that shows more than the findings.
 pub struct Responses {
@@ -30,11 +35,24 @@ struct Seen {
     presented: Vec<Presented>,
 }
 
+impl Seen {
+    fn unreachable(cause: Cause, reason: String) -> Self {
+        let responses = Responses { status: Err(reason.clone()), report: None };
+        Self { responses, state: State::Unreachable(cause, reason), presented: Vec::new() }
+    }
+}
+
 /// Queries all members at once, for everything but the [hashes](compare_hashes). The results are in
 /// the order of `probes`. `now_unix` is in seconds since 1970.
 pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Responses>) {
-    let seen =
-        join_all(Vec::from_iter(probes.iter().map(|it| observe(it, probes, now_unix)))).await;
+    let reports = join_all(Vec::from_iter(probes.iter().map(P::report))).await;
+    // Go members do not report their election timeout.
+    let election = reports.iter().flatten().map(|report| report.election_timeout_ms).max();
+    let timeouts = Timeouts::new(Duration::from_millis(election.unwrap_or(0)));
+    let visits = probes.iter().zip(reports);
+    let visits =
+        Vec::from_iter(visits.map(|(it, report)| observe(it, probes, report, timeouts, now_unix)));
+    let seen = join_all(visits).await;
     let found = || probes.iter().filter_map(|probe| probe.found().ok());
     // A learner refuses most commands, and a member with errors may be out of service.
     let best = found().max_by_key(|(_, it)| (!it.is_learner, it.leader != 0, it.errors.is_empty()));
@@ -60,45 +78,90 @@ pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Respo
     (facts, all)
 }
 
-/// Whether the member advertises only local URLs that another member advertises too, as in k0s. From
-/// the caller's machine, they lead to at most one of them.
-fn has_local_urls<P: Probe>(probe: &P, all: &[P]) -> bool {
-    let owners = |url| all.iter().filter(|it| it.info().client_urls.contains(url)).count();
+/// Why the member's URLs are not meant to lead to it from the caller's machine. Voters may all
+/// advertise the same local URL, as in k0s.
+fn shared_urls<P: Probe>(probe: &P, all: &[P]) -> Option<Cause> {
+    let voters = || all.iter().map(P::info).filter(|it| !it.is_learner);
+    let owners = |url| voters().filter(|it| it.client_urls.contains(url)).count();
     let urls = &probe.info().client_urls;
-    !urls.is_empty() && urls.iter().all(|url| is_local(url) && owners(url) > 1)
+    let are_local = !urls.is_empty() && urls.iter().all(|url| is_local(url) && owners(url) > 1);
+    let hidden = is_hidden(probe.info(), voters()).then_some(Cause::Hidden);
+    (P::IS_CLIENT && are_local).then_some(Cause::LocalUrls).or(hidden)
 }
 
-async fn observe<P: Probe>(probe: &P, all: &[P], now_unix: i64) -> Seen {
-    if let Err(reason) = probe.found() {
-        if P::IS_CLIENT && !probe.has_responded() && has_local_urls(probe, all) {
-            let responses = Responses { status: Err(reason.clone()), report: None };
-            let state = State::Unreachable(Cause::LocalUrls, reason);
-            return Seen { responses, state, presented: Vec::new() };
-        }
-        return unreachable(probe, reason).await;
+async fn observe<P: Probe>(
+    probe: &P,
+    all: &[P],
+    report: Result<ReportResponse, Refusal>,
+    timeouts: Timeouts,
+    now_unix: i64,
+) -> Seen {
+    if let Err(refusal) = probe.found() {
+        return match shared_urls(probe, all).filter(|_| !probe.has_responded()) {
+            Some(cause) => Seen::unreachable(cause, refusal.reason),
+            None => unreachable(probe, refusal).await,
+        };
     }
-    let (report, check) = match join(probe.report(), probe.self_check()).await {
-        (Ok(report), check) => (report, check),
-        (Err(refusal), _) => return without_report(probe, refusal, now_unix).await,
+    let report = match report {
+        Ok(report) => report,
+        Err(refusal) => return without_report(probe, refusal, timeouts, now_unix).await,
     };
+    let status = report.status.clone().unwrap_or_default();
+    let (check, read) =
+        join(probe.self_check(timeouts.self_check), read(probe, &status, timeouts)).await;
     let refused = check.as_ref().err().map(|refusal| refusal.kind);
     let check = check.map_err(|Refusal { kind, reason }| match kind {
         RefusalKind::TimedOut => NoCheck::TimedOut,
         RefusalKind::Unimplemented => NoCheck::Failed("its release does not report this".into()),
-        RefusalKind::NeedsRoot | RefusalKind::Failed => NoCheck::Failed(reason),
+        _ => NoCheck::Failed(reason),
     });
     let observation = Observation { refused, ..Observation::of_report(&report, check) };
-    let responses = Responses { status: Ok(observation.status.clone()), report: Some(report) };
-    Seen { responses, state: State::Observed(Box::new(observation)), presented: Vec::new() }
+    let responses = Responses { status: Ok(status), report: Some(report) };
+    Seen { responses, state: observed(probe, observation, read), presented: Vec::new() }
+}
+
+/// Tries a linearizable read at a voter, unless its status already says that it serves none. That
+/// is a finding of its own.
+async fn read(
+    probe: &impl Probe,
+    status: &StatusResponse,
+    timeouts: Timeouts,
+) -> Result<(), Refusal> {
+    let has_outage = status.errors.iter().any(|error| Outage::from_text(error).is_some());
+    if status.is_learner || status.leader == 0 || has_outage {
+        return Ok(());
+    }
+    probe.read(timeouts.read).await.map_err(|refusal| match refusal.kind {
+        RefusalKind::TimedOut => Refusal { reason: "the read timed out".to_owned(), ..refusal },
+        _ => refusal,
+    })
+}
+
+fn observed(probe: &impl Probe, mut observation: Observation, read: Result<(), Refusal>) -> State {
+    observation.endpoint = probe.found().ok().map(|it| it.0.to_owned()).filter(|it| !it.is_empty());
+    match read {
+        Err(Refusal { kind: kind @ RefusalKind::NotLoggedIn, reason }) => {
+            observation.refused = Some(kind);
+            observation.unchecked.push(Unchecked { what: "reads".to_owned(), reason });
+        }
+        read => observation.failed_read = read.err(),
+    }
+    State::Observed(Box::new(observation))
 }
 
 /// Falls back to what Go etcd shows.
-async fn without_report<P: Probe>(probe: &P, refusal: Refusal, now_unix: i64) -> Seen {
+async fn without_report<P: Probe>(
+    probe: &P,
+    refusal: Refusal,
+    timeouts: Timeouts,
+    now_unix: i64,
+) -> Seen {
     // The applied index must be newer than the commit index that it is compared with.
     let (status, metrics) = match join(probe.status(), probe.metrics()).await {
         (Ok(status), metrics) => (status, metrics),
-        (Err(refusal), _) => return unreachable(probe, refusal.reason).await,
+        (Err(refusal), _) => return unreachable(probe, refusal).await,
     };
+    let read = read(probe, &status, timeouts).await;
     let responses = Responses { status: Ok(status.clone()), report: None };
     let observation = Observation {
         refused: Some(refusal.kind),
@@ -108,16 +171,19 @@ async fn without_report<P: Probe>(probe: &P, refusal: Refusal, now_unix: i64) ->
     let is_final = refusal.kind == RefusalKind::Unimplemented || !P::IS_CLIENT;
     let handshakes = if is_final { probe.handshakes().await } else { Vec::new() };
     let presented = handshakes.into_iter().map(|(presented, _)| presented).collect();
-    Seen { responses, state: State::Observed(Box::new(observation)), presented }
+    Seen { responses, state: observed(probe, observation, read), presented }
 }
 
 /// Finds out why a member's client URLs fail.
-async fn unreachable<P: Probe>(probe: &P, mut reason: String) -> Seen {
-    let responses = Responses { status: Err(reason.clone()), report: None };
-    if let Some(outage) = Outage::ALL.iter().find(|outage| reason.contains(outage.text())) {
-        let state = State::Unreachable(Cause::OutOfService(*outage), reason);
-        return Seen { responses, state, presented: Vec::new() };
+async fn unreachable<P: Probe>(probe: &P, Refusal { kind, mut reason }: Refusal) -> Seen {
+    match kind {
+        RefusalKind::OutOfService(outage) => {
+            return Seen::unreachable(Cause::OutOfService(outage), reason);
+        }
+        RefusalKind::OtherCluster(id) => return Seen::unreachable(Cause::OtherCluster(id), reason),
+        _ => {}
     }
+    let responses = Responses { status: Err(reason.clone()), report: None };
     let (mut cause, mut presented) = (Cause::Other, Vec::new());
     for (shown, found) in probe.handshakes().await {
         if found == Cause::Hangs && !probe.has_responded() {

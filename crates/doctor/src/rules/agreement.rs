@@ -70,7 +70,11 @@ fn resyncs(facts: &Facts, groups: &[&DataGroup], kept: &DataGroup) -> String {
     let source = kept.members.first().filter(|_| !is_majority(facts, kept));
     let from = source.map(|id| format!(" --from={}", facts.argument(*id))).unwrap_or_default();
     let others = groups.iter().filter(|group| **group != kept).flat_map(|group| &group.members);
-    lines(others.map(|id| facts.etcdctl(&format!("member resync {}{from}", facts.argument(*id)))))
+    lines(
+        others.map(|id| {
+            facts.etcdctl_for_all(&format!("member resync {}{from}", facts.argument(*id)))
+        }),
+    )
 }
 
 fn labels(facts: &Facts, ids: &[u64]) -> String {

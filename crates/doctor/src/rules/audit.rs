@@ -27,7 +27,7 @@ pub fn audit_lines_lost(facts: &Facts) -> Finding {
         }),
         advice: "Give the destination more space or speed, or narrow --audit-reads. The finding \
                  clears an hour after the last loss.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }
@@ -46,7 +46,7 @@ pub fn audit_log_missing(facts: &Facts) -> Finding {
             (is_audited && lacks_log).then(|| "runs without --audit-log".to_owned())
         }),
         advice: "Run every member with --audit-log. Go etcd and older releases have none.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }

@@ -1,7 +1,9 @@
 //! The leader, members that are down, and the quorum.
 
 use proto::outage::Outage;
+use proto::self_check::Subject;
 
+use super::consistency::other_cluster_at;
 use super::tolerance;
 use crate::{Cause, Facts, Finding, Member, Remedy, Severity, State, quote, shell};
 
@@ -36,6 +38,12 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
     if super::history::is_shut_out(facts, member.info.id) {
         return Some((Down::CutOff, "has another history; follow history-mismatch".to_owned()));
     }
+    if other_cluster_at(facts, member).is_some() {
+        return Some((
+            Down::CutOff,
+            "runs in another cluster; follow separate-clusters".to_owned(),
+        ));
+    }
     let views = || facts.views_of(member.info.id);
     // A slow member misses the short timeouts of queries and probes, but responds to a dial.
     let mut dials = facts.trials().flat_map(|(_, trial)| &trial.dials);
@@ -48,31 +56,41 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
     let (down, why) = match &member.state {
         State::Unreachable(Cause::OutOfService(_) | Cause::Slow, _) => return None,
         // Without the metrics of a Go member, nothing is known about its peers.
-        State::Unreachable(Cause::LocalUrls, _) if !knows_peers(facts) => return None,
+        State::Unreachable(Cause::LocalUrls | Cause::Hidden, _) if !knows_peers(facts) => {
+            return None;
+        }
         State::Unreachable(..) if works => return None,
         State::Unreachable(Cause::Hangs, why) => (Down::Hangs, &**why),
         State::Unreachable(Cause::Untrusted, _) if is_connected => return None,
         State::Unreachable(Cause::Untrusted, _) => (Down::CutOff, "runs, but has no peer"),
-        State::Unreachable(Cause::Other, why) => (Down::Stopped, &**why),
-        State::NotQueried | State::Unreachable(Cause::LocalUrls, _) if is_silent => {
+        State::Unreachable(Cause::Other | Cause::OtherCluster(_), why) => (Down::Stopped, &**why),
+        State::NotQueried | State::Unreachable(Cause::LocalUrls | Cause::Hidden, _)
+            if is_silent =>
+        {
             (Down::Hangs, "hangs, or its machine cannot be reached")
         }
-        State::NotQueried | State::Unreachable(Cause::LocalUrls, _) if !is_connected => {
+        State::NotQueried | State::Unreachable(Cause::LocalUrls | Cause::Hidden, _)
+            if !is_connected =>
+        {
             (Down::Stopped, "not connected")
         }
         State::Observed(it) if it.status.leader == 0 && has_leader(facts) => {
             (Down::CutOff, "responds, but is cut off from the leader")
         }
-        State::NotQueried | State::Unreachable(Cause::LocalUrls, _) | State::Observed(_) => {
+        State::NotQueried
+        | State::Unreachable(Cause::LocalUrls | Cause::Hidden, _)
+        | State::Observed(_) => {
             return None;
         }
     };
     Some((down, why.to_owned()))
 }
 
-/// Whether the member is stopped, hangs or is being repaired, which explains why connections to it fail.
+/// Whether the member is stopped, hangs, is being repaired or is in another cluster, which explains
+/// why connections to it fail.
 pub fn is_absent(facts: &Facts, member: &Member) -> bool {
     member.outage() == Some(Outage::Repairing)
+        || other_cluster_at(facts, member).is_some()
         || why_down(facts, member).is_some_and(|(down, _)| down != Down::CutOff)
 }
 
@@ -198,7 +216,10 @@ fn replace(facts: &Facts, down: &[(&Member, Down, String)]) -> Remedy {
 
 pub fn member_down(facts: &Facts) -> Finding {
     let (mut down, voters) = (down_members(facts), Voters::count(facts));
-    down.retain(|(member, ..)| !super::history::is_shut_out(facts, member.info.id));
+    down.retain(|(member, ..)| {
+        !super::history::is_shut_out(facts, member.info.id)
+            && other_cluster_at(facts, member).is_none()
+    });
     let all = |kind| down.iter().all(|(_, down, _)| *down == kind);
     let line = |(member, _, why): &(&Member, Down, String)| {
         format!("{} (ID {:x}): {why}", member.label(), member.info.id)
@@ -235,7 +256,10 @@ pub fn member_down(facts: &Facts) -> Finding {
 pub fn member_unreachable(facts: &Facts) -> Finding {
     let (mut evidence, mut commands) = (Vec::new(), Vec::new());
     for member in facts.members.iter().filter(|member| why_down(facts, member).is_none()) {
-        if let State::Unreachable(Cause::Hangs | Cause::Slow | Cause::Other, reason) = &member.state
+        if let State::Unreachable(
+            Cause::Hangs | Cause::Slow | Cause::Other | Cause::OtherCluster(_),
+            reason,
+        ) = &member.state
         {
             evidence.push(format!("{}: {reason}", member.label()));
             commands.push(member.on_host("ss -ltnp"));
@@ -247,7 +271,8 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
         summary: "A member runs, but its client URLs fail or are slow.".to_owned(),
         evidence,
         advice: "See where it listens. Set --advertise-client-urls to a URL that clients can reach, \
-                 or add a working one to --endpoints. For a slow member, raise --command-timeout.",
+                 or add a working one to --endpoints. For a slow member, raise --command-timeout. \
+                 A permanent learner needs the URL of a current voter.",
         command: shell::lines(commands),
         last_resort: None,
     }
@@ -257,7 +282,7 @@ pub fn member_out_of_service(facts: &Facts) -> Finding {
     let line = |member: &Member| Some(format!("{}: {}", member.label(), member.outage()?.text()));
     let mut evidence: Vec<String> = facts.members.iter().filter_map(line).collect();
     if !evidence.is_empty() {
-        evidence.extend(super::decisions::reasons(facts, "outage"));
+        evidence.extend(super::decisions::reasons(facts, Subject::Outage));
     }
     let voters = facts.members.iter().filter(|member| !member.info.is_learner);
     let mut up = voters.filter(|member| why_down(facts, member).is_none());
@@ -314,12 +339,22 @@ pub fn no_failure_tolerated(facts: &Facts) -> Finding {
     let is_local = voters.all == 1 && listeners.all(|listener| listener.loopback);
     let is_at_limit = facts.failures_tolerated() == Some(0) && !is_local;
     let mut evidence = Vec::from_iter(is_at_limit.then(|| voters.describe()));
-    let learner =
-        facts.members.iter().find(|it| it.info.is_learner && why_down(facts, it).is_none());
+    let learner = facts.members.iter().find(|it| {
+        it.info.is_learner && !facts.is_permanent_learner(it) && why_down(facts, it).is_none()
+    });
     let (advice, command) = match learner {
         _ if is_at_limit && voters.up > voters.quorum => {
-            evidence.push("not all of them can connect to each other and store entries".to_owned());
-            ("Fix the other findings before you restart any member.", facts.etcdctl("doctor"))
+            evidence.push(
+                "not all of them can connect to each other, store entries and serve reads"
+                    .to_owned(),
+            );
+            (
+                "Fix the other findings before you restart any member.",
+                facts.etcdctl_for_all("doctor"),
+            )
+        }
+        _ if facts.members.iter().any(|it| other_cluster_at(facts, it).is_some()) => {
+            ("Follow the advice for separate-clusters.", facts.etcdctl_for_all("doctor"))
         }
         _ if voters.up < voters.all => (
             "Bring the other voters back before you restart any member that works.",

@@ -9,15 +9,44 @@ use crate::{Facts, Finding, Member, Remedy, Severity, quote, shell};
 /// The length at which a URL or an error is cut, in characters.
 const TEXT_CHARS_MAX: usize = 1000;
 
-/// One word: `replaced`, `failing`, `stale`, `starting` or `ok`.
-#[must_use]
-pub fn backup_state(backup: &Backup) -> &'static str {
-    match backup {
-        Backup { replaced, .. } if !replaced.is_empty() => "replaced",
-        Backup { error, .. } if !error.is_empty() => "failing",
-        Backup { stale: true, .. } => "stale",
-        Backup { revision: 0, .. } => "starting",
-        _ => "ok",
+/// How a member's backup is doing. Of several states that apply, the first counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BackupState {
+    /// Another history has replaced the cluster's.
+    Replaced,
+    /// The last attempt failed.
+    Failing,
+    /// The newest point is too old.
+    Stale,
+    /// There is no restorable point yet.
+    Starting,
+    /// A recent point can be restored.
+    Ok,
+}
+
+impl BackupState {
+    /// Classifies a member's report.
+    #[must_use]
+    pub const fn of(backup: &Backup) -> Self {
+        match backup {
+            Backup { replaced, .. } if !replaced.is_empty() => Self::Replaced,
+            Backup { error, .. } if !error.is_empty() => Self::Failing,
+            Backup { stale: true, .. } => Self::Stale,
+            Backup { revision: 0, .. } => Self::Starting,
+            _ => Self::Ok,
+        }
+    }
+
+    /// The word in `etcdctl`'s output and in the console.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Replaced => "replaced",
+            Self::Failing => "failing",
+            Self::Stale => "stale",
+            Self::Starting => "starting",
+            Self::Ok => "ok",
+        }
     }
 }
 
@@ -150,7 +179,7 @@ pub fn backup_failing(facts: &Facts) -> Finding {
         advice: "Check that the member reaches the store, that its credentials are valid, that the \
                  store has room, and that all members have the same --backup-recipient. \
                  The member retries by itself.",
-        command: facts.etcdctl("backup status --cluster"),
+        command: facts.etcdctl_for_all("backup status --cluster"),
         last_resort: None,
     }
 }
@@ -194,7 +223,7 @@ pub fn backup_stale(facts: &Facts) -> Finding {
         evidence,
         advice: "Uploads need a working store and a member with --backup-url that reaches a \
                  quorum. Until they resume, save a snapshot by hand.",
-        command: facts.etcdctl("backup status --cluster"),
+        command: facts.etcdctl_for_all("backup status --cluster"),
         last_resort: None,
     }
 }
@@ -203,7 +232,7 @@ pub fn backup_stale(facts: &Facts) -> Finding {
 #[must_use]
 pub fn backups_are_split(backups: &[&Backup]) -> bool {
     // Members that start at once have separate timelines, until the first full snapshot.
-    let working = || backups.iter().filter(|it| backup_state(it) == "ok");
+    let working = || backups.iter().filter(|it| BackupState::of(it) == BackupState::Ok);
     working().any(|one| working().any(|it| it.url == one.url && it.timeline != one.timeline))
 }
 
@@ -220,7 +249,7 @@ pub fn backup_not_shared(facts: &Facts) -> Finding {
         evidence,
         advice: "Each member keeps a backup of its own, which may be lost with its machine. Mount \
                  one shared file system at that path, or give all members the same S3 endpoint.",
-        command: facts.etcdctl("backup status --cluster"),
+        command: facts.etcdctl_for_all("backup status --cluster"),
         last_resort: None,
     }
 }

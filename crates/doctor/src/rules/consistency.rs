@@ -2,11 +2,14 @@
 
 use proto::etcdserverpb::{AlarmType, HashKvResponse};
 use proto::oxetcd::v1::Agreement;
+use proto::self_check::OtherCluster;
 use std::collections::BTreeSet;
 
 use super::agreement;
 use crate::collect::RefusalKind;
-use crate::{Facts, Finding, Hash, Observation, Severity, State, Unchecked, View, label};
+use crate::{
+    Cause, Facts, Finding, Hash, Member, Observation, Severity, State, Unchecked, View, label,
+};
 
 /// Whether `other` is not a part of the cluster of `own`.
 fn excludes(own: &View, other: &View) -> bool {
@@ -19,6 +22,42 @@ fn excludes(own: &View, other: &View) -> bool {
         && !own.members.is_empty()
         && own.members.iter().all(|member| member.id != other_ids.member_id);
     ids.cluster_id != other_ids.cluster_id || is_twin || is_dropped
+}
+
+/// The ID of another cluster that responds in place of `member`. While the member takes part in raft,
+/// such a response only shows that its URL is wrong.
+pub fn other_cluster_at(facts: &Facts, member: &Member) -> Option<u64> {
+    match member.state {
+        State::Observed(_) => None,
+        _ if facts.views_of(member.info.id).any(|peer| peer.connected) => None,
+        State::Unreachable(Cause::OtherCluster(id), _) => Some(id),
+        _ => {
+            let dials = facts.trials().flat_map(|(_, trial)| &trial.dials);
+            let mut dials = dials.filter(|dial| dial.member_id == member.info.id);
+            dials.find_map(|dial| Some(OtherCluster::parse(&dial.error)?.0))
+        }
+    }
+}
+
+/// The finding from the side of old members that run again after a recovery.
+fn member_in_other_cluster(facts: &Facts, mut finding: Finding) -> Finding {
+    let lines = Vec::from_iter(facts.members.iter().filter_map(|member| {
+        let cluster = other_cluster_at(facts, member)?;
+        Some(format!("{}: cluster {cluster:x} responds at its URLs", member.label()))
+    }));
+    if lines.is_empty() {
+        return finding;
+    }
+    finding.evidence.extend(lines);
+    Finding {
+        summary: "Another cluster runs at a member's URLs, so clients may see different data."
+            .to_owned(),
+        advice: "Keep every data directory, and save a snapshot of each cluster, because their data \
+                 cannot be merged. If that member was recovered or restored, the others run on \
+                 outdated directories: stop them now, and have them join it with new directories, as \
+                 etcdutl recover plan prints. If it was started by mistake, stop it instead.",
+        ..finding
+    }
 }
 
 pub fn separate_clusters(facts: &Facts) -> Finding {
@@ -40,9 +79,13 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
         let senders = Vec::from_iter(senders.map(|it| format!("{:x}", it.member))).join(", ");
         Some(format!("addressed as a member of cluster {cluster:x} by {senders}"))
     });
-    let endpoints: Vec<_> = facts.views.iter().map(|view| &*view.endpoint).collect();
+    let foreign =
+        facts.members.iter().filter(|it| !is_split && other_cluster_at(facts, it).is_some());
+    let foreign = foreign.filter_map(|member| member.info.client_urls.first());
+    let endpoints = facts.views.iter().map(|view| &view.endpoint).chain(foreign);
+    let endpoints = Vec::from_iter(endpoints.filter(|it| !it.is_empty()).map(String::as_str));
     let endpoints = facts.endpoint.as_ref().map(|_| endpoints.join(","));
-    Finding {
+    let finding = Finding {
         name: "separate-clusters",
         severity: Severity::Critical,
         summary: if is_split {
@@ -58,7 +101,8 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
                  this member from their list. The other findings cover only one of the clusters.",
         command: facts.etcdctl_at(endpoints.as_deref(), "endpoint status -w table"),
         last_resort: None,
-    }
+    };
+    member_in_other_cluster(facts, finding)
 }
 
 /// The members that raised an alarm, as far as any member knows.
@@ -133,7 +177,7 @@ pub fn hash_mismatch(facts: &Facts) -> Finding {
         summary: "The members have different data at the same revision.".to_owned(),
         evidence,
         advice,
-        command: facts.etcdctl(words.as_deref().unwrap_or("endpoint hashkv --cluster")),
+        command: facts.etcdctl_for_all(words.as_deref().unwrap_or("endpoint hashkv --cluster")),
         last_resort: None,
     }
 }
@@ -183,7 +227,11 @@ pub fn build_skew(facts: &Facts) -> Finding {
 pub fn version_skew(facts: &Facts) -> Finding {
     // Peers know only the advertised version, which oxetcd lowers beside older members.
     let by_peers = facts.members.iter().any(|member| matches!(member.state, State::NotQueried));
-    let versions = facts.members.iter().filter_map(|member| {
+    // A permanent oxetcd learner adapts to the voters' version, and is no step of an upgrade.
+    let is_go = |it: &Observation| it.refused == Some(RefusalKind::Unimplemented);
+    let counts =
+        |it: &&Member| !facts.is_permanent_learner(it) || it.observation().is_some_and(is_go);
+    let versions = facts.members.iter().filter(counts).filter_map(|member| {
         let version = match &member.state {
             State::Observed(observation) if by_peers => &observation.advertised_version,
             State::Observed(observation) => &observation.status.version,

@@ -1,6 +1,6 @@
 //! Whether an examination without findings may be called healthy.
 //!
-//! A check is impossible if the member's release lacks it, or it serves only its own machine. Any other
+//! A check is impossible if the member's release lacks it, or its URLs are not meant to lead to it. Any other
 //! missing check makes the examination incomplete, except that a sole member promises no availability.
 
 use crate::collect::RefusalKind;
@@ -18,7 +18,7 @@ impl Facts {
 pub fn is_incomplete(facts: &Facts) -> bool {
     let has_gap = |member: &Member| match &member.state {
         State::Observed(it) => it.refused.is_some_and(|kind| kind != RefusalKind::Unimplemented),
-        State::Unreachable(Cause::LocalUrls, _) => false,
+        State::Unreachable(Cause::LocalUrls | Cause::Hidden, _) => false,
         State::NotQueried | State::Unreachable(..) => true,
     };
     facts.lacks_root()

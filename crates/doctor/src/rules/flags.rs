@@ -1,6 +1,6 @@
 //! Flags that endanger the data, or that do not have the effect that they suggest.
 
-use crate::{Facts, Finding, Severity};
+use crate::{Facts, Finding, Note, Severity};
 
 /// The length at which a flag's value is cut, in characters.
 const VALUE_CHARS_MAX: usize = 1000;
@@ -61,4 +61,18 @@ pub fn fsync_off(facts: &Facts) -> Finding {
         command,
         last_resort: None,
     }
+}
+
+pub fn unoptimized_build(facts: &Facts) -> Option<Note> {
+    let members = facts.observed().filter(|(_, it)| it.check.unoptimized);
+    let labels = Vec::from_iter(members.map(|(member, _)| member.label()));
+    (!labels.is_empty()).then(|| Note {
+        name: "unoptimized-build",
+        text: format!(
+            "An unoptimized build runs on {}. It is enough for a first try. For real load or \
+             measurements, use an optimized one.",
+            labels.join(", ")
+        ),
+        command: Some("cargo build --release --bin etcd".to_owned()),
+    })
 }

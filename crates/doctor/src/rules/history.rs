@@ -91,7 +91,9 @@ fn resyncs(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> String {
     let from = from.unwrap_or_default();
     let others = sides.iter().flatten().filter(|it| it.side != kept.side);
     lines(others.map(|it| match lists(kept, it) {
-        true => facts.etcdctl(&format!("member resync {}{from}", facts.argument(it.member))),
+        true => {
+            facts.etcdctl_for_all(&format!("member resync {}{from}", facts.argument(it.member)))
+        }
         false => facts.etcdctl("member list -w table"),
     }))
 }

@@ -65,9 +65,6 @@ pub fn disk_failing(facts: &Facts) -> Finding {
         if write >= WAL_WRITE_MAX {
             lines.push(format!("a write to the WAL has not finished after {}", duration(write)));
         }
-        if observation.check_timed_out {
-            lines.push("responds, but the check of its files timed out".to_owned());
-        }
         lines.into_iter().map(|line| (line, member.on_host("dmesg | tail -n 50"))).collect()
     });
     Finding {

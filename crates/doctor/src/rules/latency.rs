@@ -67,7 +67,7 @@ pub fn member_lagging(facts: &Facts) -> Finding {
         };
         let lag = facts.commit_index.saturating_sub(index);
         // `Status` has no applied index before etcd 3.4.
-        (lag > LAG_ENTRIES_MAX && (index > 0 || verb == "received"))
+        (lag > LAG_ENTRIES_MAX && (index > 0 || member.observation().is_none()))
             .then(|| format!("{}: {} committed entries not {verb} yet", member.label(), count(lag)))
     });
     Finding {

@@ -4,6 +4,7 @@ mod agreement;
 mod audit;
 mod availability;
 mod backup;
+mod client_urls;
 mod consistency;
 mod coverage;
 mod decisions;
@@ -19,10 +20,11 @@ mod revocation;
 mod rollback;
 mod rotation;
 mod security;
+mod serving;
 mod space;
 mod tolerance;
 
-pub use backup::{backup_facts, backup_state, backups_are_split};
+pub use backup::{BackupState, backup_facts, backups_are_split};
 pub use quotas::{QUOTA_COLUMNS, quota_cells, quota_notes};
 pub use rotation::{RotationStep, is_safe_to_rotate};
 pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};
@@ -69,9 +71,12 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     quotas::quota_on_leases,
     quotas::prefix_quota_nearly_used,
     availability::member_out_of_service,
+    serving::member_stalled,
+    serving::read_failing,
     availability::no_failure_tolerated,
     decisions::action_waiting,
     availability::member_error,
+    client_urls::client_url_wrong,
     availability::member_unreachable,
     availability::endpoint_unusable,
     backup::backup_failing,
@@ -107,7 +112,9 @@ pub fn examine(facts: &Facts) -> Report {
     unchecked.extend(consistency::unchecked_hashes(facts));
     unchecked.extend(security::unchecked_auth(facts));
     let (is_incomplete, last_restore) = (coverage::is_incomplete(facts), facts.last_restore());
-    Report { findings, unchecked, is_incomplete, last_restore }
+    let notes =
+        client_urls::learner_discoverable(facts).chain(flags::unoptimized_build(facts)).collect();
+    Report { findings, notes, unchecked, is_incomplete, last_restore }
 }
 
 fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
@@ -121,6 +128,11 @@ fn unchecked_members(facts: &Facts) -> Vec<Unchecked> {
             State::Unreachable(Cause::LocalUrls, _) => {
                 let reason = "its client URLs are local; run doctor on its machine too".to_owned();
                 unchecked.push(Unchecked { what: subjects(&label), reason });
+            }
+            State::Unreachable(Cause::Hidden, _) => {
+                let what = format!("hash, {}", subjects(&label));
+                let reason = "it advertises a voter's client URL; give etcdctl doctor its own in --endpoints";
+                unchecked.push(Unchecked { what, reason: reason.to_owned() });
             }
             State::Unreachable(..) => {
                 let reason = "the member did not respond".to_owned();

@@ -105,7 +105,7 @@ pub fn quota_on_leases(facts: &Facts) -> Finding {
         evidence: prefixes.into_iter().take(PREFIXES_MAX).map(prefix_text).collect(),
         advice: "Limit single resources, such as /registry/events/, and leave out \
                  /registry/leases/ and /registry/masterleases/.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }
@@ -120,7 +120,7 @@ pub fn quota_file_invalid(facts: &Facts) -> Finding {
             Some(display::line(&quotas.error, ERROR_CHARS_MAX))
         }),
         advice: "Correct the file. Until then, the member enforces the last valid quotas.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }
@@ -148,7 +148,7 @@ pub fn quotas_differ(facts: &Facts) -> Finding {
         summary: "A write's quota depends on the member that receives it.".to_owned(),
         evidence,
         advice: "Run every member with the same --quota-file.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }

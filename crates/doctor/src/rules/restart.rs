@@ -25,7 +25,7 @@ pub fn restart_fails(facts: &Facts) -> Finding {
         advice: "Do not restart the member. Put back the file, permission or address, and check \
                  again. If its database or WAL is gone, save a snapshot now, and then replace the \
                  member.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }
@@ -43,7 +43,7 @@ pub fn restart_changes_settings(facts: &Facts) -> Finding {
         evidence,
         advice: "The other checks cover only the settings in use. Undo the change, or restart one \
                  member at a time and check again after each.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }
@@ -74,7 +74,7 @@ pub fn settings_differ(facts: &Facts) -> Finding {
         evidence: evidence.collect(),
         advice: "Give all members the same values and token keys. Restart those that differ, one \
                  at a time, and check again.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }

@@ -1,6 +1,7 @@
 //! A quorum that started from old or empty directories, beside a member that has kept its own.
 
 use proto::outage::Outage;
+use proto::status_error::StatusError;
 
 use crate::{Facts, Finding, Member, Observation, Remedy, Severity, quote, shell};
 
@@ -21,7 +22,7 @@ pub fn quorum_rolled_back(facts: &Facts) -> Finding {
         // Members that started empty know no client URL of such a leader, so it may not be observed.
         let leader = facts.members.iter().find(|it| it.info.id == own.status.leader);
         let observed = leader.and_then(Member::observation);
-        let has_conflict = own.status.errors.iter().any(|error| error.starts_with("log conflict:"));
+        let has_conflict = StatusError::all(&own.status).any(|it| it == StatusError::LogConflict);
         if !has_conflict && !observed.is_some_and(|its| is_ahead(facts, own, its)) {
             continue;
         }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use display::name;
 use proto::oxetcd::v1::{Authorities, Trial};
+use proto::self_check::{CaName, JwtSetting};
 
 use crate::{Facts, Finding, Member, Report, Severity, quote};
 
@@ -43,7 +44,7 @@ struct Side<'a> {
 
 /// `None` for a CA that `etcdutl` did not make.
 pub fn generation(subject: &str) -> Option<u32> {
-    subject.strip_prefix("CN=oxetcd ")?.split(' ').nth(2)?.parse().ok()
+    Some(CaName::of_subject(subject)?.generation)
 }
 
 impl<'a> Side<'a> {
@@ -119,8 +120,8 @@ pub fn is_rotating_token_key(facts: &Facts) -> bool {
 
 /// Whether a member has a JWT key of the kind that `etcdutl` writes, and never reloads it.
 fn has_fixed_token_key(trial: &Trial) -> bool {
-    let provider = trial.settings.get("auth-token");
-    trial.token_keys.is_empty() && provider.is_some_and(|it| it.starts_with("jwt, ES256 with key"))
+    let jwt = trial.settings.get("auth-token").and_then(|it| JwtSetting::parse(it));
+    trial.token_keys.is_empty() && jwt.is_some_and(|it| it.method == "ES256" && it.can_sign)
 }
 
 /// The JWT keys of each member, if they differ during a rotation or an old one outlasts it.

@@ -335,7 +335,7 @@ fn backup_is_a_finding_only_if_it_fails_or_is_stale() {
 fn older_member_has_a_gap_and_a_check_that_hangs_is_a_finding() {
     let report = examine(&Facts::of_member(&healthy(), Err(NoCheck::Failed("old".to_owned()))));
     assert_eq!((report.worst(), &*report.unchecked[0].reason), (None, "old"));
-    assert_eq!(names(&Facts::of_member(&healthy(), Err(NoCheck::TimedOut))), "disk-failing!");
+    assert_eq!(names(&Facts::of_member(&healthy(), Err(NoCheck::TimedOut))), "member-stalled!");
 }
 
 #[test]

@@ -114,7 +114,7 @@ pub fn tls_file_unusable(facts: &Facts) -> Finding {
         evidence,
         advice: "Do not restart the member. Replace the file with a valid one, and a certificate \
                  together with its key. The member reloads them. Then check again.",
-        command: facts.etcdctl("doctor"),
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }

@@ -2,6 +2,7 @@
 
 use display::{count, duration, human_size, size};
 use proto::etcdserverpb::{AlarmType, StatusResponse};
+use proto::self_check::Subject;
 use std::time::Duration;
 
 use super::consistency::alarm_evidence;
@@ -46,7 +47,8 @@ fn all_fit(facts: &Facts, bytes: fn(&StatusResponse) -> i64) -> bool {
 fn reclaim_keeping_history(facts: &Facts) -> Option<String> {
     let revision = facts.observed().filter_map(|(_, it)| Some(it.status.header?.revision)).max()?;
     // Twice the revision covers the writes until the command runs.
-    let command = facts.etcdctl(&format!("{RECLAIM} --keep={}", revision.saturating_mul(2)));
+    let command =
+        facts.etcdctl_for_all(&format!("{RECLAIM} --keep={}", revision.saturating_mul(2)));
     all_fit(facts, |status| status.db_size_in_use).then_some(command)
 }
 
@@ -59,7 +61,7 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
         !member.info.is_learner && disk_shortage(&observation.status).is_some()
     });
     let mut evidence = alarm_evidence(facts, AlarmType::Nospace);
-    let reasons = super::decisions::reasons(facts, "alarm");
+    let reasons = super::decisions::reasons(facts, Subject::Alarm);
     // Older releases give no reasons, and neither does a member to a user without the root role.
     let is_disk = !reasons.is_empty() || lacks_quorum(voters, short.count());
     if !evidence.is_empty() {
@@ -69,19 +71,19 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
         _ if is_disk => (
             "The disks are nearly full. Delete keys unless etcdctl space shows mostly history, or \
              enlarge the volumes. Then discard the history, release its space and disarm the alarm.",
-            facts.etcdctl(RECLAIM),
+            facts.etcdctl_for_all(RECLAIM),
         ),
         _ if is_stale => (
             "The databases that were examined have room, so only disarm the alarm. A member that \
              is still full raises it again.",
-            facts.etcdctl("alarm disarm"),
+            facts.etcdctl_for_all("alarm disarm"),
         ),
         Some(command) => {
             ("Defragment the members and disarm the alarm. The history fits.", command)
         }
         None => (
             "Discard the history, defragment the members and disarm the alarm.",
-            facts.etcdctl(RECLAIM),
+            facts.etcdctl_for_all(RECLAIM),
         ),
     };
     Finding {
@@ -111,7 +113,7 @@ pub fn quota_nearly_used(facts: &Facts) -> Finding {
         None => (
             "Discard the history and release the free pages. If etcdctl space shows mostly live \
              data, delete keys or raise --quota-backend-bytes.",
-            facts.etcdctl(RECLAIM),
+            facts.etcdctl_for_all(RECLAIM),
         ),
     };
     Finding {

@@ -3,6 +3,7 @@
 use proto::outage::Outage;
 
 use crate::Member;
+use crate::collect::RefusalKind;
 
 /// The search tries every set of survivors. In a larger cluster, each voter with a broken link
 /// counts as failed instead.
@@ -13,7 +14,7 @@ const SEARCHED_VOTERS_MAX: usize = 15;
 pub fn failures(up: &[&Member], quorum: usize) -> usize {
     // These do not replicate the log.
     let stalled = [Some(Outage::DiskFull), Some(Outage::Repairing)];
-    let works = |it: &&Member| !stalled.contains(&it.outage());
+    let works = |it: &&Member| !stalled.contains(&it.outage()) && !read_timed_out(it);
     let up = Vec::from_iter(up.iter().copied().filter(works));
     let is_linked = |a: &Member, b: &Member| can_dial(a, b) && can_dial(b, a);
     if up.len() > SEARCHED_VOTERS_MAX {
@@ -28,6 +29,11 @@ pub fn failures(up: &[&Member], quorum: usize) -> usize {
         |set| (0..up.len()).any(|a| set & 1 << a != 0 && size(set & links[a]) >= quorum);
     let leaderless = (0..1_u32 << up.len()).filter(|set| !has_leader(*set)).map(size).max();
     up.len().saturating_sub(leaderless.unwrap_or(0) + 1)
+}
+
+fn read_timed_out(member: &Member) -> bool {
+    let failure = member.observation().and_then(|it| it.failed_read.as_ref());
+    failure.is_some_and(|it| it.kind == RefusalKind::TimedOut)
 }
 
 /// A link that was not tried is taken to work.

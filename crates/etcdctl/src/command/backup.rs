@@ -5,11 +5,12 @@ use std::time::Instant;
 use cli::failure::{ERROR, Failure};
 use cli::{Spec, errln, flags};
 use client::messages::inspect::Backup;
+use doctor::BackupState;
 use futures_util::future::join_all;
 
-use super::endpoint::{CLUSTER, endpoints, took};
+use super::endpoint::{CLUSTER, took};
 use crate::context::{Context, Dialer};
-use crate::members::is_in_service;
+use crate::members::{ClusterEndpoints, cluster_endpoints, is_in_service};
 use crate::print::json::{self, Object};
 use crate::print::{Hex, Output, Reply};
 
@@ -49,7 +50,14 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         return Err(Failure::arguments(format_args!("backup {which} accepts no arguments")));
     }
     let is_json = context.is_json()?;
-    let endpoints = endpoints(context).await?;
+    let given = context.globals.endpoints.clone();
+    let ClusterEndpoints { urls: endpoints, gap } = match context.arguments.get(CLUSTER) {
+        true => cluster_endpoints(context, &context.dialer(given)?).await?,
+        false => ClusterEndpoints { urls: given, gap: None },
+    };
+    if let Some(gap) = &gap {
+        errln!("Warning: {gap}");
+    }
     let mut requests = Vec::new();
     for endpoint in &endpoints {
         requests.push(status_of(context, context.dialer(vec![endpoint.clone()])?, endpoint));
@@ -67,7 +75,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
     let first = statuses.iter().find(|status| status.backup.is_some());
     let first = first.map(|status| status.endpoint.clone());
-    let first = first.ok_or_else(|| no_backup(context, &errors));
+    let first = first.ok_or_else(|| no_backup(context, &errors, gap.is_some()));
     if which == "now" {
         let endpoint = first_in_service(context, &statuses).await.map_or(first, Ok)?;
         return now(context, endpoint, is_json).await;
@@ -100,13 +108,14 @@ async fn first_in_service(context: &Context, statuses: &[Status]) -> Option<Stri
 }
 
 /// Why no endpoint reported a backup. An endpoint with an error may have one.
-fn no_backup(context: &Context, errors: &[String]) -> Failure {
+fn no_backup(context: &Context, errors: &[String], has_gap: bool) -> Failure {
     let message = match errors.first() {
         Some(error) => &format!("cannot get the backup status of {error}"),
+        None if has_gap => "none of the members that were reached runs with --backup-url",
         None if context.arguments.get(CLUSTER) => "no member runs with --backup-url",
         None => {
             "no endpoint runs with --backup-url; if another member does, such as the oxetcd \
-             learner of a Go cluster, add --cluster or use that member's endpoint"
+             learner of a Go cluster, use that member's own endpoint, or --cluster if it advertises that"
         }
     };
     Failure::new(ERROR, message)
@@ -152,7 +161,7 @@ impl Reply for Statuses {
                 out.line(format!("{endpoint}: no backup"));
                 continue;
             };
-            out.line(format!("{endpoint}: {}", doctor::backup_state(backup)));
+            out.line(format!("{endpoint}: {}", BackupState::of(backup).name()));
             for (name, value) in doctor::backup_facts(backup) {
                 out.line(format!("  {:<16}{value}", format!("{name}:")));
             }
@@ -162,7 +171,7 @@ impl Reply for Statuses {
     fn json(&self, _: Hex) -> String {
         let of_backup = |backup: &Backup| {
             Object::new()
-                .text("state", doctor::backup_state(backup))
+                .text("state", BackupState::of(backup).name())
                 .text("url", &backup.url)
                 .always("encrypted", backup.encrypted)
                 .text("timeline", &backup.timeline)

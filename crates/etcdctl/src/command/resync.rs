@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use cli::failure::{ERROR, Failure};
+use cli::failure::{BAD_CONNECTION, ERROR, Failure};
 use cli::{Flag, Spec, errln, flags};
 use client::messages::inspect::{Agreement, ResyncRequest};
 use proto::etcdserverpb::Member;
 
 use crate::context::{Context, Dialer};
 use crate::member_id::find;
-use crate::members::{describe_refusal, first_member_list, link_alone};
+use crate::members::{describe_refusal, first_member_list, link, self_check};
 use crate::print::json::Object;
 use crate::print::{Hex, Output, Reply};
 
@@ -44,10 +44,10 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let (first, list) = first_member_list(context, &dialer).await?;
-    let check = first.self_check(&first.endpoints()[0]).await;
+    let check = self_check(context, &first, &first.endpoints()[0]).await;
     let histories = check.ok().and_then(|it| it.agreement).unwrap_or_default().histories;
     let history = |id: u64| histories.iter().find(|it| it.member == id);
-    let mut members = list.members;
+    let mut members = list.members.clone();
     // After a restore, a member has no client URLs, and perhaps no name, until it joins.
     for member in members.iter_mut().filter(|it| it.client_urls.is_empty()) {
         if let Some(it) = history(member.id) {
@@ -65,7 +65,13 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let url = member.client_urls.iter().find(|url| !dialer.would_expose_credentials(url));
     let (client, endpoint) = match url.filter(|_| is_relayed && dialer.config.user.is_some()) {
         Some(url) => (first, url.clone()),
-        None => link_alone(context, &dialer, member).await.map(|it| (it.client, it.endpoint))?,
+        // Its users may differ from its peers'.
+        None => match link(context, &dialer, None, &list, member).await {
+            Ok(link) => (link.client, link.endpoint),
+            Err(why) => {
+                return Err(Failure::new(BAD_CONNECTION, format!("cannot reach {name}; {why}")));
+            }
+        },
     };
     let request = ResyncRequest { member: member.id, from };
     let response =
@@ -103,8 +109,10 @@ async fn restarted(
     let endpoint = &dialer.config.endpoints[0];
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let check = async { dialer.clone().client().await?.self_check(endpoint).await };
-        let report = match context.timed(check).await {
+        let check = async {
+            self_check(context, &context.timed(dialer.clone().client()).await?, endpoint).await
+        };
+        let report = match check.await {
             Ok(check) if check.header.is_some_and(|it| it.member_id == member.id) => {
                 check.agreement
             }

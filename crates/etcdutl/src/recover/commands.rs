@@ -7,6 +7,7 @@ use membership::{Member, Url};
 use offline::error::{Result, failure};
 use proto::version;
 
+use super::client_urls;
 use super::survivor::Survivor;
 
 /// A flag without its dashes, and its value; an empty one for a boolean flag.
@@ -25,8 +26,9 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
     let mut members: Vec<&Member> = best.cluster.members().filter(has_run).collect();
     // A learner comes last, because it keeps other members from joining.
     members.sort_by_key(|it| (it.id != own.id, it.is_learner, &it.attributes.name));
-    let client_urls = members.iter().flat_map(|member| member.attributes.client_urls.clone());
-    let join = client_urls.collect::<Vec<_>>().join(",");
+    let stays_learner = |member: &Member| member.is_learner && member.id != own.id;
+    let voters = members.iter().filter(|member| !stays_learner(member));
+    let voter_urls = Vec::from_iter(voters.flat_map(|voter| client_urls::own(voter, &members)));
     let mut text = "Stop all members, and never start the old directories again. Run each command on its\n\
         member's host, as the member's user. Add your TLS and tuning flags to `etcd`, and with TLS or\n\
         authentication the --join-* flags. Each `etcd` command is safe to keep in a unit file.\n"
@@ -34,16 +36,25 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
     let host = |member: &Member| best.name_of(member.id.get());
     let restore = restore(best, own, may_lose_writes)?;
     text.push_str(&format!("\n# On the host of {}, once:\n{restore}\n", host(own)));
-    for member in members {
-        let stays_learner = member.is_learner && member.id != own.id;
-        let mut flags = start_flags(member, new_dir(survivors, member)?, &join);
+    for member in &members {
+        let (stays_learner, listened) = (stays_learner(member), client_urls::own(member, &members));
+        // Clients that read the member list must not find a learner.
+        let advertised = if stays_learner { &voter_urls[..1] } else { &listened[..] };
+        let mut flags = start_flags(member, new_dir(survivors, member)?, &listened, advertised);
+        flags.push(("join", voter_urls.join(",")));
         flags.extend(stays_learner.then(|| ("join-as-learner", String::new())));
         // A restored cluster would otherwise move to the newest version.
         let held = best.cluster.version().filter(|version| *version < version::V3_7);
         flags.extend(held.map(|it| ("max-cluster-version", format!("3.{}", it.minor.max(5)))));
         let when = if stays_learner { ", after the others have joined" } else { "" };
         let command = command(&["etcd"], &flags)?;
-        text.push_str(&format!("\n# On the host of {}{when}:\n{command}\n", host(member)));
+        let remark = match member.attributes.client_urls.contains(&listened[0]) {
+            true => "",
+            false => {
+                "# It advertised another member's client URL. Its own is a guess, so check it.\n"
+            }
+        };
+        text.push_str(&format!("\n# On the host of {}{when}:\n{remark}{command}\n", host(member)));
     }
     Ok(text)
 }
@@ -67,16 +78,20 @@ fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<Strin
     command(&["etcdutl", "snapshot", "restore", &database], &flags)
 }
 
-fn start_flags(member: &Member, dir: String, join: &str) -> Vec<Flag> {
-    let (peer_urls, client_urls) = (&member.peer_urls, &member.attributes.client_urls);
+fn start_flags(
+    member: &Member,
+    dir: String,
+    listened: &[String],
+    advertised: &[String],
+) -> Vec<Flag> {
+    let peer_urls = &member.peer_urls;
     vec![
         ("name", member.attributes.name.clone()),
         ("data-dir", dir),
         ("listen-peer-urls", listen_urls(peer_urls)),
         ("initial-advertise-peer-urls", peer_urls.join(",")),
-        ("listen-client-urls", listen_urls(client_urls)),
-        ("advertise-client-urls", client_urls.join(",")),
-        ("join", join.to_owned()),
+        ("listen-client-urls", listen_urls(listened)),
+        ("advertise-client-urls", advertised.join(",")),
     ]
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use offline::error::{Result, failure};
+use proto::self_check::CaName;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
@@ -82,8 +83,8 @@ impl Authority {
     }
 
     fn params(&self) -> Result<CertificateParams> {
-        // `etcdctl doctor` reads the generation from this name.
-        let name = format!("oxetcd {} CA {} {}", self.side, self.generation, self.id);
+        let name =
+            CaName { side: &self.side, generation: self.generation, id: &self.id }.to_string();
         let mut params = params(&[], (DnType::CommonName, &name), CA_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

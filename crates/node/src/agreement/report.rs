@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::oxetcd::v1::{Agreement, DataGroup};
+use proto::self_check::Timeouts;
 use types::Index;
 
 use super::AgreementService;
@@ -11,10 +12,6 @@ use super::compare::{CHUNK_BYTES_MAX, Query};
 use super::round::{Ballot, Group, Round, Vote};
 use super::sample::Subject;
 use crate::peer_api::DigestRequest;
-
-/// How long a report waits for a peer's digest, and how long it may take in all.
-const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl AgreementService {
     /// Compares with the peers now. What is not known within two seconds is left out.
@@ -28,7 +25,10 @@ impl AgreementService {
             Some(Err(reason)) => report.resync_error = reason,
             None => {}
         }
-        let _ = self.context.timeout(REPORT_TIMEOUT, Box::pin(self.fill_report(&mut report))).await;
+        let _ = self
+            .context
+            .timeout(self.timeouts().comparison, Box::pin(self.fill_report(&mut report)))
+            .await;
         report
     }
 
@@ -42,8 +42,12 @@ impl AgreementService {
         self.compare(&Query { values, index_min: Index(1), timeout, linger: timeout }).await
     }
 
+    fn timeouts(&self) -> Timeouts {
+        Timeouts::new(self.context.settings().election)
+    }
+
     async fn fill_report(&self, report: &mut Agreement) -> Option<()> {
-        let round = self.compare_now(PEER_TIMEOUT).await?;
+        let round = self.compare_now(self.timeouts().query).await?;
         let peers = |is_listed: fn(&Ballot) -> bool| {
             round.peers().filter(|peer| is_listed(peer)).map(|peer| peer.id.get()).collect()
         };
@@ -69,7 +73,8 @@ impl AgreementService {
         let buckets = self.read(move |view| subject.sums(view)).await?;
         let peer = self.state.view().cluster.member(other.members[0].id)?.clone();
         let request = DigestRequest { values, buckets, ..round.request() };
-        let sample = self.request(&peer, &request, REPORT_TIMEOUT).await?.ok()?.sample?;
+        let sample =
+            self.request(&peer, &request, self.timeouts().comparison).await?.ok()?.sample?;
         self.read(move |view| subject.differing_keys(view, sample)).await
     }
 }

@@ -342,7 +342,7 @@ impl Node {
     }
 
     /// Whether the member has stopped applying entries, because its WAL hangs on some that a quorum
-    /// has stored. Linearizable reads still succeed until the cluster's next write.
+    /// has stored, or it is the sole voter. Linearizable reads succeed until another entry commits.
     #[must_use]
     pub fn is_wal_stalled(&self) -> bool {
         self.0.context.signals().is_wal_stalled()

@@ -10,6 +10,7 @@ use env::Monotonic;
 use futures_util::future::join_all;
 use membership::{InitialCluster, Member};
 use proto::oxetcd::v1::{Peer, ReportResponse, SelfCheckResponse};
+use proto::self_check::Timeouts;
 use types::locked;
 
 use self::samples::Samples;
@@ -112,7 +113,10 @@ impl InspectionService {
             None => id.to_string(),
         };
         check.reasons.extend(self.context.signals().conclusions().reasons.into_iter().map(|it| {
-            proto::oxetcd::v1::Reason { subject: it.subject().to_owned(), text: it.text(&name) }
+            proto::oxetcd::v1::Reason {
+                subject: it.subject().name().to_owned(),
+                text: it.text(&name),
+            }
         }));
         // A member that is joining has not applied the whole membership yet.
         let has_joined = view.cluster.members().any(|it| it.id == self.context.member_id());
@@ -132,13 +136,11 @@ impl InspectionService {
 
     /// Whether the requests to all of a peer's URLs time out. A stopped member refuses them.
     async fn is_silent(&self, member: &Member) -> bool {
+        let timeout = Timeouts::new(self.context.settings().election).query;
         let queries = member.peer_urls.iter().map(|url| {
-            let query = self.context.peer_client(2 * QUERY_TIMEOUT).query_url(
-                routes::VERSION,
-                url,
-                &NoBody,
-            );
-            self.context.timeout(QUERY_TIMEOUT, query)
+            let query =
+                self.context.peer_client(2 * timeout).query_url(routes::VERSION, url, &NoBody);
+            self.context.timeout(timeout, query)
         });
         join_all(queries).await.iter().all(Result::is_err)
     }

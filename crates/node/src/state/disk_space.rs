@@ -15,6 +15,7 @@ use fitness::{Allowance, Standing};
 use flow::Condition;
 use proto::error::{Code, Status};
 use proto::raftpb::{Entry, EntryType};
+use proto::status_error::StatusError;
 use tokio::sync::{Notify, watch};
 use types::{Index, locked};
 
@@ -112,12 +113,9 @@ impl Default for DiskSpace {
 }
 
 impl DiskSpace {
-    /// What a paused member tells its clients while it stays in service.
-    pub(crate) const PAUSED: &str = "disk full: this member stores no more entries";
-
     /// `Unavailable`, so that clients try a read on another member.
     pub(crate) fn paused_error() -> Status {
-        Status::new(Code::Unavailable, Self::PAUSED)
+        Status::new(Code::Unavailable, StatusError::DiskFull.to_string())
     }
 
     /// Fails while the member stores no entries: it would never see a request's result.

@@ -93,6 +93,10 @@ impl Source for ConsoleSource {
         self.api.status(caller, pb::StatusRequest {}).await
     }
 
+    async fn try_read(&self) -> Result<(), Error> {
+        self.api.try_read(service::Read::Linearizable).await
+    }
+
     async fn hash(&self, caller: &Caller, revision: i64) -> Result<pb::HashKvResponse, Error> {
         self.api.hash_kv(caller, pb::HashKvRequest { revision }).await
     }

@@ -10,22 +10,25 @@ use node::peer_api::CLUSTER_ID_HEADER;
 use peer::Connector;
 use peer::client::{Client, Error, Request};
 use proto::oxetcd::v1::Dial;
+use proto::self_check::OtherCluster;
 
 /// A request with this header gets the responding member's ID in the same header. Go etcd and older
 /// releases ignore it.
 pub const MEMBER_ID_HEADER: &str = "x-oxetcd-member-id";
 
-/// For the lookup, the handshakes and one request. Callers wait 5 s for the whole self-check.
-const TIMEOUT: Duration = Duration::from_secs(3);
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
-pub async fn dial_peers(node: &Node, connector: &Arc<dyn Connector>) -> Vec<Dial> {
+pub async fn dial_peers(
+    node: &Node,
+    connector: &Arc<dyn Connector>,
+    timeout: Duration,
+) -> Vec<Dial> {
     let (cluster, own) = node.ids();
     let mut dials = Vec::new();
     for member in node.view().cluster.members().filter(|member| member.id != own) {
         let member_id = member.id.get();
         dials.extend(member.peer_urls.iter().cloned().map(|url| async move {
-            let error = dial(connector, &url, cluster.0, member_id).await.err();
+            let error = dial(connector, &url, cluster.0, member_id, timeout).await.err();
             Dial { member_id, url, error: error.unwrap_or_default() }
         }));
     }
@@ -38,6 +41,7 @@ async fn dial(
     url: &str,
     cluster_id: u64,
     member_id: u64,
+    timeout: Duration,
 ) -> Result<(), String> {
     let mut headers = HeaderMap::new();
     headers.insert(MEMBER_ID_HEADER, HeaderValue::from_static("?"));
@@ -47,7 +51,7 @@ async fn dial(
         path: "/members",
         headers,
         body: bytes::Bytes::new(),
-        timeout: TIMEOUT,
+        timeout,
         response_bytes_max: RESPONSE_BYTES_MAX,
     };
     // A new client has no pooled connection.
@@ -60,7 +64,7 @@ async fn dial(
     match (id(CLUSTER_ID_HEADER), id(MEMBER_ID_HEADER)) {
         _ if response.status != StatusCode::OK => Err(format!("status {}", response.status)),
         (None, _) => Err("the server is no etcd peer listener".to_owned()),
-        (Some(id), _) if id != cluster_id => Err(format!("another cluster responds, {id:x}")),
+        (Some(id), _) if id != cluster_id => Err(OtherCluster(id).to_string()),
         (_, Some(id)) if id != member_id => Err(format!("another member responds, {id:x}")),
         _ => Ok(()),
     }

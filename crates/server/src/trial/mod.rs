@@ -21,6 +21,7 @@ use config::Config;
 use env::Disk;
 use node::Node;
 use proto::oxetcd::v1::{Dial, Trial};
+use proto::self_check::Timeouts;
 
 use crate::transport_security::TransportSecurity;
 
@@ -47,7 +48,8 @@ impl Trials {
 
     /// Connects to every other member.
     pub async fn dial_peers(&self) -> Vec<Dial> {
-        dials::dial_peers(&self.node, &self.connector).await
+        dials::dial_peers(&self.node, &self.connector, Timeouts::new(self.config.election).dial)
+            .await
     }
 
     /// Adds everything but the dials. Blocks on the file system.

@@ -1,7 +1,9 @@
 //! Runs the collector over `etcdctl`'s connections, and adds what only the command line provides.
 
+use std::time::Duration;
+
 use client::EtcdError;
-use doctor::collect::{self, HASH_TIMEOUT, Probe, Refusal, RefusalKind, SELF_CHECK_TIMEOUT};
+use doctor::collect::{self, HASH_TIMEOUT, Probe, Refusal};
 use doctor::migration::Pages;
 use doctor::{Cause, Facts, Metrics, Presented, View};
 use futures_util::future::{join, join_all};
@@ -10,9 +12,7 @@ use proto::oxetcd::v1::{ReportResponse, SelfCheckResponse};
 
 use super::endpoints::{connection_flags, contact, is_in_environment, now_unix, presented};
 use crate::context::{Context, Dialer};
-use crate::members::{
-    Link, Member, advertises, describe, describe_refusal, metrics, needs_root, page,
-};
+use crate::members::{Link, Member, advertises, describe, metrics, page, refusal};
 
 /// `views` are the results of examining `--endpoints`.
 pub async fn facts(
@@ -84,8 +84,8 @@ struct Remote<'a> {
 }
 
 impl Remote<'_> {
-    fn link(&self) -> Result<&Link, String> {
-        self.member.link.as_ref().map_err(String::clone)
+    fn link(&self) -> Result<&Link, Refusal> {
+        self.member.link.as_ref().map_err(Refusal::clone)
     }
 }
 
@@ -96,7 +96,7 @@ impl Probe for Remote<'_> {
         &self.member.info
     }
 
-    fn found(&self) -> Result<(&str, &StatusResponse), String> {
+    fn found(&self) -> Result<(&str, &StatusResponse), Refusal> {
         self.link().map(|link| (&*link.endpoint, &link.status))
     }
 
@@ -114,9 +114,15 @@ impl Probe for Remote<'_> {
         client.report(endpoint).await.map_err(refusal)
     }
 
-    async fn self_check(&self) -> Result<SelfCheckResponse, Refusal> {
+    async fn read(&self, timeout: Duration) -> Result<(), Refusal> {
         let Link { client, endpoint, .. } = self.link()?;
-        let timeout = self.context.globals.command_timeout.max(SELF_CHECK_TIMEOUT);
+        let timeout = self.context.globals.command_timeout.max(timeout);
+        client.with_timeout(timeout).try_read(endpoint).await.map_err(refusal)
+    }
+
+    async fn self_check(&self, timeout: Duration) -> Result<SelfCheckResponse, Refusal> {
+        let Link { client, endpoint, .. } = self.link()?;
+        let timeout = self.context.globals.command_timeout.max(timeout);
         client.with_timeout(timeout).self_check(endpoint).await.map_err(refusal)
     }
 
@@ -128,7 +134,7 @@ impl Probe for Remote<'_> {
     }
 
     async fn metrics(&self) -> Result<Metrics, String> {
-        metrics(self.context, &self.link()?.endpoint).await
+        metrics(self.context, &self.link().map_err(|it| it.reason)?.endpoint).await
     }
 
     async fn handshakes(&self) -> Vec<(Presented, Cause)> {
@@ -147,17 +153,4 @@ impl Probe for Remote<'_> {
         });
         join_all(handshakes).await
     }
-}
-
-fn refusal(error: client::Error) -> Refusal {
-    let kind = match error {
-        client::Error::Deadline => {
-            let reason = "timed out; raise --command-timeout".to_owned();
-            return Refusal { kind: RefusalKind::TimedOut, reason };
-        }
-        _ if error.is_unimplemented() => RefusalKind::Unimplemented,
-        _ if needs_root(&error) => RefusalKind::NeedsRoot,
-        _ => RefusalKind::Failed,
-    };
-    Refusal { kind, reason: describe_refusal(&error) }
 }

@@ -40,7 +40,7 @@ fn only(facts: &Facts, name: &str, reason: &str) -> Option<Report> {
         findings: vec![finding],
         unchecked: vec![rest],
         is_incomplete: true,
-        last_restore: None,
+        ..Report::default()
     })
 }
 

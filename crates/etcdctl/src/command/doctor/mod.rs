@@ -6,8 +6,8 @@ mod locked_out;
 
 use cli::failure::Failure;
 use cli::{Flag, Spec, flags, write_out};
-use doctor::migration::{Step, advise};
-use doctor::{Facts, Finding, Remedy, Report, RotationStep, Severity, Unchecked};
+use doctor::migration::advise;
+use doctor::{Facts, Finding, Note, Remedy, Report, RotationStep, Severity, Unchecked};
 use futures_util::future::join;
 
 use super::top::wrap;
@@ -45,6 +45,7 @@ pub fn spec() -> Spec {
         details: "\
 Checks that the members hold the same data, that any one of them can be stopped and started again,
 and that any voter can lead. For this, each member connects to its peers anew and rereads its files.
+It tries a linearizable read at each voter.
 Also checks lag, latency, space, alarms, open listeners, and that all --endpoints are one cluster.
 Each finding has its evidence and a fix. Checks that were not possible are listed.
 Each member reads its whole database to compute its hash.
@@ -124,7 +125,7 @@ fn without_findings(facts: &Facts, report: &Report) -> String {
     }
 }
 
-fn text(report: &Report, steps: &[Step], without_findings: String) -> String {
+fn text(report: &Report, steps: &[Note], without_findings: String) -> String {
     let mut lines = Vec::new();
     for Finding { name, severity, summary, evidence, advice, command, last_resort } in
         &report.findings
@@ -138,8 +139,11 @@ fn text(report: &Report, steps: &[Step], without_findings: String) -> String {
         }
         lines.push(String::new());
     }
-    for Step { name, text, command } in steps {
-        lines.push(format!("MIGRATION {name}:"));
+    let notes = report.notes.iter().map(|it| ("NOTE", it));
+    for (kind, Note { name, text, command }) in
+        notes.chain(steps.iter().map(|it| ("MIGRATION", it)))
+    {
+        lines.push(format!("{kind} {name}:"));
         lines.extend(wrap(text, ADVICE_WIDTH).iter().map(|line| format!("  {line}")));
         lines.extend(command.iter().map(|line| format!("  $ {line}")));
         lines.push(String::new());
@@ -160,7 +164,7 @@ fn text(report: &Report, steps: &[Step], without_findings: String) -> String {
     lines.join("\n") + "\n"
 }
 
-fn json(report: &Report, steps: &[Step]) -> String {
+fn json(report: &Report, steps: &[Note]) -> String {
     let remedy =
         |it: &Remedy| Object::new().text("advice", it.advice).text("command", &it.command).finish();
     let finding = |finding: &Finding| {
@@ -172,7 +176,7 @@ fn json(report: &Report, steps: &[Step]) -> String {
     };
     let unchecked =
         |it: &Unchecked| Object::new().text("what", &it.what).text("reason", &it.reason).finish();
-    let step = |it: &Step| {
+    let note = |it: &Note| {
         let object = Object::new().text("name", it.name).text("text", &it.text);
         object.maybe("command", it.command.as_deref().map(string)).finish()
     };
@@ -181,7 +185,8 @@ fn json(report: &Report, steps: &[Step]) -> String {
         .always("status", string(report.worst().map_or(without_findings, Severity::name)))
         .always("findings", array(report.findings.iter().map(finding)))
         .always("unchecked", array(report.unchecked.iter().map(unchecked)))
+        .maybe("notes", (!report.notes.is_empty()).then(|| array(report.notes.iter().map(note))))
         .maybe("last_restore", report.last_restore.as_deref().map(string))
-        .maybe("migration", (!steps.is_empty()).then(|| array(steps.iter().map(step))));
+        .maybe("migration", (!steps.is_empty()).then(|| array(steps.iter().map(note))));
     object.finish() + "\n"
 }

@@ -33,7 +33,7 @@ impl Attribution {
         let members = members.await.inspect_err(|failure| warn("the members", failure.message()));
         let links = members.into_iter().flatten().filter_map(|member| {
             let label = member.label();
-            member.link.inspect_err(|reason| warn(&label, reason)).ok()
+            member.link.inspect_err(|it| warn(&label, &it.reason)).ok()
         });
         Self { links: links.collect(), authors: Some(Authors::default()) }
     }

@@ -2,14 +2,14 @@
 
 use display::{count, human_size, size};
 use doctor::QUOTA_WARNING_PERCENT;
+use proto::etcdserverpb::AlarmType;
 use proto::oxetcd::v1::{PrefixUsage, Quotas};
+use proto::status_error::StatusError;
 
 use super::Contents;
 use super::usage::{Usage, disks_raise_alarm};
 use crate::members::Member;
 use crate::print::json::{Object, array, base64, string};
-
-const NOSPACE: &str = "alarm:NOSPACE";
 
 /// A member, and its usage or why it is unknown.
 type Row<'a> = (&'a Member, Result<Usage, String>);
@@ -74,10 +74,10 @@ pub fn text(
         let line = |member: &&Member| format!("The disk of {} is nearly full.", member.label());
         sections.push(short.iter().map(line).collect());
     }
-    if has_alarm(rows, NOSPACE) {
+    if has_alarm(rows, AlarmType::Nospace) {
         let mut usages = rows.iter().filter_map(|(_, usage)| usage.as_ref().ok());
         let fits = |it: &Usage| it.quota.is_some() && it.percent() < Some(QUOTA_WARNING_PERCENT);
-        let hint = match usages.all(fits) && !has_alarm(rows, "alarm:CORRUPT") {
+        let hint = match usages.all(fits) && !has_alarm(rows, AlarmType::Corrupt) {
             _ if disks_raise_alarm(rows.iter().map(|(member, _)| *member), &short) => {
                 "Delete keys unless the data is mostly history, and run: etcdctl space reclaim"
             }
@@ -90,9 +90,9 @@ pub fn text(
 }
 
 /// Whether any member reports the alarm. `Status` has it as text, and needs no leader.
-fn has_alarm(rows: &[Row<'_>], alarm: &str) -> bool {
+fn has_alarm(rows: &[Row<'_>], alarm: AlarmType) -> bool {
     let links = rows.iter().filter_map(|(member, _)| member.link.as_ref().ok());
-    links.flat_map(|link| &link.status.errors).any(|error| error.contains(alarm))
+    links.flat_map(|link| StatusError::all(&link.status)).any(|it| it.is_alarm(alarm))
 }
 
 fn breakdown(Contents { member, space, leases, why_no_history }: &Contents) -> Vec<String> {
@@ -162,7 +162,7 @@ pub fn json(
     };
     let object = Object::new().always("members", array(members));
     object
-        .always("nospace", has_alarm(rows, NOSPACE))
+        .always("nospace", has_alarm(rows, AlarmType::Nospace))
         .always("contents", contents.finish())
         .maybe("quotas", quotas.map(quotas_object))
         .finish()

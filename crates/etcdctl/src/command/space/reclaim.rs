@@ -7,9 +7,11 @@ use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags, write_out};
 use client::{Client, EtcdError};
 use display::{duration, human_size, size};
+use doctor::collect::Refusal;
 use doctor::{DiskShortage, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT};
 use proto::etcdserverpb::{AlarmType, StatusResponse};
 use proto::oxetcd::v1::SpaceRequest;
+use proto::status_error::StatusError;
 use std::time::Instant;
 
 use super::print::{member_object, with_usage};
@@ -106,7 +108,7 @@ impl<'a> Reclaim<'a> {
         let Some(main) = led.min_by_key(|link| !members::is_in_service(&link.status)) else {
             return Err(Failure::new(ERROR, "no reachable voter has a leader; run etcdctl doctor"));
         };
-        let was_active = main.status.errors.iter().any(|error| error.contains("alarm:NOSPACE"));
+        let was_active = StatusError::all(&main.status).any(|it| it.is_alarm(AlarmType::Nospace));
         let client = self.client_of(main).await?;
         // Go 3.5 lets any caller compact. Without root, the history would be gone for nothing.
         let is_root = client.with_timeout(self.context.globals.command_timeout).user_list().await;
@@ -117,7 +119,7 @@ impl<'a> Reclaim<'a> {
         }
         let mut down = Vec::new();
         for member in members {
-            let Err(reason) = &member.link else { continue };
+            let Err(Refusal { reason, .. }) = &member.link else { continue };
             self.say(format!("Skipped {}: {reason}", member.label()))?;
             self.members.push(member_object(member).text("error", reason).finish());
             down.push(member.label());

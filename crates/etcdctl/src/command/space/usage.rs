@@ -6,7 +6,7 @@ use proto::etcdserverpb::StatusResponse;
 use proto::oxetcd::v1::{LeaseUse, Quotas};
 
 use crate::context::Context;
-use crate::members::{Member, metrics};
+use crate::members::{Member, metrics, self_check};
 
 /// Whether the voters among `short`, whose disks are nearly full, would raise NOSPACE.
 pub fn disks_raise_alarm<'a>(members: impl Iterator<Item = &'a Member>, short: &[&Member]) -> bool {
@@ -38,7 +38,7 @@ impl Usage {
     /// # Errors
     /// Why the member cannot be reached.
     pub async fn found(context: &Context, member: &Member) -> Result<Self, String> {
-        let link = member.link.as_ref().map_err(String::clone)?;
+        let link = member.link.as_ref().map_err(ToString::to_string)?;
         let quota = match link.status.db_size_quota {
             0 => metrics(context, &link.endpoint).await.ok().and_then(|metrics| metrics.quota()),
             quota => Some(quota),
@@ -52,8 +52,8 @@ impl Usage {
         member: &Member,
     ) -> (Result<Self, String>, Option<Quotas>, Option<LeaseUse>) {
         let check = match &member.link {
-            Ok(link) => link.client.self_check(&link.endpoint).await.unwrap_or_default(),
-            Err(reason) => return (Err(reason.clone()), None, None),
+            Ok(link) => self_check(context, &link.client, &link.endpoint).await.unwrap_or_default(),
+            Err(reason) => return (Err(reason.to_string()), None, None),
         };
         let disk_free = doctor::disk_free(&check);
         let usage = Self::found(context, member).await.map(|usage| Self { disk_free, ..usage });

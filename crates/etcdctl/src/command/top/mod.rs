@@ -23,7 +23,7 @@ use self::text::By;
 use super::endpoint::CLUSTER;
 use super::signal::Signals;
 use crate::context::Context;
-use crate::members::{describe, first_member_list};
+use crate::members::cluster_endpoints;
 
 const BY: Flag<String> = Flag::new("by", "group the requests by client, user or prefix")
     .default("client")
@@ -66,11 +66,11 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let mut endpoints = context.globals.endpoints.clone();
     let dialer = context.dialer(endpoints.clone())?;
     if context.arguments.get(CLUSTER) {
-        let (_, list) = first_member_list(context, &dialer).await.map_err(|error| {
-            let message = "failed to fetch endpoints from etcd cluster member list";
-            Failure::new(ERROR, format!("{message}: {}", describe(&error))).with_cause(error)
-        })?;
-        endpoints = list.members.into_iter().flat_map(|member| member.client_urls).collect();
+        let all = cluster_endpoints(context, &dialer).await?;
+        if let Some(gap) = all.gap {
+            cli::errln!("Warning: {gap}");
+        }
+        endpoints = all.urls;
     }
     let mut members: Vec<_> = endpoints.into_iter().map(|it| Member::new(&dialer, it)).collect();
     let snapshots = join_all(members.iter_mut().map(|member| member.snapshot(context))).await;

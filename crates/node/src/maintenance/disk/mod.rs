@@ -20,6 +20,7 @@ use env::Disk;
 use fitness::{Volume, allowance_of, tombstone_bytes};
 use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
+use proto::status_error::StatusError;
 use tokio::sync::Notify;
 use types::locked;
 
@@ -91,14 +92,16 @@ fn query(disk: &dyn Disk, directory: &Path) -> (u64, (u64, u64), u64) {
 }
 
 impl MaintenanceService {
-    /// Why the member is short of disk space, if it is. `etcdctl` matches the words before the colon.
+    /// Why the member is short of disk space, if it is.
     #[must_use]
-    pub fn disk_problem(&self) -> Option<&'static str> {
+    pub fn disk_problem(&self) -> Option<StatusError> {
         match self.space().standing() {
-            _ if self.context.outages().has(Outage::DiskFull) => Some(Outage::DiskFull.text()),
+            _ if self.context.outages().has(Outage::DiskFull) => {
+                Some(StatusError::Outage(Outage::DiskFull))
+            }
             Standing::Room => None,
-            Standing::Paused => Some(DiskSpace::PAUSED),
-            _ => Some("disk nearly full: this member is using its reserve"),
+            Standing::Paused => Some(StatusError::DiskFull),
+            _ => Some(StatusError::DiskNearlyFull),
         }
     }
 

@@ -208,7 +208,7 @@ impl RaftDriver {
                 break;
             }
         }
-        self.report_stall(is_stalled && self.lags_quorum());
+        self.report_stall(is_stalled && (self.lags_quorum() || self.core.raw.is_sole_voter()));
         let is_lagging = self.core.is_apply_lagging();
         self.hold.on_progress(self.core.status().committed, is_lagging);
         if is_lagging && wake_on != WakeOn::NonWork {

@@ -250,14 +250,19 @@ fn a_learner_is_tried_beside_go_members_and_removed() {
     poll::until("the learner responds", || fixture.run(&status).out().contains(":42379"));
     poll::until("doctor compares the learner", || {
         let report = fixture.run(&doctor).out();
-        let is_expected = report.contains("version-skew") && !report.contains("hash");
+        let is_expected = report.contains("indings")
+            && ["version-skew", "hash", "learner-discoverable"]
+                .iter()
+                .all(|it| !report.contains(it));
         is_expected.then_some(()).ok_or(report)
     });
+    let health = "target/release/etcdctl --endpoints=127.0.0.1:12379 endpoint health --cluster";
+    poll::until("every URL in the member list serves", || fixture.run(health).code == 0);
     fixture.stop(learner);
     // A removal whose response is lost has still happened, so the list decides.
     poll::until("only the Go members are listed", || {
         fixture.run(&remove);
-        let listed = fixture.run(&status);
+        let listed = fixture.run(&health.replace("health", "status"));
         listed.code == 0 && listed.out().matches("127.0.0.1:").count() == 3
     });
 }

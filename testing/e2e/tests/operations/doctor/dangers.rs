@@ -107,6 +107,9 @@ fn sync_that_never_returns_is_critical() {
     assert!(runtime().block_on(set).unwrap().status().is_success());
     etcdctl_may_time_out(&member.endpoint(), "put k v");
     both_find(&member.endpoint(), "disk-failing", "critical");
+    let status = |path| harness::http_get(member.client_port(), path).unwrap().status;
+    harness::poll::until("readiness fails", || ["/health", "/readyz"].map(status) == [503; 2]);
+    assert_eq!(["/livez", "/health?serializable=true"].map(status), [200; 2]);
 }
 
 #[test]

@@ -21,7 +21,9 @@ mod promise;
 mod quotas;
 mod recovered;
 mod running;
+mod serving;
 mod space;
+mod trial;
 
 use super::{go, oxetcd};
 use client::Client;

@@ -1,0 +1,87 @@
+//! What clients find in the member list. Some take every client URL there for a voter's, so a
+//! permanent learner advertises a voter's URL, and tools get its own in `--endpoints`.
+
+use display::name;
+
+use crate::{Facts, Finding, Member, Note, Severity, is_hidden, quote, shell};
+
+impl Facts {
+    /// Whether `member` is a learner that is not meant to be promoted.
+    pub(super) fn is_permanent_learner(&self, member: &Member) -> bool {
+        member.info.is_learner && (joins_as_learner(member) || self.hides(member))
+    }
+
+    fn hides(&self, member: &Member) -> bool {
+        is_hidden(&member.info, self.members.iter().map(|it| &it.info))
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|it| !it.info.is_learner)
+    }
+}
+
+fn joins_as_learner(member: &Member) -> bool {
+    member.self_check().is_some_and(|check| check.join_as_learner)
+}
+
+/// The permanent learners that advertise a URL which no voter has.
+fn exposed(facts: &Facts) -> impl Iterator<Item = &Member> {
+    let published = facts.members.iter().filter(|it| !it.info.client_urls.is_empty());
+    published.filter(|it| facts.is_permanent_learner(it) && !facts.hides(it))
+}
+
+/// The command line with which `learner` advertises a voter's URL.
+fn hide(facts: &Facts, learner: &Member) -> String {
+    let url = facts.voters().find_map(Member::working_url).unwrap_or("VOTER_URL");
+    learner.etcd(&format!("--advertise-client-urls={}", quote(url)))
+}
+
+pub fn learner_discoverable(facts: &Facts) -> impl Iterator<Item = Note> {
+    exposed(facts).filter(|it| it.unadvertised_endpoint().is_none()).map(|learner| Note {
+        name: "learner-discoverable",
+        text: format!(
+            "The permanent learner {} advertises {}, which is no voter's URL. Clients that read \
+             the member list, such as Patroni, may move there and fail. Restart it with a voter's \
+             URL, and give its own to etcdctl in --endpoints.",
+            learner.label(),
+            name(learner.info.client_urls.join(","))
+        ),
+        command: Some(hide(facts, learner)),
+    })
+}
+
+/// The other voter that responds at a client URL of `voter`, and that URL. A URL that all voters
+/// advertise is deliberate: it is local to each machine, or a load balancer's.
+fn lender<'a>(facts: &'a Facts, voter: &Member) -> Option<(&'a Member, &'a str)> {
+    let has = |member: &Member, url: &str| member.info.client_urls.iter().any(|it| it == url);
+    let mut found = facts.voters().filter_map(|other| Some((other, other.working_url()?)));
+    found.find(|(_, url)| {
+        has(voter, url) && (joins_as_learner(voter) || !facts.voters().all(|it| has(it, url)))
+    })
+}
+
+pub fn client_url_wrong(facts: &Facts) -> Finding {
+    let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+    for learner in exposed(facts).filter(|it| it.unadvertised_endpoint().is_some()) {
+        let (label, urls) = (learner.label(), name(learner.info.client_urls.join(",")));
+        evidence.push(format!("{label}: does not respond at {urls}, which is no voter's URL"));
+        commands.push(hide(facts, learner));
+    }
+    for voter in facts.voters().filter(|it| it.working_url().is_none()) {
+        let Some((other, url)) = lender(facts, voter) else { continue };
+        let (label, other) = (voter.label(), other.label());
+        evidence
+            .push(format!("{label}: is a voter, but {other} responds at its URL {}", name(url)));
+        commands.push(voter.etcd("--advertise-client-urls=OWN_URL"));
+    }
+    Finding {
+        name: "client-url-wrong",
+        severity: Severity::Warning,
+        summary: "A member advertises a client URL that does not fit its role.".to_owned(),
+        evidence,
+        advice: "Restart it with another URL. A permanent learner advertises that of a current \
+                 voter. After a promotion it advertises its own, and drops --join-as-learner.",
+        command: shell::lines(commands),
+        last_resort: None,
+    }
+}
