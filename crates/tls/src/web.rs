@@ -50,6 +50,13 @@ impl WebTrust {
         pem_file::roots(pem).map(|(roots, _)| self.added.extend(roots))
     }
 
+    /// Whether an error's text reports a certificate that this verifier has refused. rustls and the
+    /// HTTP libraries pass on only the text.
+    #[must_use]
+    pub fn has_refused(text: &str) -> bool {
+        text.contains(REFUSAL)
+    }
+
     /// The configuration of a client without a certificate.
     #[must_use]
     pub fn into_config(self) -> ClientConfig {
@@ -70,8 +77,10 @@ impl fmt::Debug for WebTrust {
     }
 }
 
+const REFUSAL: &str = "tls: failed to verify certificate";
+
 fn refuse(why: impl fmt::Display) -> Error {
-    Error::General(format!("tls: failed to verify certificate: {why}"))
+    Error::General(format!("{REFUSAL}: {why}"))
 }
 
 fn parse(der: &CertificateDer<'_>) -> Result<Certificate, Error> {
@@ -134,5 +143,16 @@ impl ServerCertVerifier for WebTrust {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         PublicKey::handshake_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_is_recognized_in_its_text() {
+        assert!(WebTrust::has_refused(&format!("connect: {}", refuse("expired"))));
+        assert!(!WebTrust::has_refused(&Error::DecryptError.to_string()));
     }
 }

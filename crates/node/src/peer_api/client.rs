@@ -55,7 +55,7 @@ impl PeerError {
             412 if text.contains(EtcdError::LearnerNotReady.text()) => {
                 Some(EtcdError::LearnerNotReady)
             }
-            412 if text.contains("can only promote a learner member") => {
+            412 if text.contains(&membership::Error::NotLearner.to_string()) => {
                 Some(EtcdError::MemberNotLearner)
             }
             408 => Some(EtcdError::Timeout),

@@ -50,7 +50,7 @@ pub fn convert(error: object_store::Error) -> Error {
         (Some(501 | 507), _) => Kind::Refused,
         (Some(200 | 408 | 409 | 429 | 500..), _) => Kind::Transient,
         _ if TRANSIENT_CODES.contains(&code) => Kind::Transient,
-        (_, Some(_)) if text.contains("x509: ") => {
+        (_, Some(_)) if tls::WebTrust::has_refused(&text) => {
             text.push_str("; AWS_CA_BUNDLE names a file of further trusted certificates");
             Kind::Refused
         }
