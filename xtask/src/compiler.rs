@@ -9,7 +9,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-/// Libraries, apart from those that the `dev` profile optimizes fully.
+/// Libraries, apart from those that the `dev` profile optimizes fully. Cargo does not see this list,
+/// so a change takes effect when a crate is next compiled.
 const OPTIMIZED: &[&str] = &[
     "activity",
     "api",

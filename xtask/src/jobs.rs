@@ -23,7 +23,8 @@ pub fn of(build: &Build, tier: Tier, filter: &str) -> Result<Vec<Job>> {
             let mut command = program.command();
             command.arg("--exact").args(&tests);
             command.args(tier.runs_ignored(&name).then_some("--include-ignored"));
-            command.envs(tier.variables().iter().map(|(name, count)| (name, count.to_string())));
+            command
+                .envs(tier.variables(&name).iter().map(|(name, count)| (name, count.to_string())));
             if std::env::var_os("OXETCD_BIN").is_none() {
                 command.env("OXETCD_BIN", &build.binaries);
             }
@@ -36,7 +37,9 @@ pub fn of(build: &Build, tier: Tier, filter: &str) -> Result<Vec<Job>> {
         "tier.rs lists unknown tests: {unmatched:?}"
     );
     jobs.sort_by_key(|(is_long, _)| !is_long);
-    Ok(interleaved(jobs.into_iter().map(|(_, job)| job).collect()))
+    let mut jobs = interleaved(jobs.into_iter().map(|(_, job)| job).collect());
+    jobs.sort_by_key(|job| job.name != tier::LONGEST);
+    Ok(jobs)
 }
 
 /// Lets the modules take turns. The tests of one module need the same resource, such as the CPU or

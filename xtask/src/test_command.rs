@@ -153,7 +153,8 @@ impl Run<'_> {
     /// The command that repeats the jobs or checks with this prefix.
     fn command(&self, name: &str) -> String {
         let flag = if self.is_portable { " --portable" } else { "" };
-        format!("{}{flag} {name}", self.tier.command())
+        let shared = std::env::var("OXETCD_SHARED").map(|it| format!("OXETCD_SHARED={it:?} "));
+        format!("{}{}{flag} {name}", shared.unwrap_or_default(), self.tier.command())
     }
 
     fn prepare_quick(&mut self) -> Option<Vec<Job>> {

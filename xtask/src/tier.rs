@@ -81,6 +81,12 @@ const SHARED_FIXTURES: &[&str] = &["etcdutl::"];
 /// Tests that only compute, so that a delay cannot change their results.
 const COMPUTING: &[&str] = &["checker::", "fitness::", "raft::", "sim::", "smoke::seeds::"];
 
+/// The simulator's tests that take the full tier's seed. Its other tests are directed.
+const RANDOM_SIMULATIONS: &[&str] = &[LONGEST, "sim::starts::selected_starts_pass"];
+
+/// The job that starts first.
+pub const LONGEST: &str = "sim::seeds::seeds_pass";
+
 /// etcd-raft's scenarios, which are not in this repository.
 const RAFT_SCENARIOS: &str = "raft::scenarios::";
 
@@ -105,14 +111,15 @@ impl Tier {
         }
     }
 
-    /// The environment of the tests.
-    pub fn variables(self) -> Vec<(&'static str, u64)> {
+    /// The environment of a job.
+    pub fn variables(self, job: &str) -> Vec<(&'static str, u64)> {
         match self {
             Self::Quick => QUICK_COUNTS.to_vec(),
             Self::Landing => COUNTS.iter().map(|&(name, count, _)| (name, count)).collect(),
             Self::Full { seed } => {
                 let counts = COUNTS.iter().map(|&(name, _, count)| (name, count));
-                counts.chain([("OXETCD_SEED", seed)]).collect()
+                let is_directed = job.starts_with("sim::") && !RANDOM_SIMULATIONS.contains(&job);
+                counts.chain((!is_directed).then_some(("OXETCD_SEED", seed))).collect()
             }
         }
     }
@@ -145,7 +152,8 @@ pub fn job_of(test: &str) -> &str {
 
 /// All listed prefixes. Each must match a test, so that a renamed test keeps its treatment.
 pub fn listed() -> Vec<&'static str> {
-    [FULL_ONLY, EXCLUSIVE, SHARED_FIXTURES, COMPUTING, &[RAFT_SCENARIOS]].concat()
+    [FULL_ONLY, EXCLUSIVE, SHARED_FIXTURES, COMPUTING, RANDOM_SIMULATIONS, &[RAFT_SCENARIOS]]
+        .concat()
 }
 
 fn prefix(list: &[&'static str], name: &str) -> Option<&'static str> {
@@ -167,7 +175,8 @@ mod tests {
         let runs = |test| tiers.map(|tier| tier.runs_ignored(job_of(test)));
         assert_eq!(runs("e2e::cluster::faults::x"), [false, true, true]);
         assert_eq!(runs("e2e::operations::console::browser::x"), [false, false, true]);
-        let has_seed = tiers.map(|tier| tier.variables().contains(&("OXETCD_SEED", 7)));
+        let has_seed =
+            tiers.map(|tier| tier.variables("raft::seeds::x").contains(&("OXETCD_SEED", 7)));
         assert_eq!(has_seed, [false, false, true]);
     }
 }

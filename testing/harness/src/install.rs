@@ -80,8 +80,13 @@ pub fn from_pypi(folder: &Path, version: &str) -> Result<()> {
 /// # Errors
 /// If `micromamba` is missing or fails.
 pub fn conda_package(package: &str, prefix: &Path) -> Result<()> {
+    let folder = crate::target_folder().join("third-party");
+    std::fs::create_dir_all(&folder).context("make the folder of third-party programs")?;
+    // Concurrent installations would share the package cache.
+    let lock = std::fs::File::create(folder.join("conda.lock")).context("make a lock file")?;
+    lock.lock().context("wait for a lock file")?;
     let mut micromamba = Command::new("micromamba");
-    micromamba.env("MAMBA_ROOT_PREFIX", crate::target_folder().join("third-party/conda"));
+    micromamba.env("MAMBA_ROOT_PREFIX", folder.join("conda"));
     micromamba.args(["create", "--yes", "--quiet", "--channel=conda-forge", "--prefix"]);
     let output = micromamba.arg(prefix).arg(package).output().context("run micromamba")?;
     let stderr = String::from_utf8_lossy(&output.stderr);

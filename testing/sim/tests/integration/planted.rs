@@ -15,8 +15,8 @@ const QUICK: &str = "ack-before-sync,auth-off-after-restore,closed-stream-watche
     watch-skips-compacted,learner-confirms-read,read-joins-sent-round,renewal-lost-in-handover";
 /// The most seeds and image rounds that a bug may take to find.
 const TRIES_MAX: u64 = 100;
-/// Stops the search for a bug that is not found.
-const TIME_MAX: Duration = Duration::from_mins(10);
+/// Stops the search for a bug that is not found. The test may get only the machine's idle time.
+const TIME_MAX: Duration = Duration::from_mins(40);
 
 #[test]
 fn a_short_run_fails_only_with_a_planted_bug() {
