@@ -47,11 +47,24 @@ pub(crate) struct Tuning {
     pub pings_while_idle: bool,
     /// The connection fails when this member hangs.
     pub member: Option<Arc<Member>>,
+    /// Whether tonic may replace a closed connection to `member`.
+    pub reconnects: bool,
 }
 
 impl Tuning {
-    pub(crate) const DEFAULT: Self =
-        Self { window_bytes: CONNECTION_WINDOW_BYTES, pings_while_idle: false, member: None };
+    pub(crate) const DEFAULT: Self = Self {
+        window_bytes: CONNECTION_WINDOW_BYTES,
+        pings_while_idle: false,
+        member: None,
+        reconnects: true,
+    };
+
+    /// The settings for one route, whose connection must not count against another's.
+    fn for_route(&self) -> Self {
+        let single =
+            self.member.as_deref().filter(|_| !self.reconnects).map(Member::for_one_connection);
+        Self { member: single.or_else(|| self.member.clone()), ..*self }
+    }
 
     fn monitor(&self, socket: Box<dyn Io>) -> Box<dyn Io> {
         match &self.member {
@@ -189,7 +202,7 @@ pub(crate) async fn connect_as(
 ) -> Result<Channel, Error> {
     let target = Target::parse(endpoint).map_err(|reason| invalid(endpoint, &reason))?;
     let unavailable = |cause| Status::unavailable(format!("connect to {endpoint}: {cause}"));
-    let attempt = |route| dial(route, options, tuning.clone(), tls).boxed();
+    let attempt = |route| dial(route, options, tuning.for_route(), tls).boxed();
     let dialed = Route::try_each(target, tls.is_some(), options.dial_timeout, attempt).await;
     let dialed = match dialed {
         Ok(channel) => Ok(channel),

@@ -89,11 +89,9 @@ impl Dialer {
         if self.is_hung(endpoint) {
             return Err(Status::unavailable(format!("{endpoint} has stopped responding")).into());
         }
-        let member = &self.probers[endpoint].member;
+        let member = Some(Arc::clone(&self.probers[endpoint].member));
         // tonic would reconnect without a check of the cluster.
-        let member =
-            if self.home.is_some() { member.for_one_connection() } else { Arc::clone(member) };
-        let tuning = Tuning { member: Some(member), ..tuning };
+        let tuning = Tuning { member, reconnects: self.home.is_none(), ..tuning };
         self.dial_with(endpoint, tuning, self.tls.as_ref()).await
     }
 

@@ -26,6 +26,7 @@ mod auth;
 mod balancing;
 mod contention;
 mod endpoints;
+mod http_proxy;
 mod keys;
 mod locks;
 mod namespaces;
