@@ -68,7 +68,6 @@ impl Method {
 }
 
 /// A header field, and its latest entry in the dynamic table.
-#[derive(Debug)]
 struct Field {
     name: &'static str,
     /// The index of the name in the static table; 0 if it has none.
@@ -76,6 +75,13 @@ struct Field {
     value: String,
     /// The number of entries that were inserted before this field's.
     entry: Option<usize>,
+}
+
+/// Omits the value, which may be a token.
+impl std::fmt::Debug for Field {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Field").field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 fn field(name: &'static str, static_index: usize, value: &str) -> Field {

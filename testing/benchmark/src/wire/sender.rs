@@ -37,7 +37,6 @@ enum Turn {
 }
 
 /// Produces the bytes that the client writes to one connection.
-#[derive(Debug)]
 pub struct Sender {
     output: Vec<u8>,
     encoder: Encoder,
@@ -52,6 +51,13 @@ pub struct Sender {
     open_streams_max: u32,
     window: i64,
     initial_window: i64,
+}
+
+/// Omits the encoded requests, which may have a password or a token.
+impl std::fmt::Debug for Sender {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Sender").field("queued", &self.queued).finish_non_exhaustive()
+    }
 }
 
 impl Sender {
