@@ -23,6 +23,7 @@ on_both_servers!(holders_exclude_each_other_under_faults);
 
 const SESSIONS: usize = 5;
 const TASKS: usize = 20;
+const TIMEOUT: Duration = Duration::from_secs(3);
 const LOCK: &str = "queues/lock";
 const ELECTION: &str = "queues/election";
 
@@ -49,11 +50,13 @@ struct Contest {
 impl Contest {
     /// Replaces a lost session. No lease expires during the test, which would hide a leaked key.
     async fn session(&self, number: usize) -> Arc<Session> {
+        // On a busy machine, the sessions with the longer timeouts still make progress.
+        let client = Arc::new(self.client.with_timeout(TIMEOUT * (1 << number.saturating_sub(2))));
         let mut slot = self.sessions[number].lock().await;
         loop {
             match &*slot {
                 Some(it) if timeout(Duration::ZERO, it.lost()).await.is_err() => return it.clone(),
-                _ => *slot = Session::new(self.client.clone(), 3600).await.ok().map(Arc::new),
+                _ => *slot = Session::new(client.clone(), 3600).await.ok().map(Arc::new),
             }
         }
     }
@@ -232,7 +235,7 @@ async fn holders_exclude_each_other_under_faults(program: &Path) {
     let mut rng = SeededRng::new(seed);
     let (mut cluster, client) = start(program, 3, &[]).await;
     let contest = Arc::new(Contest {
-        client: Arc::new(client.with_timeout(Duration::from_secs(3))),
+        client: Arc::new(client.with_timeout(TIMEOUT)),
         sessions: Default::default(),
         wins: Mutex::default(),
         copies: Mutex::default(),

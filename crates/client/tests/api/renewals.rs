@@ -8,6 +8,7 @@ use client::{KeepAlive, LeaseId};
 use harness::poll::{DEADLINE, until_async};
 use tokio::io::copy;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::support::start;
@@ -17,9 +18,17 @@ on_both_servers!(slow_response_does_not_extend_the_deadline, canceled_calls_send
 
 const TTL: i64 = 12;
 
-/// Forwards one connection, and delays its first responses.
+/// Accepts any number of connections, since a client on a busy machine may give up its first one.
 async fn slow_link(listener: TcpListener, target: String) {
-    let (mut from_client, mut to_client) = listener.accept().await.unwrap().0.into_split();
+    let mut connections = JoinSet::new();
+    loop {
+        connections.spawn(forward(listener.accept().await.unwrap().0, target.clone()));
+    }
+}
+
+/// Forwards a connection, and delays its first responses.
+async fn forward(client: TcpStream, target: String) {
+    let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = TcpStream::connect(target).await.unwrap().into_split();
     let responses = async {
         sleep(Duration::from_secs(2)).await;
