@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use client::Error;
+use client::grpc::v3electionpb::election_client::ElectionClient;
 use futures_util::future::join_all;
+use proto::v3electionpb::CampaignRequest;
 
 use crate::support::{read, start};
 use crate::waits::{pending_until, queued, session, soon};
@@ -95,4 +97,19 @@ async fn late_creation_leaves_no_key(program: &Path) {
     // A member could execute that transaction only now.
     client.put(key, "").lease(impatient.lease()).await.unwrap();
     queued(&client, 0).await;
+}
+
+/// Go's server reports such a candidate as the leader.
+#[tokio::test]
+async fn campaign_rpc_fails_if_its_lease_is_revoked_during_the_wait() {
+    let (_cluster, client) = start(&harness::oxetcd().unwrap().join("etcd"), 1, &[]).await;
+    let leader = session(&client).await.campaign("q", "first").await.unwrap();
+    let lease = client.lease_grant(3600).await.unwrap().id;
+    let mut elections = ElectionClient::new(client.channel().await.unwrap());
+    let request = CampaignRequest { name: "q".into(), lease, value: "second".into() };
+    let mut campaign = Box::pin(elections.campaign(request));
+    pending_until(&mut campaign, queued(&client, 2)).await;
+    client.lease_revoke(lease).await.unwrap();
+    leader.resign().await.unwrap();
+    assert_eq!(soon(campaign).await.unwrap_err().message(), "election: not leader");
 }

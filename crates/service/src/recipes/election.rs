@@ -1,6 +1,6 @@
 //! `v3electionpb.Election`.
 
-use concurrency::{QueueEntry, election};
+use concurrency::{QueueEntry, election, lock};
 use proto::error::Error as EtcdError;
 use proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
@@ -13,7 +13,7 @@ use crate::{Caller, Error, Replies, Service};
 /// Waits until the caller is the leader.
 ///
 /// # Errors
-/// The error of a request.
+/// `election: not leader` if the key was deleted during the wait, or the error of a request.
 pub async fn campaign<S: Service + Clone>(
     service: &S,
     caller: &Caller,
@@ -28,12 +28,12 @@ pub async fn campaign<S: Service + Clone>(
         Ok((DequeueGuard::new(&own_store, &entry), entry, header))
     });
     let (guard, entry, header) = store.while_served(request.lease, enqueued).await?;
-    let waited = store.while_served(request.lease, entry.wait_for_predecessors(&store)).await;
+    let waited = store.while_served(request.lease, lock::wait(&store, &entry)).await;
     // As in Go, only a canceled call gives up its position. A stopping member cancels its calls.
     if waited != Err(Error::from(EtcdError::Stopped).into_unknown()) {
         guard.disarm();
     }
-    waited?;
+    waited?.ok_or(EtcdError::ElectionNotLeader)?;
     let QueueEntry { name, key, revision, lease } = entry;
     let leader = LeaderKey { name, key, rev: revision, lease };
     Ok(CampaignResponse { header: Some(header), leader: Some(leader) })
