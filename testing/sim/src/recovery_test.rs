@@ -59,7 +59,7 @@ fn write_for(sim: &mut Sim, time: Duration) -> usize {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn every_member_serves_within_three_seconds_after_a_fault() {
     for members in [3, 5] {
         let mut plan = Plan { members, spares: 0, ..Plan::of(1) };

@@ -129,7 +129,7 @@ fn members_that_start_together_scrub_in_turns() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn each_check_fails_with_its_planted_bug() {
     if harness::ran_in_child() {
         return;

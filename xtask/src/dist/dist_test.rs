@@ -26,7 +26,7 @@ fn unpacked() -> Folder {
 }
 
 #[test]
-#[ignore = "full tier: needs Debian's tools"]
+#[ignore = "needs Debian's tools"]
 fn packages_have_the_paths_of_go_etcd() {
     let folder = unpacked();
     let run = |script: &str| shell(folder.path(), script);
@@ -83,7 +83,7 @@ fn packages_have_the_paths_of_go_etcd() {
 }
 
 #[test]
-#[ignore = "full tier: needs Debian's tools"]
+#[ignore = "needs Debian's tools"]
 fn the_image_has_the_official_paths_and_its_own_libraries() {
     let folder = unpacked();
     let run = |script: &str| shell(folder.path(), script);
@@ -142,7 +142,7 @@ fn unknown_architectures_are_refused() {
 
 /// Runs `preinst` on a private dpkg database, in which `etcd-server` deletes its data on a purge.
 #[test]
-#[ignore = "full tier: needs Debian's tools"]
+#[ignore = "needs Debian's tools"]
 fn purging_the_replaced_package_keeps_the_data() {
     let folder = Folder::new("dist-test").unwrap();
     let path = folder.path();

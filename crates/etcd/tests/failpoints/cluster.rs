@@ -95,7 +95,7 @@ fn every_cluster_fail_point_is_reached() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn member_restarts_after_a_panic_at_any_cluster_fail_point() {
     for name in CLUSTER_POINTS {
         // Use a new cluster each time: after sending a snapshot, a leader keeps its entries for a
@@ -151,7 +151,7 @@ fn member_recovers_after_dropping_heartbeats() {
 }
 
 #[test]
-#[ignore = "full tier: waits for a stalled sync"]
+#[ignore = "waits for a stalled sync"]
 fn hung_follower_fails_readyz_until_its_disk_responds() {
     const HANG: Duration = Duration::from_secs(8);
     let mut three = ThreeMembers::new();

@@ -70,7 +70,7 @@ fn datascale_reads_metrics_over_tls_and_cleans_up_after_a_signal() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn datascale_writes_and_prints_the_same_as_go() {
     let [found, expected] = [etcdctl(), go("etcdctl")].map(|program| {
         let member = Member::go();
@@ -90,7 +90,7 @@ fn datascale_writes_and_prints_the_same_as_go() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn perf_writes_at_the_rate_of_its_load_for_a_minute() {
     let member = Member::oxetcd();
     let start = std::time::Instant::now();

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use harness::{Compared, Outcome, Pins, Port, Sequence, reference};
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn keys_and_transactions_match_go() {
     compare("keys", 200);
 }
@@ -22,13 +22,13 @@ fn watches_locks_and_elections_match_go() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn leases_members_and_maintenance_match_go() {
     compare("cluster", 150);
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn users_roles_and_authentication_match_go() {
     compare("access", 200);
 }

@@ -86,7 +86,7 @@ fn later_pages_keep_the_revision_or_fail_once_it_is_compacted() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn large_values_are_read_in_bounded_memory() {
     let member = Member::oxetcd();
     for number in 0..200 {

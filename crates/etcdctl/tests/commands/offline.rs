@@ -15,7 +15,7 @@ fn install(folder: &Path) -> PathBuf {
 }
 
 #[test]
-#[ignore = "full tier: needs Go etcd 3.5.16, not its fallback"]
+#[ignore = "needs Go etcd 3.5.16, not its fallback"]
 fn output_and_restored_data_equal_those_of_go() {
     let mut member = Member::go();
     let folder = member.folder.path().to_owned();

@@ -59,7 +59,7 @@ fn watch_prints_each_event_once() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn idle_watch_resumes_although_its_last_event_is_compacted() {
     let (member, relay) = relayed();
     let mut watch = start(&relay.endpoint, "watch k --rev=1");
@@ -118,7 +118,7 @@ fn elect_survives_the_loss_of_each_request() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn after_its_session_expired_a_waiter_queues_again_and_a_holder_fails() {
     let (member, relay) = relayed();
     let mut holder = start(&relay.endpoint, "lock queue --ttl=8");

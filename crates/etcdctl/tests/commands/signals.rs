@@ -26,7 +26,7 @@ fn assert_etcdctl_stops(member: &Member, words: &[&str], ready: &str, signal: Si
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn etcdctl_stops_as_pid_1() {
     let member = Member::go();
     member.ok("put k v");
@@ -43,7 +43,7 @@ fn etcdctl_stops_as_pid_1() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn lock_and_elect_release_their_key_as_pid_1() {
     let member = Member::go();
     let script = "trap 'exit 7' TERM; echo $ETCD_LOCK_KEY; sleep 600 & wait";
@@ -58,7 +58,7 @@ fn lock_and_elect_release_their_key_as_pid_1() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn etcdutl_stops_as_pid_1() {
     let member = Member::go();
     let data = member.folder.path().join("data").display().to_string();

@@ -35,7 +35,7 @@ fn go_backup_boots_in_oxetcd() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn go_backup_boots_in_go() {
     assert_boots(Etcd::Go, Etcd::Go);
 }
@@ -68,7 +68,7 @@ fn bumped_revision_is_current_and_compacted() {
 }
 
 #[test]
-#[ignore = "full tier: needs Go etcd 3.5.16, not its fallback"]
+#[ignore = "needs Go etcd 3.5.16, not its fallback"]
 fn rows_and_wal_equal_those_that_go_restores() {
     let (folder, file) = Etcd::Go.backup().file();
     let flags = [

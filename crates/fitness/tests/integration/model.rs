@@ -91,7 +91,7 @@ fn settle(cluster: &mut Cluster) {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn no_order_of_three_events_breaks_a_property() {
     let Search { runs, violations, .. } = Search::run(3, None);
     println!("{runs} runs");

@@ -21,7 +21,7 @@ macro_rules! go_scenarios {
     ($($scenario:ident),+ $(,)?) => {
         mod go {$(
             #[tokio::test]
-            #[ignore = "full tier: repeats a scenario with Go members"]
+            #[ignore = "repeats a scenario with Go members"]
             async fn $scenario() {
                 let program = harness::reference().unwrap().program("etcd");
                 crate::support::bounded(Box::pin(super::$scenario(&program))).await;

@@ -20,9 +20,9 @@ scenarios!(
     stream_follows_the_watch_protocol,
     earlier_watcher_catches_up_and_merges,
     periodic_progress_reaches_only_watchers_that_want_it,
-    #[ignore = "full tier: writes 32 MiB"]
+    #[ignore = "writes 32 MiB"]
     stalled_watcher_delays_nobody_and_loses_nothing,
-    #[ignore = "full tier: writes 30 MB"]
+    #[ignore = "writes 30 MB"]
     unread_watches_leave_the_member_and_resume_without_a_gap,
 );
 go_scenarios!(stream_follows_the_watch_protocol, earlier_watcher_catches_up_and_merges);

@@ -23,7 +23,7 @@ fn put_and_get_output_matches_go_etcd() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn etcdctl_output_matches_go_etcd() {
     let results = run_on_both(SEQUENCE);
     assert!(results.len() >= 250);

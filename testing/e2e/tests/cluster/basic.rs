@@ -247,7 +247,7 @@ fn a_snapshot_from_go_etcd_yields_the_current_membership() {
 /// This happens with a host name that the others cannot resolve yet, a firewall or a mistyped port.
 /// The streams that the new member dials deliver everything it needs.
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn a_member_that_the_others_cannot_reach_joins() {
     for first in [oxetcd_server(), go_etcd()] {
         let mut cluster = started(&[first]);
@@ -265,13 +265,13 @@ fn a_member_that_the_others_cannot_reach_joins() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn one_oxetcd_member_interoperates_with_two_go_members() {
     mixed(&[oxetcd_server(), go_etcd(), go_etcd()]);
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn two_oxetcd_members_interoperate_with_one_go_member() {
     mixed(&[oxetcd_server(), oxetcd_server(), go_etcd()]);
 }

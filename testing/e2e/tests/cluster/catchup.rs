@@ -84,7 +84,7 @@ async fn assert_hashes_agree(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn a_follower_catches_up_after_a_long_outage() {
     let entries = count("OXETCD_CATCHUP_ENTRIES", 20_000);
     runtime().block_on(async {

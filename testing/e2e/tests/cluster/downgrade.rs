@@ -12,7 +12,7 @@ use workload::Plan;
 const MEMBERS: usize = 3;
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn cluster_downgrades_to_3_5_under_load_and_go_etcd_takes_over() {
     let seed = count("OXETCD_SEED", 1);
     let options = ClusterOptions {

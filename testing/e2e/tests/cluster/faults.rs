@@ -146,7 +146,7 @@ fn run(faults: u64, first_seed: u64) {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn clusters_stay_consistent_and_recover_under_faults() {
     let (faults, first_seed) = (count("OXETCD_FAULTS", 0), count("OXETCD_SEED", 1));
     if faults > 0 {

@@ -201,25 +201,25 @@ fn traffic(family: Family) {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn opens_a_3_5_cluster() {
     cluster3(CLUSTER3);
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn opens_a_3_7_cluster() {
     cluster3(CLUSTER3.of_3_7("v3.7.1/cluster3"));
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn opens_a_3_5_cluster_with_a_removed_member() {
     traffic(TRAFFIC);
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn opens_a_3_7_cluster_with_a_removed_member() {
     traffic(TRAFFIC.of_3_7("v3.7.1/traffic"));
 }

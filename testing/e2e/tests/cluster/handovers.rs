@@ -14,7 +14,7 @@ fn move_leader(cluster: &Cluster, to: usize) {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn tie_breaker_serves_the_reads_of_a_go_member_and_hands_over_to_it() {
     require_oxetcd("Go etcd has no priorities");
     let go = reference().unwrap().program("etcd");

@@ -79,7 +79,7 @@ fn reaches(cluster: &Cluster, from: usize, to: usize) -> bool {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn links_are_cut_and_restored() {
     let program = reference().unwrap().program("etcd");
     let network = Arc::new(Namespaces::new(3).unwrap());
@@ -104,7 +104,7 @@ fn links_are_cut_and_restored() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn links_are_delayed() {
     let program = reference().unwrap().program("etcd");
     let network = Arc::new(Namespaces::proxied(3).unwrap());
@@ -139,7 +139,7 @@ fn links_are_delayed() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn a_network_is_isolated_from_the_machine() {
     let network = Namespaces::new(1).unwrap();
     network.enter().unwrap();

@@ -45,7 +45,7 @@ fn mixture(tested: usize, go: usize, leader: Side) -> Mixture {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn mixed_clusters_stay_consistent_without_new_warnings() {
     if substitute().is_some() {
         drop(run(&all()));

@@ -327,7 +327,7 @@ fn all_loads_together_stay_below_the_memory_limit() {
 }
 
 #[test]
-#[ignore = "full tier: encodes hundreds of megabytes"]
+#[ignore = "encodes hundreds of megabytes"]
 fn connections_that_stall_at_the_same_revisions_share_their_memory() {
     const CONNECTIONS: usize = 400;
     const REVISION_BYTES: usize = 1_400_000;

@@ -36,7 +36,7 @@ fn command_lines_are_handled_like_go_etcd() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn startup_outcomes_match_go_etcd() {
     starts::compare();
 }

@@ -141,7 +141,7 @@ fn a_later_member_that_starts_as_new_exits_with_the_steps_to_join() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn a_peer_of_another_cluster_neither_stops_a_member_nor_floods_its_log() {
     let mut cluster = clusters::stopped(vec![server_under_test(); 3], &[]);
     let start_alone = |member: &mut harness::Member| {

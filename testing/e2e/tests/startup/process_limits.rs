@@ -154,7 +154,7 @@ fn signal_during_startup(signal: Signal) -> i32 {
 
 /// PID 1 ignores every signal that it has no handler for.
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn pid_1_can_be_stopped_during_startup() {
     let tried = Command::new("sh").args(["-c", &format!("{CONTAIN} true")]).status().unwrap();
     assert!(tried.success(), "this test needs user and PID namespaces, but `{CONTAIN}` failed");
@@ -164,7 +164,7 @@ fn pid_1_can_be_stopped_during_startup() {
 
 /// The configuration file is a FIFO without a writer, so opening it blocks.
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn pid_1_can_be_stopped_in_every_mode() {
     let member = Member::started("modes", server_under_test(), &[]);
     let (fifo, port) = (member.folder().join("fifo"), harness::Port::take().unwrap());
@@ -215,13 +215,13 @@ fn assert_restarted_after_panic_at(fail_point: &str) {
 }
 
 #[test]
-#[ignore = "full tier: needs fail points"]
+#[ignore = "needs fail points"]
 fn systemd_restarts_a_member_whose_thread_panics() {
     assert_restarted_after_panic_at("beforeApplyOneEntryNormal");
 }
 
 #[test]
-#[ignore = "full tier: needs fail points"]
+#[ignore = "needs fail points"]
 fn systemd_restarts_a_member_whose_background_task_panics() {
     assert_restarted_after_panic_at("beforePublishing");
 }

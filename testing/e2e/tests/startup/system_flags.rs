@@ -63,7 +63,7 @@ async fn memory_mlock_under_a_finite_limit_warns_and_serves() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 async fn memory_mlock_locks_the_heap() {
     // Capability 14 is CAP_IPC_LOCK, which containers lack by default.
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
@@ -94,7 +94,7 @@ fn advertised_host(setup: &str) -> String {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn the_source_of_the_default_route_replaces_localhost() {
     let link = "link add near type veth peer name far\\nlink set near up\\nlink set far up";
     let v4 = format!("{link}\\naddr add 10.1.0.1/24 dev near\\naddr add 10.1.0.2/24 dev near");

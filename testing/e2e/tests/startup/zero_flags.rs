@@ -37,7 +37,7 @@ fn served(program: PathBuf, flag: &str) -> Vec<&'static str> {
 }
 
 #[test]
-#[ignore = "full tier: starts a member for each flag"]
+#[ignore = "starts a member for each flag"]
 fn each_numeric_flag_may_be_zero_if_go_etcd_allows_it() {
     // A test of `config` keeps this page equal to the table of flags.
     let page = std::fs::read_to_string(harness::workspace_folder().join("docs/flags.md")).unwrap();

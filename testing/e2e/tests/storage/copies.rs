@@ -150,7 +150,7 @@ fn corrupt_copy_is_refused() {
 }
 
 #[test]
-#[ignore = "full tier: waits for elections"]
+#[ignore = "waits for elections"]
 fn copy_of_a_member_with_peers_is_repaired_unless_it_forces_a_new_cluster() {
     let mut cluster = started(vec![server_under_test(); 3], &[]);
     let follower = (runtime().block_on(wait_for_leader(&cluster)) + 1) % 3;
@@ -169,7 +169,7 @@ fn copy_of_a_member_with_peers_is_repaired_unless_it_forces_a_new_cluster() {
 }
 
 #[test]
-#[ignore = "full tier: waits for elections"]
+#[ignore = "waits for elections"]
 fn members_that_all_start_on_copies_name_the_recovery() {
     let mut cluster = started(vec![server_under_test(); 3], &[]);
     for position in 0..3 {

@@ -172,7 +172,7 @@ fn wal_segment_allocation_failure_exits_without_data_loss() {
 /// Uses a real file system, which shrinks so far that not even deletes fit. The server exits with
 /// the cause, and serves all acknowledged writes once there is space again.
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn full_database_disk_exits_without_data_loss() {
     const KEYS: usize = 100;
     // These keys are not deleted.

@@ -256,7 +256,7 @@ fn unwritable_directories_are_refused() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn directories_of_another_user_are_refused() {
     let template = Template::new("3.7", StopMode::Terminated);
     let give_away = |path: &Path| chown(path, Some(65534), None).expect("chown needs root");

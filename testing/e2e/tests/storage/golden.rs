@@ -130,13 +130,13 @@ fn single(path: &'static str, made_by: &'static str) {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn opens_3_5_stopped_by_sigterm() {
     single("single-sigterm", "3.5");
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn opens_3_5_without_a_snapshot() {
     single("single-sigterm-nosnap", "3.5");
 }
@@ -147,13 +147,13 @@ fn opens_3_5_stopped_by_sigkill() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn opens_3_5_with_a_lagging_backend() {
     single("single-sigkill-lagging", "3.5");
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn opens_3_6_directories() {
     single("v3.6.14/single-sigterm", "3.6");
     single("v3.6.14/single-sigkill-lagging", "3.6");
@@ -165,7 +165,7 @@ fn opens_3_7_directories() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn opens_3_7_directories_in_other_states() {
     single("v3.7.1/single-sigterm", "3.7");
     single("v3.7.1/single-sigterm-nosnap", "3.7");
@@ -209,7 +209,7 @@ fn opens_a_wal_with_several_segments() {
 /// A directory made by `etcdutl snapshot restore` and never opened. It has no cluster version, so
 /// oxetcd uses its own unless `--max-cluster-version` keeps it at 3.5.
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn opens_a_freshly_restored_directory() {
     restored("", "3.5");
     if !reference_is_under_test() {
@@ -232,7 +232,7 @@ fn restored(folder: &str, version: &'static str) {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn opens_a_3_4_directory() {
     let mut old = Member::started("old", etcd_3_4::program(), &["--snapshot-count=20"]);
     let expected = runtime().block_on(etcd_3_4::fill(&old));
@@ -273,7 +273,7 @@ fn opens_members_of_earlier_oxetcd_releases() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn opens_clusters_of_earlier_oxetcd_releases() {
     for path in [
         "oxetcd-5d84b4b/cluster3-sigterm",

@@ -65,7 +65,7 @@ fn restart(member: &mut Member, expected: &Contents, log_name: &str) -> bool {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn index_file_survives_a_kill_but_not_a_run_of_go() {
     let (mut member, runtime) = (large_member(), runtime());
     let expected = runtime.block_on(async {
@@ -97,7 +97,7 @@ fn index_file_survives_a_kill_but_not_a_run_of_go() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn corruption_that_a_read_finds_makes_the_next_start_scan() {
     let mut member = large_member();
     member.terminate();

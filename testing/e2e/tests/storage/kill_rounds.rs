@@ -183,7 +183,7 @@ fn nothing_acknowledged_is_lost() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn power_cuts_lose_nothing() {
     for file_system in [FileSystem::Ext4, FileSystem::Xfs] {
         run(count("OXETCD_POWER_CUTS", MOMENTS.len() as u64), Some(file_system));

@@ -78,7 +78,7 @@ fn symlinked_wal_directory_is_used_in_place() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn wal_directory_may_be_a_mount_point() {
     let (mut member, folder) = member(&["--wal-dir=wal"]);
     let disk = SmallDisk::mount(&folder.join("wal"), 200);

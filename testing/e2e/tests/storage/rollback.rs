@@ -44,7 +44,7 @@ fn assert_all_have_the_puts(cluster: &mut Cluster) {
 }
 
 #[test]
-#[ignore = "full tier: waits for elections"]
+#[ignore = "waits for elections"]
 fn rolled_back_member_is_repaired_before_it_votes() {
     let mut cluster = started(vec![server_under_test(); 3], &[]);
     let leader = runtime().block_on(wait_for_leader(&cluster));
@@ -71,7 +71,7 @@ fn rolled_back_member_is_repaired_before_it_votes() {
 }
 
 #[test]
-#[ignore = "full tier: waits for elections"]
+#[ignore = "waits for elections"]
 fn one_of_two_members_catches_up_without_a_repair() {
     let mut cluster = started(vec![server_under_test(); 2], &[]);
     let follower = 1 - runtime().block_on(wait_for_leader(&cluster));

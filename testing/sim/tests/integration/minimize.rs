@@ -74,7 +74,7 @@ mod planted {
     }
 
     #[test]
-    #[ignore = "full tier: long run"]
+    #[ignore = "long run"]
     fn minimized_failure_reproduces_from_its_printed_arguments() {
         if harness::ran_in_child() {
             return;

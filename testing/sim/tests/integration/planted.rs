@@ -34,13 +34,13 @@ fn a_short_run_fails_only_with_a_planted_bug() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn even_planted_bugs_are_found() {
     find_half(0);
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn odd_planted_bugs_are_found() {
     find_half(1);
 }

@@ -127,7 +127,7 @@ fn a_short_run_gives_the_same_trace_each_time() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn a_seed_gives_the_same_trace_each_time() {
     for seed in [9, 12] {
         let once = run(&Plan::of(seed), Lines::Last(0));
@@ -139,7 +139,7 @@ fn a_seed_gives_the_same_trace_each_time() {
 
 /// A run leaves no thread-local state behind and is unaffected by concurrent runs.
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn trace_is_independent_of_earlier_and_concurrent_runs() {
     let runs = count("OXETCD_CONCURRENT_RUNS", 2);
     let [sequential, parallel] = [1, runs as usize].map(|jobs| Summary::of(20..20 + runs, jobs));
@@ -148,7 +148,7 @@ fn trace_is_independent_of_earlier_and_concurrent_runs() {
 
 /// The only member restarts so often that no token lasts until the database is full.
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn operator_retries_compaction_after_its_token_is_rejected() {
     let outcome = run(&Plan::of(40_003_211), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
@@ -156,7 +156,7 @@ fn operator_retries_compaction_after_its_token_is_rejected() {
 
 /// A member loses power while a received snapshot waits for a one-minute sync.
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
     let outcome = run(&Plan::of(48_000_297), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
@@ -165,7 +165,7 @@ fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
 /// Two leaders send the same snapshot while the first one's file waits for a sync. Then the member
 /// shuts down.
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
     let outcome = run(&Plan::of(50_005_333), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
@@ -173,7 +173,7 @@ fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
 
 /// A member with `--join` loses power while a repair replaces its WAL.
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn interrupted_wal_repair_is_not_a_first_start() {
     let outcome = run(&Plan::of(148), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());

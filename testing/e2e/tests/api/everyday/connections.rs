@@ -120,7 +120,7 @@ fn sockets_of_port(port: u16) -> usize {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn a_follower_forwards_renewals_over_pooled_connections() {
     const RENEWALS: usize = 3000;
     let cluster = cluster(3);
@@ -156,7 +156,7 @@ async fn large_request_metadata_is_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn a_snapshot_completes_after_its_reader_paused_for_over_a_minute() {
     const MEGABYTES: usize = 16;
     let cluster = cluster(1);

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::client::Client;
 
 #[test]
-#[ignore = "full tier: restarts a mixed cluster several times"]
+#[ignore = "restarts a mixed cluster several times"]
 fn v2_data_crosses_snapshots_and_swaps() {
     let (go, tested) = (reference().unwrap().program("etcd"), server_under_test());
     let flags =

@@ -13,7 +13,7 @@ use super::service;
 const POD: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 7);
 
 #[test]
-#[ignore = "full tier: needs root, for network and mount namespaces"]
+#[ignore = "needs root, for network and mount namespaces"]
 fn peer_certificate_may_match_any_reverse_name() {
     let dns = DnsServer::start();
     let mut ip = Tool::ip().unwrap().command(None);

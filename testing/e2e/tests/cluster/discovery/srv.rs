@@ -17,7 +17,7 @@ fn etcdctl(dns: &DnsServer, program: &Path, arguments: &str) -> Finished {
 }
 
 #[test]
-#[ignore = "full tier: needs root, for network and mount namespaces"]
+#[ignore = "needs root, for network and mount namespaces"]
 fn three_members_form_a_cluster_with_go_and_etcdctl_finds_it() {
     let dns = DnsServer::start();
     let mut programs = vec![dns.wrap(&server_under_test()); 4];
@@ -51,7 +51,7 @@ fn three_members_form_a_cluster_with_go_and_etcdctl_finds_it() {
 }
 
 #[test]
-#[ignore = "full tier: needs root, for network and mount namespaces"]
+#[ignore = "needs root, for network and mount namespaces"]
 fn grpc_proxy_finds_its_members() {
     let dns = DnsServer::start();
     let program = dns.wrap(&server_under_test());
@@ -99,7 +99,7 @@ fn tls_members(dns: &DnsServer, name: &str, ca: &Ca, issued: &Issued) -> Cluster
 }
 
 #[test]
-#[ignore = "full tier: needs root, for network and mount namespaces"]
+#[ignore = "needs root, for network and mount namespaces"]
 fn peers_of_ssl_records_need_the_domain_in_their_certificates_or_a_ca() {
     let (dns, folder) = (DnsServer::start(), Folder::new("srv").unwrap());
     let ca = Ca::new(folder.path(), "ca").unwrap();
@@ -121,7 +121,7 @@ fn peers_of_ssl_records_need_the_domain_in_their_certificates_or_a_ca() {
 }
 
 #[test]
-#[ignore = "full tier: needs root, for network and mount namespaces"]
+#[ignore = "needs root, for network and mount namespaces"]
 fn secure_discovery_makes_etcdctl_skip_plain_records_and_check_the_domain() {
     let (dns, program) = (DnsServer::start(), harness::oxetcd().unwrap().join("etcdctl"));
     for (name, host) in [("domain", DOMAIN), ("host", "m1.cluster.test")] {

@@ -64,7 +64,7 @@ struct Case {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn go_clients_fare_at_least_as_well_as_with_go_members() {
     let selected = std::env::var("OXETCD_INCIDENTS").ok();
     let mut cases = Vec::new();

@@ -185,7 +185,7 @@ fn the_manual_has_the_commands() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn three_commands_start_a_cluster() {
     let (commands, mut fixture) = (Commands::read(), Fixture::new());
     for line in &commands.members {
@@ -208,7 +208,7 @@ fn three_commands_start_a_cluster() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn a_go_member_is_swapped_for_oxetcd_and_back() {
     let (commands, mut fixture) = (Commands::read(), Fixture::new());
     for line in &commands.members {
@@ -232,7 +232,7 @@ fn a_go_member_is_swapped_for_oxetcd_and_back() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn a_learner_is_tried_beside_go_members_and_removed() {
     if e2e::reference_is_under_test() {
         return;

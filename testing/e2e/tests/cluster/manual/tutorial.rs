@@ -113,7 +113,7 @@ fn follow(fixture: &Fixture) -> Result<(), String> {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn the_tutorial_runs_as_printed() {
     assert!(steps(PAGE).len() > 20 && PAGE.contains("<http://127.0.0.1:12379/ui/>"));
     if e2e::reference_is_under_test() {

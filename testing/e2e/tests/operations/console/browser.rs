@@ -24,7 +24,7 @@ async fn log_in(browser: &Browser, name: &str, password: &str) {
 }
 
 #[tokio::test]
-#[ignore = "full tier: needs root and Chromium"]
+#[ignore = "needs root and Chromium"]
 async fn every_page_shows_a_cluster_of_three_members() {
     let browser = Browser::start().await;
     let programs = vec![harness::oxetcd().unwrap().join("etcd"); 3];
@@ -113,7 +113,7 @@ async fn every_page_shows_a_cluster_of_three_members() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: needs root and Chromium"]
+#[ignore = "needs root and Chromium"]
 async fn a_limited_user_logs_in_by_keyboard_and_markup_stays_text() {
     let browser = Browser::start().await;
     let mut member = member("ui-browser", &["--warning-unary-request-duration=1us"]);

@@ -283,7 +283,7 @@ fn full_destination_is_a_finding() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 async fn log_leaves_room_for_the_data_on_its_volume() {
     let mut member = Member::new("audit", oxetcd(), &[]);
     let disk = SmallDisk::mount(&member.options.data_dir, 600);

@@ -79,7 +79,7 @@ fn space_and_the_console_show_the_free_disk_space() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn nearly_full_disk_is_critical() {
     let mut member = Member::new("full", oxetcd(), &FLAGS);
     let disk = SmallDisk::mount(&member.options.data_dir, 2);
@@ -95,7 +95,7 @@ fn nearly_full_disk_is_critical() {
 }
 
 #[test]
-#[ignore = "full tier: needs a build with fail points"]
+#[ignore = "needs a build with fail points"]
 fn sync_that_never_returns_is_critical() {
     let (program, control) = (harness::oxetcd_with_fail_points().unwrap(), Port::take().unwrap());
     let mut member = Member::new("stuck", program, &["--enable-ui"]);

@@ -33,7 +33,7 @@ fn with_wrong_member(flag: &str) -> Cluster {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn diverged_member_stays_out_when_a_healthy_one_is_removed() {
     let cluster = with_wrong_member("--strict-reconfig-check=false");
     let endpoints = cluster.endpoints();
@@ -73,7 +73,7 @@ fn last_voter_that_is_diverged_logs_the_flag_that_readmits_it() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn member_that_differs_does_not_wait_for_a_rare_hash_check() {
     let cluster = with_wrong_member("--corrupt-check-time=4h");
     poll::until("m1 knows", || log(&cluster, 0).contains("has other data than this member"));
@@ -84,7 +84,7 @@ fn member_that_differs_does_not_wait_for_a_rare_hash_check() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn preferred_member_does_not_take_over_while_it_lacks_a_link() {
     let namespaces = Arc::new(Namespaces::new(3).unwrap());
     namespaces.enter().unwrap();
@@ -107,7 +107,7 @@ fn preferred_member_does_not_take_over_while_it_lacks_a_link() {
 }
 
 #[test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 fn simultaneous_resyncs_take_turns() {
     let cluster = started(vec![oxetcd(); 3], &[]);
     let endpoints = cluster.endpoints();

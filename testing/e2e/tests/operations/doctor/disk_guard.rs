@@ -32,7 +32,7 @@ fn wait_for_writes(endpoint: &str) {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn alarm_ends_with_the_shortage_unless_an_operator_raised_it() {
     let (mut cluster, disks, endpoints) = members(1, &[]);
     let (disk, endpoint) = (&disks[0], &endpoints[0]);
@@ -57,7 +57,7 @@ fn alarm_ends_with_the_shortage_unless_an_operator_raised_it() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn lack_of_inodes_raises_the_alarm_until_it_ends() {
     let (_cluster, disks, endpoints) = members(1, &[]);
     disks[0].leave_inodes(3);
@@ -67,7 +67,7 @@ fn lack_of_inodes_raises_the_alarm_until_it_ends() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn root_writes_to_the_reserved_blocks_of_ext4() {
     let mut cluster = stopped(vec![oxetcd()], &[]);
     let script = cluster.folder().join("etcd-ext4");
@@ -83,7 +83,7 @@ fn root_writes_to_the_reserved_blocks_of_ext4() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn v2_writes_are_rejected_before_they_fill_the_disk() {
     let (mut cluster, disks, endpoints) = members(1, &["--enable-v2"]);
     disks[0].leave(20);
@@ -105,7 +105,7 @@ fn v2_writes_are_rejected_before_they_fill_the_disk() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn full_member_is_out_of_service_only_while_the_others_serve() {
     let (mut cluster, disks, endpoints) = members(3, &[]);
     let (leader, full) = (&endpoints[0], &endpoints[2]);
@@ -132,7 +132,7 @@ fn full_member_is_out_of_service_only_while_the_others_serve() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn waiters_on_a_full_member_keep_their_positions_on_another() {
     const UNAVAILABLE: u16 = 503;
     let (cluster, disks, endpoints) = members(3, &[]);
@@ -164,7 +164,7 @@ fn waiters_on_a_full_member_keep_their_positions_on_another() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn trim_waits_for_a_working_backup_but_not_for_a_dead_one() {
     let store = Folder::new("trimmed-backup").unwrap();
     let directory = store.path().join("etcd");

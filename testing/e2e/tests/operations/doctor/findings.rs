@@ -232,7 +232,7 @@ fn wrong_client_url_is_unreachable_and_not_down() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn open_listeners_beyond_loopback() {
     let network = Arc::new(Namespaces::new(2).unwrap());
     network.enter().unwrap();

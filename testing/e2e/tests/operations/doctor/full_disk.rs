@@ -123,7 +123,7 @@ pub(super) fn log(cluster: &Cluster, position: usize) -> String {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn sole_member_on_512_mb_raises_the_alarm_and_recovers() {
     let mut cluster = stopped(vec![oxetcd()], &[]);
     let _disk = confine(&mut cluster, 0, None, 512);
@@ -159,7 +159,7 @@ fn sole_member_on_512_mb_raises_the_alarm_and_recovers() {
 
 /// Deleting a third of the keys empties no page.
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn reclaim_fails_until_scattered_small_keys_are_deleted() {
     let mut cluster = stopped(vec![oxetcd()], &[]);
     let _disk = confine(&mut cluster, 0, None, 24);
@@ -183,7 +183,7 @@ fn reclaim_fails_until_scattered_small_keys_are_deleted() {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn small_wal_volume_is_trimmed_and_refuses_nothing() {
     let mut cluster = stopped(vec![oxetcd()], &[]);
     let wal = cluster.folder().join("wal");
@@ -219,20 +219,20 @@ fn majority_raises_the_alarm_and_recovers(sizes: [u32; 3], serving: usize) {
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn members_that_fill_together_all_stay_up() {
     majority_raises_the_alarm_and_recovers([128, 128, 128], 3);
 }
 
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn followers_raise_the_alarm_while_the_leader_has_room() {
     majority_raises_the_alarm_and_recovers([600, 128, 40], 1);
 }
 
 /// The free space of the Go member is unknown.
 #[test]
-#[ignore = "full tier: needs root"]
+#[ignore = "needs root"]
 fn leader_on_a_small_volume_leaves_the_writes_to_the_others() {
     let mut cluster = stopped(vec![oxetcd(), oxetcd(), go()], &[]);
     let disk = confine(&mut cluster, 0, None, 40);

@@ -18,7 +18,7 @@ fn restart_without_quorum(cluster: &mut Cluster) {
 }
 
 #[test]
-#[ignore = "full tier: waits for several timeouts"]
+#[ignore = "waits for several timeouts"]
 fn frozen_member_is_said_to_hang_and_can_be_replaced() {
     let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
     let leader = runtime().block_on(wait_for_leader(&cluster));
@@ -42,7 +42,7 @@ fn frozen_member_is_said_to_hang_and_can_be_replaced() {
 }
 
 #[test]
-#[ignore = "full tier: waits for the leader to step down"]
+#[ignore = "waits for the leader to step down"]
 fn without_quorum_the_dead_are_named_and_the_remedy_works() {
     let mut cluster = started(vec![oxetcd(); 3], &FLAGS);
     let endpoint = &cluster.endpoints()[0];

@@ -129,7 +129,7 @@ async fn check_common_names(fixture: &Fixture) {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn etcdctl_works_over_tls_with_go_etcd() {
     let fixture = Fixture::start(go_etcd());
     check_connections(&fixture);

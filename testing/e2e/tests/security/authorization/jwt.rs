@@ -58,7 +58,7 @@ async fn put(channel: &Channel, token: &str, key: &str) -> Result<(), String> {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn tokens_are_interchangeable_with_go_for_every_method() {
     let folder = Folder::new("jwt").unwrap();
     let ca = Ca::new(folder.path(), "ca").unwrap();

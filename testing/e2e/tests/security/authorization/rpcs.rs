@@ -39,7 +39,7 @@ fn every_rpc_has_a_row() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn grpc_follows_the_table_with_jwts() {
     let mut matrix = Matrix::start(Tokens::Jwt).await;
     for row in RPCS {
@@ -62,7 +62,7 @@ async fn grpc_follows_the_table_with_simple_tokens() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn gateway_follows_the_table() {
     let mut matrix = Matrix::start(Tokens::Jwt).await;
     for route in json_gateway::ROUTES {

@@ -29,7 +29,7 @@ fn plans(seed: u64) -> Vec<Vec<&'static Variant>> {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn oxetcd_admits_no_client_that_go_refuses() {
     let seed = std::env::var("OXETCD_SEED").map_or(1, |seed| seed.parse().unwrap());
     let (pki, plans) = (Pki::new(), plans(seed));

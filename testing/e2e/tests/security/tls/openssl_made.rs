@@ -71,7 +71,7 @@ async fn pss_signature_by_an_ordinary_rsa_key_is_accepted() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn rsa_keys_above_4096_bits_sign_and_verify() {
     let pki = Pki::new();
     // More primes and a smaller leaf key only shorten key generation.

@@ -94,7 +94,7 @@ fn fields(mut entry: &[u8]) -> Vec<(String, String)> {
 }
 
 #[test]
-#[ignore = "full tier: needs root for a mount namespace"]
+#[ignore = "needs root for a mount namespace"]
 fn the_journal_gets_the_same_entries_as_from_go_etcd() {
     for program in both_servers() {
         let mut member = Member::new("journal", PathBuf::new(), &["--log-outputs=systemd/journal"]);

@@ -83,7 +83,7 @@ fn cluster(program: &Path) -> Cluster {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn grpc_proxy_avoids_a_hung_member() {
     let cluster = cluster(&reference().unwrap().program("etcd"));
     let (proxy, port) = proxy(&cluster, "grpc-proxy");
@@ -92,7 +92,7 @@ async fn grpc_proxy_avoids_a_hung_member() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn gateway_avoids_a_hung_member() {
     let cluster = cluster(&server_under_test());
     let (_gateway, port) = proxy(&cluster, "gateway");
@@ -100,7 +100,7 @@ async fn gateway_avoids_a_hung_member() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn clients_avoid_a_hung_member() {
     let cluster = cluster(&server_under_test());
     let mut endpoints = cluster.endpoints();
@@ -112,7 +112,7 @@ async fn clients_avoid_a_hung_member() {
 }
 
 #[tokio::test]
-#[ignore = "full tier: long run"]
+#[ignore = "long run"]
 async fn v2_proxy_avoids_a_hung_member_and_does_not_repeat_its_write() {
     let (cluster, [port]) = (started(vec![server_under_test(); 3], &["--enable-v2"]), ports());
     // A refresh would change which endpoint is first.

@@ -63,7 +63,7 @@ fn run_all(cases: &[(&Change, Vec<usize>)]) {
 }
 
 #[test]
-#[ignore = "full tier: starts a cluster for each case"]
+#[ignore = "starts a cluster for each case"]
 fn whenever_doctor_is_green_each_member_can_restart_and_lead() {
     let mut rng = SeededRng::new(count("OXETCD_SEED", 1));
     let name = std::env::var("OXETCD_DOCTOR_CASE").unwrap_or_default();
@@ -79,7 +79,7 @@ fn whenever_doctor_is_green_each_member_can_restart_and_lead() {
 }
 
 #[test]
-#[ignore = "full tier: restarts each member of a cluster with TLS"]
+#[ignore = "restarts each member of a cluster with TLS"]
 fn ca_rotation_is_green_only_when_it_is_complete() {
     let named = |name| CHANGES.iter().find(|change| change.0 == name).unwrap();
     run_all(&[
