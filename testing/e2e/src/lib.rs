@@ -16,7 +16,7 @@
 //!
 //! `cargo xtask test --full` starts one process per second-level module, as in
 //! `cargo test -p e2e storage::golden::`. Tests that need root or third-party programs are
-//! marked `#[ignore]`; the full tier runs them with `--include-ignored`.
+//! marked `#[ignore]`; the landing and full tiers run them with `--include-ignored`.
 //!
 //! Tests must pass on a busy machine. They wait for conditions with [`harness::poll`], run a load
 //! until it reaches a count, and raise the timeouts that must not fire ([`STABLE_LEADER`],

@@ -134,7 +134,8 @@ impl<'a> Reclaim<'a> {
         if down.is_empty() {
             return Ok(());
         }
-        let advice = "run the command again when it is back, or it may raise NOSPACE";
+        let advice = "run the command again when it is back, or it may raise NOSPACE. A learner that \
+                      advertises the URL of a voter needs its own in --endpoints";
         Err(Failure::new(ERROR, format!("{} could not be reached; {advice}", down.join(", "))))
     }
 
