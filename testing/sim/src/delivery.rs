@@ -78,7 +78,9 @@ impl Sim {
             receiver.ids() == (sender.ids().0, id)
                 && !receiver.view().cluster.is_removed(sender.ids().1)
         };
-        self.oracles.allows_forks && !self.node_of(from).zip(self.node(to)).is_some_and(accepts)
+        let is_stranded = matches!(from, Owner::Process(number, _) if number >= self.hosts().len());
+        (self.oracles.allows_forks || is_stranded)
+            && !self.node_of(from).zip(self.node(to)).is_some_and(accepts)
     }
 
     /// Delivers a raft message.

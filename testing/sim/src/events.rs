@@ -1,4 +1,4 @@
-//! The events of the backup, of the disk guard and of `--join` that many seeds must all reach.
+//! The events of the backup, the disk guard, `--join` and removed members that many seeds must all reach.
 
 /// How often a run had each of [`EVENTS`].
 pub type EventCounts = [u64; EVENTS.len()];
@@ -32,4 +32,6 @@ pub(crate) const EVENTS: &[&str] = &[
     "join: two wiped, quorum Lost",
     "join: two wiped, quorum Unknown",
     "join: wipe among other faults",
+    "past: a removed member exits",
+    "past: an old majority's leader learns of its removal",
 ];

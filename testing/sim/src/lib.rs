@@ -7,8 +7,6 @@
 //! check invariants throughout, and [`checker`] checks what clients observed. [`Recording`] records
 //! one member's disk operations, to restart it from every state that a power cut could leave.
 //!
-//! For tests only.
-//!
 //! Invariant: a seed always produces the same trace.
 
 mod audit_logs;
@@ -47,6 +45,7 @@ mod nemesis;
 mod network;
 mod oracle;
 mod page;
+mod past;
 mod persisted;
 mod plan;
 mod print;
@@ -88,7 +87,7 @@ pub use minimize::{Minimized, kind_of, minimize};
 pub use network::TrafficCounts;
 pub use oracle::Compared;
 pub use page::page;
-pub use plan::{Flags, Plan};
+pub use plan::{Flags, Past, Plan};
 pub use print::print_line;
 pub use remark::remark;
 pub use run::{Counts, Outcome, run, run_with};

@@ -40,7 +40,7 @@ pub(crate) fn restore(sim: &mut Sim) -> bool {
 
 /// Chooses the members that stay broken: those with wiped or corrupted files, plus random others.
 fn choose(sim: &Sim, rng: &mut SeededRng) -> Option<Vec<usize>> {
-    let members = sim.machines.len();
+    let members = sim.hosts().len();
     let most = members.saturating_sub(1) / 2;
     let mut broken: Vec<usize> = sim.wiped.into_iter().chain(sim.oracles.corrupted).collect();
     broken.extend(sim.joins.victim);

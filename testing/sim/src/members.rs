@@ -1,6 +1,6 @@
 //! Membership changes, and tracking of which machines are members, spares or removed.
 //!
-//! Invariant: a machine whose member was removed never runs again, unless it never ran.
+//! Invariant: a machine whose member was removed never joins again, unless it never ran.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use membership::{Change, Cluster, Member, Url};
 use node::ClusterState;
 use types::{Index, MemberId};
 
+use crate::machine::Machine;
 use crate::network::url;
 use crate::servers::ServerHandle;
 use crate::sim::{Exit, Sim};
@@ -27,19 +28,27 @@ pub enum Role {
     Member,
     /// A former member.
     Removed,
+    /// Removed by `--force-new-cluster` before the run. It has another history, so it has no clients
+    /// and no backup, and no oracle compares it.
+    Stranded,
 }
 
 impl Sim {
+    /// All machines but the stranded ones, which come last.
+    pub(crate) fn hosts(&self) -> &[Machine] {
+        &self.machines[..self.machines.partition_point(|it| it.role != Role::Stranded)]
+    }
+
     /// The membership as seen by the running member with the highest applied index.
     pub(crate) fn newest_cluster(&self) -> Option<Cluster> {
-        let running = self.machines.iter().filter_map(|machine| machine.running());
+        let running = self.hosts().iter().filter_map(|machine| machine.running());
         let views = running.map(|running| running.node().view());
         Some(views.max_by_key(|view| view.index)?.cluster.clone())
     }
 
     /// The highest applied index of any running member.
     pub(crate) fn newest_index(&self) -> Option<Index> {
-        let running = self.machines.iter().filter_map(|machine| machine.running());
+        let running = self.hosts().iter().filter_map(|machine| machine.running());
         running.map(|running| running.node().view().index).max()
     }
 

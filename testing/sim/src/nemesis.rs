@@ -58,7 +58,7 @@ fn run_event(sim: &mut Sim, faults: Faults, event: FaultEvent) {
     }
     if let Some(kind) = event.kind {
         // A schedule may run with fewer machines than it was generated for.
-        inject(sim, kind, event.number % sim.machines.len(), faults, &mut rng);
+        inject(sim, kind, event.number % sim.hosts().len(), faults, &mut rng);
     }
     if rng.below(STORE_FAULT_ODDS) == 0 {
         backups::inject_fault(sim, &mut rng);
@@ -140,7 +140,7 @@ fn inject(sim: &mut Sim, kind: FaultKind, number: usize, faults: Faults, rng: &m
 
 /// Deletes all of a member's data. The others form a majority without it.
 fn wipe(sim: &mut Sim, number: usize) {
-    if sim.machines.len() >= 3 && sim.machines[number].has_run && sim.wiped.is_none() {
+    if sim.hosts().len() >= 3 && sim.machines[number].has_run && sim.wiped.is_none() {
         sim.injected.wipes += 1;
         sim.wiped = Some(number);
         sim.kernel.trace(&sim.machines[number].name(), format_args!("loses its data"));
@@ -163,7 +163,7 @@ pub(crate) fn undo_wiped_start(sim: &mut Sim, number: usize) {
 /// Corrupts a file or rolls the disk back, always on the same member. The others form a majority
 /// without it.
 fn corrupt(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
-    if !sim.machines.iter().all(|machine| machine.is_past_bootstrap) {
+    if !sim.hosts().iter().all(|machine| machine.is_past_bootstrap) {
         return;
     }
     let number = *sim.oracles.corrupted.get_or_insert(number);
@@ -239,7 +239,7 @@ fn network_faults(rng: &mut SeededRng) -> NetworkFaults {
 fn cut(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
     let members = sim.machines.len();
     sim.injected.cuts += 1;
-    let other = rng.below(members as u64) as usize;
+    let other = rng.below(sim.hosts().len() as u64) as usize;
     let net = &sim.net;
     match rng.below(5) {
         0 => {

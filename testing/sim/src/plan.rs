@@ -55,6 +55,19 @@ pub struct Plan {
     pub backup: BackupFlags,
     /// Whether the members have `--join` from the start, so that a wiped one replaces itself.
     pub joins: bool,
+    /// What the cluster has been through; `None` if the run bootstraps it.
+    pub past: Option<Past>,
+}
+
+/// The recovery that precedes a run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Past {
+    /// All members were restored, and have not started since.
+    Restored,
+    /// One of three members continued with `--force-new-cluster`, and the others were added to it.
+    Forced,
+    /// The same, after those three were restored.
+    RestoredAndForced,
 }
 
 /// The flags that all members of a cluster share.
@@ -134,7 +147,10 @@ impl Plan {
         let small = SMALL_QUOTA + clients.keys * SMALL_QUOTA_OF_KEY;
         flags.quota = if rng.below(4) == 0 { small } else { QUOTA };
         let (time, backup) = (Duration::from_secs(120), BackupFlags::of(rng));
-        Self { seed, members, spares, time, clients, faults, flags, backup, joins }
+        // Four seeds in a row, so that each past meets the choices above.
+        let pasts = [Past::Forced, Past::RestoredAndForced, Past::Restored];
+        let past = (seed % 8 >= 4).then_some(pasts[(seed / 8 % 3) as usize]);
+        Self { seed, members, spares, time, clients, faults, flags, backup, joins, past }
     }
 
     /// The seed's fault schedule.

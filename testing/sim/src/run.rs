@@ -31,6 +31,7 @@ use crate::memory;
 use crate::nemesis;
 use crate::network::TrafficCounts;
 use crate::oracle::Compared;
+use crate::past;
 use crate::plan::{ELECTION, Plan};
 use crate::priorities;
 use crate::quotas;
@@ -178,13 +179,7 @@ fn run_phases(
 ) -> Option<(History, Vec<Final>)> {
     let mut rng = sim.kernel.rng();
     let audit_logs = record.servers.enable_audit_and_quotas();
-    for machine in &mut sim.machines[plan.members..] {
-        machine.role = Role::Spare;
-    }
-    for number in 0..plan.members {
-        nemesis::start(sim, number, plan.faults, &mut rng);
-    }
-    clients::begin(sim, record, plan.clients);
+    begin(sim, record, plan, &mut rng)?;
     record.loss.store(plan.faults.loss, Ordering::Relaxed);
     nemesis::begin(sim, plan.faults, schedule);
     sim.run_until(Monotonic(0) + plan.time, |_| false);
@@ -241,6 +236,19 @@ fn run_phases(
     Some((history, restored))
 }
 
+/// Starts the members and their clients.
+fn begin(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, rng: &mut SeededRng) -> Option<()> {
+    for machine in &mut sim.machines[plan.members..] {
+        machine.role = Role::Spare;
+    }
+    past::inherit(sim, plan)?;
+    for number in 0..plan.members {
+        nemesis::start(sim, number, plan.faults, rng);
+    }
+    clients::begin(sim, record, plan.clients);
+    Some(())
+}
+
 /// Runs the phases that each check one kind of trouble on a cluster that has converged.
 fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<()> {
     divergence::run(sim, plan)?;
@@ -264,7 +272,7 @@ fn wait_for_empty_pools(sim: &mut Sim) -> Option<()> {
 
 /// Checks that a majority serves while the other members are still broken.
 fn majority_serves(sim: &mut Sim, record: &Arc<Record>, plan: &Plan) -> Option<()> {
-    let all = 0..sim.machines.len();
+    let all = 0..sim.hosts().len();
     let restored: Vec<usize> = all.filter(|number| !sim.broken.contains(number)).collect();
     let run = |sim: &mut Sim| restored.iter().all(|one| sim.machines[*one].running().is_some());
     within(sim, START_TIMEOUT, "a majority runs", run)?;

@@ -21,7 +21,7 @@ pub(crate) fn change(sim: &mut Sim, number: usize, rng: &mut SeededRng) {
         return;
     };
     let are_uniform =
-        sim.machines.iter().all(|machine| advertised_version(machine, version) == version);
+        sim.hosts().iter().all(|machine| advertised_version(machine, version) == version);
     let target = cluster.downgrade().target_version();
     sim.downgrade_known = target.and(sim.downgrade_known.or(sim.newest_index()));
     match target {

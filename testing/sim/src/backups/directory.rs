@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::Target;
-use backup::newest::REVISION_BUMP;
 use env::{Disk, OpenMode, RealDisk};
 use node::data_dir::Paths;
 use offline::continuous::Restore;
@@ -90,6 +89,7 @@ pub(crate) fn from_survivor(
     disk: &SimDisk,
     paths: &Paths,
     cluster: &NewCluster,
+    bump: u64,
     to: &Destination,
 ) -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -109,7 +109,7 @@ pub(crate) fn from_survivor(
     let recovered =
         wal_tail::recover(&member, &source, summary.revision, &staging.member, cluster)?;
     Origin::of_database(&source.state).store(&RealDisk, &staging.member.0)?;
-    publish(staging, recovered.unwrap_or(summary), cluster, REVISION_BUMP)
+    publish(staging, recovered.unwrap_or(summary), cluster, bump)
 }
 
 /// Durably copies a tree to the simulated disk, with at most `bytes_max` of each file.

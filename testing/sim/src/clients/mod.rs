@@ -136,7 +136,7 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
 
 /// Starts a watcher with a random request and target.
 fn watch(sim: &mut Sim, session: Session, rng: &mut SeededRng) {
-    let members = sim.machines.len() as u64;
+    let members = sim.hosts().len() as u64;
     let watch_target = match rng.below(3) {
         0 => WatchTarget::Any,
         _ => WatchTarget::Member(rng.below(members) as usize),

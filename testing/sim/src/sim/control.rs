@@ -19,9 +19,16 @@ impl Sim {
     /// Starts a member that is down, with `drift` ppm of clock drift and a wall clock offset of
     /// `wall_off` nanoseconds.
     pub fn start(&mut self, number: usize, drift: i64, wall_off: i64) {
+        if self.machines[number].role == Role::Member {
+            self.start_process(number, drift, wall_off);
+        }
+    }
+
+    /// Like [`start`](Self::start), whatever the machine's role.
+    pub(crate) fn start_process(&mut self, number: usize, drift: i64, wall_off: i64) {
         let machine = &mut self.machines[number];
         let is_closing = machine.closed.is_some_and(|(done, _)| done > self.kernel.now());
-        if !machine.is_down() || is_closing || machine.role != Role::Member {
+        if !machine.is_down() || is_closing {
             return;
         }
         self.kernel.trace(&machine.name(), format_args!("starts"));
@@ -47,7 +54,7 @@ impl Sim {
             self.machines[number].closed = None;
         }
         match how {
-            _ if is_down => {}
+            _ if is_down || self.machines[number].role == Role::Stranded => {}
             _ if !is_up => self.exits.in_start += 1,
             Exit::Killed => self.exits.kills += 1,
             Exit::PowerCut => self.exits.power_cuts += 1,

@@ -358,6 +358,9 @@ impl Sim {
         let node = stepped.node();
         machine.is_past_bootstrap =
             machine.is_past_bootstrap || node.view().index > Index(bootstrap_entries);
+        if machine.role == Role::Stranded {
+            return self.check_failure(number);
+        }
         if part == Worker::Raft {
             self.oracles.raft(&self.kernel, number, &node);
         }
@@ -404,6 +407,10 @@ impl Sim {
                 node.view().read.revision()
             ),
         );
+        if machine.role == Role::Stranded {
+            machine.stage = Stage::Up(stepped);
+            return self.net.set_up(number, true);
+        }
         // An unreadable database is replaced by a peer's, which may be older.
         let is_own = |(done, _): &(Monotonic, Index)| *done >= machine.unreadable_until;
         let closed = machine.closed.take().filter(is_own).map(|(_, applied)| applied);
@@ -431,7 +438,7 @@ impl Sim {
         let machine = &self.machines[number];
         // A joining member's initial cluster may be out of date by now.
         let joins = machine.options.cluster_state == ClusterState::Existing && !machine.has_run;
-        let is_removed = machine.role == Role::Removed;
+        let is_removed = matches!(machine.role, Role::Removed | Role::Stranded);
         let is_wiped = self.wiped == Some(number) || self.oracles.corrupted == Some(number);
         let is_refused = machine.joining.as_ref().is_some_and(|it| it.expects_exit(reason));
         let is_expected = joins || is_removed || is_wiped || is_premature || is_refused;

@@ -167,7 +167,7 @@ fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
 #[test]
 #[ignore = "long run"]
 fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
-    let outcome = run(&Plan::of(50_005_333), Lines::Last(0));
+    let outcome = run(&Plan { past: None, ..Plan::of(50_005_333) }, Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
 
@@ -175,6 +175,6 @@ fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
 #[test]
 #[ignore = "long run"]
 fn interrupted_wal_repair_is_not_a_first_start() {
-    let outcome = run(&Plan::of(148), Lines::Last(0));
+    let outcome = run(&Plan { past: None, ..Plan::of(148) }, Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
