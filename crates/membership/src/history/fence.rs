@@ -266,6 +266,8 @@ impl Fence {
     /// Decides again, after any input or a change of `local`.
     pub fn step(&mut self, local: Local<'_>) {
         self.follow_members(local);
+        // Until then, a member that has joined a restored cluster would seem to predate the restore.
+        self.own.has_run &= self.start != Start::Empty || self.has_heard_cluster(local.cluster);
         if self.own.restore.is_empty()
             && let Some(restore) = self.find_restore()
         {
@@ -344,6 +346,15 @@ impl Fence {
         for (_, peer) in self.peers.iter_mut().filter(|(id, _)| cluster.member(**id).is_none()) {
             peer.is_admitted |= peer.held_since.is_some_and(|since| now >= since + grace);
         }
+    }
+
+    /// Whether a peer that knows this member has reported or cannot, or there is no other member.
+    fn has_heard_cluster(&self, cluster: &Cluster) -> bool {
+        cluster.members().nth(1).is_none()
+            || self.own.is_original
+            || !self.own.restore.is_empty()
+            || self.peers.values().any(|peer| peer.is_unsupported)
+            || self.reports().any(|it| lists(it, self.own.member))
     }
 
     fn judge_removal(&mut self, now: Monotonic) {

@@ -204,6 +204,22 @@ fn removal_is_queried_at_once_and_accepted_without_proof() {
     }
 }
 
+/// The new member has the URL of the survivor that removed member 1.
+#[test]
+fn member_that_has_just_joined_proves_no_other_history() {
+    let mut joined = Node::new(4, Start::Empty, Record::default(), &[1, 2, 3]);
+    joined.cluster.apply(&Change::Remove(MemberId(1)));
+    joined.has_run = true;
+    let mut removed = used(1, of_restore([7, 8]));
+    removed.fence.on_removal(MemberId(2));
+    joined.fence.on_request(removed.fence.own().clone(), NOW);
+    joined.step(NOW);
+    let response = Response::History(Box::new(joined.fence.own().clone()));
+    removed.fence.on_response(MemberId(2), response, NOW);
+    removed.step(NOW);
+    assert_eq!(removed.fence.removal(), Some(Removal::InDoubt));
+}
+
 #[test]
 fn released_record_fits_a_restore_until_the_directory_is_used() {
     let text = r#"{"directory":7,"members":[],"restore":[7],"original":false,"superseded":false}"#;
