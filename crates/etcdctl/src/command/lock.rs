@@ -21,7 +21,7 @@ const TTL: Flag<i64> =
     Flag::new("ttl", "session TTL in seconds; frees the lock if its holder dies").default("10");
 const STOP_ON_LOSS: Flag<bool> = Flag::new(
     "stop-on-loss",
-    "if the lock is lost, send the command SIGTERM, and SIGKILL after 5s",
+    "if the lock is lost, send the command SIGTERM, and SIGKILL after 5s (oxetcd only)",
 );
 
 /// The time from SIGTERM to SIGKILL.

@@ -167,7 +167,7 @@ fn unsafe_no_sync_still_writes_all_records() {
     let mut wal = Wal::create(Arc::new(RealDisk), &dir.wal(), b"meta", options).expect("create");
     for index in 1..=20 {
         wal.append(Some(state(1, 7, index)), &[entry(index, 1, 1000)]).expect("append");
-        assert_eq!(wal.flush(Sync::Required).expect("flush").syncs, []);
+        assert_eq!(wal.flush(Sync::Required).expect("flush").syncs.len(), 0);
     }
     // Simulate a process crash: no `close`.
     drop(wal);
