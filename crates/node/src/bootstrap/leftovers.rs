@@ -23,6 +23,14 @@ pub(crate) fn discard_leftovers(disk: &dyn Disk, paths: &Paths) -> Result<(), Er
     if !describe_used_log(files) || is_unused_restore(disk, paths) != Some(true) {
         return Ok(());
     }
+    // A second restore of one snapshot can yield the state before the old database's last commit,
+    // which the old checksums would take for a lost commit.
+    let checksums = paths.checksums();
+    match disk.remove_file(&checksums) {
+        Ok(()) => tracing::info!("removed the page checksums from before the restore"),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => return Err(Error::io("remove", &checksums, error)),
+    }
     // The evidence goes last, so that a start after a crash removes the rest.
     let others = [StateFile::Resync, StateFile::Resynced, StateFile::DiskAlarm, StateFile::History];
     for file in others.into_iter().chain(MARKERS) {

@@ -99,6 +99,7 @@ fn state_files_from_before_a_restore_keep_no_member_out() {
         records.push(record);
     }
     assert!(!logs(cluster.member(0), "failed to resync"));
+    assert!(logs(cluster.member(0), "removed the page checksums"));
 }
 
 #[test]
