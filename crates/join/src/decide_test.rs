@@ -169,7 +169,13 @@ fn a_former_voter_waits_while_the_silent_voters_are_a_quorum() {
         set(it, &[1, 4, 5]);
         it.earlier.backup_members[2].is_learner = true;
     });
-    assert_eq!(with_a_learner, Step::Install);
+    // The backup may end before its promotion.
+    assert!(matches!(with_a_learner, Step::Withhold(_)));
+    let only_a_learner = decide(|it| {
+        set(it, &[1, 4]);
+        it.earlier.backup_members[1].is_learner = true;
+    });
+    assert_eq!(only_a_learner, Step::Install);
 }
 
 #[test]
