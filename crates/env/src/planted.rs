@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 61] = [
+pub const BUGS: [Bug; 62] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -138,6 +138,7 @@ pub const BUGS: [Bug; 61] = [
     ),
     bug("pages-after-meta", "bbolt #701", "a commit's pages are not synced before its meta page"),
     bug("partial-txn-kept", "#18679", "a rejected txn keeps its first writes"),
+    bug("probe-progress-early", "oxetcd", "the progress after a read overtakes earlier events"),
     bug("progress-before-events", "#15220", "progress notifications are sent to unsynced watchers"),
     bug("promotion-not-stored", "#19557", "a promoted learner is a learner again after a restart"),
     bug("promotion-unchecked", "#11640", "a promotion may cost the quorum"),
