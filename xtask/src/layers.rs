@@ -34,6 +34,7 @@ const LAYERS: [&[&str]; 10] = [
         "rpc",
         "httpd",
         "json-gateway",
+        "key-file",
         "client",
         "config",
         "v2http",

@@ -57,6 +57,7 @@ const FULL_ONLY: &[&str] = &[
     "e2e::third_party::etcd3gw::etcd3gw_passes_its_tests",
     "e2e::third_party::kubernetes::flood_of_events",
     "e2e::third_party::kubernetes::no_object_or_event_is_lost",
+    "e2e::third_party::moved_resource::",
     "e2e::third_party::patroni::older_patroni_fails_over",
     "e2e::third_party::patroni::patroni_fails_over_on_the_v2_api",
     "e2e::third_party::python_etcd::python_etcd_passes_its_tests",

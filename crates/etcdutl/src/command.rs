@@ -6,7 +6,7 @@ use offline::error::Result;
 use std::ffi::OsString;
 
 use crate::flags::{DATA_DIR, TIMEOUT, WRITE_OUT};
-use crate::{continuous, defrag, get, hashkv, migrate, restore, setup, status, v2};
+use crate::{continuous, create, defrag, export, get, hashkv, migrate, restore, setup, status, v2};
 
 fn root() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
@@ -23,6 +23,7 @@ fn root() -> Spec {
             },
             cli::completion::spec(),
             defrag::spec(),
+            export::spec(),
             get::spec(),
             hashkv::spec(),
             command("help", "[command]", "Shows the help for a command"),
@@ -31,6 +32,7 @@ fn root() -> Spec {
             crate::recover::spec(),
             Spec {
                 commands: vec![
+                    create::spec(),
                     continuous::keep::spec(),
                     continuous::list::spec(),
                     restore::spec(),
@@ -70,11 +72,13 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
         ["check", "v2store"] => v2::check::run(&arguments),
         ["completion"] => cli::completion::run(&root, &arguments),
         ["defrag"] => defrag::run(&arguments),
+        ["export"] => export::run(&arguments),
         ["get"] => get::run(&arguments),
         ["hashkv"] => hashkv::run(&arguments),
         ["init"] => setup::init::run(&arguments),
         ["migrate"] => migrate::run(&arguments),
         ["recover", "plan"] => crate::recover::run(&arguments),
+        ["snapshot", "create"] => create::run(&arguments),
         ["snapshot", "keep"] => continuous::keep::run(&arguments),
         ["snapshot", "list"] => continuous::list::run(&arguments),
         ["snapshot", "restore"] => restore::run(&arguments),

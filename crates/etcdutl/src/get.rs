@@ -25,7 +25,7 @@ use crate::continuous::arguments::{TO_INDEX, TO_REVISION, TO_TIME, catalogs, sou
 use crate::flags::{TIMEOUT, WRITE_OUT, path_of};
 
 /// About how much of a range is read at once.
-const CHUNK_BYTES: usize = 1 << 20;
+pub const CHUNK_BYTES: usize = 1 << 20;
 
 /// Declares the command and its flags.
 pub fn spec() -> Spec {
@@ -59,23 +59,28 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         Some(Format::Table) => return Err(kv_cli::unsupported("table")),
         Some(format) => kv_cli::get::range_format(&arguments, format)?,
     };
-    let database = if continuous::is_url(&source) {
-        open_url(&source, &mut arguments, request.revision)?
+    let (_database, view) = open(&source, &mut arguments, request.revision)?;
+    let header = ResponseHeader { revision: view.revision(), ..ResponseHeader::default() };
+    print(&view, request, RangeWriter::new(std::io::stdout(), format, arguments.get(HEX), header)?)
+}
+
+/// Opens and verifies a source, which must have the revision `wanted` unless that is 0.
+pub fn open(source: &[u8], arguments: &mut Arguments, wanted: i64) -> Result<(Database, ReadView)> {
+    let database = if continuous::is_url(source) {
+        open_url(source, arguments, wanted)?
     } else {
-        continuous::refuse_flags(&arguments)?;
-        open_file(&database_path(path_of(&source))?, arguments.get(TIMEOUT))?
+        continuous::refuse_flags(arguments)?;
+        open_file(&database_path(path_of(source))?, arguments.get(TIMEOUT))?
     };
     database.verify(Progress::new(database.state.size()), |_, _| {})?;
     let view = Store::restore(&database.state)?.store.view_of(database.state.clone().into());
     let (oldest, revision) = (view.compact_revision().max(1), view.revision());
-    if request.revision != 0 && !(oldest..=revision).contains(&request.revision) {
-        let wanted = request.revision;
+    if wanted != 0 && !(oldest..=revision).contains(&wanted) {
         return Err(failure(format!(
             "the source has no revision {wanted}; it has the revisions {oldest} to {revision}"
         )));
     }
-    let header = ResponseHeader { revision, ..ResponseHeader::default() };
-    print(&view, request, RangeWriter::new(std::io::stdout(), format, arguments.get(HEX), header)?)
+    Ok((database, view))
 }
 
 /// Restores a point of a continuous backup. `revision` is that of `--rev`, or 0.

@@ -9,7 +9,9 @@
 
 mod command;
 mod continuous;
+mod create;
 mod defrag;
+mod export;
 mod flags;
 mod get;
 mod hashkv;

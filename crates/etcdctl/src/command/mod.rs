@@ -11,6 +11,7 @@ mod doctor;
 mod downgrade;
 mod elect;
 mod endpoint;
+mod files;
 mod get;
 mod history;
 mod lease;
@@ -22,6 +23,7 @@ mod offline;
 pub mod password;
 mod put;
 mod queue;
+mod reconcile;
 mod resync;
 mod retry;
 mod revert;
@@ -59,10 +61,12 @@ pub fn root() -> Spec {
             completion::spec(),
             defrag::spec(),
             del::spec(),
+            files::diff::spec(),
             doctor::spec(),
             Spec { abbreviations: &["do"], ..downgrade::spec() },
             elect::spec(),
             endpoint::spec(),
+            files::export::spec(),
             get::spec(),
             Spec {
                 name: "help",
@@ -72,6 +76,7 @@ pub fn root() -> Spec {
                 ..Spec::default()
             },
             history::spec(),
+            files::import::spec(),
             lease::spec(),
             lock::spec(),
             make_mirror::spec(),
@@ -149,12 +154,15 @@ async fn dispatch(
         ["compaction"] => compaction::run(context).await,
         ["defrag"] => defrag::run(context).await,
         ["del"] => del::run(context).await,
+        ["diff"] => Box::pin(files::diff::run(context)).await,
         ["doctor"] => Box::pin(doctor::run(context)).await,
         ["downgrade", which] => downgrade::run(context, which).await,
         ["elect"] => Box::pin(elect::run(context)).await,
         ["endpoint", which] => endpoint::run(context, which).await,
+        ["export"] => Box::pin(files::export::run(context)).await,
         ["get"] => get::run(context).await,
         ["history"] => Box::pin(history::run(context)).await,
+        ["import"] => Box::pin(files::import::run(context)).await,
         ["lease", which] => lease::run(context, which).await,
         ["lock"] => Box::pin(lock::run(context)).await,
         ["make-mirror"] => Box::pin(make_mirror::run(context)).await,

@@ -112,7 +112,7 @@ pub fn flag(name: &str, value: &[u8]) -> OsString {
 }
 
 /// Executes `etcdutl`. Returns only if that fails.
-fn exec(words: &[OsString]) -> Failure {
+pub fn exec(words: &[OsString]) -> Failure {
     start_failure(&Command::new(etcdutl()).args(words).exec())
 }
 

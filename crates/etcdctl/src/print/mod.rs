@@ -10,6 +10,7 @@ mod endpoint;
 mod kv;
 mod lease;
 mod member;
+pub mod value;
 
 pub use auth::{RoleGranted, RoleInfo, RolePlain, RoleRevoked, UserPlain, UserRoles};
 pub use endpoint::{Hashes, Health, HealthList, Statuses};

@@ -75,6 +75,19 @@ impl Member {
         member.started()
     }
 
+    /// Runs `snapshot restore` of the `etcdutl` beside the server `program`, and starts that server.
+    pub fn restored(program: &Path, arguments: &str) -> Self {
+        let member = Self::new(program.to_owned());
+        let url = member.ports[1].url();
+        let cluster = format!("--initial-cluster=m1={url} --initial-advertise-peer-urls={url}");
+        let line = format!("snapshot restore {arguments} --name=m1 {cluster} --data-dir");
+        let mut restore = command(&program.with_file_name("etcdutl"), &line);
+        restore.arg(&member.options.data_dir);
+        let finished = run(restore);
+        assert_eq!(finished.code, 0, "{}", finished.err());
+        member.started()
+    }
+
     /// Starts Go's server with TLS and required client certificates.
     pub fn go_with_tls() -> Self {
         let mut member = Self::new(go("etcd"));

@@ -8,6 +8,7 @@ mod command_lines;
 mod completion;
 mod differential;
 mod errors;
+mod files;
 mod fixture;
 mod large_get;
 mod limits;

@@ -20,22 +20,22 @@ fn revert(member: &Member, line: &str) -> Finished {
 }
 
 #[track_caller]
-fn ok(finished: Finished) -> String {
+pub fn ok(finished: Finished) -> String {
     assert_eq!(finished.code, 0, "{}", finished.err());
     finished.out()
 }
 
 #[track_caller]
-fn assert_fails(finished: Finished, code: i32, message: &str) {
+pub fn assert_fails(finished: Finished, code: i32, message: &str) {
     let (found, out, error) = outcome(&finished);
     assert!(found == code && out.is_empty() && error.contains(message), "{found}: {out}{error}");
 }
 
-fn path(member: &Member, name: &str) -> String {
+pub fn path(member: &Member, name: &str) -> String {
     member.folder.path().join(name).display().to_string()
 }
 
-fn save(member: &Member) -> String {
+pub fn save(member: &Member) -> String {
     let file = path(member, "snapshot.db");
     member.ok(&format!("snapshot save {file}"));
     file
@@ -184,6 +184,9 @@ fn revert_reads_a_continuous_backup_at_a_time() {
     assert!(ok(dry_run).starts_with("update a\n"));
     ok(revert(&member, &format!("a --from={url} --to-revision=2 --yes")));
     assert_eq!(member.ok("get a"), "a\nfirst\n");
+    let export = format!("export a --from={url} {time} --values-only");
+    let export = ok(run(member.command(&program("etcdctl"), &export)));
+    assert_eq!(export, member.ok("export a --values-only"));
 }
 
 #[test]

@@ -12,19 +12,17 @@ use bytes::Bytes;
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
 use client::{Client, EtcdError, StreamExt, WatchStream};
-use display::kubernetes::Secrets;
 use kv_cli::range::PREFIX;
 use proto::etcdserverpb::WatchResponse;
 use proto::mvccpb::Event;
 use std::time::Duration;
 
 use crate::context::Context;
+use crate::print::value::{SHOW_SECRETS, secrets};
 use authors::Attribution;
 use print::Printer;
 
 const REV: Flag<i64> = Flag::new("rev", "with --prefix, the first revision to list");
-
-const SHOW_SECRETS: Flag<bool> = Flag::new("show-secrets", "show the data of a Kubernetes Secret");
 
 const COMPACTED_MEANWHILE: &str =
     "the history was compacted while it was read; run the command again";
@@ -72,9 +70,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let key = context.positional(0);
     let mut printer = Printer::new(&key, context.is_json()?, context.globals.hex);
-    if context.arguments.get(SHOW_SECRETS) {
-        printer.secrets = Secrets::Shown;
-    }
+    printer.secrets = secrets(&context.arguments);
     let client = context.client().await?;
     let current = context.timed(client.get(&key[..]).into_future()).await?;
     let end = End {

@@ -3,23 +3,14 @@
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::write_out;
-use display::kubernetes::{self, Secrets};
-use display::{Change, Excerpt, count, size};
+use display::kubernetes::Secrets;
+use display::size;
 use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
-use std::time::{Duration, Instant};
 
 use super::authors::Attribution;
 use crate::print::json::{Object, base64, string};
-
-/// The bytes that are shown of a text value and of a binary one.
-const TEXT_BYTES_MAX: usize = 2048;
-const BINARY_BYTES_MAX: usize = 64;
-/// The bytes that are shown of a Kubernetes object's text.
-const OBJECT_BYTES_MAX: usize = 16 * 1024;
-
-/// The time after which a diff becomes coarser.
-const DIFF_TIME_MAX: Duration = Duration::from_millis(200);
+use crate::print::value;
 
 /// Prints the revisions of one key.
 pub struct Printer {
@@ -101,32 +92,11 @@ impl Printer {
             lines[0] +=
                 &format!(", version {}, {}{lease}", kv.version, size(kv.value.len() as u64));
             let previous = self.previous.as_ref().filter(|(kind, _)| *kind == EventType::Put);
-            lines.extend(self.value(previous.map(|(_, kv)| &kv.value[..]), &kv.value));
+            let old = previous.map(|(_, kv)| &kv.value[..]);
+            lines.extend(value::lines(old, &kv.value, self.secrets, self.is_hex));
         }
         lines[0] += &self.attribution.text(kv.mod_revision);
         lines.join("\n  ") + "\n"
-    }
-
-    /// A value, or its difference from the one before. Each line starts with a mark and a space, so
-    /// that no value can pass for a heading.
-    fn value(&self, old: Option<&[u8]>, new: &[u8]) -> Vec<String> {
-        if old == Some(new) {
-            return vec!["(same value)".to_owned()];
-        }
-        let Some(text) = kubernetes::text(new, self.secrets).filter(|_| !self.is_hex) else {
-            let common = old.map(|old| old.iter().zip(new).take_while(|(a, b)| a == b).count());
-            let mut lines = excerpt(&display::hex_dump(new, BINARY_BYTES_MAX));
-            lines.extend(common.map(|at| format!("(first difference at offset {at:#x})")));
-            return lines;
-        };
-        match old.and_then(|old| kubernetes::texts(old, new, self.secrets)) {
-            Some((old, new)) if old == new => vec!["(changed in a part that is not shown)".into()],
-            Some((old, new)) => diff(&old, &new),
-            None if kubernetes::Object::parse(new).is_some() => {
-                excerpt(&display::block(&text, OBJECT_BYTES_MAX))
-            }
-            None => excerpt(&display::block(&text, TEXT_BYTES_MAX)),
-        }
     }
 }
 
@@ -151,26 +121,6 @@ pub fn action(kind: EventType, kv: &KeyValue) -> &'static str {
     }
 }
 
-fn excerpt(excerpt: &Excerpt) -> Vec<String> {
-    let mut lines: Vec<String> = excerpt.text.lines().map(|line| format!("| {line}")).collect();
-    if excerpt.omitted_bytes > 0 {
-        lines.push(format!("({} more bytes)", count(excerpt.omitted_bytes as u64)));
-    }
-    lines
-}
-
-fn diff(old: &str, new: &str) -> Vec<String> {
-    let diff = display::diff(old, new, Instant::now() + DIFF_TIME_MAX);
-    let lines = diff.lines.iter().map(|line| match line.change {
-        Change::Same => format!("| {}", line.text),
-        Change::Removed => format!("- {}", line.text),
-        Change::Added => format!("+ {}", line.text),
-        Change::Gap => format!("({})", line.text),
-    });
-    let omitted = diff.omitted_lines as u64;
-    lines.chain((omitted > 0).then(|| format!("({} more lines)", count(omitted)))).collect()
-}
-
 /// The fields of an event, without its key.
 pub fn json(kind: EventType, kv: &KeyValue) -> Object {
     let object = Object::new().always("revision", kv.mod_revision);
@@ -180,18 +130,4 @@ pub fn json(kind: EventType, kv: &KeyValue) -> Object {
     }
     let object = object.always("create_revision", kv.create_revision).always("version", kv.version);
     object.number("lease", kv.lease).always("value", base64(&kv.value))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn diff_of_one_line_json_shows_changes_that_are_far_apart() {
-        let value =
-            |number| format!(r#"{{"a":{number},"pad":"{}","z":{number}}}"#, "x".repeat(400));
-        let mut lines = diff(&value(1), &value(2));
-        lines.retain(|line| line.starts_with('+'));
-        assert_eq!(lines, [r#"+   "a": 2,"#, r#"+   "z": 2"#]);
-    }
 }

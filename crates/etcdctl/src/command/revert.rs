@@ -1,31 +1,17 @@
 //! `revert`: gives keys the values that they had at an earlier revision.
-//!
-//! `source` and `backup` read the old and the current keys, `diff` merges them into changes, and
-//! `writer` writes those in batches. Memory holds one page of each side and one batch.
-//!
-//! The command keeps no state of its own. A key that already has its old value and lease is not a
-//! change, so a second run continues where an interrupted one stopped.
-
-mod backup;
-mod diff;
-mod report;
-mod source;
-mod writer;
 
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, errln, flags};
 use kv_cli::range::{PREFIX, key_range};
 use proto::etcdserverpb::RangeRequest;
 
+use super::reconcile::backup::{Backup, FROM, TO_TIME, check_flags, url_flags};
+use super::reconcile::diff::{Diff, Leased, Scope};
+use super::reconcile::source::{Desired, Source};
+use super::reconcile::{self, YES};
 use crate::context::Context;
-use backup::{Backup, FROM, TO_TIME, url_flags};
-use diff::Diff;
-use report::Report;
-use source::{Old, Source};
-use writer::Writer;
 
 const TO_REVISION: Flag<i64> = Flag::new("to-revision", "the revision whose values the keys get");
-const YES: Flag<bool> = Flag::new("yes", "write the changes instead of only listing them");
 const DELETED_ONLY: Flag<bool> =
     Flag::new("deleted-only", "only create missing keys; leave existing keys as they are");
 const FROM_ENDPOINTS: Flag<Vec<String>> =
@@ -66,17 +52,19 @@ If the revision is compacted, give a backup with --from, or a restored member wi
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let arguments = &context.arguments;
     let range = old_range(context)?;
-    let (is_json, is_dry_run) = (context.is_json()?, !arguments.get(YES));
+    context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let client = context.connect(dialer.clone()).await?;
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
     let keeps_leased = arguments.changed(FROM) || !from_endpoints.is_empty();
     let mut old = if arguments.changed(FROM) {
-        Old::Backup(Backup::open(arguments, range.revision).await?.into())
+        Desired::Backup(Backup::open(arguments, range.revision).await?.into())
     } else if from_endpoints.is_empty() {
-        Old::Cluster(Source::new(context, client.clone(), range.clone()).into())
+        Desired::Cluster(Source::new(context, client.clone(), range.clone()).into())
     } else {
-        Old::Cluster(Source::restored(context, dialer, from_endpoints, range.clone()).await?.into())
+        Desired::Cluster(
+            Source::restored(context, dialer, from_endpoints, range.clone()).await?.into(),
+        )
     };
     let had_keys = old.peek().await?.is_some();
     let deleted_only = arguments.get(DELETED_ONLY);
@@ -88,29 +76,29 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     if !had_keys && !arguments.changed(TO_REVISION) {
         // A wrong backup, or a member on an empty directory, would have every key deleted.
-        let message = match old {
-            Old::Cluster(_) => {
+        let message = match arguments.changed(FROM) {
+            true => format!("--from has none of the keys at revision {}", old.revision()),
+            false => {
                 "--from-endpoints has none of the keys; check that it is the restored member".into()
             }
-            Old::Backup(it) => format!("--from has none of the keys at revision {}", it.revision),
         };
         return Err(Failure::new(ERROR, message));
     }
-    if arguments.changed(TO_TIME) && is_dry_run {
+    if arguments.changed(TO_TIME) && !arguments.get(YES) {
         // A duration names a later point in the next run.
         errln!("For exactly this point, replace --to-time with --to-revision={}.", old.revision());
     }
 
-    let mut report = Report::start(old.revision(), current.revision(), is_dry_run, is_json)?;
-    let diff = Diff { old, current, deleted_only, keeps_leased };
-    let outcome = revert(diff, Writer::new(context, &client, is_dry_run), &mut report).await;
-    report.finish(outcome)
+    let scope = if deleted_only { Scope::Create } else { Scope::All };
+    let leased = if keeps_leased { Leased::NeverDeleted } else { Leased::Written };
+    reconcile::run(context, "revert", &client, Diff { desired: old, current, scope, leased }).await
 }
 
 /// Checks the arguments, and returns the request for the old keys.
 fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
     let arguments = &context.arguments;
     let (revision, from_endpoints) = (arguments.get(TO_REVISION), arguments.get(FROM_ENDPOINTS));
+    check_flags(arguments)?;
     let has_backup = arguments.changed(FROM);
     let problem = if context.count() != 1 {
         "revert command needs one argument as key"
@@ -120,12 +108,8 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
         && (from_endpoints.is_empty() || from_endpoints.contains(&String::new()))
     {
         "--from-endpoints has an empty endpoint"
-    } else if has_backup && arguments.get(FROM).is_empty() {
-        "--from is empty"
     } else if has_backup && !from_endpoints.is_empty() {
         "set only one of --from and --from-endpoints"
-    } else if !has_backup && url_flags().iter().any(|flag| arguments.changed(*flag)) {
-        "--to-time, --timeline and --identity-file need --from with the URL of a continuous backup"
     } else if arguments.changed(TO_TIME) && arguments.changed(TO_REVISION) {
         "set only one of --to-revision and --to-time"
     } else if arguments.changed(TO_REVISION) && revision < 1 {
@@ -137,21 +121,4 @@ fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
         return Ok(RangeRequest { key, range_end, revision, ..RangeRequest::default() });
     };
     Err(Failure::arguments(problem))
-}
-
-async fn revert(
-    mut diff: Diff<'_>,
-    mut writer: Writer<'_>,
-    report: &mut Report,
-) -> Result<(), Failure> {
-    loop {
-        let mut batch = diff.next_batch().await?;
-        if batch.is_empty() {
-            return Ok(());
-        }
-        let written = writer.write(&mut batch).await;
-        // A part of the batch may have been written before a failure.
-        report.changes(&batch)?;
-        written?;
-    }
 }

@@ -1,16 +1,17 @@
-//! The output of `revert`: a line for each change, written after its batch, and the totals.
+//! The output of `revert` and `import`: a line for each change, written after its batch, and the totals.
 
 use cli::failure::{ERROR, Failure};
 use cli::{errln, write_out};
 use display::count;
 
-use super::diff::{Action, Change, Outcome};
+use super::diff::{Action, Change, Diff, Outcome};
 use crate::print::json::{Object, base64, string};
 use crate::print::key_line;
 
 /// Prints and counts the changes.
 #[derive(Default)]
 pub struct Report {
+    command: &'static str,
     /// The revision at which the current keys were read.
     revision: i64,
     is_dry_run: bool,
@@ -30,16 +31,20 @@ impl Report {
     /// # Errors
     /// If the write fails.
     pub fn start(
-        to_revision: i64,
-        revision: i64,
+        command: &'static str,
+        diff: &Diff<'_>,
         is_dry_run: bool,
         is_json: bool,
     ) -> Result<Self, Failure> {
+        let revision = diff.current.revision();
         if is_json {
-            let revisions = format!(r#""to_revision":{to_revision},"revision":{revision}"#);
+            let revisions = match diff.desired.revision() {
+                0 => format!(r#""revision":{revision}"#),
+                to_revision => format!(r#""to_revision":{to_revision},"revision":{revision}"#),
+            };
             write_out(format!(r#"{{{revisions},"dry_run":{is_dry_run},"changes":["#).as_bytes())?;
         }
-        Ok(Self { revision, is_dry_run, is_json, ..Self::default() })
+        Ok(Self { command, revision, is_dry_run, is_json, ..Self::default() })
     }
 
     /// Prints the changes that have an outcome.
@@ -78,7 +83,7 @@ impl Report {
         };
         let printed = write_out(totals.as_bytes());
         if !is_complete && !self.is_dry_run {
-            errln!("The revert is incomplete. Run the command again to continue it.");
+            errln!("The {} is incomplete. Run the command again to continue it.", self.command);
         }
         outcome.and(printed)?;
         let problems = [
@@ -103,7 +108,11 @@ impl Report {
 
     fn text_totals(&self, is_complete: bool) -> String {
         if self.accepted() + self.skipped == 0 {
-            return if is_complete { "Nothing to revert.\n" } else { "" }.to_owned();
+            return if is_complete {
+                format!("Nothing to {}.\n", self.command)
+            } else {
+                String::new()
+            };
         }
         let [created, updated, deleted, skipped] =
             [self.created, self.updated, self.deleted, self.skipped].map(count);
@@ -117,20 +126,13 @@ impl Report {
     }
 }
 
-const fn verb(action: Action) -> &'static str {
-    match action {
-        Action::Create => "create",
-        Action::Update => "update",
-        Action::Delete => "delete",
-    }
-}
-
 fn text(change: &Change, outcome: Outcome) -> String {
     let key = key_line(&change.key);
     let reason = match outcome {
-        Outcome::Accepted => return format!("{} {key}\n", verb(change.action)),
+        Outcome::Accepted => return format!("{} {key}\n", change.action.verb()),
         Outcome::LeaseNotFound => format!("lease {:016x} has expired or was revoked", change.lease),
         Outcome::Leased(lease) => format!("it is held by lease {lease:016x}"),
+        Outcome::LeasedInFile => "it has a lease in the file".to_owned(),
         Outcome::Conflict => "another client wrote it meanwhile".to_owned(),
         Outcome::TooLarge => "the request is too large".to_owned(),
     };
@@ -141,11 +143,11 @@ fn json(change: &Change, outcome: Outcome) -> String {
     let skipped = match outcome {
         Outcome::Accepted => "",
         Outcome::LeaseNotFound => "lease_not_found",
-        Outcome::Leased(_) => "leased",
+        Outcome::Leased(_) | Outcome::LeasedInFile => "leased",
         Outcome::Conflict => "conflict",
         Outcome::TooLarge => "too_large",
     };
     let object = Object::new().always("key", base64(&change.key));
-    let object = object.always("action", string(verb(change.action)));
+    let object = object.always("action", string(change.action.verb()));
     object.number("lease", change.lease).text("skipped", skipped).finish()
 }

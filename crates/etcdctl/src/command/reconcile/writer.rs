@@ -21,7 +21,7 @@ use crate::context::Context;
 /// The number of leases at which their cache is cleared.
 const LEASES_MAX: usize = 4096;
 
-/// Writes to the cluster that is reverted.
+/// Writes to the cluster of `--endpoints`.
 pub struct Writer<'a> {
     context: &'a Context,
     client: &'a Client,

@@ -23,7 +23,7 @@ use tokio::process::{Child, ChildStdout, Command};
 use crate::command::offline::{etcdutl, flag, start_failure};
 
 pub const FROM: Flag<Bytes> =
-    Flag::new("from", "read the old values from a snapshot, a data directory or a backup URL");
+    Flag::new("from", "read the keys from a snapshot, a data directory or a backup URL");
 pub const TO_TIME: Flag<String> =
     Flag::new("to-time", "with --from=URL: a time in RFC 3339, or a duration ago such as 15m");
 const TIMELINE: Flag<String> = Flag::new("timeline", "with --from=URL: the timeline to read");
@@ -37,6 +37,20 @@ const VARINT_BYTES_MAX: usize = 10;
 /// The flags that are passed on to `etcdutl`.
 pub fn url_flags() -> Vec<FlagSpec> {
     flags![TO_TIME, TIMELINE, IDENTITY_FILE]
+}
+
+/// Checks `--from` and the [`url_flags`].
+///
+/// # Errors
+/// If `--from` is empty, or is missing although another flag needs it.
+pub fn check_flags(arguments: &Arguments) -> Result<(), Failure> {
+    Err(Failure::arguments(match arguments.changed(FROM) {
+        true if arguments.get(FROM).is_empty() => "--from is empty",
+        false if url_flags().iter().any(|flag| arguments.changed(*flag)) => {
+            "--to-time, --timeline and --identity-file need --from with the URL of a continuous backup"
+        }
+        _ => return Ok(()),
+    }))
 }
 
 /// A cursor over the output of `etcdutl get`.

@@ -11,17 +11,20 @@ use std::sync::Arc;
 use super::backup::Backup;
 use crate::context::{Context, Dialer};
 
-/// A cursor over the old keys, with the methods of [`Source`].
-pub enum Old<'a> {
+/// A cursor over the desired keys, with the methods of [`Source`].
+pub enum Desired<'a> {
     Cluster(Box<Source<'a>>),
     Backup(Box<Backup>),
+    File(Box<key_file::Keys>),
 }
 
-impl Old<'_> {
+impl Desired<'_> {
+    /// 0 for a file.
     pub const fn revision(&self) -> i64 {
         match self {
             Self::Cluster(source) => source.revision(),
             Self::Backup(backup) => backup.revision,
+            Self::File(_) => 0,
         }
     }
 
@@ -29,6 +32,7 @@ impl Old<'_> {
         match self {
             Self::Cluster(source) => source.peek().await,
             Self::Backup(backup) => Ok(backup.next.as_ref()),
+            Self::File(keys) => Ok(keys.peek()),
         }
     }
 
@@ -36,6 +40,7 @@ impl Old<'_> {
         match self {
             Self::Cluster(source) => Ok(source.pop()),
             Self::Backup(backup) => backup.pop().await,
+            Self::File(keys) => keys.pop(),
         }
     }
 
@@ -43,6 +48,7 @@ impl Old<'_> {
         match self {
             Self::Cluster(source) => source.has_longer_key().await,
             Self::Backup(backup) => backup.has_longer_key,
+            Self::File(_) => false,
         }
     }
 }
@@ -53,6 +59,8 @@ pub struct Source<'a> {
     client: Arc<Client>,
     /// The client is that of `--from-endpoints`.
     is_restored: bool,
+    /// The user did not choose the revision.
+    is_newest: bool,
     /// The revision 0 stands for the newest, and is replaced when the first page arrives.
     range: RangeRequest,
     pages: Pages,
@@ -61,10 +69,18 @@ pub struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Reads from the cluster that is reverted.
+    /// Reads from the cluster of `--endpoints`.
     pub fn new(context: &'a Context, client: Arc<Client>, range: RangeRequest) -> Self {
         let pages = Pages::new(context.limited(&client), range.clone());
-        Self { context, client, is_restored: false, range, pages, kvs: VecDeque::new() }
+        Self {
+            context,
+            client,
+            is_restored: false,
+            is_newest: range.revision == 0,
+            range,
+            pages,
+            kvs: VecDeque::new(),
+        }
     }
 
     /// Reads from other `endpoints`, with the user and the certificates of `dialer`.
@@ -95,6 +111,8 @@ impl<'a> Source<'a> {
     /// If a page cannot be read.
     pub async fn peek(&mut self) -> Result<Option<&KeyValue>, Failure> {
         while self.kvs.is_empty() {
+            // Frees the last page before the next one arrives.
+            self.kvs = VecDeque::new();
             let page = Box::pin(self.pages.next());
             let page = match self.context.timed(page).await {
                 Ok(Some(page)) => page,
@@ -127,6 +145,9 @@ impl<'a> Source<'a> {
         let revision = self.range.revision;
         let cluster = if self.is_restored { "--from-endpoints" } else { "the cluster" };
         let message = match error.known() {
+            Some(EtcdError::Compacted) if self.is_newest => {
+                format!("{cluster} compacted revision {revision} while it was read; try again")
+            }
             Some(EtcdError::Compacted) => {
                 let oldest = self.compact_revision().await;
                 let oldest = oldest.map(|oldest| format!("; its oldest revision is {oldest}"));
