@@ -1,6 +1,6 @@
 //! The machines of one cluster, with their service manager and the transport's dials.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
@@ -59,6 +59,8 @@ pub(super) struct Site {
     pub hosts: Vec<Host>,
     /// The findings, remedies and exemptions so far.
     pub events: BTreeSet<&'static str>,
+    /// By machine and process, [`Node::removed`]. It ends with a delay, so it must outlive a poll.
+    removals: BTreeMap<(usize, u64), env::Task>,
 }
 
 /// `--initial-cluster` with the first `count` members.
@@ -93,7 +95,8 @@ impl Site {
         (sim.bucket, sim.faults_stopped, sim.oracles.allows_forks) =
             (Some(bucket.clone()), true, true);
         let hosts = vec![Host::default(); cluster.size()];
-        let mut site = Self { sim, cluster, bucket, hosts, events: BTreeSet::new() };
+        let (events, removals) = Default::default();
+        let mut site = Self { sim, cluster, bucket, hosts, events, removals };
         for number in site.all() {
             site.sim.machines[number].latency =
                 Latency { operation: Duration::ZERO, sync: Duration::ZERO, byte_nanos: 0 };
@@ -210,6 +213,8 @@ impl Site {
         let end = self.sim.kernel.now() + time;
         while self.sim.kernel.now() < end {
             assert!(!self.sim.oracles.has_violations(), "{:?}", self.sim.oracles.violations());
+            let machines = &self.sim.machines;
+            self.removals.retain(|(number, process), _| machines[*number].process == *process);
             self.all().for_each(|number| self.supervise(number));
             self.sim.run_until(self.sim.kernel.now() + POLL, |_| false);
         }
@@ -221,7 +226,13 @@ impl Site {
             self.hosts[number].last_entry = Some((term.get(), index.get()));
             node.outages().set(Outage::NotReady, !is_done(node.ready()));
             self.dial_peers(&node);
-            if is_done(node.removed()) {
+            let process = (number, self.sim.machines[number].process);
+            let removal = self.removals.entry(process).or_insert_with(|| {
+                let node = node.clone();
+                Box::pin(async move { node.removed().await })
+            });
+            if is_done(removal) {
+                self.note("exit: removed");
                 // A member that has served was removed on purpose.
                 let removed = (!is_done(node.ready())).then(|| node.ids().1);
                 self.sim.terminate(number, Exit::Killed);
