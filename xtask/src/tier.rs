@@ -51,6 +51,7 @@ const COUNTS: &[(&str, u64, u64)] = &[
 /// Ignored tests that the landing tier skips: other projects' own suites, and variants with
 /// third-party programs of features that keep another end-to-end test.
 const FULL_ONLY: &[&str] = &[
+    "e2e::cluster::two_sites::larger_layout",
     "e2e::operations::console::browser::",
     "e2e::operations::restore::revisions_restore_from_s3_after_an_outage",
     "e2e::third_party::clients::",

@@ -46,6 +46,8 @@ pub enum StateFile {
     Resync,
     /// The index at which a resync last replaced data that the member had served.
     Resynced,
+    /// The last index and the revision bump of a forced start that is unfinished.
+    Takeover,
 }
 
 impl StateFile {
@@ -67,6 +69,7 @@ impl StateFile {
             Self::Diverged => "diverged",
             Self::Resync => "resync",
             Self::Resynced => "resynced",
+            Self::Takeover => "takeover",
         }
     }
 }

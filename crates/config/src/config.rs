@@ -180,6 +180,9 @@ declare_config! {
         /// Rewrites the membership to contain only this member.
         force_new_cluster: bool = flag(Tuning, "force-new-cluster", "false",
             "Force a new cluster with this member as its only member"),
+        /// How far each forced start raises the revision; 0 for no bump.
+        force_new_cluster_bump_amount: u64 = flag(Tuning, "force-new-cluster-bump-amount", "0",
+            "With --force-new-cluster, raise the revision by this amount and mark it compacted (oxetcd only)"),
         /// Skips every fsync, so a crash can lose data.
         unsafe_no_fsync: bool = flag(Tuning, "unsafe-no-fsync", "false",
             "Skip fsync calls"),

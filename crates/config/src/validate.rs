@@ -66,6 +66,10 @@ pub fn check(
         );
     }
     check_backup(flags, notices)?;
+    if flags.force_new_cluster_bump_amount > 0 && !flags.force_new_cluster {
+        let text = "--force-new-cluster-bump-amount has no effect without --force-new-cluster";
+        notices.push(Notice::Warning(text.to_owned()));
+    }
     crate::security::check(flags)?;
     check_auth(flags, notices)?;
     let learners = flags.max_learners;

@@ -204,6 +204,7 @@ fn options(config: &Config) -> Options {
         scrub_interval: node::SCRUB_INTERVAL,
         downgrade_check: config.check_intervals.downgrade,
         force_new_cluster: config.force_new_cluster,
+        force_new_cluster_bump: config.force_new_cluster_bump_amount,
         repair_began: Arc::default(),
         skip_first_ticks: config.initial_election_tick_advance,
         settings: settings(config),

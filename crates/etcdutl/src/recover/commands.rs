@@ -43,20 +43,54 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
         let mut flags = start_flags(member, new_dir(survivors, member)?, &listened, advertised);
         flags.push(("join", voter_urls.join(",")));
         flags.extend(stays_learner.then(|| ("join-as-learner", String::new())));
-        // A restored cluster would otherwise move to the newest version.
-        let held = best.cluster.version().filter(|version| *version < version::V3_7);
-        flags.extend(held.map(|it| ("max-cluster-version", format!("3.{}", it.minor.max(5)))));
+        flags.extend(held_version(best));
         let when = if stays_learner { ", after the others have joined" } else { "" };
         let command = command(&["etcd"], &flags)?;
-        let remark = match member.attributes.client_urls.contains(&listened[0]) {
-            true => "",
-            false => {
-                "# It advertised another member's client URL. Its own is a guess, so check it.\n"
-            }
-        };
+        let remark = url_remark(member, &listened);
         text.push_str(&format!("\n# On the host of {}{when}:\n{remark}{command}\n", host(member)));
     }
+    // A doubt stays with the directory, and could keep the member out of service.
+    if best.doubt.is_none() {
+        text.push_str(&takeover(best, own, &client_urls::own(own, &members))?);
+    }
     Ok(text)
+}
+
+/// The alternative that keeps the cluster ID. Its command is indented, so that a script which runs
+/// the procedure's commands skips it.
+fn takeover(best: &Survivor, own: &Member, listened: &[String]) -> Result<String> {
+    let mut flags = start_flags(own, absolute(best)?, listened, listened);
+    flags.extend(held_version(best));
+    flags.push(("force-new-cluster", String::new()));
+    flags.push(("force-new-cluster-bump-amount", REVISION_BUMP.to_string()));
+    let block = format!(
+        "# On the host of {}, ONCE, and never in a unit file:\n{}{}",
+        best.name_of(own.id.get()),
+        url_remark(own, listened),
+        command(&["etcd"], &flags)?
+    );
+    Ok(format!(
+        "\nAlternatively, take over in place, instead of all commands above. This keeps the cluster ID\n\
+         and v2 data, and old members exit once they reach the survivor. Until then, only you can stop\n\
+         an old majority. It changes the directory, and compacts all history.\n\n    {}\n\n\
+         When it serves, restart it without the last two flags: each start with them removes all other\n\
+         members. Then start the others with empty directories and --join={}.\n",
+        block.replace('\n', "\n    "),
+        shell_word(&listened.join(","))?
+    ))
+}
+
+/// Without this flag, the recovered cluster would move to the newest version.
+fn held_version(best: &Survivor) -> Option<Flag> {
+    let held = best.cluster.version().filter(|version| *version < version::V3_7)?;
+    Some(("max-cluster-version", format!("3.{}", held.minor.max(5))))
+}
+
+fn url_remark(member: &Member, listened: &[String]) -> &'static str {
+    match member.attributes.client_urls.contains(&listened[0]) {
+        true => "",
+        false => "# It advertised another member's client URL. Its own is a guess, so check it.\n",
+    }
 }
 
 fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<String> {

@@ -3,6 +3,7 @@
 //!
 //! `survivor` reads a data directory, and `commands` writes the procedure. It restores into new
 //! directories under a new cluster ID, so no old file changes and no flag has to be taken back.
+//! A takeover in place is printed as the alternative.
 
 mod client_urls;
 mod commands;

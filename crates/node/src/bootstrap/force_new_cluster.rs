@@ -19,6 +19,7 @@ use wal::{Contents, Wal};
 
 use super::BootContext;
 use super::replay;
+use super::takeover::Takeover;
 use crate::error::Error;
 
 impl BootContext<'_> {
@@ -51,13 +52,24 @@ impl BootContext<'_> {
         let term = forced_term(contents, &unadopted);
         let urls: Vec<String> = self.options.peer_urls.iter().map(Url::to_string).collect();
         appended.extend(entries(me, &urls, &state.conf_state, last, term));
+        let amount = self.options.force_new_cluster_bump;
+        let is_resumed = self.unfinished_takeover(wal)?.is_some() && appended.is_empty();
+        let begins_takeover = amount > 0 && !is_resumed;
+        if begins_takeover {
+            // The snapshot needs an index in the new segment, even if no member is removed.
+            let index = unchanged.get() + appended.len() as u64 + 1;
+            appended.push(Entry { index, term: term.get(), ..Entry::default() });
+        }
         let old = contents.hard_state;
         let hard_state = HardState {
             term: term.get(),
             vote: if term.get() == old.term { old.vote } else { 0 },
             commit: unchanged.get() + appended.len() as u64,
         };
-        if unchanged < last {
+        if amount > 0 {
+            self.store_takeover(Takeover { index: Index(hard_state.commit), amount })?;
+        }
+        if unchanged < last || begins_takeover {
             wal.append_atomically(hard_state, &appended)?;
         } else {
             wal.append(Some(hard_state), &appended)?;

@@ -9,7 +9,8 @@
 //! | present | | `restart` |
 //! | present | `--force-new-cluster` | `restart`, `force_new_cluster` |
 //!
-//! Then `checks` rejects a cluster that this member cannot run in.
+//! Then `checks` rejects a cluster that this member cannot run in, and `takeover` bumps the
+//! revision of a forced start.
 
 mod checks;
 pub(crate) mod copied;
@@ -23,6 +24,7 @@ pub(crate) mod recovered;
 mod replay;
 mod resolve;
 mod restart;
+mod takeover;
 
 pub(crate) use self::checks::{check_cluster, check_not_lost};
 pub(crate) use self::leftovers::discard_leftovers;

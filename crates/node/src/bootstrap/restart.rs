@@ -105,6 +105,7 @@ impl BootContext<'_> {
         self.check_origin(members.cluster(), base, member_id)?;
         self.discard_snapshots_after(applied.max(Index(contents.hard_state.commit)))?;
         if self.options.force_new_cluster {
+            self.check_bump(&backend)?;
             let at = (members.cluster(), &conf_state, applied);
             self.force_new_cluster(&mut wal, &mut contents, at, member_id)?;
         }

@@ -78,6 +78,10 @@ pub enum Error {
     #[error("member {member} was permanently removed from the cluster")]
     Removed { member: MemberId },
     #[error(
+        "--force-new-cluster-bump-amount={amount} would raise the revision {revision} above {max}"
+    )]
+    BumpTooLarge { amount: u64, revision: i64, max: i64 },
+    #[error(
         "unknown member {leader} leads the cluster that this member {member} bootstrapped: either \
          this member lost its data after others joined, and must start with an empty data \
          directory and --join, or be removed and added again; or it was restored while the old members are still running"

@@ -71,8 +71,7 @@ async fn assemble_once(
     let mut tokens = TokenProvider::new(&options.auth_token, options.auth_token_ttl, &**disk)
         .map_err(|error| Error::AuthToken(error.to_string()))?;
     let snapshots = Snapshots::new(Arc::clone(disk), Arc::clone(clock), &options.paths.snap);
-    let booted = BootContext { env, options, snapshots: &snapshots }.boot().await?;
-    check_cluster(env, options, &booted).await?;
+    let booted = Box::pin(boot(env, options, &snapshots)).await?;
     let (member_id, cluster_id) = (booted.member_id, booted.cluster_id);
     let records_loss = check_not_lost(env, options, &booted)?;
     tracing::info!("cluster-id" = %cluster_id, "local-member-id" = %member_id,
@@ -130,6 +129,19 @@ async fn assemble_once(
         watch: WatchDriver::new(&owners),
     };
     Ok(Assembled { node: Node::new(&owners, options, auth_index, provenance), owners, drivers })
+}
+
+/// Opens the member's files. A takeover rewrites them, so they are then opened again.
+async fn boot(env: &Env, options: &Options, snapshots: &Snapshots) -> Result<Booted, Error> {
+    let mut options = options.clone();
+    loop {
+        let context = BootContext { env, options: &options, snapshots };
+        let booted = context.boot().await?;
+        check_cluster(env, &options, &booted).await?;
+        let Some(takeover) = context.unfinished_takeover(&booted.wal)? else { return Ok(booted) };
+        context.finish_takeover(booted, takeover)?;
+        options.force_new_cluster = false;
+    }
 }
 
 /// Starts the raft transport and adds the known members as its peers.

@@ -99,6 +99,8 @@ pub struct Options {
     pub downgrade_check: Option<Duration>,
     /// `--force-new-cluster`.
     pub force_new_cluster: bool,
+    /// `--force-new-cluster-bump-amount`; 0 for no bump.
+    pub force_new_cluster_bump: u64,
     /// The start sets this when it begins a repair, which can take minutes.
     pub repair_began: Arc<SetOnce<()>>,
     /// `--initial-election-tick-advance`.
@@ -148,6 +150,7 @@ impl Default for Options {
             scrub_interval: SCRUB_INTERVAL,
             downgrade_check: Some(Duration::from_secs(5)),
             force_new_cluster: false,
+            force_new_cluster_bump: 0,
             repair_began: Arc::default(),
             skip_first_ticks: true,
             limits: Limits::default(),

@@ -19,3 +19,4 @@ mod mixed;
 mod network_faults;
 mod peer_wire;
 mod swap;
+mod two_sites;

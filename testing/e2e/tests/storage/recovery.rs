@@ -16,6 +16,7 @@ use types::MemberId;
 use wal::Wal;
 
 const FORCE: &str = "--force-new-cluster";
+const BUMP: &str = "--force-new-cluster-bump-amount=1000";
 const PUTS: usize = 50;
 
 /// A sole member that was killed right after its puts, before they reached the database.
@@ -58,6 +59,39 @@ fn go_opens_a_killed_members_directory_whole() {
     assert_serves(&mut member, &[], PUTS);
 }
 
+/// Starts the member, checks that it has the puts, kills it, and returns its revision.
+fn revision_with(member: &mut Member, flags: &[&str]) -> i64 {
+    member.options.arguments = flags.iter().map(|flag| (*flag).to_owned()).collect();
+    member.start();
+    let all = runtime().block_on(async { member.api().await.all_at(0).await.unwrap() });
+    member.kill();
+    assert_eq!(all.kvs.len(), PUTS, "{flags:?}");
+    all.header.unwrap().revision
+}
+
+#[test]
+fn each_forced_start_bumps_the_revision_and_go_keeps_it() {
+    let (at_3_5, last) = ("--max-cluster-version=3.5", PUTS as i64 + 1);
+    let mut member = killed_with(&[at_3_5, "--backend-batch-interval=1h"]);
+    assert_eq!(revision_with(&mut member, &[at_3_5, FORCE, BUMP]), last + 1000);
+    assert_eq!(revision_with(&mut member, &[at_3_5, FORCE, BUMP]), last + 2000);
+    member.options.program = reference().unwrap().program("etcd");
+    assert_eq!(revision_with(&mut member, &[]), last + 2000);
+    member.options.program = server_under_test();
+    assert_eq!(revision_with(&mut member, &[]), last + 2000);
+}
+
+#[test]
+fn bump_that_is_too_large_or_not_forced_changes_nothing() {
+    let mut member = killed_after_puts();
+    let log = |member: &Member| std::fs::read_to_string(&member.options.log).unwrap();
+    member.options.arguments = vec![FORCE.to_owned(), format!("{FORCE}-bump-amount={}", u64::MAX)];
+    assert_eq!(member.start_and_fail(harness::poll::DEADLINE), 1);
+    assert!(log(&member).contains("would raise the revision"), "{}", log(&member));
+    assert_eq!(revision_with(&mut member, &[BUMP]), PUTS as i64 + 1);
+    assert!(log(&member).contains("has no effect without --force-new-cluster"));
+}
+
 fn append(wal: &mut Wal, entry_type: EntryType, data: Vec<u8>) {
     let (index, term) = (wal.last_index().get() + 1, wal.hard_state().term);
     wal.append(None, &[Entry { index, term, entry_type, data: data.into() }]).unwrap();
@@ -74,7 +108,12 @@ fn append_put(wal: &mut Wal) {
 }
 
 /// Forces a cluster on the uncommitted tail that `write` adds, and restarts it without the flag.
-fn forced_with_tail(keys: usize, write: impl FnOnce(&mut Wal, MemberId)) -> Member {
+/// Returns the member without a bump, and the one with it.
+fn forced_with_tail(keys: usize, write: impl Fn(&mut Wal, MemberId)) -> [Member; 2] {
+    ["--force-new-cluster-bump-amount=0", BUMP].map(|bump| forced_once(bump, keys, &write))
+}
+
+fn forced_once(bump: &str, keys: usize, write: impl Fn(&mut Wal, MemberId)) -> Member {
     let at_3_5 = "--max-cluster-version=3.5";
     let mut member = Member::started("tail", server_under_test(), &[at_3_5]);
     let me = MemberId(runtime().block_on(Membership::through(&member.endpoint()).id()));
@@ -84,7 +123,7 @@ fn forced_with_tail(keys: usize, write: impl FnOnce(&mut Wal, MemberId)) -> Memb
     let mut wal = Wal::open(Arc::new(RealDisk), &dir, &Default::default(), options).unwrap().0;
     write(&mut wal, me);
     wal.close().unwrap();
-    assert_serves(&mut member, &[at_3_5, FORCE], keys);
+    assert_serves(&mut member, &[at_3_5, FORCE, bump], keys);
     assert_serves(&mut member, &[at_3_5], keys);
     member
 }
@@ -96,7 +135,7 @@ fn forced_cluster_keeps_the_writes_between_uncommitted_membership_changes() {
         let (id, peer_urls) = (MemberId(id), vec![ports[id as usize - 1].url()]);
         Change::Add(membership::Member { id, peer_urls, is_learner, ..Default::default() })
     };
-    let mut member = forced_with_tail(4, |wal, me| {
+    let members = forced_with_tail(4, |wal, me| {
         for change in
             [add(1, false), Change::Remove(me), add(2, true), Change::Promote(MemberId(2))]
         {
@@ -104,8 +143,10 @@ fn forced_cluster_keeps_the_writes_between_uncommitted_membership_changes() {
             append_put(wal);
         }
     });
-    member.options.program = reference().unwrap().program("etcd");
-    assert_serves(&mut member, &[], 4);
+    for mut member in members {
+        member.options.program = reference().unwrap().program("etcd");
+        assert_serves(&mut member, &[], 4);
+    }
 }
 
 #[test]

@@ -93,7 +93,12 @@ pub(crate) fn points(
     Some(restored)
 }
 
-fn restore(bucket: &Arc<Bucket>, catalog: &Catalog, target: Target) -> Result<Final, String> {
+/// The keys of a timeline at `target`.
+pub(crate) fn restore(
+    bucket: &Arc<Bucket>,
+    catalog: &Catalog,
+    target: Target,
+) -> Result<Final, String> {
     let kind = if matches!(target, Target::Time(_)) { "time" } else { "revision" };
     bucket.kernel.event(&format!("backup: restored to a {kind}"));
     let plan = catalog.plan(target).ok_or_else(|| format!("only {:?}", catalog.ranges()))?;

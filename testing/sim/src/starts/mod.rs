@@ -9,6 +9,8 @@ mod diagnosis;
 mod fixture;
 mod operator;
 mod site;
+#[cfg(test)]
+mod takeover_test;
 mod trial;
 
 use std::collections::BTreeMap;

@@ -90,4 +90,13 @@ fn five_commands_rebuild_three_members_from_one() {
     servers.push(start(&folder, starts[0]));
     assert_eq!(runtime.block_on(voters(&client, &NAMES, None)), ids);
     assert_eq!(NAMES.map(|name| files(&folder.join(name).join("data"))), old_files);
+
+    // The alternative, on the survivor's old directory.
+    servers.clear();
+    let takeover = joined.lines().find(|line| line.contains("--force-new-cluster ")).unwrap();
+    servers.push(start(&folder, takeover));
+    let client = runtime.block_on(e2e::connect(vec![cluster.endpoints()[1].clone()]));
+    runtime.block_on(voters(&client, &["m2"], None));
+    let read = runtime.block_on(poll::until_async("a read", async || client.get("key").await));
+    assert!(read.kvs[0].value == "last" && read.header.unwrap().revision > 1_000_000_000);
 }
