@@ -40,7 +40,7 @@ pub struct Create {
     pub filters: Vec<Filter>,
     /// Include the previous key-value in each event.
     pub prev_kv: bool,
-    /// Send periodic progress notifications while the watch is idle.
+    /// Send progress notifications while the watch is idle, and after [probes](crate::Probes).
     pub progress_notify: bool,
     /// Allow large responses to be split into fragments.
     pub fragment: bool,
@@ -56,7 +56,7 @@ pub enum Event<H> {
     Replaced(H),
     /// A client opened a stream.
     Open(StreamId),
-    /// An open stream shares the connection with this number.
+    /// An open stream shares the connection with this number. Must precede its create requests.
     Connection(StreamId, u64),
     /// An open stream belongs to this user, whose name is empty if it is anonymous. Until then, its
     /// watchers need no permission.
@@ -82,7 +82,8 @@ pub enum Event<H> {
     /// that were already retained at the previous tick. Watchers that still need those views are
     /// cancelled as compacted.
     Tick,
-    /// Changes nothing. It wakes the hub's caller, to read [`Hub::lagging`](crate::Hub::lagging).
+    /// Changes nothing. It wakes the hub's caller, for [`Hub::lagging`](crate::Hub::lagging) or
+    /// [`Hub::respond_to_probes`](crate::Hub::respond_to_probes).
     Wake,
 }
 

@@ -5,6 +5,7 @@
 mod delivery;
 pub(crate) mod lag;
 pub(crate) mod permissions;
+pub(crate) mod probes;
 mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use std::time::Duration;
 use proto::raw::WatchResponse;
 
 use self::permissions::Permissions;
+use self::probes::Probes;
 use crate::change::History;
 use crate::event::{Action, Create, Event, StreamId};
 use crate::id_map::IdMap;
@@ -78,6 +80,7 @@ pub struct Hub<H> {
     /// By connection.
     overdrafts: BTreeMap<u64, room::Overdraft>,
     permissions: Option<Arc<dyn Permissions>>,
+    probes: Arc<Probes>,
 }
 
 impl<H: History> Hub<H> {
@@ -97,6 +100,7 @@ impl<H: History> Hub<H> {
             queued: 0,
             overdrafts: BTreeMap::new(),
             permissions: None,
+            probes: Arc::default(),
         }
     }
 
@@ -211,6 +215,7 @@ impl<H: History> Hub<H> {
         } else {
             entry.lagging.insert(id);
         }
+        self.probes.insert(entry.connection, &watcher, id);
         self.watchers.insert(id, watcher);
         self.send(stream, response::created(revision, watch_id), actions);
         self.update_ready(stream);
@@ -239,6 +244,7 @@ impl<H: History> Hub<H> {
             stream.watchers.remove(&watcher.watch_id);
             stream.lagging.remove(&id);
             stream.paused.remove(&id);
+            self.probes.remove(stream.connection, &watcher, id);
         }
         self.update_ready(watcher.stream);
     }
@@ -251,6 +257,7 @@ impl<H: History> Hub<H> {
         for id in closed.watchers.into_values() {
             let watcher = self.watchers.remove(&id).expect("a stream's watchers exist");
             self.index.remove(&watcher.range, id);
+            self.probes.remove(closed.connection, &watcher, id);
         }
     }
 
@@ -274,6 +281,9 @@ impl<H: History> Hub<H> {
         entry.progress_requested = false;
         let started = |id: &u64| self.watchers[id].next <= self.revision + 1;
         if !entry.watchers.is_empty() && entry.watchers.values().all(started) {
+            for id in entry.watchers.values() {
+                self.watchers.entry(*id).and_modify(|watcher| watcher.reported = self.revision);
+            }
             self.send(stream, response::progress(self.revision, response::NO_WATCH), actions);
         }
     }
@@ -291,16 +301,22 @@ impl<H: History> Hub<H> {
                 env::planted!("idle-watch-not-told", idle = false);
                 if watcher.progress_notify && idle && watcher.synced && watcher.next <= revision + 1
                 {
-                    due.push((*stream, watcher.watch_id));
+                    due.push(*id);
                 }
             }
         }
-        for (stream, watch_id) in due {
-            // A client that is not reading has no use for notifications, and a growing backlog of
-            // them would get its stream dropped.
-            if self.room(&self.streams[&stream]) == 0 {
-                continue;
-            }
+        for id in due {
+            self.notify(id, revision, actions);
+        }
+    }
+
+    /// Sends a progress notification to one watcher.
+    fn notify(&mut self, id: u64, revision: i64, actions: &mut Vec<Action>) {
+        let Watcher { stream, watch_id, .. } = self.watchers[&id];
+        // A client that is not reading has no use for notifications, and a growing backlog of them
+        // would get its stream dropped.
+        if self.room(&self.streams[&stream]) > 0 {
+            self.watchers.entry(id).and_modify(|watcher| watcher.reported = revision);
             self.send(stream, response::progress(revision, watch_id), actions);
         }
     }

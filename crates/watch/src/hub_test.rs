@@ -21,6 +21,8 @@ mod batching;
 mod earlier_views;
 #[path = "pause_test.rs"]
 mod pause;
+#[path = "probes_test.rs"]
+mod probing;
 
 /// An in-memory history.
 #[derive(Clone, Debug)]

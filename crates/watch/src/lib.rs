@@ -33,5 +33,6 @@ pub use event::{Action, Create, Event, Filter, StreamId};
 pub use fragment::split as split_into_fragments;
 pub use hub::lag::Lag;
 pub use hub::permissions::{Denial, PAUSE_TIMEOUT, Permissions};
+pub use hub::probes::Probes;
 pub use hub::{DUPLICATE_ID, EMPTY_RANGE, Hub, Limits, PROGRESS_SLOTS, TICK_INTERVAL};
 pub use response::weight;

@@ -23,6 +23,9 @@ pub(crate) struct Watcher {
     /// The first revision not yet sent. For a synced watcher this may be below the hub's revision,
     /// in which case no revision in between had events for it.
     pub(crate) next: i64,
+    /// The revision of the last event or progress notification; at first, the one before the start.
+    /// The header of a response with events does not count, because Go's clients ignore it.
+    pub(crate) reported: i64,
     pub(crate) synced: bool,
     /// The watcher has not been synced since it regained its permission.
     pub(crate) lags_after_pause: bool,
@@ -40,6 +43,7 @@ impl Watcher {
             progress_notify: create.progress_notify,
             idle: true,
             next,
+            reported: next.saturating_sub(1),
             synced: false,
             lags_after_pause: false,
         }

@@ -5,7 +5,7 @@ use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchRequest};
 use proto::mvccpb::Event;
 use proto::mvccpb::event::EventType;
 use proto::raw::WatchResponse;
-use service::{Replies, Requests, Service};
+use service::{Caller, ConnectionId, Replies, Requests, Service};
 
 use crate::fixture::{TestMember, anonymous};
 
@@ -193,4 +193,35 @@ async fn stream_closes_when_the_caller_leaves_or_the_member_stops() {
     let end = client.replies.next().await.unwrap();
     assert_eq!(end.unwrap_err().message, "etcdserver: server stopped");
     assert!(client.replies.next().await.is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_linearizable_read_of_the_missing_key_on_its_connection_notifies_a_watcher() {
+    let member = TestMember::start("probes").await;
+    let [own, other] =
+        [(); 2].map(|()| Caller { connection: Some(ConnectionId::unique()), ..anonymous() });
+    let (requests, replies) = member.watch(&own).await.unwrap();
+    let mut client = WatchClient { requests, replies };
+    for create in [on("nodes/", "nodes0", 0), on("pods/", "pods0", 0)] {
+        client.create(WatchCreateRequest { progress_notify: true, ..create }).await;
+    }
+    member.set("nodes", "exists").await;
+    let probe = pb::RangeRequest { key: "pods".into(), ..Default::default() };
+    for (caller, request) in [
+        (&other, probe.clone()),
+        (&own, pb::RangeRequest { serializable: true, ..probe.clone() }),
+        (&own, pb::RangeRequest { range_end: "podt".into(), ..probe.clone() }),
+        (&own, pb::RangeRequest { key: "nodes".into(), count_only: true, ..probe.clone() }),
+    ] {
+        member.range(caller, request).await.unwrap();
+    }
+    // By this response, the hub has begun the step that would serve those reads.
+    client.create(on("pods/", "pods0", 0)).await;
+    for (revision, limit) in [(3, 0), (4, 1)] {
+        member.set("other", "").await;
+        let read = member.range(&own, pb::RangeRequest { limit, ..probe.clone() }).await.unwrap();
+        assert_eq!(read.header.unwrap().revision, revision);
+        let progress = WatchResponse { header: read.header, watch_id: 1, ..Default::default() };
+        assert_eq!(client.next().await, progress);
+    }
 }

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use apply::View;
 use auth::Identity;
+use bytes::Bytes;
 use env::Monotonic;
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
-use service::Caller;
+use service::{Caller, ConnectionId};
 use types::{ClusterId, Index, MemberId, Term};
 
 use crate::agreement::{AgreementService, Provenance};
@@ -150,6 +151,12 @@ impl Node {
     #[must_use]
     pub fn open_watch(&self) -> (WatchRequests, WatchStream) {
         self.0.streams.open()
+    }
+
+    /// Reports that a linearizable read found `key` missing at `revision`, which may prompt
+    /// [progress notifications](watch::Probes) on its connection. Does not wait for them.
+    pub fn record_watch_probe(&self, connection: ConnectionId, key: Bytes, revision: i64) {
+        self.0.streams.record_probe(connection, key, revision);
     }
 
     /// The cluster ID and the member ID.

@@ -58,6 +58,9 @@ impl<H: History> Hub<H> {
     /// Sends the changes that are new in a view to the synced watchers.
     pub(super) fn advance(&mut self, view: H, actions: &mut Vec<Action>) -> Result<(), H::Error> {
         let newest = view.revision();
+        env::planted!("probe-progress-early", {
+            actions.extend(self.respond_to_probes_at(newest))
+        });
         self.views.advance(view);
         self.release_views();
         if self.index.is_empty() {
@@ -177,6 +180,7 @@ impl<H: History> Hub<H> {
         let mut events = Vec::with_capacity(count);
         for run in batch.events(id, through) {
             events.extend(run.iter().map(|(_, event)| event.clone()));
+            watcher.reported = run.last().map_or(watcher.reported, |(revision, _)| *revision);
         }
         let whole = response::events(through, watcher.watch_id, events);
         if watcher.fragment {

@@ -63,6 +63,14 @@ pub(crate) async fn serve_range(
     let abandoned = OnAbandon::new(|| count_abandoned(server, ReadKind::Range, start, &*request));
     let response = read_range(server, principal, &request).await;
     abandoned.disarm();
+    if let Ok(Outcome::Whole(raw::RangeResponse { header: Some(header), count: 0, .. }, _)) =
+        &response
+        && !request.serializable
+        && request.range_end.is_empty()
+        && let Some(connection) = principal.caller.connection
+    {
+        server.node.record_watch_probe(connection, request.key.clone(), header.revision);
+    }
     let took = server.node.now().since(start);
     server.node.metrics().requests.read(ReadKind::Range, took, response.is_ok(), || Slow {
         request: request.redacted(),

@@ -73,7 +73,7 @@ impl WatchDriver {
         let first = owners.state.view().read.clone();
         Self {
             compacted: first.compact_revision(),
-            hub: Hub::new(first, limits),
+            hub: Hub::new(first, limits).with_probes(owners.streams.probes()),
             events: Vec::new(),
             gauges_due: None,
             paused_until: Monotonic::default(),
@@ -128,6 +128,8 @@ impl WatchDriver {
         if responses > 0 {
             self.paused_until = self.context.now() + pause_after(responses);
         }
+        let notifications = self.hub.respond_to_probes();
+        self.streams.deliver(notifications);
         if self.hub.needs_catch_up() {
             let mut actions = self.hub.catch_up()?;
             if self.hub.queued_bytes() / 2 >= self.context.limits().watch.total_bytes {

@@ -6,13 +6,14 @@ use std::task::{self, Poll, Waker, ready};
 use std::time::Duration;
 
 use activity::Source;
+use bytes::Bytes;
 use mvcc::ReadView;
 use proto::error::Error;
 use proto::raw::WatchResponse;
-use service::{Caller, Share};
+use service::{Caller, ConnectionId, Share};
 use tokio::sync::Semaphore;
 use types::locked;
-use watch::{Action, Create, Event, Hub, StreamId};
+use watch::{Action, Create, Event, Hub, Probes, StreamId};
 
 use super::feed::ViewFeed;
 use super::lag::{LagReport, LagRequests};
@@ -31,6 +32,7 @@ pub(crate) struct WatchStreams {
     feed: ViewFeed,
     table: Mutex<Table>,
     lag_requests: LagRequests,
+    probes: Arc<Probes>,
 }
 
 /// The open streams by ID.
@@ -65,11 +67,22 @@ impl WatchStreams {
             feed: ViewFeed::new(queues),
             table: Mutex::default(),
             lag_requests: LagRequests::default(),
+            probes: Arc::default(),
         }
     }
 
     pub(crate) const fn feed(&self) -> &ViewFeed {
         &self.feed
+    }
+
+    pub(super) fn probes(&self) -> Arc<Probes> {
+        Arc::clone(&self.probes)
+    }
+
+    pub(crate) fn record_probe(&self, connection: ConnectionId, key: Bytes, revision: i64) {
+        if self.probes.record(connection.0, key, revision) {
+            self.queues.watch().push(Event::Wake);
+        }
     }
 
     /// Opens a stream and returns its two sides.

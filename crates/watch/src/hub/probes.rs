@@ -1,0 +1,132 @@
+//! Progress notifications for clients that read the revision and then wait for their watch.
+//!
+//! For a consistent read from its cache, Kubernetes' API server gets the missing key `K`, and waits
+//! until its watch of the prefix `K/` has reached that response's revision. It requests progress
+//! only every 100 ms. So the hub treats such a read, a *probe*, as a progress request for the
+//! watchers of `K/` on the same connection that have `progress_notify`.
+//!
+//! Invariants: a notification follows all events up to its revision, and is above every revision
+//! that its watcher had reached; a read that matches no watcher costs one lookup and does not
+//! involve the hub; at most one probe is pending for each connection and watched prefix.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use types::{KeyRange, locked};
+
+use super::Hub;
+use crate::change::History;
+use crate::event::Action;
+use crate::watcher::Watcher;
+
+/// A connection's number, and the key that is read on it.
+type Target = (u64, Bytes);
+
+/// The keys whose reads prompt a progress notification. A hub shares it with the threads that read.
+#[derive(Debug, Default)]
+pub struct Probes(Mutex<Table>);
+
+#[derive(Debug, Default)]
+struct Table {
+    groups: HashMap<Target, Group>,
+    /// The highest revision that each target was read at since the hub last served it.
+    pending: BTreeMap<Target, i64>,
+}
+
+/// The watchers of one target.
+#[derive(Debug, Default)]
+struct Group {
+    watchers: BTreeSet<u64>,
+    /// A lower bound of their [`Watcher::reported`].
+    reported: i64,
+}
+
+impl Probes {
+    /// Records that a linearizable read found `key` missing at `revision`. Returns whether the hub's
+    /// thread must be woken for [`Hub::respond_to_probes`].
+    #[must_use]
+    pub fn record(&self, connection: u64, key: Bytes, revision: i64) -> bool {
+        let (target, mut table) = ((connection, key), locked(&self.0));
+        if table.groups.get(&target).is_none_or(|group| group.reported >= revision) {
+            return false;
+        }
+        let was_empty = table.pending.is_empty();
+        let pending = table.pending.entry(target).or_default();
+        *pending = revision.max(*pending);
+        was_empty
+    }
+
+    pub(super) fn insert(&self, connection: Option<u64>, watcher: &Watcher, id: u64) {
+        let Some(target) = target_of(connection, watcher) else { return };
+        let mut table = locked(&self.0);
+        let group = table.groups.entry(target).or_default();
+        group.watchers.insert(id);
+        group.reported = group.reported.min(watcher.reported);
+    }
+
+    pub(super) fn remove(&self, connection: Option<u64>, watcher: &Watcher, id: u64) {
+        let Some(target) = target_of(connection, watcher) else { return };
+        let mut table = locked(&self.0);
+        let Some(group) = table.groups.get_mut(&target) else { return };
+        group.watchers.remove(&id);
+        if group.watchers.is_empty() {
+            table.groups.remove(&target);
+            table.pending.remove(&target);
+        }
+    }
+
+    /// Takes the pending probes through `revision`, each with its revision and its watchers.
+    fn take(&self, revision: i64) -> Vec<(Target, i64, Vec<u64>)> {
+        let Table { groups, pending } = &mut *locked(&self.0);
+        let due = pending.extract_if(.., |_, read_at| *read_at <= revision);
+        let with_watchers = due.map(|(target, read_at)| {
+            let watchers = groups[&target].watchers.iter().copied().collect();
+            (target, read_at, watchers)
+        });
+        with_watchers.collect()
+    }
+
+    fn set_reported(&self, target: Target, reported: i64) {
+        locked(&self.0).groups.entry(target).and_modify(|group| group.reported = reported);
+    }
+}
+
+fn target_of(connection: Option<u64>, watcher: &Watcher) -> Option<Target> {
+    let connection = connection.filter(|_| watcher.progress_notify)?;
+    let KeyRange::Range(start, end) = &watcher.range else { return None };
+    let key = start.strip_suffix(b"/")?;
+    // `0` is the byte after `/`.
+    (end.strip_suffix(b"0")? == key).then(|| (connection, start.slice(..key.len())))
+}
+
+impl<H: History> Hub<H> {
+    /// Makes a new hub serve the reads that are recorded in `probes`.
+    #[must_use]
+    pub fn with_probes(self, probes: Arc<Probes>) -> Self {
+        Self { probes, ..self }
+    }
+
+    /// Sends progress notifications for the probes whose revisions the hub has reached. The others
+    /// stay pending, so the caller must also call this after new views.
+    pub fn respond_to_probes(&mut self) -> Vec<Action> {
+        self.respond_to_probes_at(self.revision)
+    }
+
+    pub(super) fn respond_to_probes_at(&mut self, revision: i64) -> Vec<Action> {
+        let mut actions = Vec::new();
+        for (target, read_at, watchers) in self.probes.take(revision) {
+            let mut reported = i64::MAX;
+            for id in watchers {
+                let watcher = &self.watchers[&id];
+                // A paused watcher is not synced.
+                if watcher.synced && watcher.reported < read_at {
+                    self.notify(id, revision, &mut actions);
+                }
+                reported = reported.min(self.watchers[&id].reported);
+            }
+            self.probes.set_reported(target, reported);
+        }
+        actions
+    }
+}
