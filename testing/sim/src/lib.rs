@@ -74,6 +74,7 @@ mod tasks;
 mod testing;
 mod trace;
 mod versions;
+mod watch_caches;
 
 pub use clients::ClientMix;
 pub use corruption::{Corruption, CorruptionOutcome, DiskFixture, FileKind};

@@ -43,6 +43,7 @@ use crate::shortage;
 use crate::sim::{ExitCounts, Sim};
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
+use crate::watch_caches;
 
 /// How long members may take to start once faults have stopped.
 const START_TIMEOUT: Duration = Duration::from_secs(90);
@@ -208,11 +209,7 @@ fn run_phases(
         all_run,
     )?;
     within(sim, DISKS_TIMEOUT, "all disks are done", all_are_done)?;
-    record.stop();
-    let idle = Arc::clone(record);
-    within(sim, CONVERGE_TIMEOUT, "all clients stop", move |_| {
-        idle.writing.load(Ordering::Relaxed) == 0
-    })?;
+    stop_clients(sim, record)?;
     let leases = |machine: &Machine| Some(machine.running()?.node().view().leases.len());
     within(sim, LEASES_TIMEOUT, "all leases expire", |sim| {
         members(sim).all(|machine| leases(machine) == Some(0))
@@ -236,6 +233,25 @@ fn run_phases(
     Some((history, restored))
 }
 
+fn stop_clients(sim: &mut Sim, record: &Record) -> Option<()> {
+    record.stop();
+    within(sim, CONVERGE_TIMEOUT, "all clients stop", |_| {
+        record.writing.load(Ordering::Relaxed) == 0
+    })
+}
+
+/// Lets the clients of a side cluster finish, and checks their history. They must hold no leases.
+pub(crate) fn stop_and_check_clients(sim: &mut Sim, record: &Arc<Record>) -> Option<()> {
+    stop_clients(sim, record)?;
+    let (finals, converged_at) = (wait_for_convergence(sim)?, record.now());
+    let settled = finals.first()?.revision;
+    wait_for_watches(sim, record, settled)?;
+    let mut history = history(sim, record, finals, settled);
+    history.watches.iter_mut().for_each(|watch| drop_late_events(watch, converged_at, settled));
+    sim.oracles.history(&history, &[]);
+    Some(())
+}
+
 /// Starts the members and their clients.
 fn begin(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, rng: &mut SeededRng) -> Option<()> {
     for machine in &mut sim.machines[plan.members..] {
@@ -253,6 +269,7 @@ fn begin(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, rng: &mut SeededRng) 
 fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<()> {
     divergence::run(sim, plan)?;
     reads::run(sim, plan)?;
+    watch_caches::run(sim, plan)?;
     restarts::run(sim, plan)?;
     priorities::settle(sim, plan)?;
     shared_faults::run(sim, plan, rng)?;

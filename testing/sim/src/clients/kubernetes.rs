@@ -1,5 +1,5 @@
 //! A client that behaves like a Kubernetes API server: compare-and-swap updates and deletes on the
-//! mod revision, and paginated lists at one revision.
+//! mod revision, paginated lists at one revision, and the requests of a watch cache.
 
 use std::time::Duration;
 
@@ -7,7 +7,9 @@ use bytes::Bytes;
 use checker::{Call, Outcome, Reply, unchanged_since};
 use env::Rng as _;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
+};
 
 use crate::clients::session::Session;
 
@@ -29,6 +31,21 @@ pub(super) async fn run(mut session: Session) {
         if done.is_none() {
             return;
         }
+    }
+}
+
+/// The watch that fills a cache of the objects.
+pub(super) fn cache_watch(start_revision: i64, progress_notify: bool) -> WatchCreateRequest {
+    let (key, range_end) = ("registry/pods/".into(), "registry/pods0".into());
+    WatchCreateRequest { key, range_end, start_revision, progress_notify, ..Default::default() }
+}
+
+/// Reads the revision that a cache must reach for a consistent list, each time at a random member.
+pub(super) async fn read_revisions(mut session: Session) {
+    let probe = RangeRequest { key: "registry/pods".into(), limit: 1, ..RangeRequest::default() };
+    while session.call(Call::Range(probe.clone())).await.is_some() {
+        session.pause(PAUSE / 2).await;
+        session.pick_random_member();
     }
 }
 

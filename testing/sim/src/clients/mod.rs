@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use checker::Calls;
 use env::{Rng as _, SeededRng};
+use service::ConnectionId;
 
 use crate::clients::guest_leases::GuestLeases;
 use crate::clients::session::Session;
@@ -131,6 +132,35 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
     if clients.administrator {
         let session = session(&mut rng).for_user(login::READER);
         watch(sim, session, &mut rng);
+    }
+}
+
+/// Starts API servers with watch caches at every member, a writer of other keys and a compactor. All
+/// share one connection to each member.
+pub fn begin_watch_caches(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
+    const PAUSE: Duration = Duration::from_millis(100);
+    /// The cluster reaches this revision within a few seconds.
+    const FUTURE_REVISION: i64 = 40;
+    let (mut rng, mut number) = (sim.kernel.rng(), 0);
+    let mut session = || {
+        number += 1;
+        Session::new(Arc::clone(record), number, SeededRng::new(rng.next_u64()))
+            .on_connection(ConnectionId(0))
+    };
+    run(sim, record, write(session(), ClientMix { pause: PAUSE, ..clients }, false));
+    run(sim, record, compactor::in_rounds(session(), 5 * PAUSE));
+    let mut watches = vec![
+        (WatchTarget::Any, watcher::everything()),
+        (WatchTarget::Any, kubernetes::cache_watch(0, false)),
+        (WatchTarget::Any, kubernetes::cache_watch(FUTURE_REVISION, true)),
+    ];
+    for member in 0..sim.hosts().len() {
+        run(sim, record, kubernetes::run(session()));
+        run(sim, record, kubernetes::read_revisions(session()));
+        watches.push((WatchTarget::Member(member), kubernetes::cache_watch(2, true)));
+    }
+    for (target, request) in watches {
+        sim.spawn(Box::pin(watcher::run(session(), target, request)));
     }
 }
 

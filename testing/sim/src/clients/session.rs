@@ -59,6 +59,12 @@ impl Session {
         self
     }
 
+    /// Replaces the connection that follows from the client's number.
+    pub(super) const fn on_connection(mut self, connection: ConnectionId) -> Self {
+        self.caller.connection = Some(connection);
+        self
+    }
+
     /// Sets the call timeout.
     pub(super) const fn with_timeout(mut self, time: Duration) -> Self {
         self.call_timeout = time;

@@ -22,6 +22,8 @@ pub struct Tally {
     pub watches_revoked: u64,
     /// Paused watches that continued when their permission returned.
     pub watches_resumed: u64,
+    /// Progress notifications for a single watcher.
+    pub watchers_notified: u64,
     /// Puts that a quota on keys refused.
     pub key_refusals: u64,
     /// Puts that a quota on bytes refused because of history.

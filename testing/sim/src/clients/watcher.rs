@@ -349,6 +349,7 @@ impl Watcher {
             }
             if let Received::Response(response) = &received {
                 access.check(&self.session, handle, response);
+                self.check_notification(handle, response);
             }
             match received {
                 Received::Ended => return StreamEnd::Broken,
@@ -360,6 +361,21 @@ impl Watcher {
                     StreamEnd::Finished => {}
                     end => return end,
                 },
+            }
+        }
+    }
+
+    /// Checks that a single watcher's progress notification was requested, and is not below its start
+    /// or its last event. The history checker allows that, because Go 3.5 disregards the start.
+    fn check_notification(&self, handle: &ServerHandle, response: &WatchResponse) {
+        let is_progress = response.events.is_empty() && !response.created && !response.canceled;
+        if is_progress && response.watch_id >= 0 {
+            self.session.count(|tally| tally.watchers_notified += 1);
+            let next = if self.is_of_twin(response) { self.twin_next } else { Some(self.next) };
+            let goes_back = response.header.map(|header| header.revision + 1) < next;
+            if goes_back || !self.request.progress_notify {
+                let message = format!("sent {response:?} to {:?} at {next:?}", self.request);
+                self.session.report_violation(handle, &message);
             }
         }
     }
