@@ -4,6 +4,7 @@ README.md describes the arguments and the output.
 """
 
 import time
+from contextlib import suppress
 from functools import partial
 from sys import argv
 from threading import Event
@@ -14,9 +15,18 @@ from client import report
 PASSWORD = "pw"
 
 
-def python_etcd3(host: str, port: int, user: str, keys: list[str]) -> None:
+def connect(host: str, port: int, user: str) -> Any:
     import etcd3
 
+    login = {"user": user, "password": PASSWORD} if user else {}
+    client = etcd3.client(host, port, **login)
+    # gRPC refuses call credentials without TLS. The token is also in the metadata.
+    client.watcher._credentials = None
+    client.call_credentials = None
+    return client
+
+
+def python_etcd3(host: str, port: int, user: str, keys: list[str]) -> None:
     def receive(key: str, response: Any) -> None:
         if isinstance(response, Exception):
             report(f"{key} failed: {response!r}")
@@ -24,13 +34,29 @@ def python_etcd3(host: str, port: int, user: str, keys: list[str]) -> None:
             for event in response.events:
                 report(f"{key}={event.value.decode()}")
 
-    login = {"user": user, "password": PASSWORD} if user else {}
-    client = etcd3.client(host, port, **login)
-    # gRPC refuses call credentials without TLS. The token is also in the metadata.
-    client.watcher._credentials = None
+    client = connect(host, port, user)
     for key in keys:
         client.add_watch_callback(key, partial(receive, key))
     Event().wait()
+
+
+def python_etcd3_cache(host: str, port: int, user: str, keys: list[str]) -> None:
+    """Watches a prefix and reads the revision, as Kubernetes' watch cache does."""
+    from grpc import RpcError
+
+    def receive(response: Any) -> None:
+        for event in response.events:
+            report(f"{event.key.decode()}={event.value.decode()}")
+        if not response.events:
+            report(f"progress notify: {response.header.revision}")
+
+    client = connect(host, port, user)
+    client.add_watch_prefix_callback(f"{keys[0]}/", receive, progress_notify=True)
+    while True:
+        # A read fails if a role changes meanwhile.
+        with suppress(RpcError):
+            report(f"read at {client.get_response(keys[0]).header.revision}")
+        time.sleep(0.1)
 
 
 def etcd3gw(host: str, port: int, user: str, keys: list[str]) -> None:
@@ -77,7 +103,12 @@ def patroni(host: str, port: int, user: str, keys: list[str]) -> None:
 
 def main(library: str, endpoint: str, user: str, *keys: str) -> None:
     host, port = endpoint.split(":")
-    libraries = {"python-etcd3": python_etcd3, "etcd3gw": etcd3gw, "patroni": patroni}
+    libraries = {
+        "python-etcd3": python_etcd3,
+        "python-etcd3-cache": python_etcd3_cache,
+        "etcd3gw": etcd3gw,
+        "patroni": patroni,
+    }
     libraries[library](host, int(port), user, list(keys))
 
 
