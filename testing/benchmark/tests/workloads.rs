@@ -71,6 +71,8 @@ fn every_workload_sends_its_requests() -> Result<()> {
     let pages = bytes("--total=1 range 0 : --limit=100 --paginate")?;
     assert!(pages.abs_diff(whole + 2 * count) < 10, "{pages} {whole} {count}");
 
+    assert_eq!(etcd.run("--conns=2 --total=5 range missing --watchers=7")?["requests"], 5);
+
     let swap = "--clients=4 --conns=2 --total=40 compare-and-swap";
     assert_eq!(etcd.run(swap)?["newest_revision"], 341);
     // The keys exist now, so each client's first compare fails.

@@ -118,6 +118,19 @@ const ORDINARY: [Entry; 8] = [
     ("updates-200.cpu", "200 updates a second: CPU ms", Some(FractionOfReference(0.6))),
 ];
 
+const CONSISTENT_LISTS: [Entry; 10] = [
+    ("apiserver-1.wait", "one endpoint: mean wait for the cache", TENTH),
+    ("apiserver-1.p50", "one endpoint: median list", None),
+    ("apiserver-3.wait", "three endpoints: mean wait for the cache", NO_SLOWER),
+    ("apiserver-3.p50", "three endpoints: median list", None),
+    ("apiserver-3.members-cpu", "three endpoints: members' CPU per idle second", None),
+    ("apiserver-3.apiserver-cpu", "three endpoints: API server's CPU per idle second", None),
+    ("apiserver-notify.wait", "short interval: mean wait for the cache", None),
+    ("apiserver-notify.p50", "short interval: median list", None),
+    ("apiserver-notify.members-cpu", "short interval: members' CPU per idle second", None),
+    ("apiserver-notify.apiserver-cpu", "short interval: API server's CPU per idle second", None),
+];
+
 const JOURNALED: [Entry; 8] = [
     ("put-ext4.flushes", "ext4: flushes", Some(AtMost(1.1))),
     ("put-ext4.writes", "ext4: write requests", Some(AtMost(2.2))),
@@ -228,6 +241,7 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("large-reads", "Large reads", false, listed(&LARGE_READS)),
         ("million", "A store of 1,000,000 keys", false, listed(&MILLION)),
         ("ordinary", "Cost per member and second", false, listed(&ORDINARY)),
+        ("apiserver", "Consistent lists of kube-apiserver, ms", false, listed(&CONSISTENT_LISTS)),
         ("journaled", "Cost per put of 2 kB, at 150 a second", false, listed(&JOURNALED)),
         ("growth", "Server CPU time, relative to a tenth of the state", false, listed(&GROWTH)),
         ("resumed", "Server CPU µs per resumed watch", false, listed(&RESUMED)),

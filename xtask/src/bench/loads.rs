@@ -10,6 +10,7 @@ const KEYS: u64 = 100_000;
 const LISTED_KEYS: u64 = 10_000;
 /// The number of leases that are kept alive.
 const LEASES: u64 = 20_000;
+const IDLE_WATCHERS: u64 = 10_000;
 const VALUE_BYTES: u64 = 256;
 
 /// The servers that a workload runs on.
@@ -29,6 +30,8 @@ pub enum Setup {
 enum Requests {
     Put,
     Get,
+    /// Gets of a missing key, beside [`IDLE_WATCHERS`] watchers on the same connections.
+    GetMissing,
     CompareAndSwap,
     List,
     /// Puts to one key with 1000 watchers on 4 streams. The figures are per event.
@@ -52,7 +55,7 @@ pub struct Workload {
 }
 
 /// The workloads. The request counts keep five rounds of all of them within ten minutes on 2 cores.
-pub static LOADS: [Workload; 15] = [
+pub static LOADS: [Workload; 16] = [
     Workload {
         part: "puts",
         row: "put-1000",
@@ -115,6 +118,15 @@ pub static LOADS: [Workload; 15] = [
         requests: Requests::List,
         load: Load::new(2, 2, 150),
         cpu: Some((0.25, 0.10)),
+    },
+    Workload {
+        part: "reads",
+        row: "get-missing",
+        label: "get of a missing key beside 10,000 watchers",
+        setup: Setup::Empty,
+        requests: Requests::GetMissing,
+        load: Load::new(1000, 100, 200_000),
+        cpu: Some((0.20, 0.08)),
     },
     Workload {
         part: "puts",
@@ -210,6 +222,7 @@ pub fn measure(run: &mut Run, setup: Setup, loads: &[&Workload]) -> Result<()> {
         let (arguments, values) = match requests {
             Requests::Put => (puts(keys), 0),
             Requests::Get => (format!("range {:016}", 1), 1),
+            Requests::GetMissing => (format!("range /registry/pods --watchers={IDLE_WATCHERS}"), 0),
             Requests::CompareAndSwap => (format!("compare-and-swap --val-size={VALUE_BYTES}"), 0),
             Requests::List => (format!("range {:016} {listed:016}", 0), listed),
             Requests::Watch => {

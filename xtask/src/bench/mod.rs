@@ -6,6 +6,7 @@
 //! throughput and latency are unreliable, so most floors use CPU seconds and ratios.
 
 mod command;
+mod consistent_lists;
 mod distance;
 mod growth;
 mod incidents;
@@ -81,6 +82,7 @@ fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Vec<&'sta
         let result = match task {
             Task::Loads(setup, rows) => loads::measure(run, *setup, rows),
             Task::Command => command::measure(run),
+            Task::ConsistentLists(layout) => consistent_lists::measure(run, *layout),
             Task::IdleMember => memory::idle_member(run),
             Task::IdleStreams => memory::idle_streams(run),
             Task::LargeLists => memory::large_lists(run),

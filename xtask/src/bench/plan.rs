@@ -6,7 +6,7 @@ use super::incidents::{self, Incident};
 use super::loads::{LOADS, Setup, Workload};
 use super::results::Side;
 use super::subject::{Scale, order};
-use super::{command, distance, growth, journaled, ordinary};
+use super::{command, consistent_lists, distance, growth, journaled, ordinary};
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
 const ROUNDS: usize = 5;
@@ -17,10 +17,13 @@ const SHORT_ROUNDS_MAX: usize = 3;
 const INCIDENTS: &str = "incidents";
 
 /// The tasks other than the request workloads and the incidents, each with its part.
-fn other_tasks() -> [(&'static str, Task); 17] {
+fn other_tasks() -> [(&'static str, Task); 20] {
     [
         ("commands", Task::Command),
         ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
+        ("apiserver", Task::ConsistentLists(consistent_lists::ONE_ENDPOINT)),
+        ("apiserver", Task::ConsistentLists(consistent_lists::ALL_ENDPOINTS)),
+        ("apiserver", Task::ConsistentLists(consistent_lists::SHORT_INTERVAL)),
         ("distance", Task::DistantReads(distance::READS.map(|(row, ..)| row).into())),
         ("distance", Task::FarLeader),
         ("journaled", Task::Journaled(journaled::EXT4)),
@@ -44,6 +47,7 @@ fn other_tasks() -> [(&'static str, Task); 17] {
 pub enum Task {
     Loads(Setup, Vec<&'static Workload>),
     Command,
+    ConsistentLists(consistent_lists::Layout),
     IdleMember,
     IdleStreams,
     LargeLists,
@@ -68,6 +72,7 @@ impl Task {
                 return rows.clone();
             }
             Self::Command => command::ROW,
+            Self::ConsistentLists(layout) => layout.row,
             Self::FarLeader => distance::FAR_LEADER,
             Self::Journaled(row) => row,
             Self::Growth(request) => request.row,
@@ -87,7 +92,7 @@ impl Task {
             (Self::Loads(..) | Self::Command | Self::Incident(..), _)
             | (Self::OneKey, Side::Oxetcd) => rounds,
             (Self::IdleMember | Self::Ordinary(_) | Self::DistantReads(_) | Self::FarLeader, _)
-            | (Self::Journaled(_) | Self::ResumeTogether, _)
+            | (Self::Journaled(_) | Self::ResumeTogether | Self::ConsistentLists(_), _)
             | (Self::Growth(_), Side::Oxetcd) => rounds.min(SHORT_ROUNDS_MAX),
             // The reference has no RangeStream, and growth compares oxetcd with itself.
             (Self::RangeStream | Self::Growth(_), Side::Reference) => 0,

@@ -193,7 +193,7 @@ impl Subjects {
 
 /// Writes a CA and two P-256 certificates. With `harness::pki`, every command would wait for aws-lc
 /// to compile.
-fn write_certificates(folder: &Path) -> Result<()> {
+pub fn write_certificates(folder: &Path) -> Result<()> {
     const REQUEST: &str = "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256";
     const LEAF: &str = "-CA ca.crt -CAkey ca.key -addext basicConstraints=CA:FALSE \
                         -addext subjectAltName=DNS:localhost,IP:127.0.0.1";

@@ -62,6 +62,7 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
     match &arguments.workload {
         Workload::Put(options) => clients::measure(arguments, pool, kv::Puts::new(options)),
         Workload::Range(options) => {
+            watch::create_idle(pool, arguments.connections(), &options.key, options.watchers)?;
             clients::measure(arguments, pool, range::Ranges::new(options, callers))
         }
         Workload::CompareAndSwap(options) => {

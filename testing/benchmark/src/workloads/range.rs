@@ -22,7 +22,7 @@ const KEY: u64 = 1;
 #[derive(Args, Clone, Debug)]
 pub struct Options {
     /// The first key.
-    key: String,
+    pub key: String,
     /// The exclusive end of the range; omit it to read a single key.
     range_end: Option<String>,
     /// Maximum number of keys; 0 for no limit.
@@ -43,6 +43,10 @@ pub struct Options {
     /// Call RangeStream, which needs etcd 3.7.
     #[arg(long, conflicts_with = "paginate")]
     stream: bool,
+    /// First create this many prefix watchers with progress notifications. On each connection, one
+    /// watches KEY/. No other client may write meanwhile.
+    #[arg(long, default_value_t = 0)]
+    pub watchers: usize,
 }
 
 /// The first key of the page after `response`; `None` after the last page.

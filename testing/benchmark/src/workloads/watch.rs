@@ -153,3 +153,36 @@ pub fn measure(arguments: &Arguments, pool: &mut Pool, options: &Options) -> Res
     let cost = stopwatch.stop()?;
     Ok(Report { requests: arguments.total * watches.watchers, cost, drain, tally: watches.tally })
 }
+
+/// The number of create requests without a response.
+struct PendingCreates(usize);
+
+impl Handler for PendingCreates {
+    fn on_response(&mut self, _: &mut Sender, _: Call, response: Response) -> Result<()> {
+        self.0 = self.0.saturating_sub(usize::from(is_created(response.bytes)?));
+        Ok(())
+    }
+
+    fn is_finished(&self) -> bool {
+        self.0 == 0
+    }
+}
+
+/// Spreads watchers with progress notifications over one stream per connection. A stream's first
+/// watches the prefix `key/`, and each other one a prefix of its own.
+pub fn create_idle(pool: &mut Pool, connections: usize, key: &str, watchers: usize) -> Result<()> {
+    let request = |name: &str| {
+        let [key, range_end] = ["/", "0"].map(|last| format!("{name}{last}").into());
+        let create =
+            WatchCreateRequest { key, range_end, progress_notify: true, ..Default::default() };
+        WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+    };
+    for connection in 0..connections.min(watchers) {
+        let sender = pool.sender(connection);
+        let call = sender.call(Method::Watch, 0, &request(key));
+        for number in (connection..watchers).step_by(connections).skip(1) {
+            sender.send(call, &request(&format!("{key}-{number}")));
+        }
+    }
+    pool.run(&mut PendingCreates(watchers))
+}
