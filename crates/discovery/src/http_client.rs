@@ -27,18 +27,24 @@ pub struct Response {
 /// Sends requests directly or through one proxy. Trusts the system's roots.
 pub struct HttpClient {
     proxy: Option<Uri>,
+    /// Shared by all requests, because its first handshake reads and parses the system's roots.
+    tls: tls::Connector,
 }
 
 impl HttpClient {
     /// `proxy` is a URL, `host:port`, or empty for none.
     pub fn new(proxy: &str) -> Result<Self, String> {
+        let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
+        let context = tls::Context::load(tls::Options::default(), disk, clock);
+        let context = context.map_err(|error| error.to_string())?;
+        let tls = tls::Connector::new(&context, tls::Protocol::Http1);
         if proxy.is_empty() {
-            return Ok(Self { proxy: None });
+            return Ok(Self { proxy: None, tls });
         }
         let url = if proxy.contains("://") { proxy.to_owned() } else { format!("http://{proxy}") };
         let proxy = parse_url(&url).map_err(|error| format!("invalid proxy address: {error}"))?;
         tracing::info!("proxy-url" = origin(&proxy), "running proxy with discovery");
-        Ok(Self { proxy: Some(proxy) })
+        Ok(Self { proxy: Some(proxy), tls })
     }
 
     /// Sends a request whose body is `form`. As in Go's v2 client, a redirect keeps the method and
@@ -70,10 +76,10 @@ impl HttpClient {
             request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         }
         let stream = match &self.proxy {
-            None => connect(uri).await?,
+            None => self.connect(uri).await?,
             Some(proxy) if is_https(uri) => {
-                let stream = connect(proxy).await?;
-                secure(uri, http1::tunnel(stream, &address(uri), authorization(proxy)).await?)
+                let stream = self.connect(proxy).await?;
+                self.secure(uri, http1::tunnel(stream, &address(uri), authorization(proxy)).await?)
                     .await?
             }
             Some(proxy) => {
@@ -81,7 +87,7 @@ impl HttpClient {
                 if let Some(credentials) = authorization(proxy) {
                     request = request.header(PROXY_AUTHORIZATION, credentials);
                 }
-                connect(proxy).await?
+                self.connect(proxy).await?
             }
         };
         let request = request.body(full_body(form.to_owned().into()))?;
@@ -89,6 +95,18 @@ impl HttpClient {
         let (head, body) = connection.send(request).await?.into_parts();
         let body = http1::read_body(body, BODY_BYTES_MAX).await?;
         Ok(Response { status: head.status, headers: head.headers, body })
+    }
+
+    async fn connect(&self, uri: &Uri) -> Result<Box<dyn Io>, Error> {
+        let address = address(uri);
+        let stream = dial::connect(uri.host().unwrap_or_default(), port(uri)).await;
+        let stream = Box::new(stream.map_err(|error| format!("dial tcp {address}: {error}"))?);
+        if is_https(uri) { self.secure(uri, stream).await } else { Ok(stream) }
+    }
+
+    async fn secure(&self, uri: &Uri, stream: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        Ok(Box::new(self.tls.connect(host, stream).await?))
     }
 }
 
@@ -123,20 +141,6 @@ fn address(uri: &Uri) -> String {
 
 fn port(uri: &Uri) -> u16 {
     uri.port_u16().unwrap_or(if is_https(uri) { 443 } else { 80 })
-}
-
-async fn connect(uri: &Uri) -> Result<Box<dyn Io>, Error> {
-    let address = address(uri);
-    let stream = dial::connect(uri.host().unwrap_or_default(), port(uri)).await;
-    let stream = Box::new(stream.map_err(|error| format!("dial tcp {address}: {error}"))?);
-    if is_https(uri) { secure(uri, stream).await } else { Ok(stream) }
-}
-
-async fn secure(uri: &Uri, stream: Box<dyn Io>) -> Result<Box<dyn Io>, Error> {
-    let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
-    let context = tls::Context::load(tls::Options::default(), disk, clock)?;
-    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-    Ok(Box::new(tls::Connector::new(&context, tls::Protocol::Http1).connect(host, stream).await?))
 }
 
 /// The credentials in the proxy's URL, if it has any.

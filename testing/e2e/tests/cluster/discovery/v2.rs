@@ -161,7 +161,9 @@ fn an_https_service_is_reached_through_the_discovery_proxy() {
     });
     let mut cluster = members(vec![server_under_test()], &flags);
     let roots = ("SSL_CERT_FILE".to_owned(), ca.cert_file.display().to_string());
-    cluster.member(0).options.variables.push(roots);
+    // On a busy machine, parsing the system's roots can take the 5 s after which discovery fails.
+    let no_others = ("SSL_CERT_DIR".to_owned(), "/dev/null".to_owned());
+    cluster.member(0).options.variables.extend([roots, no_others]);
     cluster.start().unwrap();
     assert!(tunnels.try_recv().is_ok());
 }
