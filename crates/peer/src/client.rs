@@ -96,7 +96,10 @@ impl Client {
         let (parts, body) = response.into_parts();
         let body = http1::read_body(body, request.response_bytes_max).await;
         let body = body.map_err(Error::Body)?;
-        self.pool.put(request.url, connection);
+        // This status comes from another cluster, so a retry must look up the name again.
+        if parts.status != StatusCode::PRECONDITION_FAILED {
+            self.pool.put(request.url, connection);
+        }
         Ok(Response { status: parts.status, headers: parts.headers, body })
     }
 }

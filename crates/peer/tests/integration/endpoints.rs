@@ -219,6 +219,21 @@ fn hash_request(url: &PeerUrl) -> Request<'_> {
 }
 
 #[tokio::test]
+async fn client_keeps_no_connection_to_another_cluster() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+    let server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        while stream.read_u8().await.unwrap() != b'}' {}
+        stream.write_all(b"HTTP/1.1 412 Mismatch\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+        tokio::time::timeout(DEADLINE, stream.read_u8()).await.unwrap().unwrap_err();
+    };
+    let client = Client::default();
+    let (response, ()) = tokio::join!(client.send(hash_request(&url)), server);
+    assert_eq!(response.unwrap().status, StatusCode::PRECONDITION_FAILED);
+}
+
+#[tokio::test]
 async fn client_sends_a_body_with_get_and_reads_the_whole_response() {
     let response = b"HTTP/1.1 412 Precondition Failed\r\nX-A: b\r\nContent-Length: 20\r\n\r\n\
         cluster ID mismatch\n";
