@@ -1,12 +1,13 @@
 //! Finds out how far a connection to an endpoint gets, without a login or an RPC. This is internal
 //! to `etcdctl doctor`.
 
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use proto::oxetcd::v1::Certificate;
 
-use crate::route::Route;
+use crate::route::{Failures, Route};
 use crate::secure::Tls;
 use crate::target::Target;
 
@@ -14,6 +15,10 @@ use crate::target::Target;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Contact {
+    /// Its name did not resolve in time.
+    pub is_unresolved: bool,
+    /// It neither accepted nor refused the connection.
+    pub drops_dials: bool,
     /// It accepted the connection, and then sent nothing.
     pub hangs: bool,
     /// The client does not accept its certificate.
@@ -24,30 +29,71 @@ pub struct Contact {
     pub own: Vec<Certificate>,
 }
 
-/// Connects to `endpoint`, over TLS if `tls` is given. `timeout` applies to the dial, and again to
-/// the response. Cancel safe.
+/// Connects to `endpoint`, over TLS if `tls` is given. `timeout` applies to each of the lookup,
+/// the dial and the response. Cancel safe.
 pub async fn attempt(endpoint: &str, tls: Option<&Tls>, timeout: Duration) -> Contact {
+    let Ok(target) = Target::parse(endpoint) else { return Contact::default() };
+    let attempt = |route| attempt_on(route, endpoint, tls, timeout).boxed();
+    match Route::try_each(target, tls.is_some(), timeout, attempt).await {
+        Ok(contact) => contact,
+        // The proxy may be the only way. Otherwise the direct result counts, since a tunnel can hang.
+        Err(Failures { direct, proxied: Some(proxied) })
+            if direct.drops_dials || direct.is_unresolved =>
+        {
+            proxied
+        }
+        Err(Failures { direct, .. }) => direct,
+    }
+}
+
+/// Checks that the name in `endpoint`, if it has one, resolves. Cancel safe.
+///
+/// # Errors
+/// The resolver's error, or [`ErrorKind::TimedOut`].
+pub async fn look_up(endpoint: &str, timeout: Duration) -> io::Result<()> {
+    let Ok(target @ Target::Tcp(_)) = Target::parse(endpoint) else { return Ok(()) };
+    let host = target.host();
+    let lookups = async {
+        // The first may get the result of an earlier, slow lookup.
+        dial::resolve(host, 0).await?;
+        dial::resolve(host, 0).await.map(drop)
+    };
+    let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "a name server is slow or down"));
+    let found = tokio::time::timeout(timeout, lookups).await.unwrap_or_else(late);
+    found.map_err(|error| io::Error::new(error.kind(), format!("lookup {host}: {error}")))
+}
+
+/// Succeeds if the endpoint reacts.
+async fn attempt_on(
+    route: Route,
+    endpoint: &str,
+    tls: Option<&Tls>,
+    timeout: Duration,
+) -> Result<Contact, Contact> {
     let mut contact = Contact::default();
-    let Ok(target) = Target::parse(endpoint) else { return contact };
-    let open = |route: Route| async move { route.open(timeout).await }.boxed();
-    let dial = Route::try_each(target.clone(), tls.is_some(), timeout, open);
-    let Ok(Ok(socket)) = tokio::time::timeout(timeout, dial).await else { return contact };
+    if !route.has_proxy() && look_up(endpoint, timeout).await.is_err() {
+        return Err(Contact { is_unresolved: true, ..contact });
+    }
+    let socket = match tokio::time::timeout(timeout, route.open(Duration::MAX)).await {
+        Ok(Ok(socket)) => socket,
+        failed => return Err(Contact { drops_dials: failed.is_err(), ..contact }),
+    };
     let exchange = async {
         let Some(tls) = tls else {
-            let Ok(request) = crate::metrics::get(&target, "/version") else { return };
+            let Ok(request) = crate::metrics::get(&route.target, "/version") else { return };
             let Ok(mut connection) = http1::Connection::new(socket).await else { return };
             // An error is a reaction too.
             return drop(connection.send(request).await);
         };
         let connector = tls.connector(tls::Protocol::Http1);
-        let (presented, is_untrusted) = connector.presented(target.host(), socket).await;
+        let (presented, is_untrusted) = connector.presented(route.target.host(), socket).await;
         (contact.presented, contact.is_untrusted) = (certificates(presented), is_untrusted);
         if !contact.presented.is_empty() {
             contact.own = certificates(tls.context.expiries());
         }
     };
     let hangs = tokio::time::timeout(timeout, exchange).await.is_err();
-    Contact { hangs, ..contact }
+    if hangs { Err(Contact { hangs, ..contact }) } else { Ok(contact) }
 }
 
 fn certificates(expiries: Vec<tls::Expiry>) -> Vec<Certificate> {

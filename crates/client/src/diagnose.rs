@@ -7,7 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{StatusRequest, StatusResponse};
 use tonic::Request;
@@ -86,7 +86,13 @@ pub async fn diagnose(
     let config = Config { endpoints: endpoints.to_vec(), options, user: None };
     let Ok(dialer) = &Dialer::new(config, tls.cloned()) else { return Vec::new() };
     let probes = endpoints.iter().map(|endpoint| async move {
-        let result = tokio::time::timeout(timeout, probe(dialer, endpoint)).await;
+        let probed = tokio::time::timeout(timeout, probe(dialer, endpoint));
+        let (result, lookup) = join(probed, crate::contact::look_up(endpoint, timeout)).await;
+        if let (Err(_), Err(error)) = (&result, lookup)
+            && error.kind() == io::ErrorKind::TimedOut
+        {
+            return Some((endpoint.clone(), Problem::Dial(error.to_string())));
+        }
         let error = result.unwrap_or(Err(Error::Deadline)).err()?;
         let tls_failure = dialer.tls_for(endpoint).and_then(|tls| tls.failures().remove(endpoint));
         // Every member and proxy serves the probe, or refuses it with one of etcd's errors.

@@ -92,6 +92,10 @@ pub enum Cause {
     Hidden,
     /// The cluster with this ID responds there.
     OtherCluster(u64),
+    /// The lookup of its name fails, or is too slow.
+    Unresolved,
+    /// A connection is neither accepted nor refused.
+    DropsDials,
     /// The connection fails, or the cause is unknown.
     Other,
 }

@@ -189,7 +189,11 @@ async fn unreachable<P: Probe>(probe: &P, Refusal { kind, mut reason }: Refusal)
         if found == Cause::Hangs && !probe.has_responded() {
             reason = format!("{} accepts connections, but hangs", display::name(&shown.endpoint));
         }
-        if found != Cause::Other {
+        if found == Cause::Unresolved {
+            reason = format!("{}: the DNS lookup fails or is slow", display::name(&shown.endpoint));
+        }
+        // A URL that leads to the member shows more than one that does not.
+        if cause == Cause::Other || matches!(found, Cause::Hangs | Cause::Untrusted) {
             cause = found;
         }
         presented.push(shown);

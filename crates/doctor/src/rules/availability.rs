@@ -63,7 +63,14 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
         State::Unreachable(Cause::Hangs, why) => (Down::Hangs, &**why),
         State::Unreachable(Cause::Untrusted, _) if is_connected => return None,
         State::Unreachable(Cause::Untrusted, _) => (Down::CutOff, "runs, but has no peer"),
-        State::Unreachable(Cause::Other | Cause::OtherCluster(_), why) => (Down::Stopped, &**why),
+        // A fault of DNS or a firewall fails the peers' queries too, but not raft's open streams.
+        State::Unreachable(Cause::Unresolved | Cause::DropsDials, _) if is_connected => {
+            return None;
+        }
+        State::Unreachable(
+            Cause::Other | Cause::OtherCluster(_) | Cause::Unresolved | Cause::DropsDials,
+            why,
+        ) => (Down::Stopped, &**why),
         State::NotQueried | State::Unreachable(Cause::LocalUrls | Cause::Hidden, _)
             if is_silent =>
         {
@@ -255,14 +262,26 @@ pub fn member_down(facts: &Facts) -> Finding {
 
 pub fn member_unreachable(facts: &Facts) -> Finding {
     let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+    let mut is_network = false;
     for member in facts.members.iter().filter(|member| why_down(facts, member).is_none()) {
         if let State::Unreachable(
-            Cause::Hangs | Cause::Slow | Cause::Other | Cause::OtherCluster(_),
+            cause @ (Cause::Hangs
+            | Cause::Slow
+            | Cause::Other
+            | Cause::OtherCluster(_)
+            | Cause::Unresolved
+            | Cause::DropsDials),
             reason,
         ) = &member.state
         {
             evidence.push(format!("{}: {reason}", member.label()));
-            commands.push(member.on_host("ss -ltnp"));
+            if matches!(cause, Cause::Unresolved | Cause::DropsDials) {
+                is_network = true;
+                let check = |url| format!("curl -v -m 30 {}", quote(&format!("{url}/version")));
+                commands.extend(member.info.client_urls.iter().map(check));
+            } else {
+                commands.push(member.on_host("ss -ltnp"));
+            }
         }
     }
     Finding {
@@ -270,9 +289,14 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
         severity: Severity::Warning,
         summary: "A member runs, but its client URLs fail or are slow.".to_owned(),
         evidence,
-        advice: "See where it listens. Set --advertise-client-urls to a URL that clients can reach, \
-                 or add a working one to --endpoints. For a slow member, raise --command-timeout. \
-                 A permanent learner needs the URL of a current voter.",
+        advice: if is_network {
+            "Check the name servers of this machine, and the firewalls on the way to the member. If \
+             the URL is wrong, correct --advertise-client-urls, or add a working one to --endpoints."
+        } else {
+            "See where it listens. Set --advertise-client-urls to a URL that clients can reach, \
+             or add a working one to --endpoints. For a slow member, raise --command-timeout. \
+             A permanent learner needs the URL of a current voter."
+        },
         command: shell::lines(commands),
         last_resort: None,
     }

@@ -28,7 +28,11 @@ pub async fn dial_peers(
     for member in node.view().cluster.members().filter(|member| member.id != own) {
         let member_id = member.id.get();
         dials.extend(member.peer_urls.iter().cloned().map(|url| async move {
-            let error = dial(connector, &url, cluster.0, member_id, timeout).await.err();
+            let (dialed, lookup) = tokio::join!(
+                dial(connector, &url, cluster.0, member_id, timeout),
+                client::contact::look_up(&url, timeout)
+            );
+            let error = dialed.err().map(|error| lookup.err().map_or(error, |it| it.to_string()));
             Dial { member_id, url, error: error.unwrap_or_default() }
         }));
     }

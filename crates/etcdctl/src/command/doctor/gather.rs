@@ -147,6 +147,8 @@ impl Probe for Remote<'_> {
             let cause = match (contact.hangs, contact.is_untrusted) {
                 (true, _) => Cause::Hangs,
                 (_, true) if self.context.globals.tls.is_some() => Cause::Untrusted,
+                _ if contact.is_unresolved => Cause::Unresolved,
+                _ if contact.drops_dials => Cause::DropsDials,
                 _ => Cause::Other,
             };
             (presented(self.member.label(), &url, contact.presented), cause)
