@@ -14,6 +14,9 @@
 //!   client gets the refusal instead, which allows it to repeat a write.
 //! - A new HTTP/2 connection is also reset if it sends no request.
 //!
+//! A listener without descriptors for further clients looks dead to them too, except to probes. On
+//! HTTP/2 it refuses only the stream, since a probe may follow on the same connection.
+//!
 //! Invariant: a request that finds the member looking dead reaches no handler.
 
 use std::time::Duration;
@@ -35,9 +38,32 @@ const TLS_CLIENT_DELAY: Duration = Duration::from_millis(200);
 /// Immediate resets would raise the backoff of all clients while a whole cluster starts.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The beginnings of the paths that a full listener serves: the HTTP checks, and the calls of
+/// `etcdctl endpoint health` and `endpoint status`. gRPC's health check must fail, because clients
+/// choose their member by it.
+const PROBE_PATHS: [&str; 9] = [
+    "/health",
+    "/livez",
+    "/readyz",
+    "/metrics",
+    "/version",
+    "/etcdserverpb.Auth/Authenticate",
+    "/etcdserverpb.KV/Range",
+    "/etcdserverpb.Maintenance/Alarm",
+    "/etcdserverpb.Maintenance/Status",
+];
+
 /// Whether the server of a listener is in service. The default always is.
 #[derive(Clone, Debug, Default)]
-pub struct Availability(Option<Member>);
+pub struct Availability(Source);
+
+#[derive(Clone, Debug, Default)]
+enum Source {
+    #[default]
+    Always,
+    Member(Member),
+    Full,
+}
 
 #[derive(Clone, Debug)]
 struct Member {
@@ -56,6 +82,9 @@ pub(crate) enum Admission {
 }
 
 impl Availability {
+    /// For a connection that a full listener has accepted.
+    pub(crate) const FULL: Self = Self(Source::Full);
+
     /// Follows a member's reason for being out of service. `is_data_path` selects the requests for
     /// which the member can look dead, by their path without the query.
     #[must_use]
@@ -63,16 +92,29 @@ impl Availability {
         outage: watch::Receiver<Option<Outage>>,
         is_data_path: fn(&[u8]) -> bool,
     ) -> Self {
-        Self(Some(Member { outage, is_data_path }))
+        Self(Source::Member(Member { outage, is_data_path }))
     }
 
     pub(crate) fn is_in_service(&self) -> bool {
-        self.0.as_ref().is_none_or(|member| member.outage.borrow().is_none())
+        match &self.0 {
+            Source::Always => true,
+            Source::Member(member) => member.outage.borrow().is_none(),
+            Source::Full => false,
+        }
+    }
+
+    pub(crate) const fn is_full(&self) -> bool {
+        matches!(self.0, Source::Full)
     }
 
     /// The treatment of a request for `path`.
     pub(crate) fn admit(&self, path: &[u8]) -> Admission {
-        let Some(member) = &self.0 else { return Admission::Serve };
+        let is_probe = || PROBE_PATHS.iter().any(|it| path.starts_with(it.as_bytes()));
+        let member = match &self.0 {
+            Source::Member(member) => member,
+            Source::Full if !is_probe() => return Admission::Reset,
+            Source::Full | Source::Always => return Admission::Serve,
+        };
         let outage = *member.outage.borrow();
         match outage.filter(|_| (member.is_data_path)(path)) {
             None => Admission::Serve,
@@ -84,7 +126,11 @@ impl Availability {
     /// The same for an HTTP/2 connection that has never found the server in service.
     pub(crate) fn admit_http2<M>(&self, head: Head<'_, M>) -> Admission {
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
-        if is_from_oxetcd_client(head) { Admission::Serve } else { self.admit(path) }
+        if !self.is_full() && is_from_oxetcd_client(head) {
+            Admission::Serve
+        } else {
+            self.admit(path)
+        }
     }
 
     /// Resolves after [`START_TIMEOUT`], unless the server enters service before.
@@ -96,7 +142,9 @@ impl Availability {
 
     /// Resolves when a new HTTP/2 connection is reset, unless it has sent a request.
     pub(crate) async fn first_request_timeout(self, is_tls: bool) {
-        let _ = tokio::time::timeout(START_TIMEOUT, self.wait_until(looks_dead)).await;
+        if !self.is_full() {
+            let _ = tokio::time::timeout(START_TIMEOUT, self.wait_until(looks_dead)).await;
+        }
         let delay = if is_tls { TLS_CLIENT_DELAY } else { Duration::ZERO };
         tokio::time::sleep(delay + FIRST_REQUEST_TIMEOUT).await;
     }
@@ -113,8 +161,11 @@ impl Availability {
 
     async fn wait_until(self, is_wanted: fn(Option<Outage>) -> bool) {
         let is_reached = match self.0 {
-            Some(mut member) => member.outage.wait_for(|now| is_wanted(*now)).await.is_ok(),
-            None => is_wanted(None),
+            Source::Member(mut member) => {
+                member.outage.wait_for(|now| is_wanted(*now)).await.is_ok()
+            }
+            Source::Always => is_wanted(None),
+            Source::Full => false,
         };
         if !is_reached {
             std::future::pending().await

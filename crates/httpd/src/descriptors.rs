@@ -1,42 +1,122 @@
 //! Shares a process's file descriptors among its listeners.
+//!
+//! Invariant: a listener stays reachable when the shared descriptors are used up. One for peers or
+//! metrics closes its idle connections. Most clients have a watch open, so their listener keeps its
+//! connections, and serves only probes on further ones.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use rustix::process::{Resource, getrlimit};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// How long a listener with a reserve waits for a descriptor before it closes its idle connections.
-/// Its newest connection has this time to send a request.
+/// How long a listener waits for a descriptor before it counts as full. Its newest connection has
+/// this time to send a request.
 const EXHAUSTED_TIMEOUT: Duration = Duration::from_millis(500);
+/// The reserves for each kind of listener.
+const PEER_DESCRIPTORS: usize = 48;
+const METRICS_DESCRIPTORS: usize = 8;
+const PROBE_DESCRIPTORS: usize = 8;
+/// What the clients of a proxy leave for the reserves and for its own connections and files.
+const PROXY_DESCRIPTORS: usize = 64;
 
-/// The descriptors that a listener may use for connections. Neither semaphore may be closed.
+/// Notified when a listener for clients becomes full.
+static CLIENTS_WAIT: Notify = Notify::const_new();
+
+/// The process's limit on open files.
+#[must_use]
+pub fn descriptor_limit() -> usize {
+    let limit = getrlimit(Resource::Nofile).current.and_then(|it| usize::try_from(it).ok());
+    limit.unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS)
+}
+
+/// The shared permits of a proxy in which a client needs `per_client` descriptors.
+#[must_use]
+pub fn proxy_descriptors(per_client: usize) -> Arc<Semaphore> {
+    let limit = descriptor_limit();
+    Arc::new(Semaphore::new((limit - PROXY_DESCRIPTORS.min(limit / 2)) / per_client))
+}
+
+/// The descriptors that the listeners of one kind may use for connections.
 #[derive(Clone, Debug)]
 pub struct Descriptors {
-    /// For all listeners.
-    pub shared: Arc<Semaphore>,
-    /// Only for this kind of listener, which must stay reachable. When no descriptor is left, it
-    /// closes its idle connections, and the others after their current requests.
-    pub reserve: Option<Arc<Semaphore>>,
+    shared: Arc<Semaphore>,
+    reserve: Arc<Semaphore>,
+    reserved: usize,
+    is_for_clients: bool,
 }
 
 impl Descriptors {
+    /// For `sockets` listeners of one kind. `shared` is for all kinds, and must never be closed.
+    #[must_use]
+    pub fn new(shared: Arc<Semaphore>, kind: tls::ListenerKind, sockets: usize) -> Self {
+        let (reserved, is_for_clients) = match kind {
+            tls::ListenerKind::Client => (PROBE_DESCRIPTORS, true),
+            tls::ListenerKind::Peer => (PEER_DESCRIPTORS, false),
+            tls::ListenerKind::Metrics => (METRICS_DESCRIPTORS, false),
+        };
+        // Each socket holds a permit while it waits for a connection.
+        Self {
+            shared,
+            reserve: Arc::new(Semaphore::new(reserved + sockets)),
+            reserved,
+            is_for_clients,
+        }
+    }
+
     /// Waits for a descriptor, and may call `close_idle` to free some.
     pub(crate) async fn acquire(&self, close_idle: impl FnOnce()) -> Option<OwnedSemaphorePermit> {
         let shared = Arc::clone(&self.shared).acquire_owned();
-        let Some(reserve) = &self.reserve else { return shared.await.ok() };
+        if self.is_for_clients {
+            return shared.await.ok();
+        }
         let make_room = async {
             tokio::time::sleep(EXHAUSTED_TIMEOUT).await;
             tracing::warn!(
                 "closing idle connections, because the open-file limit is nearly reached"
             );
             close_idle();
-            std::future::pending().await
+            pending().await
         };
         tokio::select! {
             biased;
-            permit = Arc::clone(reserve).acquire_owned() => permit.ok(),
+            permit = Arc::clone(&self.reserve).acquire_owned() => permit.ok(),
             permit = shared => permit.ok(),
             never = make_room => never,
         }
+    }
+
+    /// Whether a listener that closes idle connections has only its reserve.
+    pub(crate) fn are_scarce(&self) -> bool {
+        !self.is_for_clients && self.shared.available_permits() == 0
+    }
+
+    /// Resolves when clients need the shared descriptors that some of the `open` connections hold.
+    pub(crate) async fn reclaimed(own: Option<&Self>, open: usize) {
+        match own {
+            Some(own) if !own.is_for_clients && open > own.reserved => {
+                CLIENTS_WAIT.notified().await
+            }
+            _ => pending().await,
+        }
+    }
+
+    /// Runs while [`acquire`](Self::acquire) waits. Sets `is_full` after a timeout, and from then on
+    /// returns a descriptor for a probe. `None` unless the listener is for clients.
+    pub(crate) async fn acquire_for_probe(
+        &self,
+        is_full: &mut bool,
+    ) -> Option<OwnedSemaphorePermit> {
+        if !self.is_for_clients {
+            return None;
+        }
+        if !*is_full {
+            tokio::time::sleep(EXHAUSTED_TIMEOUT).await;
+            tracing::warn!("refusing new clients, because the open-file limit is nearly reached");
+            *is_full = true;
+            CLIENTS_WAIT.notify_waiters();
+        }
+        Arc::clone(&self.reserve).acquire_owned().await.ok()
     }
 }

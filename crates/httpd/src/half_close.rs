@@ -17,8 +17,16 @@ use crate::multiplex::HttpService;
 
 /// The first path segment of each check, and the seconds for which it outlasts the end of the input.
 /// A health check whose client has really given up must soon count as failed.
-const CHECKS: [(&str, u8); 5] =
-    [("metrics", 10), ("version", 10), ("health", 1), ("livez", 1), ("readyz", 1)];
+const CHECKS: [(&str, u8); 8] = [
+    ("metrics", 10),
+    ("version", 10),
+    ("health", 1),
+    ("livez", 1),
+    ("readyz", 1),
+    ("proxy", 10),
+    ("debug", 1),
+    ("members", 1),
+];
 
 /// The state of one connection.
 #[derive(Default)]

@@ -27,7 +27,7 @@ pub mod serve;
 
 pub use availability::{Availability, OUT_OF_SERVICE};
 pub use connection::{Connection, Security};
-pub use descriptors::Descriptors;
+pub use descriptors::{Descriptors, descriptor_limit, proxy_descriptors};
 pub use endpoints::{Endpoints, ROUTES};
 pub use listener::{Address, Listener, Stream};
 pub use multiplex::RequestBody;

@@ -37,3 +37,7 @@ pub const TLS_BUFFER_BYTES_MAX: usize = 320 << 10;
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a connection that the server has shut down waits for the client to close it.
 pub const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a connection to a full listener may send requests.
+pub const PROBE_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// How much longer their responses may take.
+pub const PROBE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -12,6 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
@@ -41,6 +42,8 @@ pub(crate) struct Lingering {
     stream: Stream,
     pub(crate) reset: Reset,
     pub(crate) half_close: HalfClose,
+    /// How long a shutdown waits for the client.
+    pub(crate) timeout: Duration,
     /// The linger deadline, set when the write side is shut down.
     deadline: Option<Pin<Box<Sleep>>>,
     /// Counts the socket against the limits, also after an HTTP upgrade has moved it.
@@ -50,7 +53,14 @@ pub(crate) struct Lingering {
 impl Lingering {
     pub(crate) fn new(stream: Stream) -> Self {
         let (reset, half_close) = (Reset::default(), HalfClose::default());
-        Self { stream, reset, half_close, deadline: None, permits: [None, None] }
+        Self {
+            stream,
+            reset,
+            half_close,
+            timeout: limits::LINGER_TIMEOUT,
+            deadline: None,
+            permits: [None, None],
+        }
     }
 
     pub(crate) const fn get_ref(&self) -> &Stream {
@@ -124,9 +134,8 @@ impl AsyncWrite for Lingering {
         if this.deadline.is_none() {
             ready!(Pin::new(&mut this.stream).poll_shutdown(context))?;
         }
-        let deadline = this
-            .deadline
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(limits::LINGER_TIMEOUT)));
+        let deadline =
+            this.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(this.timeout)));
         while deadline.as_mut().poll(context).is_pending() {
             let mut bytes = [0; 4096];
             let mut dropped = ReadBuf::new(&mut bytes);

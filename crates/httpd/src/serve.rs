@@ -60,7 +60,7 @@ pub struct Limits {
     /// How often clients may ping; `None` sets no limit.
     pub ping_policy: Option<PingPolicy>,
     /// Limits the open connections; listeners may share it. At the limit, new connections wait in
-    /// the kernel's backlog.
+    /// the kernel's backlog, unless `descriptors` has a reserve for probes.
     pub connections: Option<Arc<Semaphore>>,
     /// Limits them further, together with those of other kinds of listeners.
     pub descriptors: Option<Descriptors>,
@@ -188,32 +188,24 @@ async fn accept_until_stopped(
     let mut connections = JoinSet::new();
     // Stops the connections that were accepted so far.
     let mut closing = watch::Sender::new(false);
+    let mut is_full = false;
     loop {
+        let next = accept(&listener, &settings, &mut closing, &mut is_full);
         tokio::select! {
             biased;
             () = stop_requested(&mut stop) => break,
+            () = Descriptors::reclaimed(settings.descriptors.as_ref(), connections.len()) => {
+                std::mem::take(&mut closing).send_replace(true);
+            }
             Some(_) = connections.join_next() => {}
-            (permits, accepted) = accept(&listener, &settings, &mut closing) => match accepted {
+            (permits, accepted) = next => match accepted {
+                Ok(stream) if is_full => {
+                    connections.spawn(serve_probe(Arc::clone(&shared), stream, permits));
+                }
                 Ok(stream) => {
-                    let (shared, mut stop) = (Arc::clone(&shared), closing.subscribe());
-                    connections.spawn(async move {
-                        let (security, handlers, settings) = &*shared;
-                        let availability = &settings.availability;
-                        let established = tokio::select! {
-                            established = security.establish(stream, availability) => established,
-                            () = stop_requested(&mut stop) => None,
-                        };
-                        let Some((stream, remote)) = established else { return };
-                        let stream = Lingering::new(stream).with_permits(permits);
-                        let config = settings.http2(remote.is_tls);
-                        let allows_http2 = remote.is_tls || settings.allows_plain_http2;
-                        let (service, http2) = handlers(remote);
-                        let handlers = (service, allows_http2.then_some(http2));
-                        let served = connection(stream, config, handlers, availability, stop).await;
-                        if let Err(error) = served {
-                            tracing::debug!(%error, "connection closed with an error");
-                        }
-                    });
+                    let (shared, stop) = (Arc::clone(&shared), closing.subscribe());
+                    let availability = settings.availability.clone();
+                    connections.spawn(serve_socket(shared, stream, permits, availability, stop));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a connection");
@@ -229,23 +221,82 @@ async fn accept_until_stopped(
     let _ = tokio::time::timeout(settings.drain_timeout, drained).await;
 }
 
-/// Accepts a connection once the limits allow it.
+/// Accepts a connection once the limits allow it. It is only for a probe if `is_full` is then set.
 async fn accept(
     listener: &Listener,
     settings: &Limits,
     closing: &mut watch::Sender<bool>,
+    is_full: &mut bool,
 ) -> (Permits, io::Result<Stream>) {
-    let connection = match &settings.connections {
-        // The semaphore is never closed.
-        Some(connections) => Arc::clone(connections).acquire_owned().await.ok(),
-        None => None,
+    let permits = async {
+        let connection = match &settings.connections {
+            // The semaphore is never closed.
+            Some(connections) => Arc::clone(connections).acquire_owned().await.ok(),
+            None => None,
+        };
+        let close_idle = || _ = std::mem::take(closing).send_replace(true);
+        match &settings.descriptors {
+            Some(descriptors) => [connection, descriptors.acquire(close_idle).await],
+            None => [connection, None],
+        }
     };
-    let close_idle = || _ = std::mem::take(closing).send_replace(true);
-    let descriptor = match &settings.descriptors {
-        Some(descriptors) => descriptors.acquire(close_idle).await,
-        None => None,
+    let probe = async {
+        let permit = settings.descriptors.as_ref()?.acquire_for_probe(is_full).await?;
+        Some(([None, Some(permit)], listener.accept().await))
     };
-    ([connection, descriptor], listener.accept().await)
+    let permits = tokio::select! {
+        biased;
+        permits = permits => permits,
+        Some(accepted) = probe => return accepted,
+    };
+    *is_full = false;
+    (permits, listener.accept().await)
+}
+
+/// What the connections of a listener share.
+type Shared = Arc<(Security, Handlers, Limits)>;
+
+/// Serves a connection to a full listener, briefly.
+async fn serve_probe(shared: Shared, stream: Stream, permits: Permits) {
+    let (stop, stopped) = watch::channel(false);
+    let expired = async {
+        tokio::time::sleep(limits::PROBE_REQUEST_TIMEOUT).await;
+        stop.send_replace(true);
+        tokio::time::sleep(limits::PROBE_RESPONSE_TIMEOUT).await;
+    };
+    tokio::select! {
+        biased;
+        () = serve_socket(shared, stream, permits, Availability::FULL, stopped) => {}
+        () = expired => {}
+    }
+}
+
+async fn serve_socket(
+    shared: Shared,
+    stream: Stream,
+    permits: Permits,
+    availability: Availability,
+    mut stop: watch::Receiver<bool>,
+) {
+    let (security, handlers, settings) = &*shared;
+    let established = tokio::select! {
+        established = security.establish(stream, &availability) => established,
+        () = stop_requested(&mut stop) => None,
+    };
+    let Some((stream, remote)) = established else { return };
+    let mut stream = Lingering::new(stream).with_permits(permits);
+    if availability.is_full() || settings.descriptors.as_ref().is_some_and(Descriptors::are_scarce)
+    {
+        // The next probe may be waiting for the descriptor.
+        stream.timeout = Duration::ZERO;
+    }
+    let config = settings.http2(remote.is_tls);
+    let allows_http2 = remote.is_tls || settings.allows_plain_http2;
+    let (service, http2) = handlers(remote);
+    let handlers = (service, allows_http2.then_some(http2));
+    if let Err(error) = connection(stream, config, handlers, &availability, stop).await {
+        tracing::debug!(%error, "connection closed with an error");
+    }
 }
 
 /// Hides a service's type, so that the code of a connection is not compiled for each service.
@@ -315,6 +366,7 @@ async fn serve_http1(
     mut stop: watch::Receiver<bool>,
 ) -> hyper::Result<()> {
     let has_request = Arc::new(AtomicBool::new(false));
+    let keeps_alive = !availability.is_full();
     let on_request = Arc::clone(&has_request);
     let service = service_fn(move |request: Request<Incoming>| {
         on_request.store(true, Ordering::Relaxed);
@@ -344,6 +396,7 @@ async fn serve_http1(
     let served = http1::Builder::new()
         // hyper's header timeout would also close idle keep-alive connections.
         .header_read_timeout(None)
+        .keep_alive(keeps_alive)
         .max_headers(limits::HTTP1_HEADERS_MAX)
         .max_buf_size(limits::HEADER_BYTES_MAX as usize)
         .serve_connection(TokioIo::new(stream), service)

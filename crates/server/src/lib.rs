@@ -23,6 +23,7 @@ mod console_source;
 mod continuous_backup;
 mod data_paths;
 mod deployment;
+mod descriptors;
 mod environment;
 mod error;
 mod gateway_metrics;

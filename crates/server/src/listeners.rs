@@ -4,14 +4,13 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::{Config, SocketOptions};
 use futures_util::future::join_all;
 use httpd::{Address, Descriptors, Limits, Listener, PingPolicy, Security};
 use membership::Url;
-use rustix::process::{Resource, getrlimit};
 use tls::ListenerKind;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -19,13 +18,7 @@ use tokio::task::JoinSet;
 use crate::peers::PeerService;
 use crate::router::{Routes, Traffic};
 use crate::transport_security::TransportSecurity;
-use crate::{Error, go_error_text};
-
-/// File descriptors that clients cannot use up: for the WAL, the database, snapshots and peers.
-const RESERVED_DESCRIPTORS: usize = 150;
-/// The parts of them for the peer and the metrics listeners.
-const PEER_DESCRIPTORS: usize = 64;
-const METRICS_DESCRIPTORS: usize = 8;
+use crate::{Error, descriptors, go_error_text};
 
 /// How long client connections stay in the backlog of a member that is not ready. Most starts take
 /// less, so a script's first health check succeeds, as with Go etcd.
@@ -113,7 +106,7 @@ impl Listeners {
         limits: Limits,
         stop: watch::Receiver<bool>,
     ) {
-        let limits = Limits { descriptors: self.descriptors(PEER_DESCRIPTORS), ..limits };
+        let limits = Limits { descriptors: Some(self.descriptors(ListenerKind::Peer)), ..limits };
         let mut tasks = JoinSet::new();
         for Bound { urls, listener, security } in self.0 {
             tracing::info!(address = %urls[0], "serving peer traffic");
@@ -126,14 +119,13 @@ impl Listeners {
 
     /// Serves metrics and health until `stop` turns true.
     pub async fn serve_metrics(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
-        let limits = Limits { descriptors: self.descriptors(METRICS_DESCRIPTORS), ..limits };
+        let limits =
+            Limits { descriptors: Some(self.descriptors(ListenerKind::Metrics)), ..limits };
         self.serve(Traffic::Metrics, routes, limits, stop).await;
     }
 
-    fn descriptors(&self, reserved: usize) -> Option<Descriptors> {
-        // Each socket holds a permit while it waits for a connection.
-        let reserve = Some(Arc::new(Semaphore::new(reserved + self.0.len())));
-        shared_descriptors().map(|shared| Descriptors { reserve, ..shared })
+    pub fn descriptors(&self, kind: ListenerKind) -> Descriptors {
+        Descriptors::new(descriptors::shared(), kind, self.0.len())
     }
 
     async fn serve(
@@ -163,7 +155,7 @@ pub struct ClientListeners {
     grpc: Listeners,
     /// `--listen-client-http-urls`. Without any, `grpc` serves HTTP too.
     http: Listeners,
-    pub connections_max: usize,
+    connections_max: usize,
     ping_min_time: Duration,
 }
 
@@ -172,7 +164,7 @@ impl ClientListeners {
     pub async fn bind(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
         let bind = |urls| Listeners::bind(urls, ListenerKind::Client, config.sockets, security);
         Ok(Self {
-            connections_max: client_connections_max()?,
+            connections_max: descriptors::client_connections_max()?,
             ping_min_time: config.ping_min_time,
             grpc: bind(&config.listen_client_urls).await?,
             http: bind(&config.listen_client_http_urls).await?,
@@ -181,6 +173,10 @@ impl ClientListeners {
 
     pub fn sockets(&self) -> impl Iterator<Item = &Bound> {
         self.grpc.0.iter().chain(&self.http.0)
+    }
+
+    pub fn descriptors(&self) -> Descriptors {
+        Descriptors::new(descriptors::shared(), ListenerKind::Client, self.sockets().count())
     }
 
     /// Closes each connection as it arrives, here and on `metrics`, until the future is dropped.
@@ -196,7 +192,7 @@ impl ClientListeners {
         let stream_window = routes.stream_window();
         let limits = Limits {
             connections: Some(Arc::clone(&connections)),
-            descriptors: shared_descriptors(),
+            descriptors: Some(self.descriptors()),
             stream_window,
             ..limits
         };
@@ -239,27 +235,6 @@ pub fn limits(config: &Config) -> Limits {
         ping_timeout: config.client_pings.timeout,
         ..Limits::default()
     }
-}
-
-/// The descriptors that are not reserved. All servers in the process share them, as they do its limit.
-fn shared_descriptors() -> Option<Descriptors> {
-    static SHARED: OnceLock<Arc<Semaphore>> = OnceLock::new();
-    // A limit that is too low has failed the start.
-    let count = client_connections_max().ok()?;
-    let shared = Arc::clone(SHARED.get_or_init(|| Arc::new(Semaphore::new(count))));
-    Some(Descriptors { shared, reserve: None })
-}
-
-fn client_connections_max() -> Result<usize, Error> {
-    let limit = getrlimit(Resource::Nofile).current;
-    let limit = limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-    if limit <= RESERVED_DESCRIPTORS {
-        return Err(Error::Fatal(format!(
-            "file descriptor limit of etcd process is too low; please set higher (limit: {limit}, \
-             recommended-limit: {RESERVED_DESCRIPTORS})"
-        )));
-    }
-    Ok((limit - RESERVED_DESCRIPTORS).min(Semaphore::MAX_PERMITS))
 }
 
 fn log_serving(traffic: Traffic, url: &Url) {

@@ -9,7 +9,8 @@ use http::Request;
 use httpd::{Availability, Limits, RequestBody, reply_while_repairing};
 use hyper::service::service_fn;
 use service::Outage;
-use tokio::sync::{Semaphore, SetOnce, watch};
+use tls::ListenerKind;
+use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
 use crate::data_paths::is_data_path;
@@ -27,14 +28,16 @@ pub async fn serve_during<T>(
     metrics: &Listeners,
 ) -> T {
     let (finish, finished) = watch::channel(false);
-    let connections = Arc::new(Semaphore::new(clients.connections_max));
-    let clients = clients.sockets().map(|bound| (bound, Some(Arc::clone(&connections))));
+    let (for_clients, for_metrics) =
+        (clients.descriptors(), metrics.descriptors(ListenerKind::Metrics));
+    let clients = clients.sockets().map(|bound| (bound, &for_clients));
     let mut tasks = JoinSet::new();
-    for (bound, connections) in clients.chain(metrics.0.iter().map(|bound| (bound, None))) {
+    for (bound, descriptors) in clients.chain(metrics.0.iter().map(|bound| (bound, &for_metrics))) {
+        let descriptors = Some(descriptors.clone());
         let availability =
             Availability::new(watch::channel(Some(Outage::Repairing)).1, is_data_path);
         let limits =
-            Limits { availability, connections, drain_timeout: DRAIN_TIMEOUT, ..Limits::default() };
+            Limits { availability, descriptors, drain_timeout: DRAIN_TIMEOUT, ..Limits::default() };
         let (listener, security) = (Arc::clone(&bound.listener), bound.security.clone());
         let (repair_began, finished) = (Arc::clone(repair_began), finished.clone());
         tasks.spawn(async move {

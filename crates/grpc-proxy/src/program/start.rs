@@ -9,7 +9,7 @@ use diagnostics::Profiles;
 use dns_srv::{Dns, SystemDns};
 use flow::{MemoryPlan, RequestBudget};
 use go_format::{go_error_text, quote};
-use httpd::{Address, Listener, Security};
+use httpd::{Address, Descriptors, Listener, Security};
 use telemetry::{Level, Registry};
 use tls::{Acceptor, Context, ListenerKind};
 
@@ -33,6 +33,7 @@ pub struct Host {
 
 /// Serves until the process exits. Returns only the reason for a failed start.
 pub async fn serve(options: Options, command_line: &[String], host: Host) -> Result<(), String> {
+    client::use_proxy_variables();
     let upstream_tls = security::upstream(&options.upstream_tls)?;
     let listener_tls = security::listener(&options).map_err(|error| error.to_string())?;
     let security = secure(listener_tls.as_ref(), ListenerKind::Client)?;
@@ -60,18 +61,20 @@ pub async fn serve(options: Options, command_line: &[String], host: Host) -> Res
     let routes = Routes::new(proxy, budget, &registry, send_bytes_max, profiles);
 
     let (_stop, stopped) = tokio::sync::watch::channel(false);
-    let serve = |listener, security, scope| {
+    let shared = httpd::proxy_descriptors(1);
+    let serve = |listener, security, scope, kind| {
         let routes = Arc::clone(&routes);
         let handlers = move |connection| routes.handlers(scope, &connection);
-        let (limits, stopped) = (limits.clone(), stopped.clone());
-        httpd::serve_with_exchanges(listener, security, handlers, limits, stopped)
+        let descriptors = Some(Descriptors::new(Arc::clone(&shared), kind, 1));
+        let limits = httpd::Limits { descriptors, ..limits.clone() };
+        httpd::serve_with_exchanges(listener, security, handlers, limits, stopped.clone())
     };
     if let Some((listener, security)) = metrics_listener {
-        tokio::spawn(serve(listener, security, Scope::Metrics));
+        tokio::spawn(serve(listener, security, Scope::Metrics, ListenerKind::Metrics));
     }
     tracing::info!(address, "started gRPC proxy");
     (host.on_ready)();
-    serve(listener, security, Scope::Clients).await;
+    serve(listener, security, Scope::Clients, ListenerKind::Client).await;
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use http2::{Closed, Config, Connection, Event, Exchange, Head, PREFACE};
+use http2::{Closed, Config, Connection, ErrorCode, Event, Exchange, Head, PREFACE};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::task::{coop, yield_now};
 use tokio::time::Sleep;
@@ -199,6 +199,10 @@ impl<E: Exchange> Driver<E> {
                     self.is_silent = false;
                     let head = self.connection.head();
                     match self.in_service.as_ref().map(|_| self.availability.admit_http2(head)) {
+                        Some(Admission::Reset) if self.availability.is_full() => {
+                            self.connection.reset(stream, ErrorCode::REFUSED_STREAM);
+                            continue;
+                        }
                         Some(Admission::Reset) => {
                             self.must_reset = true;
                             return;

@@ -21,6 +21,8 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 use types::{ClusterId, MemberId};
 
+use crate::descriptors::Budgeted;
+
 /// The limit on a peer's response, which may list all keys of a lease.
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
 /// The most inbound events that share one step of raft.
@@ -54,7 +56,7 @@ impl PeerNetwork {
         runtime: &Handle,
     ) -> Self {
         Self {
-            client: Client::new(Arc::clone(&connector)),
+            client: Client::new(Arc::new(Budgeted::new(Arc::clone(&connector)))),
             connector,
             advertised: config.advertise_peer_urls.iter().map(ToString::to_string).collect(),
             dial_timeout: Duration::from_secs(1) + config.election,

@@ -28,6 +28,8 @@ use crate::trial::MEMBER_ID_HEADER;
 
 /// The limit on a request body, in bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;
+/// A request whose body never arrives must not keep its descriptor.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout field of an inbound request. The requesting peer's own timeout is the one that
 /// applies.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -159,7 +161,11 @@ async fn serve_endpoint(
         }
         return reply;
     }
-    let body = match Limited::new(body, BODY_BYTES_MAX).collect().await {
+    let collecting = Limited::new(body, BODY_BYTES_MAX).collect();
+    let Ok(collected) = tokio::time::timeout(BODY_TIMEOUT, collecting).await else {
+        return text(StatusCode::REQUEST_TIMEOUT, "error reading body");
+    };
+    let body = match collected {
         Ok(collected) => collected.to_bytes(),
         Err(error) if error.is::<http_body_util::LengthLimitError>() => {
             return text(StatusCode::PAYLOAD_TOO_LARGE, "request body too large");

@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use config::{Config, Discovery};
 use env::{Disk, RealClock};
-use httpd::Limits;
+use httpd::{Descriptors, Limits};
 use telemetry::json_strings;
+use tls::ListenerKind;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use v2proxy::{ClusterFile, Dialer, Proxy, Refresher, Timeouts};
@@ -35,6 +36,10 @@ pub async fn serve(
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
         started = Box::pin(start(config, disk)) => started?,
     };
+    // Each client's request has its own connection to a member.
+    let shared = httpd::proxy_descriptors(2);
+    let descriptors = Some(Descriptors::new(shared, ListenerKind::Client, listeners.0.len()));
+    let limits = Limits { descriptors, ..Limits::default() };
     let mut tasks = JoinSet::new();
     for Bound { urls, listener, security } in listeners.0 {
         for url in urls {
@@ -42,7 +47,7 @@ pub async fn serve(
         }
         let routes = Arc::clone(&routes);
         let service = move |connection| routes::service(&routes, &connection);
-        tasks.spawn(httpd::serve(listener, security, service, Limits::default(), stop.clone()));
+        tasks.spawn(httpd::serve(listener, security, service, limits.clone(), stop.clone()));
     }
     on_ready();
     tokio::select! {

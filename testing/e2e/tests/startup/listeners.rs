@@ -35,6 +35,15 @@ fn half_close_gets_the_response_to_a_check_and_cancels_a_watch() {
 }
 
 #[test]
+fn peer_request_without_its_body_is_closed() {
+    let member = Member::started("no-body", server_under_test(), &[]);
+    let mut stream = TcpStream::connect(("127.0.0.1", member.peer_port())).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    stream.write_all(b"POST /leases HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n").unwrap();
+    assert!(std::io::read_to_string(stream).unwrap().starts_with("HTTP/1.1 408"));
+}
+
+#[test]
 fn peer_url_among_the_endpoints_gets_no_request() {
     let member = Member::started("peer-url", server_under_test(), &[]);
     e2e::runtime().block_on(async {

@@ -4,9 +4,11 @@ use harness::poll::DEADLINE;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use e2e::{Member, runtime, script, server_under_test};
+use futures_util::future::join_all;
+use proto::etcdserverpb::LeaseTimeToLiveRequest;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
@@ -65,11 +67,79 @@ fn idle_connections_lock_out_no_peer_and_no_probe() {
     limited(&mut member, &format!("-n {DESCRIPTORS}"));
     member.start();
     let mut idle = Vec::new();
-    for (port, path) in [(metrics.number(), "/livez"), (member.peer_port(), "/members")] {
+    let (clients, peers) = (member.client_port(), member.peer_port());
+    for (port, path) in [(metrics.number(), "/livez"), (peers, "/members"), (clients, "/readyz")] {
         idle.extend((0..DESCRIPTORS).map(|_| idle_connection(port)));
         assert_eq!(harness::poll::until(path, || harness::http_get(port, path)).status, 200);
     }
+    let succeeds = |line: &str| {
+        let mut command = Command::new(server_under_test().with_file_name("etcdctl"));
+        command.args(["--endpoints", &member.endpoint()]).args(line.split(' '));
+        command.output().unwrap().status.success()
+    };
+    harness::poll::until("a probe by etcdctl", || succeeds("endpoint health"));
     assert!(!member.server().log().contains("failed to accept"));
+    drop(idle);
+    harness::poll::until("new clients are served again", || succeeds("put k v"));
+}
+
+#[test]
+fn clients_get_the_descriptors_of_idle_peer_connections() {
+    e2e::raise_descriptor_limit();
+    let mut member = Member::new("borrowed", server_under_test(), &[]);
+    limited(&mut member, &format!("-n {DESCRIPTORS}"));
+    member.start();
+    // Too few to fill the peer listener, which would then close them for its own sake.
+    let mut peers = Vec::from_iter((0..120).map(|_| idle_connection(member.peer_port())));
+    peers.iter_mut().for_each(|peer| peer.read_exact(&mut [0]).unwrap());
+    let _clients = Vec::from_iter((0..60).map(|_| idle_connection(member.client_port())));
+    runtime().block_on(async {
+        let put = async || timeout(DEADLINE, member.api().await.put(b"k", b"v")).await.unwrap();
+        harness::poll::until_async("a new client writes", put).await;
+    });
+}
+
+#[test]
+fn idle_clients_lock_out_no_probe_of_a_proxy() {
+    e2e::raise_descriptor_limit();
+    let mut member = Member::started("proxied", server_under_test(), &["--enable-v2"]);
+    limited(&mut member, &format!("-n {DESCRIPTORS}"));
+    for line in [
+        format!("grpc-proxy start --endpoints={} --listen-addr=", member.endpoint()),
+        format!(
+            "--proxy=on --initial-cluster=proxied={} --listen-client-urls=http://",
+            member.peer_url()
+        ),
+    ] {
+        let reserved = harness::Port::take().unwrap();
+        let (port, mut command) = (reserved.number(), Command::new(&member.options.program));
+        command.args(format!("{line}127.0.0.1:{port}").split(' ')).current_dir(member.folder());
+        let _proxy = harness::Background(command.stderr(Stdio::null()).spawn().unwrap());
+        let is_healthy = || harness::http_get(port, "/health").is_ok_and(|it| it.status == 200);
+        harness::poll::until(&line, is_healthy);
+        let _idle = Vec::from_iter((0..DESCRIPTORS).map(|_| idle_connection(port)));
+        harness::poll::until(&line, is_healthy);
+    }
+}
+
+#[test]
+fn forwarded_requests_cannot_use_up_the_descriptors_of_the_wal() {
+    e2e::raise_descriptor_limit();
+    let mut wrapper = Member::new("forwarding", server_under_test(), &[]);
+    limited(&mut wrapper, &format!("-n {DESCRIPTORS}"));
+    let programs = vec![wrapper.options.program.clone(); 2];
+    let cluster = e2e::clusters::started(programs, &["--unsafe-no-fsync"]);
+    runtime().block_on(async {
+        let follower = &cluster.members()[1 - e2e::clusters::wait_for_leader(&cluster).await];
+        let api = e2e::Api::connect(&follower.endpoint(), None).await;
+        let request = LeaseTimeToLiveRequest { id: 1, keys: false };
+        let forward = async || api.lease.clone().lease_time_to_live(request).await;
+        join_all((0..2 * DESCRIPTORS).map(|_| harness::poll::until_async("a TTL", forward))).await;
+        // The connections stay in the pool.
+        let open = std::fs::read_dir(format!("/proc/{}/fd", follower.server().unwrap().pid()));
+        let open = open.unwrap().count();
+        assert!(open < DESCRIPTORS / 2, "{open} are open");
+    });
 }
 
 /// The file size limit, as set by `ulimit -f` or systemd's `LimitFSIZE`, is far below the 64 MiB of

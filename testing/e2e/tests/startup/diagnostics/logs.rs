@@ -130,17 +130,35 @@ fn the_journal_gets_the_same_entries_as_from_go_etcd() {
     }
 }
 
+/// Makes standard error a FIFO that is full and has no other reader.
+fn stall_standard_error(member: &mut Member, redirection: &str) {
+    let text = format!(
+        "#!/bin/sh\ncd '{}'\nmkfifo fifo\nexec 2<>fifo\n\
+         dd if=/dev/zero of=fifo oflag=nonblock 2>/dev/null\nexec '{}' \"$@\" {redirection}\n",
+        member.folder().display(),
+        member.options.program.display()
+    );
+    member.options.program = script(&member.folder().join("stall"), &text);
+}
+
+#[test]
+#[ignore = "needs fail points"]
+fn panic_exits_and_reaches_other_outputs_while_standard_error_stalls() {
+    let server = harness::oxetcd_with_fail_points().unwrap();
+    let mut member = Member::new("stalled-panic", server, &["--log-outputs=stderr,log"]);
+    // Printing to a full device panics.
+    stall_standard_error(&mut member, ">/dev/full");
+    let fail_point = "beforeApplyOneEntryNormal=print".to_owned();
+    member.options.variables.push(("GOFAIL_FAILPOINTS".to_owned(), fail_point));
+    assert_eq!(member.start_and_fail(poll::DEADLINE), 101);
+    let log = std::fs::read_to_string(&member.options.log).unwrap();
+    assert!(log.contains(r#""level":"fatal""#), "{log}");
+}
+
 #[test]
 fn stalled_standard_error_stops_neither_requests_nor_other_outputs_nor_the_exit() {
     let mut member = Member::new("stalled", server_under_test(), &["--log-outputs=stderr,stdout"]);
-    // Standard error is a FIFO that is full and has no other reader.
-    let text = format!(
-        "#!/bin/sh\ncd '{}'\nmkfifo fifo\nexec 2<>fifo\n\
-         dd if=/dev/zero of=fifo oflag=nonblock 2>/dev/null\nexec '{}' \"$@\"\n",
-        member.folder().display(),
-        server_under_test().display()
-    );
-    member.options.program = script(&member.folder().join("stall"), &text);
+    stall_standard_error(&mut member, "");
     member.start();
     e2e::runtime().block_on(async { member.api().await.put(b"k", b"v").await.unwrap() });
     poll::until("standard output has the log", || member.server().log().contains(READY));
