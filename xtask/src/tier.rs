@@ -52,6 +52,7 @@ const COUNTS: &[(&str, u64, u64)] = &[
 /// third-party programs of features that keep another end-to-end test.
 const FULL_ONLY: &[&str] = &[
     "e2e::cluster::two_sites::larger_layout",
+    "e2e::cluster::network_faults::whole_table",
     "e2e::operations::console::browser::",
     "e2e::operations::restore::revisions_restore_from_s3_after_an_outage",
     "e2e::third_party::clients::",
@@ -71,6 +72,7 @@ const EXCLUSIVE: &[&str] = &[
     "e2e::cluster::incidents::",
     "e2e::cluster::load::",
     "e2e::cluster::mixed::",
+    "e2e::cluster::network_faults::whole_table",
     "e2e::operations::console::browser::",
     "e2e::startup::process_limits::",
     "e2e::third_party::outages::",

@@ -37,7 +37,11 @@ impl Api {
     /// Connects to `host:port`, with an optional auth token.
     pub async fn connect(endpoint: &str, token: Option<String>) -> Self {
         let options = Options { token, ..crate::dial_options() };
-        let channel = connect(endpoint, &options).await.unwrap();
+        Self::on(connect(endpoint, &options).await.unwrap())
+    }
+
+    /// The clients of an open connection.
+    pub fn on(channel: Channel) -> Self {
         let max = usize::MAX;
         Self {
             kv: KvClient::new(channel.clone()).max_decoding_message_size(max),

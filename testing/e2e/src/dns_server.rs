@@ -1,5 +1,6 @@
 //! A DNS server for the domain `cluster.test`, and a network in which programs reach only that one.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -8,7 +9,7 @@ use harness::{Folder, Namespaces};
 
 /// The domain of all records.
 pub const DOMAIN: &str = "cluster.test";
-/// The host that also has the address `::1`, once it is published.
+/// The first label of the hosts that also have the address `::1`.
 pub const DUAL_STACK: &str = "dual";
 
 const TYPE_A: u16 = 1;
@@ -19,10 +20,12 @@ const HEADER_BYTES: usize = 12;
 
 /// The name, target and port of an SRV record. A PTR record ignores the port.
 type Record = (String, String, u16);
+type Addresses = BTreeMap<String, Ipv4Addr>;
 
-/// Serves the published SRV records, and 127.0.0.1 for each of their targets.
+/// Serves the published SRV records, and an address for each of their targets: by default, 127.0.0.1.
 pub struct DnsServer {
     records: Arc<Mutex<Vec<Record>>>,
+    addresses: Arc<Mutex<Addresses>>,
     folder: Folder,
     _network: Namespaces,
 }
@@ -37,14 +40,17 @@ impl DnsServer {
         std::fs::write(folder.path().join("nsswitch.conf"), "hosts: dns\n").unwrap();
         let socket = UdpSocket::bind("127.0.0.1:53").unwrap();
         let records = Arc::<Mutex<Vec<Record>>>::default();
-        let served = Arc::clone(&records);
+        let addresses = Arc::<Mutex<Addresses>>::default();
+        let (served, hosts) = (Arc::clone(&records), Arc::clone(&addresses));
         std::thread::spawn(move || {
             let mut query = [0; 512];
             while let Ok((length, client)) = socket.recv_from(&mut query) {
-                let _ = socket.send_to(&respond(&query[..length], &served.lock().unwrap()), client);
+                let response =
+                    respond(&query[..length], &served.lock().unwrap(), &hosts.lock().unwrap());
+                let _ = socket.send_to(&response, client);
             }
         });
-        Self { records, folder, _network: network }
+        Self { records, addresses, folder, _network: network }
     }
 
     /// Adds the record `_service._tcp.cluster.test` for `host.cluster.test:port`.
@@ -53,15 +59,14 @@ impl DnsServer {
         self.records.lock().unwrap().push(record);
     }
 
-    /// Gives `host.cluster.test` an address, and returns that name.
-    pub fn publish_host(&self, host: &str) -> String {
-        self.publish("host", host, 0);
-        format!("{host}.{DOMAIN}")
+    /// Sets the address of a full name.
+    pub fn publish_host(&self, name: &str, address: Ipv4Addr) {
+        self.addresses.lock().unwrap().insert(name.to_owned(), address);
     }
 
-    /// Removes all records, so that each query gets NXDOMAIN.
-    pub fn clear(&self) {
-        self.records.lock().unwrap().clear();
+    /// Removes those names, so that their queries get NXDOMAIN.
+    pub fn clear_hosts(&self) {
+        self.addresses.lock().unwrap().clear();
     }
 
     /// Lists a silent name server before this one. Lookups take 6 s while the result is held.
@@ -93,7 +98,7 @@ impl DnsServer {
 }
 
 /// The response to a query with one question (RFC 1035, section 4).
-fn respond(query: &[u8], records: &[Record]) -> Vec<u8> {
+fn respond(query: &[u8], records: &[Record], addresses: &Addresses) -> Vec<u8> {
     let (mut labels, mut at) = (Vec::new(), HEADER_BYTES);
     while query[at] != 0 {
         let end = at + 1 + usize::from(query[at]);
@@ -101,9 +106,12 @@ fn respond(query: &[u8], records: &[Record]) -> Vec<u8> {
         at = end;
     }
     let (name, kind) = (labels.join("."), u16::from_be_bytes([query[at + 1], query[at + 2]]));
-    let is_host = records.iter().any(|(_, target, _)| *target == name);
+    let is_host =
+        addresses.contains_key(&name) || records.iter().any(|(_, target, _)| *target == name);
     let answers: Vec<Vec<u8>> = match kind {
-        TYPE_A if is_host => vec![vec![127, 0, 0, 1]],
+        TYPE_A if is_host => {
+            vec![addresses.get(&name).unwrap_or(&Ipv4Addr::LOCALHOST).octets().into()]
+        }
         TYPE_AAAA if is_host && labels[0] == DUAL_STACK => {
             vec![Ipv6Addr::LOCALHOST.octets().into()]
         }

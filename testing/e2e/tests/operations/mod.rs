@@ -2,7 +2,7 @@
 
 mod activity;
 mod alerts;
-mod backup;
+pub mod backup;
 mod console;
 mod doctor;
 mod inspect;

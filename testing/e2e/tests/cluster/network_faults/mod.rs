@@ -1,94 +1,152 @@
-//! Faults of name servers, firewalls and HTTP proxies. Each test has its own network namespace and
-//! name server.
+//! The table of network faults: each [`Fault`], with and without TLS, with the [`Subject`]s that it
+//! affects. Each case has its own network namespace and name server.
+//!
+//! oxetcd must pass every cell, so none can be worse than Go's. The other tests here are a sample.
 
-mod dials;
-mod forgotten;
+mod fault;
 mod http_proxy;
-mod leases;
+mod site;
+mod subject;
 
-use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
-use e2e::dns_server::{DUAL_STACK, DnsServer};
-use e2e::{Member, server_under_test};
-use harness::pki::{Ca, Profile};
-use harness::poll::{self, DEADLINE};
-use harness::{Background, Run, Tool};
+use harness::poll;
 
-const TLS_PORT: u16 = 2379;
+use fault::Fault;
+use site::Site;
+use subject::Subject::{
+    self, Backup, Command, Doctor, GatewayRead, GatewayWatch, HalfClosedCheck, Leases, Liveness,
+    ProxyRead, ProxyWatch, Puts, Watch,
+};
 
-/// Drops the arriving packets that match an nftables expression, until it is dropped itself.
-struct Firewall;
+const ALL: &[Subject] =
+    &[Command, Leases, Watch, GatewayRead, GatewayWatch, ProxyRead, ProxyWatch, Backup, Doctor];
+/// All but a new command, for the faults during which no program can dial.
+const CONNECTED: &[Subject] = ALL.split_at(1).1;
 
-impl Firewall {
-    fn dropping(_: &DnsServer, packets: &str) -> Self {
-        let chain = "add chain inet faults input { type filter hook input priority 0; }";
-        nft(&format!("add table inet faults; {chain}; add rule inet faults input {packets} drop"));
-        Self
+const TABLE: [(Fault, &[Subject]); 12] = [
+    (Fault::ForgottenConnections, ALL),
+    (Fault::RestartWithFirstNameServerDown, ALL),
+    (Fault::AddressChange, ALL),
+    (Fault::PacketLoss, ALL),
+    (Fault::DeadIpv6Address, ALL),
+    (Fault::SilentNameServer, CONNECTED),
+    (Fault::UnknownNames, CONNECTED),
+    (Fault::BlockedDials, CONNECTED),
+    (Fault::StalledLog, &[Leases, Liveness, Watch, Doctor]),
+    (Fault::OnlyHttpProxy, &[Command, Watch, ProxyRead, ProxyWatch, Doctor]),
+    (Fault::PeerPortAsEndpoint, &[Puts, Watch, ProxyRead, ProxyWatch, Doctor]),
+    (Fault::HalfClose, &[HalfClosedCheck]),
+];
+
+#[derive(Clone, Copy)]
+struct Case {
+    fault: Fault,
+    subjects: &'static [Subject],
+    has_tls: bool,
+    is_go: bool,
+}
+
+/// The time from the fault until a subject has worked.
+type Cell = (Subject, anyhow::Result<Duration>);
+
+impl Case {
+    const fn new(fault: Fault, subjects: &'static [Subject]) -> Self {
+        Self { fault, subjects, has_tls: true, is_go: false }
+    }
+
+    fn name(&self) -> String {
+        let program = if self.is_go { "Go" } else { "oxetcd" };
+        format!("{program}/{:?}/{}", self.fault, if self.has_tls { "TLS" } else { "plain" })
+    }
+
+    fn has(&self, subject: Subject) -> bool {
+        self.subjects.contains(&subject) && !(self.is_go && matches!(subject, Backup | Doctor))
+    }
+
+    /// Starts the subjects, injects the fault, and checks them while it lasts.
+    fn run(self) -> Vec<Cell> {
+        let mut site = Site::start(self);
+        let subjects = Vec::from_iter(self.subjects.iter().copied().filter(|it| self.has(*it)));
+        let mut checks = e2e::in_parallel(&subjects, subjects.len(), |it| (*it, it.start(&site)));
+        // During a recovery, more findings are true than afterwards.
+        let last = checks.pop_if(|(subject, _)| *subject == Doctor);
+        let began = Instant::now();
+        self.fault.inject(&mut site);
+        let written = site.put(subject::AFTER);
+        assert!(self.is_go || written.is_ok(), "{:?}: {written:?}", self.fault);
+        let run = |(subject, check): &(Subject, anyhow::Result<subject::Check>)| {
+            let check = check.as_ref().map_err(|error| anyhow::anyhow!("at the start: {error}"));
+            (*subject, check.and_then(|check| check(&site)).map(|()| began.elapsed()))
+        };
+        let mut cells = e2e::in_parallel(&checks, checks.len(), run);
+        cells.extend(last.as_ref().map(run));
+        cells
     }
 }
 
-impl Drop for Firewall {
-    fn drop(&mut self) {
-        nft("delete table inet faults");
-    }
+/// Runs the cases side by side, since they mostly wait, and prints a line for each.
+fn assert_oxetcd_passes(cases: &[Case]) {
+    let failures = e2e::in_parallel(cases, e2e::count("OXETCD_FAULT_CASES", 6) as usize, |&case| {
+        let name = case.name();
+        // A thread never leaves its namespace.
+        let Ok(cells) = std::thread::spawn(move || case.run()).join() else {
+            return vec![format!("{name}: panicked")];
+        };
+        let show = |(subject, result): &Cell| match result {
+            Ok(time) => format!("{subject:?} {} s", time.as_secs()),
+            Err(error) => format!("{subject:?} FAILS ({error:#})"),
+        };
+        println!("{name}: {}", Vec::from_iter(cells.iter().map(show)).join(", "));
+        let failed = cells.iter().filter(|(_, result)| !case.is_go && result.is_err());
+        failed.map(|cell| format!("{name}: {}", show(cell))).collect()
+    });
+    assert!(failures.iter().all(Vec::is_empty), "{}", failures.concat().join("\n"));
 }
 
-fn nft(script: &str) {
-    assert!(Tool::nft().unwrap().command(None).arg(script).status().unwrap().success(), "{script}");
+#[test]
+#[ignore = "needs root, and takes minutes"]
+fn whole_table_beside_go() {
+    let mut cases = Vec::new();
+    for is_go in [false, true] {
+        for (fault, subjects) in TABLE {
+            cases.extend([false, true].map(|has_tls| Case { fault, subjects, has_tls, is_go }));
+        }
+    }
+    let filter = std::env::var("OXETCD_FAULT_FILTER").unwrap_or_default();
+    cases.retain(|case| filter.split(',').any(|part| case.name().contains(part)));
+    assert!(!cases.is_empty(), "OXETCD_FAULT_FILTER matches no case");
+    assert_oxetcd_passes(&cases);
 }
 
-/// A member that has a name, and a TLS port beside its plain one.
-struct Site {
-    member: Member,
-    host: String,
-    etcd: PathBuf,
-    etcdctl: PathBuf,
-    dns: DnsServer,
+#[test]
+#[ignore = "needs root, for network and mount namespaces"]
+fn clients_proxies_and_the_backup_reach_a_sole_member() {
+    let dialers = &[Command, Watch, GatewayRead, ProxyRead, Backup];
+    let proxies = &[GatewayRead, GatewayWatch, ProxyRead, ProxyWatch];
+    let tunneled = Case::new(Fault::OnlyHttpProxy, &[Command, ProxyRead]);
+    assert_oxetcd_passes(&[
+        Case::new(Fault::RestartWithFirstNameServerDown, dialers),
+        Case::new(Fault::DeadIpv6Address, dialers),
+        Case { has_tls: false, ..Case::new(Fault::ForgottenConnections, proxies) },
+        Case { has_tls: false, ..tunneled },
+        tunneled,
+    ]);
 }
 
-impl Site {
-    fn start() -> Self {
-        let dns = DnsServer::start();
-        let (host, program) = (dns.publish_host(DUAL_STACK), server_under_test());
-        let (etcd, etcdctl) = (dns.wrap(&program), dns.wrap(&program.with_file_name("etcdctl")));
-        let mut member = Member::new("site", etcd.clone(), &["--unsafe-no-fsync"]);
-        let profile = Profile::new("site").hosts(&[&host, "127.0.0.1"]);
-        let issued = Ca::new(member.folder(), "ca").unwrap().issue("site", &profile).unwrap();
-        let urls = format!("http://{},https://127.0.0.1:{TLS_PORT}", member.endpoint());
-        member.options.arguments.extend([
-            format!("--listen-client-urls={urls}"),
-            format!("--cert-file={}", issued.cert_file.display()),
-            format!("--key-file={}", issued.key_file.display()),
-        ]);
-        member.start();
-        Self { member, host, etcd, etcdctl, dns }
-    }
-
-    /// With and without TLS.
-    fn urls(&self) -> [String; 2] {
-        let (host, plain) = (&self.host, self.member.client_port());
-        [format!("https://{host}:{TLS_PORT}"), format!("http://{host}:{plain}")]
-    }
-
-    /// Starts `etcd gateway` or `etcd grpc-proxy`, and waits until it listens.
-    fn proxy(&self, kind: &str, port: u16, flags: &str) -> Background {
-        let mut command = Command::new(&self.etcd);
-        command.args(format!("{kind} start --listen-addr=127.0.0.1:{port} {flags}").split(' '));
-        command.current_dir(self.member.folder()).stderr(Stdio::null());
-        let process = Background(command.spawn().unwrap());
-        poll::until("the proxy listens", || std::net::TcpStream::connect(("127.0.0.1", port)));
-        process
-    }
-
-    /// Reads with `etcdctl`. `target` is a URL, which flags may follow. The error has its output.
-    fn read(&self, target: &str, https_proxy: &str) -> Result<(), String> {
-        let mut command = Command::new(&self.etcdctl);
-        command.args(["get", "k", "--cacert=ca.crt", "--command-timeout=40s", "--endpoints"]);
-        command.args(target.split(' '));
-        command.envs([("HTTPS_PROXY", https_proxy), ("https_proxy", ""), ("NO_PROXY", "other")]);
-        command.current_dir(self.member.folder());
-        let done = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
-        if done.code == 0 { Ok(()) } else { Err(format!("{target}: {}", done.err())) }
-    }
+#[test]
+#[ignore = "needs root, for network and mount namespaces"]
+fn follower_that_cannot_dial_renews_leases() {
+    let faults = [Fault::SilentNameServer, Fault::UnknownNames, Fault::BlockedDials];
+    e2e::in_parallel(&faults, faults.len(), |&fault| {
+        let mut site = Site::start(Case { has_tls: false, ..Case::new(fault, &[Leases]) });
+        drop(Leases.start(&site).unwrap());
+        // On a busy machine, another request's timeout can close the only connection.
+        poll::until("all leases are renewed", || {
+            fault::lift(&site);
+            site.runtime.block_on(subject::renew(&site, 1))?;
+            fault.inject(&mut site);
+            site.runtime.block_on(subject::renew(&site, subject::LEASES))
+        });
+    });
 }

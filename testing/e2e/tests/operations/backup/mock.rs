@@ -5,6 +5,8 @@ use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use super::Access;
@@ -75,7 +77,7 @@ struct State {
 pub struct MockS3 {
     pub access: Access,
     state: Arc<Mutex<State>>,
-    address: SocketAddr,
+    pub address: SocketAddr,
 }
 
 impl MockS3 {
@@ -129,6 +131,22 @@ impl MockS3 {
         let state = self.state.lock().unwrap();
         super::parse_head(state.objects.iter().find(|it| it.0.ends_with("/head")).unwrap().1)
     }
+}
+
+/// A server whose certificate is its own CA, as from `openssl req -x509`, and that certificate.
+pub fn self_signed(host: &str) -> (MockS3, String) {
+    let (mut params, key) =
+        (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let certificate = params.self_signed(&key).unwrap();
+    let builder =
+        ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let config = builder.with_single_cert(
+        vec![certificate.der().clone()],
+        PrivateKeyDer::Pkcs8(key.serialize_der().into()),
+    );
+    (MockS3::with_tls(Some(config.unwrap().into())), certificate.pem())
 }
 
 impl Drop for MockS3 {

@@ -2,7 +2,7 @@
 
 mod downloads;
 mod machine;
-mod mock;
+pub mod mock;
 mod protection;
 mod services;
 
@@ -17,13 +17,13 @@ use std::time::Duration;
 use super::oxetcd;
 
 /// A store, as the programs reach it.
-struct Access {
+pub struct Access {
     url: String,
     variables: Vec<(String, String)>,
 }
 
 impl Access {
-    fn configure(&self, options: &mut ServerOptions, flags: &[&str]) {
+    pub fn configure(&self, options: &mut ServerOptions, flags: &[&str]) {
         let url = format!("--backup-url={}", self.url);
         let common = [&url, "--backup-log-interval=200ms", "--unsafe-no-fsync"];
         options.arguments.extend(common.iter().chain(flags).map(|it| (*it).to_owned()));

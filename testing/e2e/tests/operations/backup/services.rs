@@ -3,30 +3,11 @@
 use e2e::Member;
 use harness::Folder;
 use harness::poll::{self, DEADLINE};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
-use rustls::ServerConfig;
-use rustls::pki_types::PrivateKeyDer;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::mock::{Fault, MockS3};
+use super::mock::{Fault, MockS3, self_signed};
 use super::{back_up_now, back_up_put, etcdctl, oxetcd, put, wait_for_status};
-
-/// A server whose certificate is its own CA, as from `openssl req -x509`, and that certificate.
-fn self_signed(host: &str) -> (MockS3, String) {
-    let (mut params, key) =
-        (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let certificate = params.self_signed(&key).unwrap();
-    let builder =
-        ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
-    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-    let config = builder.with_single_cert(
-        vec![certificate.der().clone()],
-        PrivateKeyDer::Pkcs8(key.serialize_der().into()),
-    );
-    (MockS3::with_tls(Some(config.unwrap().into())), certificate.pem())
-}
 
 #[test]
 fn self_signed_certificate_works_if_it_is_trusted_and_names_the_host() {
@@ -136,19 +117,4 @@ fn variables_select_http2_and_a_read_timeout() {
     });
     let _member = start("AWS_HTTP2_ONLY", "true");
     poll::until("the preface of HTTP/2", || methods.lock().unwrap().iter().any(|it| it == "PRI"));
-}
-
-#[test]
-#[ignore = "needs root, for network and mount namespaces"]
-fn store_is_reached_while_the_first_name_server_is_down() {
-    let dns = e2e::dns_server::DnsServer::start();
-    let (host, mut store) = (dns.publish_host("store"), MockS3::start());
-    let _silent = dns.add_silent_primary();
-    for (_, value) in &mut store.access.variables {
-        *value = value.replace("127.0.0.1", &host);
-    }
-    let mut member = Member::new("slow-lookup", dns.wrap(&oxetcd()), &[]);
-    store.access.configure(&mut member.options, &[]);
-    member.start();
-    back_up_put(&member.endpoint());
 }
