@@ -1,4 +1,8 @@
-# See docs/kubernetes.md.
+# See docs/kubernetes.md. A new value also goes into known-values.yaml.
+
+# The name of the StatefulSet and the services. Defaults to the release's. It cannot change after the
+# installation, because the volumes and the members are named after it.
+fullnameOverride: ""
 
 image:
   # No image is published. Build it with `cargo xtask dist`, and push it to your registry.
@@ -66,6 +70,10 @@ tolerations: []
 priorityClassName: ""
 serviceAccountName: ""
 podAnnotations: {}
+# Changes to the pods' securityContext. By default it has runAsNonRoot, the RuntimeDefault seccomp
+# profile, and 65532 as runAsUser, runAsGroup and fsGroup. "" removes a field, as OpenShift needs
+# for those three.
+podSecurityContext: {}
 
 # A PodMonitor and a PrometheusRule, which need the Prometheus operator, and a ConfigMap with the
 # dashboard for Grafana's sidecar.

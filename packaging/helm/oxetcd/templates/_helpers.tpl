@@ -1,6 +1,6 @@
 {{/* Leaves room for the suffixes that a StatefulSet adds to its labels. */}}
 {{- define "oxetcd.name" -}}
-{{- .Release.Name | replace "." "-" | trunc 52 | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | default .Release.Name | toString | replace "." "-" | trunc 52 | trimSuffix "-" -}}
 {{- end -}}
 
 {{- define "oxetcd.selector" -}}
@@ -104,6 +104,47 @@ true
 {{- end -}}
 {{- end -}}
 
+{{/* The defaults are here, because `helm upgrade --reuse-values` ignores a newer values.yaml. */}}
+{{- define "oxetcd.podSecurityContext" -}}
+{{- $context := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- range $field, $value := .Values.podSecurityContext -}}
+{{- if or (has (toJson $value) (list "null" `""`)) (eq $field "enabled") -}}
+{{- $_ := unset $context $field -}}
+{{- else if regexMatch "^[1-9][0-9]*$" (toString $value) -}}
+{{- $_ := set $context $field (int64 $value) -}}
+{{- else -}}
+{{- $_ := set $context $field $value -}}
+{{- end -}}
+{{- end -}}
+{{- toYaml $context -}}
+{{- end -}}
+
+{{/*
+A renamed StatefulSet would start on empty volumes. If a recovery has deleted it, its claims show the
+name. An ordinary installation or upgrade lists no objects, so it needs no permission for that.
+*/}}
+{{- define "oxetcd.validateName" -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- if and .Values.fullnameOverride (not (regexMatch "^[a-z][-a-z0-9]*$" $name)) -}}
+{{- fail "fullnameOverride must start with a letter, and have only lower-case letters, digits and hyphens" -}}
+{{- end -}}
+{{- if and (or .Release.IsUpgrade .Values.fullnameOverride) (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) -}}
+{{- $selector := include "oxetcd.selector" . | fromYaml -}}
+{{- range $kind := list (list "apps/v1" "StatefulSet" "^(.+)$") (list "v1" "PersistentVolumeClaim" "^data-(.+)-[0-9]+$") -}}
+{{- $names := list -}}
+{{- range (lookup (first $kind) (index $kind 1) $.Release.Namespace "").items -}}
+{{- $labels := pick (.metadata.labels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" -}}
+{{- if and (deepEqual $labels $selector) (regexMatch (last $kind) .metadata.name) -}}
+{{- $names = append $names (regexReplaceAll (last $kind) .metadata.name "${1}") -}}
+{{- end -}}
+{{- end -}}
+{{- if and $names (not (has $name $names)) -}}
+{{- fail (printf "renaming the StatefulSet from %s to %s would start it on empty volumes. Keep its name with: --set fullnameOverride=%s" (first $names) $name (first $names)) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Stopped pods remain voters. Without a StatefulSet, as during a recovery, any number passes. */}}
 {{- define "oxetcd.validateQuorum" -}}
 {{- $name := include "oxetcd.name" . -}}
@@ -120,6 +161,10 @@ true
 {{- if and (lt (int .Values.replicas) 3) (ne (int .Values.replicas) 1) -}}
 {{- fail "replicas must be at least 3, or 1 for development" -}}
 {{- end -}}
+{{- if and .Values.monitoring.enabled (regexMatch "(?i)^(false|no|off|0)$" (toString .Values.monitoring.enabled)) -}}
+{{- fail "monitoring.enabled must be true or false, without quotes" -}}
+{{- end -}}
+{{- include "oxetcd.validateName" . -}}
 {{- include "oxetcd.validateQuorum" . -}}
 {{- if not (has (.Values.backup.restore | default "auto") (list "auto" "wait" "never")) -}}
 {{- fail "backup.restore must be auto, wait, never or empty" -}}

@@ -20,7 +20,14 @@ metadata:
   labels:
     {{- merge (include "oxetcd.labels" . | fromYaml) .Values.monitoring.labels | toYaml | nindent 4 }}
 spec:
-  {{- .Files.Get "monitoring/alerts.yaml" | replace `job="etcd"` (printf "job=%q" $job) | fromYaml | toYaml | nindent 2 }}
+  {{- $alerts := .Files.Get "monitoring/alerts.yaml" | replace `job="etcd"` (printf "job=%q" $job) | fromYaml }}
+  {{- /* A pod that has never run is no member yet, so its peers do not miss it. */}}
+  {{- range (first $alerts.groups).rules }}
+  {{- if eq .alert "EtcdMemberMissing" }}
+  {{- $_ := set . "expr" (printf "count by (job) (up{job=%q}) < %d or %s" $job (int $.Values.replicas) .expr) }}
+  {{- end }}
+  {{- end }}
+  {{- toYaml $alerts | nindent 2 }}
 ---
 {{- /* Releases that share a Grafana need distinct IDs, titles and file names. */}}
 {{- $dashboard := .Files.Get "monitoring/dashboard.json" | replace `"etcd"` (quote $job) | fromJson }}

@@ -1,7 +1,10 @@
+{{- $warnings := include "oxetcd.checkValues" . -}}
 {{- include "oxetcd.validate" . -}}
 {{- $secrets := dict "server" .Values.tls.serverSecret "join" .Values.tls.joinSecret "peer" .Values.tls.peerSecret "auth" .Values.auth.passwordSecret "identity" .Values.backup.identitySecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
+{{- /* `helm template` prints no notes. */}}
+{{- $warnings | replace "\n" "\n# " }}
 metadata:
   name: {{ include "oxetcd.name" . }}
   labels:
@@ -36,17 +39,11 @@ spec:
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
-        - name: {{ quote . }}
+        - {{ ternary . (dict "name" (toString .)) (kindIs "map" .) | toJson }}
         {{- end }}
       {{- end }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
+        {{- include "oxetcd.podSecurityContext" . | nindent 8 }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
