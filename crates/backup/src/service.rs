@@ -249,6 +249,11 @@ impl Monitor {
             sampler(|source| source.report().full_age_ms as f64 / 1e3),
         );
         registry.gauge_fn(
+            "oxetcd_backup_stale",
+            "Whether the newest point or full snapshot is overdue for its interval. 1 if so, 0 otherwise.",
+            sampler(|source| u8::from(source.report().stale).into()),
+        );
+        registry.gauge_fn(
             "oxetcd_backup_revision",
             "The newest restorable revision.",
             sampler(|source| source.report().revision as f64),

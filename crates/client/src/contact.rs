@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use proto::oxetcd::v1::Certificate;
+use proto::oxetcd::v1::{Certificate, Validity};
 
 use crate::route::{Failures, Route};
 use crate::secure::Tls;
@@ -27,6 +27,8 @@ pub struct Contact {
     pub presented: Vec<Certificate>,
     /// The client's own certificates and CAs, if the endpoint presented a certificate.
     pub own: Vec<Certificate>,
+    /// One for each certificate in `presented`.
+    pub validities: Vec<Validity>,
 }
 
 /// Connects to `endpoint`, over TLS if `tls` is given. `timeout` applies to each of the lookup,
@@ -87,6 +89,7 @@ async fn attempt_on(
         };
         let connector = tls.connector(tls::Protocol::Http1);
         let (presented, is_untrusted) = connector.presented(route.target.host(), socket).await;
+        contact.validities = presented.iter().map(validity).collect();
         (contact.presented, contact.is_untrusted) = (certificates(presented), is_untrusted);
         if !contact.presented.is_empty() {
             contact.own = certificates(tls.context.expiries());
@@ -94,6 +97,11 @@ async fn attempt_on(
     };
     let hangs = tokio::time::timeout(timeout, exchange).await.is_err();
     if hangs { Err(Contact { hangs, ..contact }) } else { Ok(contact) }
+}
+
+fn validity(expiry: &tls::Expiry) -> Validity {
+    let subject = expiry.subject.clone();
+    Validity { subject, not_before_unix: expiry.not_before, not_after_unix: expiry.not_after }
 }
 
 fn certificates(expiries: Vec<tls::Expiry>) -> Vec<Certificate> {

@@ -242,8 +242,9 @@ impl<S: Source> Probe for Visit<'_, S> {
                 let tls = tls_for(source, &endpoint)?;
                 let contact = client::contact::attempt(&endpoint, Some(tls), CONTACT_TIMEOUT).await;
                 let (owner, certificates) = (doctor::label(self.info()), contact.presented);
+                let validities = contact.validities;
                 Some((
-                    Presented { owner, endpoint, certificates, now_unix: now_unix() },
+                    Presented { owner, endpoint, certificates, validities, now_unix: now_unix() },
                     Cause::Other,
                 ))
             });

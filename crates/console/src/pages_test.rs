@@ -32,6 +32,7 @@ impl Source for Samples {
         let backup = check.backup.insert(v1::Backup::default());
         (backup.url, backup.timeline, backup.error) = (MARKUP.into(), MARKUP.into(), MARKUP.into());
         (backup.revision, backup.age_ms) = (7, 3000);
+        check.trial.get_or_insert_default().build = MARKUP.into();
         Ok(check)
     }
 
@@ -60,7 +61,12 @@ impl Source for Samples {
             header: Some(ResponseHeader { member_id: 1, ..Default::default() }),
             status: Some(StatusResponse { leader: 1, ..sizes }),
             members: [1, 2, 3]
-                .map(|id| Member { id, name: MARKUP.into(), ..Default::default() })
+                .map(|id| Member {
+                    id,
+                    name: MARKUP.into(),
+                    client_urls: vec![MARKUP.into()],
+                    ..Default::default()
+                })
                 .into(),
             peers: [2, 3].map(peer).into(),
             events: (0..6).map(event).collect(),

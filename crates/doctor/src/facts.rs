@@ -2,7 +2,7 @@
 
 use proto::etcdserverpb as pb;
 use proto::outage::Outage;
-use proto::oxetcd::v1::{Certificate, Peer, SelfCheckResponse, Trial};
+use proto::oxetcd::v1::{Certificate, Peer, SelfCheckResponse, Trial, Validity};
 
 use crate::Observation;
 
@@ -63,6 +63,8 @@ pub struct Presented {
     pub endpoint: String,
     /// The certificates, which need not be trusted.
     pub certificates: Vec<Certificate>,
+    /// Their lifetimes. A certificate without an entry counts as long-lived.
+    pub validities: Vec<Validity>,
     /// The caller's clock, in seconds since 1970.
     pub now_unix: i64,
 }
@@ -242,6 +244,12 @@ impl Member {
     #[must_use]
     pub fn self_check(&self) -> Option<&SelfCheckResponse> {
         Some(&self.observation()?.check)
+    }
+
+    /// The time since the member's start, from its report or its metrics.
+    #[must_use]
+    pub fn uptime(&self) -> Option<std::time::Duration> {
+        self.observation()?.uptime
     }
 
     pub(crate) fn observation(&self) -> Option<&Observation> {

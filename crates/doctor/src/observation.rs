@@ -30,6 +30,7 @@ pub struct Observation {
     pub(crate) heartbeat: Duration,
     /// Zero if unknown.
     pub(crate) election_timeout: Duration,
+    pub(crate) uptime: Option<Duration>,
     /// The leader changes after the first election, and the period that they were counted in.
     pub(crate) leader_changes: (u64, Duration),
     pub(crate) wal_fsync: Latency,
@@ -114,6 +115,7 @@ impl Observation {
             advertised_version: report.advertised_version.clone(),
             heartbeat: Duration::from_millis(report.heartbeat_ms),
             election_timeout: Duration::from_millis(report.election_timeout_ms),
+            uptime: Some(uptime),
             leader_changes: (report.leader_changes.into(), uptime.min(HOUR)),
             wal_fsync: report.wal_fsync.unwrap_or_default(),
             history: Some(History {
@@ -180,7 +182,8 @@ impl Observation {
     fn add_metrics(&mut self, metrics: &Metrics) {
         let now = self.now_unix as f64;
         let since = |name| Duration::try_from_secs_f64(now - metrics.value(name)?).ok();
-        let uptime = since("process_start_time_seconds").unwrap_or_default();
+        self.uptime = since("process_start_time_seconds");
+        let uptime = self.uptime.unwrap_or_default();
         let changes = metrics.value("etcd_server_leader_changes_seen_total").unwrap_or(0.0);
         self.leader_changes = ((changes as u64).saturating_sub(1), uptime);
         self.quota = self.quota.or_else(|| positive(metrics.quota()?));

@@ -1386,6 +1386,9 @@ pub struct SelfCheckResponse {
     /// Absent without `--audit-log`.
     #[prost(message, optional, tag = "31")]
     pub audit_log: ::core::option::Option<AuditLog>,
+    /// One for each of the report's `certificates`. Empty up to release 0.2.0.
+    #[prost(message, repeated, tag = "70")]
+    pub validities: crate::runtime::alloc::vec::Vec<Validity>,
 }
 impl crate::runtime::Name for SelfCheckResponse {
     const NAME: &'static str = "SelfCheckResponse";
@@ -1395,6 +1398,27 @@ impl crate::runtime::Name for SelfCheckResponse {
     }
     fn type_url() -> crate::runtime::alloc::string::String {
         "/oxetcd.v1.SelfCheckResponse".into()
+    }
+}
+/// The period in which a certificate is valid, in seconds since 1970.
+#[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct Validity {
+    #[prost(string, tag = "1")]
+    pub subject: crate::runtime::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub not_before_unix: i64,
+    #[prost(int64, tag = "3")]
+    pub not_after_unix: i64,
+}
+impl crate::runtime::Name for Validity {
+    const NAME: &'static str = "Validity";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.Validity".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.Validity".into()
     }
 }
 /// The file system that holds a directory.

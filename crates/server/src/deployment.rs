@@ -11,7 +11,7 @@ use node::data_dir::Paths;
 use offline::restore::note;
 use proto::oxetcd::v1::listener::Kind;
 use proto::oxetcd::v1::{
-    Author, Backup, Certificate, Dial, Listener, SelfCheckResponse, TlsDefect, Volume,
+    Author, Backup, Certificate, Dial, Listener, SelfCheckResponse, TlsDefect, Validity, Volume,
 };
 use service::stream::Boxed;
 
@@ -100,6 +100,11 @@ impl Deployment {
         Volume { directory: absolute(directory), available_bytes, error }
     }
 
+    /// A set, because the client side and the peer side often share files.
+    fn expiries(&self) -> BTreeSet<tls::Expiry> {
+        self.contexts.iter().flat_map(|it| it.expiries()).collect()
+    }
+
     fn tls_defects(&self) -> Vec<TlsDefect> {
         let Some((peer, others)) = self.contexts.split_last() else { return Vec::new() };
         let is_mutual = self.listeners.iter().any(|it| it.kind() == Kind::Peer && it.tls);
@@ -129,9 +134,7 @@ impl api::Deployment for Deployment {
     }
 
     fn certificates(&self) -> Vec<Certificate> {
-        // The client side and the peer side often share files.
-        let expiries: BTreeSet<_> = self.contexts.iter().flat_map(|it| it.expiries()).collect();
-        let certificates = expiries.into_iter().map(|expiry| Certificate {
+        let certificates = self.expiries().into_iter().map(|expiry| Certificate {
             file: expiry.file,
             subject: expiry.subject,
             not_after_unix: expiry.not_after,
@@ -148,6 +151,11 @@ impl api::Deployment for Deployment {
     }
 
     fn check(&self, check: &mut SelfCheckResponse) {
+        check.validities.extend(self.expiries().into_iter().map(|expiry| Validity {
+            subject: expiry.subject,
+            not_before_unix: expiry.not_before,
+            not_after_unix: expiry.not_after,
+        }));
         check.unrestored_timelines =
             self.unrestored.as_ref().map(|it| it.timelines().clone()).unwrap_or_default();
         if let Some(trials) = &self.trials {

@@ -6,8 +6,13 @@ use crate::Context;
 use crate::reload::Reloading;
 use crate::x509::{Certificate, RevocationList, format_serial, format_time};
 
-/// How long before its expiry a certificate is warned of.
+/// The longest time before its expiry at which a certificate is warned of.
 const WARNING_PERIOD_SECONDS: i64 = 30 * 24 * 60 * 60;
+
+/// At most a quarter of the lifetime, because cert-manager and ACME clients renew with a third left.
+fn warning_period(certificate: &Certificate) -> i64 {
+    ((certificate.not_after() - certificate.not_before()) / 4).clamp(0, WARNING_PERIOD_SECONDS)
+}
 
 pub fn warn_of_expiry<T, const N: usize>(
     context: &Context,
@@ -15,7 +20,7 @@ pub fn warn_of_expiry<T, const N: usize>(
     certificates: &[Certificate],
 ) {
     let now = context.now();
-    let is_expiring = |it: &&Certificate| it.not_after() - now <= WARNING_PERIOD_SECONDS;
+    let is_expiring = |it: &&Certificate| it.not_after() - now <= warning_period(it);
     let mut expiring = certificates.iter().filter(is_expiring).peekable();
     if expiring.peek().is_none() || !source.take_warning(context.clock.now()) {
         return;
@@ -58,6 +63,8 @@ pub struct Expiry {
     pub subject: String,
     /// Seconds since 1970.
     pub not_after: i64,
+    /// The start of the validity, in seconds since 1970.
+    pub not_before: i64,
     /// Whether the file is the trusted CA file.
     pub is_trusted_ca: bool,
 }
@@ -69,6 +76,7 @@ impl Expiry {
             serial: format_serial(certificate.serial()),
             subject: certificate.subject(),
             not_after: certificate.not_after(),
+            not_before: certificate.not_before(),
             is_trusted_ca,
         }
     }

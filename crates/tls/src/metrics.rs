@@ -28,6 +28,14 @@ pub fn register_metrics(registry: &Registry, contexts: &[Arc<Context>]) {
     register(
         registry,
         contexts,
+        "oxetcd_tls_certificate_lifetime_seconds",
+        "The time from the start to the end of the validity of a certificate in use.",
+        ["file", "serial", "subject"],
+        collect_lifetimes,
+    );
+    register(
+        registry,
+        contexts,
         "oxetcd_tls_crl_outdated",
         "Whether the next update of a revocation list is overdue. 1 if so, 0 otherwise.",
         ["file"],
@@ -65,6 +73,12 @@ fn register<const N: usize>(
 fn collect_expiries(context: &Context, series: &mut Series<3>) {
     for it in context.expiries() {
         series.insert([it.file, it.serial, it.subject], it.not_after as f64);
+    }
+}
+
+fn collect_lifetimes(context: &Context, series: &mut Series<3>) {
+    for it in context.expiries() {
+        series.insert([it.file, it.serial, it.subject], (it.not_after - it.not_before) as f64);
     }
 }
 

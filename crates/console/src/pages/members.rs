@@ -34,39 +34,53 @@ pub(super) fn table(survey: &Survey) -> Markup {
                 thead {
                     tr {
                         th.wide { "Name" } th { "Role" } th { "Connection" } th { "Version" }
-                        th.number { "Round trip" } th.number { "Entries behind" }
+                        th.number { "Uptime" } th.number { "Round trip" } th.number { "Entries behind" }
                         th.number { "Database" } th.number { "Requests/s" } th.number { "Writes/s" }
                     }
                 }
-                tbody { @for each in &survey.rows { (row(survey, each)) } }
+                tbody {
+                    @for (each, facts) in survey.rows.iter().zip(&survey.facts.members) {
+                        (row(survey, each, facts))
+                    }
+                }
             }
         }
     }
 }
 
-fn row(survey: &Survey, row: &Row) -> Markup {
+fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Markup {
     let (member, report, status) = (&row.info, &survey.report, row.status.as_ref().ok());
     let is_local = report.header.is_some_and(|header| header.member_id == member.id);
     let peer = report.peers.iter().find(|peer| peer.id == member.id);
     let is_silent = survey.check.silent_peers.contains(&member.id);
+    let is_connected = !is_silent && peer.is_some_and(|peer| peer.connected);
+    let has_leader = status.map_or(is_connected && leader(survey) != 0, |it| it.leader != 0);
     let lag = applied_index(survey, row).map(|it| survey.facts.commit_index.saturating_sub(it));
     let traffic = |count| row.activity.as_ref().map(|it| rate(per_second(it, count)));
     let cell = |text: Option<String>| text.map_or_else(unknown, |text| html! { (text) });
     html! {
         tr {
-            td.wide { b { (title(member)) } " " code.muted { (format!("{:x}", member.id)) } }
+            td.wide {
+                b { (title(member)) } " " code.muted { (format!("{:x}", member.id)) }
+                @if let Some(url) = address(survey, member) { div.muted { (name(url)) } }
+            }
             td {
-                @if member.id == leader(survey) { span.badge.accent { "Leader" } }
+                @if has_leader && member.id == leader(survey) { span.badge.accent { "Leader" } }
                 @else if member.is_learner { span.badge { "Learner" } }
-                @else { span.badge { "Follower" } }
+                @else if has_leader { span.badge { "Follower" } }
+                @else { span.badge { "Voter" } }
             }
             td {
                 @if is_local { span.state.good { "This member" } }
                 @else if is_silent { span.state.critical { "Not responding" } }
-                @else if peer.is_some_and(|peer| peer.connected) { span.state.good { "Connected" } }
+                @else if is_connected { span.state.good { "Connected" } }
                 @else { span.state.critical { "Unreachable" } }
             }
-            td { (cell(status.map(|status| name(&status.version)))) }
+            td {
+                @if let Some(release) = release(facts) { div { "oxetcd " (name(release)) } }
+                div.muted { (cell(status.map(|status| format!("etcd {}", name(&status.version))))) }
+            }
+            td.number { (cell(facts.uptime().map(display::duration))) }
             td.number {
                 @if is_local { "–" } @else { (cell(peer.and_then(|it| it.round_trip_us).map(micros))) }
             }
@@ -76,6 +90,17 @@ fn row(survey: &Survey, row: &Row) -> Markup {
             td.number { (cell(traffic(|counts| counts.writes))) }
         }
     }
+}
+
+/// The member's first client URL, or its peer URL if it advertises none of its own.
+fn address<'a>(survey: &Survey, member: &'a Member) -> Option<&'a String> {
+    let is_hidden = doctor::is_hidden(member, survey.rows.iter().map(|row| &row.info));
+    member.client_urls.first().filter(|_| !is_hidden).or(member.peer_urls.first())
+}
+
+/// The member's oxetcd release, without the digest of its source. Go members report none.
+fn release(facts: &doctor::Member) -> Option<&str> {
+    facts.self_check()?.trial.as_ref()?.build.split('+').next().filter(|it| !it.is_empty())
 }
 
 /// The leader of the highest term in which a member has one; 0 if there is none.

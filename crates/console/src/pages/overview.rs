@@ -1,7 +1,5 @@
 //! Overview: the doctor's verdict and findings, the members, the space, the backup, and charts.
 
-use std::time::Duration;
-
 use doctor::{BackupState, Finding, Note, Report, Severity};
 use maud::{Markup, html};
 use proto::etcdserverpb::StatusResponse;
@@ -28,7 +26,7 @@ pub(super) async fn serve(
 fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
     let Survey { report, check, facts, .. } = survey;
     let disk_free = doctor::disk_free(check);
-    let backup_card = check.backup.as_ref().map(backup);
+    let backup_card = known_backup(survey).map(backup);
     let diagnosis = doctor::examine(facts);
     let status = report.status.clone().unwrap_or_default();
     html! {
@@ -76,6 +74,7 @@ fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
                         @else { "no quorum" }
                     }
                 }
+                div { dt { "Backup" } dd #protection { (backup_state(survey)) } }
                 div { dt { "Writes" } dd #writes { (members::total(activities, |it| it.writes)) } }
                 div { dt { "Keys" } dd { (display::count(report.keys.unsigned_abs())) } }
                 div { dt { "Revision" } dd { (display::count(header.revision.unsigned_abs())) } }
@@ -89,7 +88,6 @@ fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
 fn checks(survey: &Survey, diagnosis: &Report) -> Markup {
     let reported = survey.rows.iter().filter(|row| row.report.is_some()).count();
     let hashes = survey.facts.hashes.as_deref().unwrap_or_default();
-    let uptime = Duration::from_millis(survey.report.uptime_ms);
     html! {
         section.card #checks {
             header {
@@ -105,7 +103,6 @@ fn checks(survey: &Survey, diagnosis: &Report) -> Markup {
                     @if let Some(hash) = hashes.first() {
                         "Hashes were requested at revision " (hash.revision) ". "
                     }
-                    "This member has been up for " (display::duration(uptime)) "."
                 }
                 ul.gaps {
                     @for row in &survey.rows {
@@ -179,6 +176,22 @@ fn space(report: &ReportResponse, status: &StatusResponse, disk_free: Option<u64
                 }
             }
         }
+    }
+}
+
+/// The local member's backup, or else another member's.
+fn known_backup(survey: &Survey) -> Option<&Backup> {
+    let others = survey.facts.members.iter().filter_map(doctor::Member::self_check);
+    [&survey.check].into_iter().chain(others).find_map(|check| check.backup.as_ref())
+}
+
+/// A member that made no self-check may have a backup.
+fn backup_state(survey: &Survey) -> &'static str {
+    let has_checked = |it: &doctor::Member| it.self_check().is_some_and(|it| it.header.is_some());
+    match known_backup(survey) {
+        Some(backup) => BackupState::of(backup).name(),
+        None if survey.facts.members.iter().all(has_checked) => "none",
+        None => "none seen",
     }
 }
 

@@ -1,15 +1,16 @@
 //! Certificates, and listeners that other machines can use without TLS or authentication.
 
 use display::{duration, name};
-use proto::oxetcd::v1::{Certificate, Listener, listener::Kind};
+use proto::oxetcd::v1::{Certificate, Listener, Validity, listener::Kind};
 use std::time::Duration;
 
 use crate::{Cause, Facts, Finding, Member, Observation, Severity, State, Unchecked, quote, shell};
 
 const DAY_SECONDS: i64 = 24 * 3600;
-/// The server logs a warning from the same time on.
-const EXPIRY_WARNING_SECONDS: i64 = 30 * DAY_SECONDS;
-const EXPIRY_CRITICAL_SECONDS: i64 = 7 * DAY_SECONDS;
+/// The time before an expiry from which a finding has this severity: at most these seconds, and
+/// the lifetime divided by this number. The server's log and the alert rules have the same limits.
+const EXPIRY_WARNING: (i64, i64) = (30 * DAY_SECONDS, 4);
+const EXPIRY_CRITICAL: (i64, i64) = (7 * DAY_SECONDS, 10);
 
 /// The length at which an error is cut, in characters. It may hold two paths.
 const REASON_CHARS_MAX: usize = 500;
@@ -29,21 +30,36 @@ fn is_spare(certificate: &Certificate, all: &[Certificate]) -> bool {
     certificate.trusted_ca && bundle.any(|other| other.not_after_unix > certificate.not_after_unix)
 }
 
+/// In seconds. An unknown lifetime is unlimited, so that it hides no expiry.
+fn lifetime(certificate: &Certificate, validities: &[Validity]) -> i64 {
+    let end = certificate.not_after_unix;
+    let own = validities
+        .iter()
+        .filter(|it| it.subject == certificate.subject && it.not_after_unix == end);
+    own.map(|it| end.saturating_sub(it.not_before_unix)).max().unwrap_or(i64::MAX)
+}
+
 pub fn certificate_expiring(facts: &Facts) -> Finding {
-    let reported =
-        facts.observed().map(|(member, it)| (member.label(), "", &it.certificates, it.now_unix));
+    let reported = facts.observed().map(|(member, it)| {
+        (member.label(), "", &it.certificates, &it.check.validities, it.now_unix)
+    });
     let presented = facts.presented.iter();
-    let presented =
-        presented.map(|it| (it.owner.clone(), &*it.endpoint, &it.certificates, it.now_unix));
-    let (mut evidence, mut commands, mut least) = (Vec::new(), Vec::new(), i64::MAX);
-    for (owner, endpoint, certificates, now) in reported.chain(presented) {
+    let presented = presented
+        .map(|it| (it.owner.clone(), &*it.endpoint, &it.certificates, &it.validities, it.now_unix));
+    let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+    let (mut is_critical, mut has_expired) = (false, false);
+    for (owner, endpoint, certificates, validities, now) in reported.chain(presented) {
         for certificate in certificates {
             let left = certificate.not_after_unix.saturating_sub(now);
-            if left > EXPIRY_WARNING_SECONDS {
+            let lifetime = lifetime(certificate, validities);
+            let is_within =
+                |(seconds, divisor): (i64, i64)| left <= (lifetime / divisor).clamp(0, seconds);
+            if !is_within(EXPIRY_WARNING) {
                 continue;
             }
             if !is_spare(certificate, certificates) {
-                least = least.min(left);
+                is_critical |= is_within(EXPIRY_CRITICAL);
+                has_expired |= left < 0;
             }
             let time = duration(Duration::from_secs(left.unsigned_abs()));
             let when =
@@ -61,10 +77,10 @@ pub fn certificate_expiring(facts: &Facts) -> Finding {
     }
     Finding {
         name: "certificate-expiring",
-        severity: Severity::critical_if(least <= EXPIRY_CRITICAL_SECONDS),
-        summary: match least {
-            ..0 => "A certificate has expired, so new connections fail.".to_owned(),
-            _ => "A certificate expires within 30 days, or has expired.".to_owned(),
+        severity: Severity::critical_if(is_critical),
+        summary: match has_expired {
+            true => "A certificate has expired, so new connections fail.".to_owned(),
+            false => "A certificate expires within 30 days, or has expired.".to_owned(),
         },
         evidence,
         advice: "Renew the certificate, and replace its file and its key. A member reloads them \

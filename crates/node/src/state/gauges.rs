@@ -51,6 +51,13 @@ fn numbers(registry: &Registry, state: &Arc<PublishedState>) {
     number(
         registry,
         state,
+        "oxetcd_heartbeat_interval_seconds",
+        "The value of --heartbeat-interval.",
+        |state| state.context().settings().tick.as_secs_f64(),
+    );
+    number(
+        registry,
+        state,
         "etcd_server_is_learner",
         "1 while this member is a learner.",
         |state| {

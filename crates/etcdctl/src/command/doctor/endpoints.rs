@@ -61,7 +61,13 @@ pub async fn contact(context: &Context, url: &str) -> Contact {
 
 /// The certificates of one side of a [`Contact`].
 pub fn presented(owner: String, url: &str, certificates: Vec<Certificate>) -> Presented {
-    Presented { owner, endpoint: url.to_owned(), certificates, now_unix: now_unix() }
+    Presented {
+        owner,
+        endpoint: url.to_owned(),
+        certificates,
+        validities: Vec::new(),
+        now_unix: now_unix(),
+    }
 }
 
 /// Seconds since 1970.

@@ -151,7 +151,8 @@ impl Probe for Remote<'_> {
                 _ if contact.drops_dials => Cause::DropsDials,
                 _ => Cause::Other,
             };
-            (presented(self.member.label(), &url, contact.presented), cause)
+            let shown = presented(self.member.label(), &url, contact.presented);
+            (Presented { validities: contact.validities, ..shown }, cause)
         });
         join_all(handshakes).await
     }

@@ -17,10 +17,15 @@ async fn page_with(visitor: &Visitor, path: &str, expected: &[&str]) -> String {
     poll::until_async(&format!("{path} shows {expected:?}"), shows).await
 }
 
+/// A member's row in the overview.
+fn row_of<'a>(page: &'a str, name: &str) -> &'a str {
+    let rest = page.split(&format!("<td class=\"wide\"><b>{name}</b>")).nth(1).unwrap();
+    rest.split("</td></tr>").next().unwrap()
+}
+
 /// The last cell of a member's row in the overview.
 fn writes_of<'a>(page: &'a str, name: &str) -> &'a str {
-    let rest = page.split(&format!("<td class=\"wide\"><b>{name}</b>")).nth(1).unwrap();
-    rest.split("</td></tr>").next().unwrap().rsplit("<td class=\"number\">").next().unwrap()
+    row_of(page, name).rsplit("<td class=\"number\">").next().unwrap()
 }
 
 #[tokio::test]
@@ -42,15 +47,43 @@ async fn another_members_writes_are_counted_and_what_go_lacks_is_marked() {
     };
     let page = poll::until_async("the overview has m2's writes", is_counted).await;
     assert!(page.contains("id=\"writes\">≥ ") && !page.contains("is healthy"), "{page}");
+    assert!(!row_of(&page, "m3").contains("oxetcd"), "{page}");
     let id = client.status(&endpoints[1]).await.unwrap().header.unwrap().member_id;
     page_with(&visitor, &format!("/ui/activity?member={id:x}"), &[" on m2</h2>"]).await;
+}
+
+#[tokio::test]
+async fn overview_identifies_members_and_calls_no_dead_one_a_follower() {
+    let mut cluster = stopped(vec![oxetcd(); 3], &["--enable-ui", "--unsafe-no-fsync"]);
+    let backup = format!("--backup-url=file://{}/backup", cluster.folder().display());
+    cluster.member(1).options.arguments.push(backup);
+    cluster.start().unwrap();
+    let endpoints = cluster.endpoints();
+    let visitor = Visitor::at(&endpoints[0]);
+    let row_shows = async |texts: &[&str], unknowns: bool| {
+        let page = visitor.page("/ui/").await;
+        let row = row_of(&page, "m3");
+        let has_all = texts.iter().all(|text| row.contains(text));
+        if has_all && row.contains("unknown") == unknowns { Ok(()) } else { Err(row.to_owned()) }
+    };
+    page_with(&visitor, "/ui/", &[">Follower<", ">Uptime<", "id=\"protection\">ok<"]).await;
+    let running = [concat!("oxetcd ", env!("CARGO_PKG_VERSION"), "<"), "etcd 3.7", &endpoints[2]];
+    poll::until_async("m3 is identified", async || row_shows(&running, false).await).await;
+    cluster.member(2).kill().unwrap();
+    let dead = [">Voter<", "Unreachable", &endpoints[2]];
+    poll::until_async("m3 is only a voter", async || row_shows(&dead, true).await).await;
 }
 
 #[tokio::test]
 async fn failures_tolerated_and_hashes_cover_the_cluster() {
     let mut cluster = started(vec![oxetcd(); 3], &["--enable-ui", "--unsafe-no-fsync"]);
     let visitor = Visitor::at(&cluster.endpoints()[0]);
-    let complete = ["full reports of 3 of 3", "id=\"tolerated\">1<", "Not checked: hashes"];
+    let complete = [
+        "full reports of 3 of 3",
+        "id=\"tolerated\">1<",
+        "Not checked: hashes",
+        "id=\"protection\">none<",
+    ];
     page_with(&visitor, "/ui/", &complete).await;
     let are_compared = async || {
         let page = visitor.page("/ui/?hashes=on").await;
@@ -71,7 +104,7 @@ async fn other_members_are_queried_over_tls_with_the_visitors_login() {
     let ports = [(); 3].map(|()| Port::take().unwrap());
     let secure = ports.each_ref().map(|port| format!("127.0.0.1:{}", port.number()));
     for (position, days) in [90, 90, 3].into_iter().enumerate() {
-        let profile = Profile::loopback("member").valid_days(-1, days);
+        let profile = Profile::loopback("member").valid_days(-300, days);
         let issued = ca.issue(&format!("server-{position}"), &profile).unwrap();
         let (plain, secure) = (&endpoints[position], &secure[position]);
         cluster.member(position).options.arguments.extend([

@@ -107,8 +107,26 @@ fn expired_certificate_of_the_only_endpoint_is_critical() {
 #[test]
 fn certificate_of_a_go_member_is_read_from_its_handshake() {
     let (mut member, port, ca, _) = sole_member(go(), &[]);
-    ca.issue("server", &server().valid_days(-1, 3)).unwrap();
+    ca.issue("server", &server().valid_days(-300, 3)).unwrap();
     member.start();
     let (_, report) = diagnose(&url(&port), &trusting(&ca), &["certificate-expiring"]);
     assert_eq!(named(&report, "certificate-expiring")["severity"], "critical");
+}
+
+#[test]
+fn expiry_of_a_short_lived_certificate_is_judged_by_its_lifetime() {
+    for program in [oxetcd(), go()] {
+        let (mut member, port, ca, _) = sole_member(program, &["--unsafe-no-fsync"]);
+        ca.issue("server", &server().valid_days(0, 1)).unwrap();
+        member.start();
+        diagnose(&url(&port), &trusting(&ca), &[]);
+        for (age, severity) in [(4, "warning"), (10, "critical")] {
+            ca.issue("server", &server().valid_days(-age, 1)).unwrap();
+            // Go serves its first certificate to clients that dial an IP address.
+            member.kill();
+            member.start();
+            let (_, report) = diagnose(&url(&port), &trusting(&ca), &["certificate-expiring"]);
+            assert_eq!(named(&report, "certificate-expiring")["severity"], severity);
+        }
+    }
 }

@@ -184,7 +184,7 @@ fn slow_disk() {
 fn expiring_certificate_is_found_through_tls_and_auth() {
     let (mut member, metrics) = (Member::new("tls", oxetcd(), &[]), Port::take().unwrap());
     let ca = Ca::new(member.folder(), "ca").unwrap();
-    let issued = ca.issue("server", &Profile::loopback("server").valid_days(-1, 20)).unwrap();
+    let issued = ca.issue("server", &Profile::loopback("server").valid_days(-300, 20)).unwrap();
     let url = format!("https://{}", member.endpoint());
     member.options.arguments = vec![
         format!("--listen-client-urls={url}"),

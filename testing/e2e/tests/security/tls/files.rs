@@ -125,7 +125,7 @@ async fn symlink_swap_takes_effect_on_the_next_connection() {
 async fn expiry_is_warned_of_daily_from_30_days_before_and_then_enforced() {
     let pki = Pki::new();
     let ca =
-        Ca::with(pki.folder.path(), "short", &Profile::new("short").valid_days(-1, 32)).unwrap();
+        Ca::with(pki.folder.path(), "short", &Profile::new("short").valid_days(-300, 32)).unwrap();
     ca.issue("bob", &Profile::client("bob")).unwrap();
     let clock = Arc::new(TestClock::default());
     let context = Context::load(pki.trusting("server", "short"), Arc::new(RealDisk), clock.clone());
@@ -146,6 +146,18 @@ async fn expiry_is_warned_of_daily_from_30_days_before_and_then_enforced() {
         .await
         .assert_server_error(r#"(issuer "CN=short")"#)
         .assert_client_error("remote error: tls: expired certificate");
+}
+
+#[test]
+fn short_lived_certificate_is_warned_of_in_its_last_quarter() {
+    let (pki, clock) = (Pki::new(), Arc::new(TestClock::default()));
+    pki.issue("server", &Profile::loopback("server").valid_days(0, 10));
+    let context = Context::load(pki.options("server"), Arc::new(RealDisk), clock.clone()).unwrap();
+    for (days, warnings) in [(7, 0), (1, 1)] {
+        clock.advance_days(days);
+        context.refresh();
+        assert_eq!(take_warnings(), vec!["certificate expires soon"; warnings]);
+    }
 }
 
 #[test]

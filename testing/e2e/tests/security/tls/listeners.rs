@@ -208,7 +208,7 @@ fn p521_peers_authenticate_each_other_with_go_in_both_versions() {
 #[test]
 fn expiry_of_leaf_and_ca_is_a_metric_and_a_warning() {
     let pki = Pki::new();
-    pki.issue("server", &Profile::loopback("server").valid_days(-1, 10));
+    pki.issue("server", &Profile::loopback("server").valid_days(-300, 10));
     let member = Member::new(&pki);
     let server = member.start();
     let (metrics, now) =

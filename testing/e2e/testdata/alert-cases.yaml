@@ -1,0 +1,102 @@
+# Cases for `promtool test rules`. Each lists all alerts that fire after 15 minutes.
+rule_files: [../../../packaging/helm/oxetcd/monitoring/alerts.yaml]
+tests:
+  - name: the cluster vanishes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1 1 stale}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdClusterDown",severity="critical"}', value: 1}
+  - name: no member responds
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 0x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdClusterDown",severity="critical"}', value: 1}
+          - {labels: '{alertname="EtcdMemberDown",severity="warning",instance="a"}', value: 1}
+  - name: a pod is Pending
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'up{job="etcd",instance="b"}', values: 1 1 stale}
+      - {series: 'etcd_network_known_peers{job="etcd",instance="a",Remote="a"}', values: 1x15}
+      - {series: 'etcd_network_known_peers{job="etcd",instance="a",Remote="b"}', values: 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdMemberMissing",severity="warning"}', value: 1}
+  - name: a member is removed
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'up{job="etcd",instance="b"}', values: 1 1 stale}
+      - {series: 'etcd_network_known_peers{job="etcd",instance="a",Remote="a"}', values: 1x15}
+      - {series: 'etcd_network_known_peers{job="etcd",instance="a",Remote="b"}', values: 1 1 0x13}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+  - name: certificates
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd",instance="fresh-day"}', values: 86400x15}
+      - {series: 'oxetcd_tls_certificate_lifetime_seconds{job="etcd",instance="fresh-day"}', values: 86400x15}
+      - {series: 'oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd",instance="5-of-24-hours"}', values: 18000x15}
+      - {series: 'oxetcd_tls_certificate_lifetime_seconds{job="etcd",instance="5-of-24-hours"}', values: 86400x15}
+      - {series: 'oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd",instance="2-of-24-hours"}', values: 7200x15}
+      - {series: 'oxetcd_tls_certificate_lifetime_seconds{job="etcd",instance="2-of-24-hours"}', values: 86400x15}
+      - {series: 'oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd",instance="31-of-365-days"}', values: 2678400x15}
+      - {series: 'oxetcd_tls_certificate_lifetime_seconds{job="etcd",instance="31-of-365-days"}', values: 31536000x15}
+      - {series: 'oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd",instance="8-of-365-days"}', values: 691200x15}
+      - {series: 'oxetcd_tls_certificate_lifetime_seconds{job="etcd",instance="8-of-365-days"}', values: 31536000x15}
+      - {series: 'oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd",instance="0.2.0"}', values: 86400x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdCertificateExpiring",severity="warning",instance="5-of-24-hours"}', value: 1}
+          - {labels: '{alertname="EtcdCertificateExpiring",severity="warning",instance="2-of-24-hours"}', value: 1}
+          - {labels: '{alertname="EtcdCertificateExpiring",severity="warning",instance="8-of-365-days"}', value: 1}
+          - {labels: '{alertname="EtcdCertificateExpiring",severity="warning",instance="0.2.0"}', value: 1}
+          - {labels: '{alertname="EtcdCertificateNearlyExpired",severity="critical",instance="2-of-24-hours"}', value: 1}
+  - name: backups
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'oxetcd_backup_full_age_seconds{job="etcd",instance="daily"}', values: 80000x15}
+      - {series: 'oxetcd_backup_stale{job="etcd",instance="daily"}', values: 0x15}
+      - {series: 'oxetcd_backup_full_age_seconds{job="etcd",instance="hourly"}', values: 9000x15}
+      - {series: 'oxetcd_backup_stale{job="etcd",instance="hourly"}', values: 1x15}
+      - {series: 'oxetcd_backup_full_age_seconds{job="etcd",instance="0.2.0"}', values: 80000x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="hourly"}', value: 1}
+          - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="0.2.0"}', value: 1}
+  - name: round trips of 200 ms
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd",instance="default",To="b",le="0.2048"}', values: 0+9x15}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd",instance="default",To="b",le="+Inf"}', values: 0+9x15}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd",instance="distant",To="b",le="0.2048"}', values: 0+9x15}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd",instance="distant",To="b",le="+Inf"}', values: 0+9x15}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd",instance="go",To="b",le="0.2048"}', values: 0+9x15}
+      - {series: 'etcd_network_peer_round_trip_time_seconds_bucket{job="etcd",instance="go",To="b",le="+Inf"}', values: 0+9x15}
+      - {series: 'oxetcd_heartbeat_interval_seconds{job="etcd",instance="default"}', values: 0.1x15}
+      - {series: 'oxetcd_heartbeat_interval_seconds{job="etcd",instance="distant"}', values: 0.2x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdSlowPeer",severity="warning",instance="default"}', value: 1}
+          - {labels: '{alertname="EtcdSlowPeer",severity="warning",instance="go"}', value: 1}
