@@ -21,12 +21,13 @@ pub fn check(root: &Path) -> Result<Vec<String>> {
     Ok(broken)
 }
 
-fn read(page: &Path) -> Result<String> {
+/// The text of a page.
+pub fn read(page: &Path) -> Result<String> {
     std::fs::read_to_string(page).with_context(|| format!("read {}", page.display()))
 }
 
 /// The lines outside code blocks, with their numbers.
-fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut is_code = false;
     (1..).zip(text.lines()).filter(move |(_, line)| {
         is_code ^= line.trim_start().starts_with("```");
@@ -35,7 +36,7 @@ fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 /// The relative targets of a line's links, outside code spans.
-fn links(line: &str) -> impl Iterator<Item = &str> {
+pub fn links(line: &str) -> impl Iterator<Item = &str> {
     let starts = line.split('`').step_by(2).flat_map(|text| text.split("](").skip(1));
     starts.filter_map(|rest| rest.split([')', ' ']).next()).filter(|link| !link.contains(':'))
 }

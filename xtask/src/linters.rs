@@ -74,7 +74,7 @@ fn deny(checks: &[&str]) -> Result<()> {
 }
 
 /// A program of conda-forge, which is installed under `target/` if it is missing.
-fn tool(name: &str, version: &str) -> Result<Command> {
+pub fn tool(name: &str, version: &str) -> Result<Command> {
     let prefix = harness::target_folder().join(format!("tools/{name}-{version}"));
     let program = prefix.join("bin").join(name);
     if !program.is_file() {

@@ -8,6 +8,7 @@ mod jobs;
 mod layers;
 mod links;
 mod linters;
+mod manual;
 mod outcome;
 mod process;
 mod programs;
@@ -36,6 +37,7 @@ const USAGE: &str = "Usage: cargo xtask <command>
   seeds N M    runs M simulator seeds, starting at N, in an optimized build
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
   dist         writes tarballs, Debian packages and images to target/dist; name amd64 or arm64 for one
+  manual       builds the manual as a web site in target/manual/book; needs micromamba
   hunt         plants each known bug, or the named ones, and reports how soon it is found
   tidy         checks layers, unused dependencies, module cycles, sizes, headers, calls reserved for `env`, and the manual's links
   reference    installs Go etcd 3.5.16 under target/ if it is missing, and prints its directory
@@ -67,6 +69,7 @@ fn command(arguments: &[&str]) -> Result<()> {
         ["bench", arguments @ ..] => bench::run(arguments),
         ["dist", architectures @ ..] => dist::run(architectures),
         ["hunt", bugs @ ..] => hunt::run(bugs),
+        ["manual"] => manual::build(),
         ["tidy"] => tidy::run(),
         ["reference"] => {
             println!("{}", harness::reference()?.folder.display());

@@ -174,6 +174,7 @@ impl Run<'_> {
             self.check("lint::client-crates", linters::client_crates);
             self.check("lint::cargo-deny", linters::dependencies);
             self.check("lint::actionlint", linters::workflows);
+            self.check("lint::manual", crate::manual::build);
             self.check("lint::test-clients", linters::clients);
             self.step("reference", harness::reference);
             jobs.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))

@@ -8,7 +8,7 @@
 mod deb;
 #[cfg(test)]
 mod dist_test;
-mod files;
+pub mod files;
 mod glibc;
 mod pgo;
 mod tarball;
