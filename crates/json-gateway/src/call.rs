@@ -91,7 +91,8 @@ impl Call {
 
     /// Serves a method that takes one request.
     async fn single(&mut self, method: Method) -> Result<Output, Error> {
-        let (request, mut claim) = self.take_input().single(method).await?;
+        let (request, mut claim) =
+            self.take_input().single(method, self.service.txn_ops_max()).await?;
         let mut served = pin!(self.serve(method, request));
         std::future::poll_fn(|context| {
             claim.watch_service(context);

@@ -86,7 +86,11 @@ impl Input {
 
     /// The request of a method that takes one. As in Go, an empty body is an empty message and
     /// whatever follows the first JSON value is ignored. The claim covers the call.
-    pub(crate) async fn single(mut self, method: Method) -> Result<(AnyRequest, Claim), Error> {
+    pub(crate) async fn single(
+        mut self,
+        method: Method,
+        txn_ops_max: usize,
+    ) -> Result<(AnyRequest, Claim), Error> {
         let bytes_max = json_bytes_max(self.message_bytes_max);
         self.expected_bytes = Some(self.body_bytes.unwrap_or(bytes_max).min(bytes_max));
         let encoded = self.next_encoded().await;
@@ -98,6 +102,9 @@ impl Input {
             self.discard_rest(encoded.is_ok()).await?;
         }
         let encoded = encoded?.unwrap_or_default();
+        if method == Method::Txn {
+            service::check::encoded_txn(&encoded, txn_ops_max)?;
+        }
         let request = AnyRequest::decode(method, encoded.into()).map_err(undecodable)?;
         self.check_size(request.message().size())?;
         Ok((request, self.claim))

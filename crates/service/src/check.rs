@@ -6,6 +6,7 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 use crate::overlap;
+pub use crate::txn_count::encoded_txn;
 
 type Checked = Result<(), EtcdError>;
 

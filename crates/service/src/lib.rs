@@ -18,6 +18,7 @@ pub mod recipes;
 mod service;
 pub mod stream;
 pub mod table;
+mod txn_count;
 pub mod unsent;
 
 pub use crate::service::{Service, WatchStream};

@@ -90,6 +90,11 @@ pub trait Service: Send + Sync + 'static {
     /// timeouts.
     fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error>;
 
+    /// `--max-txn-ops`, for [`encoded_txn`](crate::check::encoded_txn). A proxy does not know it.
+    fn txn_ops_max(&self) -> usize {
+        usize::MAX
+    }
+
     /// The member's state, for the health endpoints.
     fn health(&self) -> Health;
 

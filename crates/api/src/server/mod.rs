@@ -204,6 +204,10 @@ impl Service for Server {
         DeleteRange(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse, kv::serve_delete_range);
     chunked!(txn_chunked: Txn(pb::TxnRequest) -> raw::TxnResponse, kv::serve_txn);
 
+    fn txn_ops_max(&self) -> usize {
+        self.settings.txn_ops_max
+    }
+
     fn lease_keep_alive<'a>(
         &'a self,
         caller: &'a Caller,

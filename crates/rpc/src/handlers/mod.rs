@@ -40,7 +40,15 @@ pub(crate) fn start(
         Method::Range => request.unary(Service::range_chunked),
         Method::Put => request.unary(Service::put_chunked),
         Method::DeleteRange => request.unary(Service::delete_range_chunked),
-        Method::Txn => request.unary(Service::txn_chunked),
+        Method::Txn => {
+            match service::check::encoded_txn(
+                &request.message,
+                request.scope.service().txn_ops_max(),
+            ) {
+                Ok(()) => request.unary(Service::txn_chunked),
+                Err(error) => Ok(Box::pin(std::future::ready(Err(error.into())))),
+            }
+        }
         Method::Watch => Ok(Box::pin(watch::open(request.scope))),
         Method::LeaseKeepAlive => Ok(Box::pin(keep_alive::open(request.scope))),
         Method::HealthCheck => health::check(&request.scope, request.message),

@@ -364,3 +364,18 @@ fn connections_that_stall_at_the_same_revisions_share_their_memory() {
     let peak = peak_bytes(&member);
     assert!(peak < LIMIT_BYTES / 2, "peak {} MiB", peak >> 20);
 }
+
+#[test]
+fn a_transaction_with_far_too_many_operations_is_refused_before_it_is_decoded() {
+    const OPS: usize = 400_000;
+    const REFUSAL: &str = "etcdserver: too many operations in txn request";
+    let member = Member::started("many-operations", server_under_test(), &[]);
+    let before = peak_bytes(&member);
+    let txn = TxnRequest { success: vec![RequestOp::default(); OPS], ..TxnRequest::default() };
+    let refused = runtime().block_on(async { member.api().await.kv.txn(txn).await });
+    assert_eq!(refused.unwrap_err().message(), REFUSAL);
+    let body = format!(r#"{{"success":[{}]}}"#, vec!["{}"; OPS].join(","));
+    assert_eq!(e2e::gateway_client::post(&member, "/v3/kv/txn", &[], &body).1["message"], REFUSAL);
+    let growth = peak_bytes(&member).saturating_sub(before);
+    assert!(growth < OPS * size_of::<RequestOp>(), "{growth} bytes");
+}
