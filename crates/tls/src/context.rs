@@ -211,13 +211,22 @@ fn parse_roots([(path, file)]: [Content<'_>; 1]) -> Result<Vec<Certificate>, Err
     for error in unusable {
         tracing::warn!(path = %path.display(), error, "skipped an unusable CA certificate");
     }
+    warn_of_unused(path, pem_file::skipped(&file));
     Ok(roots)
+}
+
+fn warn_of_unused(path: &Path, reason: Option<&str>) {
+    if let Some(reason) = reason {
+        tracing::warn!(path = %path.display(), reason, "ignored a part of a TLS file");
+    }
 }
 
 fn parse_identity(
     [(cert_path, cert), (key_path, key)]: [Content<'_>; 2],
 ) -> Result<Identity, Error> {
     let (leaf, chain) = pem_file::chain(&cert).map_err(|why| Error::content(cert_path, why))?;
+    warn_of_unused(cert_path, pem_file::unused_in_chain(&cert));
+    warn_of_unused(key_path, pem_file::unused_in_key(&key));
     let key = pem_file::private_key(&key).map_err(|why| Error::content(key_path, why))?;
     // rustls's own comparison parses the certificate with webpki, which refuses version 1.
     if key.public_key().is_none_or(|spki| *spki != *leaf.key().spki) {

@@ -70,6 +70,12 @@ pub struct Expiry {
 }
 
 impl Expiry {
+    /// The expiry of the first certificate in PEM data, which is not verified.
+    #[must_use]
+    pub fn of_pem(content: &[u8]) -> Option<Self> {
+        crate::pem_file::chain(content).ok().map(|(leaf, _)| Self::of(&leaf, "", false))
+    }
+
     pub(crate) fn of(certificate: &Certificate, file: &str, is_trusted_ca: bool) -> Self {
         Self {
             file: file.to_owned(),

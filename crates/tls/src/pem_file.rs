@@ -48,6 +48,33 @@ pub fn blocks(file: &[u8]) -> Result<Vec<Block<'_>>, String> {
     }
 }
 
+/// Describes the data that [`blocks`] skips, other than text and blocks that are commented out.
+pub fn skipped(file: &[u8]) -> Option<&'static str> {
+    let text = String::from_utf8_lossy(file);
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let count = |marker| lines.clone().map(|line| line.matches(marker).count()).sum::<usize>();
+    if count("--BEGIN ").max(count("--END ")) > blocks(file).ok()?.len() {
+        return Some("a PEM block is malformed, or does not begin at the start of a line");
+    }
+    // Every certificate, key and list in DER has the tag of an integer or of an object identifier.
+    (file.contains(&2) || file.contains(&6)).then_some("binary data is mixed with the PEM blocks")
+}
+
+/// Describes what [`chain`] leaves out of a file, other than a key and its parameters.
+pub fn unused_in_chain(file: &[u8]) -> Option<&'static str> {
+    let is_known = |it: &Block<'_>| {
+        it.label == b"CERTIFICATE" || it.label.ends_with(b"PARAMETERS") || is_key(it)
+    };
+    let has_other = !blocks(file).ok()?.iter().all(is_known);
+    skipped(file).or(has_other.then_some("a PEM block is not labelled CERTIFICATE"))
+}
+
+/// Describes what [`private_key`] leaves out of a file, other than certificates and parameters.
+pub fn unused_in_key(file: &[u8]) -> Option<&'static str> {
+    let keys = blocks(file).ok()?.into_iter().filter(is_key).count();
+    skipped(file).or((keys > 1).then_some("only the first private key is used"))
+}
+
 /// The system's usable roots. As in Go, `SSL_CERT_FILE` replaces only the bundle and `SSL_CERT_DIR`
 /// only the directories. With `load_native_certs`, either would replace both.
 pub fn system_roots() -> Vec<Certificate> {
@@ -147,10 +174,12 @@ pub fn revocation_list(file: &[u8]) -> Result<RevocationList, String> {
     let mut list = RevocationList::default();
     let Err(not_der) = list.add(file) else { return Ok(list) };
     let blocks = blocks(file)?;
-    let is_start = |line: &&[u8]| line.starts_with(b"-----BEGIN ");
-    // Skipping a block that does not decode would silently lift its revocations.
-    if blocks.is_empty() || blocks.len() != file.split(|&it| it == b'\n').filter(is_start).count() {
+    if blocks.is_empty() {
         return Err(not_der.to_string());
+    }
+    // Skipping a list would lift its revocations.
+    if let Some(why) = skipped(file) {
+        return Err(format!("{not_der}: {why}"));
     }
     let mut list = RevocationList::default();
     for block in blocks {

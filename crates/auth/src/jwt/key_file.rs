@@ -28,8 +28,14 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
         if method.is_hmac() && contents.len() < SECRET_BYTES_ADVISED {
             tracing::warn!(path = %path.display(), "the JWT secret is shorter than 32 bytes");
         }
+        if !method.is_hmac() {
+            warn_of_unused(path, &contents, 1);
+        }
         Ok(key)
     };
+    if method.is_hmac() && options.public_key_file.is_some() {
+        tracing::warn!("the JWT option pub-key has no effect with sign-method {method:?}");
+    }
     let public = options.public_key_file.as_deref().filter(|_| !method.is_hmac());
     match (options.private_key_file.as_deref(), public) {
         (None, None) => Err(SpecError::MissingKey(method)),
@@ -37,12 +43,30 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
         (Some(private), None) => load_one(private, Key::private),
         (Some(private), Some(public)) => {
             let key = load_one(private, Key::private)?;
-            if !key.matches(&load_one(public, Key::public)?) {
+            let is_pair = load_one(public, Key::public).map(|public| key.matches(&public));
+            if options.trusted_keys_file.is_some() {
+                // That file vouches for the key. A rotation does not replace `pub-key`.
+                if !matches!(is_pair, Ok(true)) {
+                    tracing::warn!(path = %public.display(),
+                        "ignored the JWT option pub-key, which is not the public key of priv-key; \
+                         remove it, since trusted-keys takes its place");
+                }
+            } else if !is_pair? {
                 let (private, public) = (private.to_owned(), public.to_owned());
                 return Err(SpecError::KeyMismatch { private, public });
             }
             Ok(key)
         }
+    }
+}
+
+/// Logs if a file has more keys, whole or not, than the `used` ones.
+pub(super) fn warn_of_unused(path: &Path, file: &[u8], used: usize) {
+    let text = String::from_utf8_lossy(file);
+    // Each key has two such markers. A certificate may come with its chain.
+    if text.matches(" KEY--").count().div_ceil(2) > used {
+        tracing::warn!(path = %path.display(), "used-keys" = used,
+            "ignored a further or incomplete key in a JWT key file");
     }
 }
 

@@ -38,7 +38,8 @@ fn load_trusted(own: &Key, path: &Path, disk: &dyn Disk) -> Result<Vec<Key>, Spe
     let unusable = |source| SpecError::Key { path: path.to_owned(), source };
     let file = key_file::read(disk, path)
         .map_err(|source| SpecError::Unreadable { path: path.to_owned(), source })?;
-    let blocks = pem::parse_many(file).map_err(|_| unusable(KeyError::NotPem))?;
+    let blocks = pem::parse_many(&file).map_err(|_| unusable(KeyError::NotPem))?;
+    key_file::warn_of_unused(path, &file, blocks.len());
     let keys = blocks.iter().map(|block| Key::public(own.method(), pem::encode(block).as_bytes()));
     let mut keys = keys.collect::<Result<Vec<_>, _>>().map_err(unusable)?;
     match keys.iter().position(|key| own.matches(key)) {
