@@ -50,11 +50,13 @@ macro_rules! declare_config {
             flag($group:ident, $name:literal, $default:literal, $help:literal),
     )*) => {
         /// The values of all flags. [`Flags::new`] applies their defaults.
-        #[derive(Default, PartialEq)]
+        #[derive(Clone, Default, PartialEq)]
         pub struct Flags {
             $(pub $field: $type,)*
             /// The names of the flags that were set.
             pub given: std::collections::BTreeSet<&'static str>,
+            /// Those of them whose value a later one has replaced.
+            pub replaced: std::collections::BTreeSet<&'static str>,
             /// The feature gates that deprecated flags have set, by the flag's name.
             pub legacy_gates: std::collections::BTreeMap<&'static str, ($crate::Gate, bool)>,
         }
@@ -71,6 +73,7 @@ macro_rules! declare_config {
                 store: |flags, text| {
                     <$type as FlagType<$($syntax)?>>::parse(text).map(|value| flags.$field = value)
                 },
+                is_equal: |one, other| PartialEq::eq(&one.$field, &other.$field),
             };
         )*}
 

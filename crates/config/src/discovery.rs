@@ -48,7 +48,7 @@ impl std::fmt::Debug for Discovery {
 }
 
 /// What a member does if the cluster of `--discovery` is full.
-#[derive(Default, PartialEq)]
+#[derive(Clone, Copy, Default, PartialEq)]
 pub enum Fallback {
     Exit,
     #[default]

@@ -8,7 +8,7 @@ use serde_saphyr::Spanned;
 
 use crate::Error;
 use crate::config::Flags;
-use crate::flag::{self, Flag, Kind, Status};
+use crate::flag::{self, Flag, Kind, Status, TYPO_DISTANCE_MAX};
 use crate::notice::Notice;
 use crate::refusal::explain;
 use crate::yaml::{self, Node, Value};
@@ -69,9 +69,6 @@ const NO_KEYS: [&str; 6] = [
 
 /// Text flags whose value is comma-separated.
 const TEXT_LISTS: [&str; 2] = ["auth-token", "initial-cluster"];
-
-/// An unknown key within this edit distance of a known one is treated as a typo.
-const TYPO_DISTANCE_MAX: usize = 3;
 
 /// Why a file is refused.
 #[derive(PartialEq, Eq, Debug)]
@@ -244,7 +241,7 @@ fn hint(path: &str) -> Option<String> {
 }
 
 /// The key of a flag, with its sections.
-fn key_of(flag: &Flag) -> Option<&'static str> {
+pub fn key_of(flag: &Flag) -> Option<&'static str> {
     let key_path =
         KEY_PATHS.iter().find(|(_, name)| *name == flag.name).map(|(key_path, _)| *key_path);
     key_path.or_else(|| (!NO_KEYS.contains(&flag.name)).then_some(flag.name))

@@ -14,15 +14,19 @@ pub const GO_VERSION: &str = concat!("none (Rust ", env!("CARGO_PKG_RUST_VERSION
 /// The output of `etcd --version`: etcd's four lines, then oxetcd's version and build.
 #[must_use]
 pub fn version_text() -> String {
+    let (go, build) = (go_version_text(), Build::current());
+    format!("{go}oxetcd Version: {VERSION}\noxetcd Build: {build}\n")
+}
+
+/// Only etcd's four lines, for installers whose search for "etcd Version" also finds oxetcd's.
+pub fn go_version_text() -> String {
     let os = if cfg!(target_os = "macos") { "darwin" } else { std::env::consts::OS };
     let (architecture, build) = (go_architecture(), Build::current());
     format!(
         "etcd Version: {ETCD_VERSION}\n\
          Git SHA: {}\n\
          Go Version: {GO_VERSION}\n\
-         Go OS/Arch: {os}/{architecture}\n\
-         oxetcd Version: {VERSION}\n\
-         oxetcd Build: {build}\n",
+         Go OS/Arch: {os}/{architecture}\n",
         build.commit.unwrap_or("not provided"),
     )
 }
@@ -38,7 +42,7 @@ fn go_architecture() -> &'static str {
     }
 }
 
-/// Printed on standard error after a bad flag, and before the help.
+/// Printed on standard error after a bad flag, and with the help.
 pub const USAGE: &str = "Usage:
 
   etcd [flags]
@@ -58,11 +62,29 @@ pub const USAGE: &str = "Usage:
 
 ";
 
+/// The flags that `--help` starts with. Each line fits 80 columns.
+const COMMON: [(Flag, &str); 10] = [
+    (Flag::name, "the member's name"),
+    (Flag::data_dir, "where it stores its data"),
+    (Flag::listen_client_urls, "where it listens for clients"),
+    (Flag::advertise_client_urls, "the URLs at which clients reach it"),
+    (Flag::listen_peer_urls, "where it listens for other members"),
+    (Flag::advertise_peer_urls, "the URLs at which other members reach it"),
+    (Flag::initial_cluster, "a new cluster's members, as NAME=PEER_URL,..."),
+    (Flag::backup_url, "back up continuously to a directory or to S3"),
+    (Flag::enable_ui, "serve the web console at /ui/"),
+    (Flag::config_file, "a YAML file that replaces all other flags"),
+];
+
 const NO_EFFECT: &str = " Has no effect in oxetcd.";
 
 /// All flags, for `--help`.
 pub fn help_text() -> String {
-    let mut out = String::new();
+    let mut out = "Usage: etcd [flags]\n\n\
+        Without flags, etcd runs a cluster of one member at http://localhost:2379.\n\n\
+        Common flags:\n"
+        .to_owned();
+    out.extend(COMMON.map(|(flag, help)| format!("  --{:<29}{help}\n", flag.name)));
     for (title, flags) in flag::groups() {
         write!(out, "\n{title}:\n").expect("writing to a string cannot fail");
         for flag in flags {

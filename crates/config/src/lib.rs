@@ -20,6 +20,7 @@ mod file;
 mod flag;
 mod gates;
 mod help;
+mod ignored;
 mod join;
 mod logging;
 mod notice;

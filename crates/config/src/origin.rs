@@ -10,6 +10,7 @@ use crate::{Config, Outcome, ParseContext};
 pub struct ConfigFile {
     pub(crate) path: String,
     pub(crate) default_host: Option<String>,
+    pub(crate) ignored: Vec<String>,
 }
 
 impl ConfigFile {
@@ -17,6 +18,12 @@ impl ConfigFile {
     #[must_use]
     pub fn path(&self) -> &str {
         &self.path
+    }
+
+    /// One sentence for each flag or variable that differs from the file, and so has no effect.
+    #[must_use]
+    pub fn ignored(&self) -> &[String] {
+        &self.ignored
     }
 
     /// The configuration of a start that finds `content` in the file; `None` if it is refused.

@@ -5,11 +5,11 @@ use crate::environment;
 use crate::file;
 use crate::flag::{ENABLE_V2V3, Flag, FlagError, Status};
 use crate::gates::FeatureGates;
-use crate::help::{USAGE, help_text, version_text};
+use crate::help::{USAGE, go_version_text, help_text, version_text};
 use crate::logging::Logging;
 use crate::notice::Notice;
-use crate::refusal::refuse;
-use crate::{Error, validate};
+use crate::refusal::{explain, refuse};
+use crate::{Error, ignored, validate};
 use go_format::quote;
 use membership::Url;
 
@@ -69,9 +69,15 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
             let stderr = format!("{fault}\n{USAGE}");
             return Outcome::Exit { code: 2, stdout: String::new(), stderr };
         }
+        Err(FlagError::Unknown(name)) => {
+            return Outcome::Exit { code: 2, stdout: String::new(), stderr: unknown_flag(&name) };
+        }
     };
     if rest.is_empty() && flags.version {
-        return Outcome::Exit { code: 0, stdout: version_text(), stderr: String::new() };
+        let plain = environment::value(&context.variables, "OXETCD_PLAIN_VERSION");
+        let is_plain = !matches!(plain, None | Some("" | "0" | "false"));
+        let stdout = if is_plain { go_version_text() } else { version_text() };
+        return Outcome::Exit { code: 0, stdout, stderr: String::new() };
     }
     let mut notices = Vec::new();
     let outcome = match rest.first() {
@@ -81,7 +87,6 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
         }
         None => match file_name(&flags, context) {
             Some(path) => {
-                flags = Flags::new();
                 match configure_from_file(&path, &mut flags, context, &mut notices) {
                     Err(file::FileError::Abrupt(stderr)) => {
                         return Outcome::Exit { code: 1, stdout: String::new(), stderr };
@@ -105,6 +110,13 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
             Outcome::Refused { logging, notices, reason }
         }
     }
+}
+
+fn unknown_flag(name: &str) -> String {
+    let fault = format!("flag provided but not defined: -{name}");
+    let fault = explain(fault, name, "a flag that `etcd --help` lists");
+    let hint = crate::flag::similar(name).map(|flag| format!("Hint: Did you mean --{flag}?\n"));
+    format!("{fault}\n{USAGE}{}", hint.unwrap_or_default())
 }
 
 /// Builds a configuration from flags alone, for a program that embeds a server. Environment
@@ -157,20 +169,23 @@ fn file_name(flags: &Flags, context: &ParseContext<'_>) -> Option<String> {
     (!variable.is_empty()).then(|| variable.to_owned())
 }
 
-/// Builds the configuration from a file alone; `flags` must have their defaults.
+/// Builds the configuration from a file alone, whose settings replace `flags`.
 fn configure_from_file(
     path: &str,
     flags: &mut Flags,
     context: &ParseContext<'_>,
     notices: &mut Vec<Notice>,
 ) -> Result<Config, file::FileError> {
+    let arguments = std::mem::replace(flags, Flags::new());
     let content = (context.read_file)(path)
         .map_err(|error| file::FileError::Refused(Error::Invalid(error)))?;
     file::apply(flags, &content, notices)?;
     let config = configure(flags, context, notices).map_err(file::FileError::Refused)?;
     notices.push(Notice::FileUsed { path: path.to_owned() });
+    let ignored = ignored::beside_file(&arguments, &context.variables, flags, &config);
+    notices.extend(ignored.iter().cloned().map(Notice::Warning));
     let (path, default_host) = (path.to_owned(), context.default_host.clone());
-    Ok(Config { file: Some(crate::ConfigFile { path, default_host }), ..config })
+    Ok(Config { file: Some(crate::ConfigFile { path, default_host, ignored }), ..config })
 }
 
 fn configure_from_flags(
@@ -202,6 +217,7 @@ fn configure(
     let auto_compaction = validate::auto_compaction(flags)?;
     let mut config = Config::from_flags(flags, logging, gates, auto_compaction);
     warn_of_deprecated_flags(flags, notices);
+    notices.extend(ignored::among(flags).map(Notice::Warning));
     if config.name == DEFAULT_NAME {
         notices.push(Notice::DefaultName { name: config.name.clone() });
     }

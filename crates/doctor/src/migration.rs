@@ -75,6 +75,10 @@ pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Note> 
     if let Err(reason) = facts.auth_enabled.clone() {
         report.unchecked.push(Unchecked { what: "the changes with auth on".to_owned(), reason });
     }
+    let text = "If an installer searches the output of etcd --version for \"etcd Version\", it also \
+                finds the line \"oxetcd Version\". Give it OXETCD_PLAIN_VERSION=1, with which oxetcd \
+                prints only Go's lines.";
+    steps.push(Note::new("installers", text));
     steps.push(swap(facts, go));
     steps
 }
@@ -246,7 +250,7 @@ mod tests {
         let mut report = Report::default();
         let steps =
             advise(&facts, &[Pages { member_id: 1, variables, serves_v2: false }], &mut report);
-        let steps = steps[1..steps.len() - 1].iter().map(|step| step.name);
+        let steps = steps[1..steps.len() - 2].iter().map(|step| step.name);
         Vec::from_iter(report.findings.iter().map(|it| it.name).chain(steps)).join(" ")
     }
 

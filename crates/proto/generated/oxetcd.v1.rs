@@ -1343,6 +1343,15 @@ pub struct SelfCheckResponse {
     /// The program is a debug build. False in older releases.
     #[prost(bool, tag = "61")]
     pub unoptimized: bool,
+    /// The flags and variables that differ from `--config-file`, which replaces them. Each is a
+    /// sentence without the value. Empty in older releases.
+    #[prost(string, repeated, tag = "62")]
+    pub ignored_settings: crate::runtime::alloc::vec::Vec<crate::runtime::alloc::string::String>,
+    /// The number of users, and whether `root` is one of them. Zero and false in older releases.
+    #[prost(uint64, tag = "63")]
+    pub users: u64,
+    #[prost(bool, tag = "64")]
+    pub has_root_user: bool,
     /// `--initial-cluster`, if it lists more members than this cluster has ever had; otherwise empty.
     #[prost(string, tag = "9")]
     pub ignored_initial_cluster: crate::runtime::alloc::string::String,

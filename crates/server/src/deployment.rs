@@ -37,6 +37,7 @@ pub struct Deployment {
     force_new_cluster: bool,
     unsafe_no_fsync: bool,
     join_as_learner: bool,
+    ignored_settings: Vec<String>,
     backup: Option<backup::Monitor>,
     rehearsal: Option<Rehearsal>,
     audit_log: Option<Arc<AuditLog>>,
@@ -61,6 +62,7 @@ impl Deployment {
             peer_connections: None,
             unrestored: None,
             join_as_learner: config.join.as_ref().is_some_and(|join| join.as_learner),
+            ignored_settings: config.file.iter().flat_map(|it| it.ignored().to_vec()).collect(),
             trials: None,
             disk: Arc::clone(disk),
             paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
@@ -178,6 +180,7 @@ impl api::Deployment for Deployment {
         check.force_new_cluster = self.force_new_cluster;
         check.unsafe_no_fsync = self.unsafe_no_fsync;
         check.join_as_learner = self.join_as_learner;
+        check.ignored_settings.clone_from(&self.ignored_settings);
         check.unoptimized = crate::startup_log::IS_UNOPTIMIZED;
         (check.open_files, check.open_files_max) = crate::metrics::open_files().unwrap_or_default();
     }

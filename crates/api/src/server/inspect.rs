@@ -92,6 +92,8 @@ pub(crate) async fn self_check(
         check.quotas = Some(quotas.report().await?);
     }
     check.header = server.header_now();
+    let users = server.node.view().auth.user_list();
+    (check.users, check.has_root_user) = (users.len() as u64, users.iter().any(|it| it == "root"));
     let Some(deployment) = server.deployment.clone() else { return Ok(check) };
     check.trial.get_or_insert_default().dials = dials.unwrap_or_default();
     check.backup = deployment.backup();

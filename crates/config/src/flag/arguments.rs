@@ -12,6 +12,8 @@ pub enum FlagError {
     Help,
     /// A usage error, with Go's text.
     Usage(String),
+    /// A flag with this name does not exist.
+    Unknown(String),
 }
 
 impl Flags {
@@ -63,9 +65,7 @@ impl Flags {
         };
         let Some(flag) = super::named(name) else {
             let help = matches!(name, "help" | "h");
-            let fault = format!("flag provided but not defined: -{name}");
-            let fault = FlagError::Usage(explain(fault, name, "a flag that `etcd --help` lists"));
-            return Err(if help { FlagError::Help } else { fault });
+            return Err(if help { FlagError::Help } else { FlagError::Unknown(name.to_owned()) });
         };
         let kind = flag.kind;
         let (text, rest, label) = match (given, rest.split_first()) {
@@ -78,11 +78,17 @@ impl Flags {
                 return Err(FlagError::Usage(explain(message, "", &kind.expected())));
             }
         };
+        let earlier_gates = (kind == Kind::Gates).then(|| {
+            self.given.remove(flag.name);
+            std::mem::take(&mut self.feature_gates)
+        });
         let between = if kind.is_switch() { "for" } else { "for flag" };
         self.set(flag, text).map_err(|error| {
             let message = format!("invalid {label} {} {between} -{name}: {error}", quote(text));
             FlagError::Usage(explain(message, text, &kind.expected()))
         })?;
+        // As in Go, a further `--feature-gates` adds to the earlier ones.
+        self.feature_gates.splice(..0, earlier_gates.unwrap_or_default());
         Ok(rest)
     }
 
@@ -94,7 +100,12 @@ impl Flags {
         if let Status::Gate(gate) = flag.status {
             self.legacy_gates.insert(flag.name, (gate, bool::parse(text)?));
         } else if flag.kind != Kind::Urls || !text.is_empty() {
+            let earlier =
+                (self.is_set(flag) && !self.replaced.contains(flag.name)).then(|| self.clone());
             (flag.store)(self, text)?;
+            if earlier.is_some_and(|earlier| !(flag.is_equal)(&earlier, self)) {
+                self.replaced.insert(flag.name);
+            }
         }
         self.given.insert(flag.name);
         Ok(())

@@ -61,7 +61,16 @@ const fn gate(name: Text, gate: Gate, default: Text, help: Text) -> Flag {
 
 const fn go_only<T: FlagType>(name: Text, default: Text, help: Text) -> Flag {
     let (group, kind, status) = (Group::Legacy, T::KIND, Status::GoOnly);
-    Flag { group, name, kind, default, status, help, store: |_, text| T::parse(text).map(drop) }
+    Flag {
+        group,
+        name,
+        kind,
+        default,
+        status,
+        help,
+        store: |_, text| T::parse(text).map(drop),
+        is_equal: |_, _| true,
+    }
 }
 
 const fn ignored(name: Text) -> Flag {

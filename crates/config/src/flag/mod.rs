@@ -27,6 +27,8 @@ pub struct Flag {
     pub help: &'static str,
     /// Parses a value into the flag's field.
     pub store: fn(&mut Flags, &str) -> Result<(), String>,
+    /// Compares the flag's field. True for a flag that has none.
+    pub is_equal: fn(&Flags, &Flags) -> bool,
 }
 
 /// Whether oxetcd supports a flag.
@@ -82,6 +84,16 @@ pub fn all() -> impl Iterator<Item = &'static Flag> {
 
 pub fn named(name: &str) -> Option<&'static Flag> {
     FIELD_FLAGS.iter().chain(legacy::FLAGS).find(|flag| flag.name == name)
+}
+
+/// A mistyped name is at most this edit distance from the intended one.
+pub const TYPO_DISTANCE_MAX: usize = 3;
+
+/// The flag that `name` may be a typo of.
+pub fn similar(name: &str) -> Option<&'static str> {
+    let distances = FIELD_FLAGS.iter().map(|it| (strsim::osa_distance(name, it.name), it.name));
+    let (distance, found) = distances.min()?;
+    (distance <= TYPO_DISTANCE_MAX.min(name.len() / 3)).then_some(found)
 }
 
 impl Flag {

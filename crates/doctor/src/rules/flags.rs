@@ -45,6 +45,24 @@ pub fn initial_cluster_ignored(facts: &Facts) -> Finding {
     }
 }
 
+pub fn setting_ignored(facts: &Facts) -> Finding {
+    let evidence = facts.observed().flat_map(|(member, observation)| {
+        let lines = observation.check.ignored_settings.iter();
+        lines.map(|it| format!("{}: {}", member.label(), display::line(it, VALUE_CHARS_MAX)))
+    });
+    Finding {
+        name: "setting-ignored",
+        severity: Severity::Warning,
+        summary: "A member runs with --config-file, so its flags and variables have no effect."
+            .to_owned(),
+        evidence: evidence.collect(),
+        advice: "Move each setting that you want into the file, and remove the others. Then \
+                 restart one member at a time, and check again.",
+        command: facts.etcdctl_for_all("doctor"),
+        last_resort: None,
+    }
+}
+
 pub fn fsync_off(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
         // The flag is meant for tests, whose members only their own machine can reach.

@@ -84,6 +84,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     backup::backup_not_shared,
     backup::backup_forked,
     backup::auto_restore_blocked,
+    flags::setting_ignored,
     restart::settings_differ,
     restart::restart_changes_settings,
     restart::clock_skew,
@@ -112,8 +113,8 @@ pub fn examine(facts: &Facts) -> Report {
     unchecked.extend(consistency::unchecked_hashes(facts));
     unchecked.extend(security::unchecked_auth(facts));
     let (is_incomplete, last_restore) = (coverage::is_incomplete(facts), facts.last_restore());
-    let notes =
-        client_urls::learner_discoverable(facts).chain(flags::unoptimized_build(facts)).collect();
+    let notes = client_urls::learner_discoverable(facts).chain(flags::unoptimized_build(facts));
+    let notes = notes.chain(security::auth_not_enabled(facts)).collect();
     Report { findings, notes, unchecked, is_incomplete, last_restore }
 }
 

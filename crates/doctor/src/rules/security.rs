@@ -4,7 +4,9 @@ use display::{duration, name};
 use proto::oxetcd::v1::{Certificate, Listener, Validity, listener::Kind};
 use std::time::Duration;
 
-use crate::{Cause, Facts, Finding, Member, Observation, Severity, State, Unchecked, quote, shell};
+use crate::{
+    Cause, Facts, Finding, Member, Note, Observation, Severity, State, Unchecked, quote, shell,
+};
 
 const DAY_SECONDS: i64 = 24 * 3600;
 /// The time before an expiry from which a finding has this severity: at most these seconds, and
@@ -180,6 +182,25 @@ pub fn auth_off(facts: &Facts) -> Finding {
         command,
         last_resort: None,
     }
+}
+
+pub fn auth_not_enabled(facts: &Facts) -> Option<Note> {
+    let (_, observation) = facts.observed().find(|(_, it)| it.check.users > 0)?;
+    let mut clients = observation.listeners.iter().filter(|it| it.kind() == Kind::Client);
+    let steps: &[&str] = if observation.check.has_root_user {
+        &["auth enable"]
+    } else if clients.all(|it| it.client_cert_auth) {
+        &["auth enable --create-root"]
+    } else {
+        &["user add root", "auth enable"]
+    };
+    (facts.auth_enabled == Ok(false)).then(|| Note {
+        name: "auth-not-enabled",
+        text: "The cluster has users, but authentication is off, so every client can read and \
+               change all keys. Enable it once each client has its user."
+            .to_owned(),
+        command: Some(Vec::from_iter(steps.iter().map(|it| facts.etcdctl(it))).join(" && ")),
+    })
 }
 
 pub fn unchecked_auth(facts: &Facts) -> Option<Unchecked> {

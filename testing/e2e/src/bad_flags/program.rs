@@ -20,6 +20,8 @@ const IGNORED_MESSAGES: &[&str] = &[
     "--v2-deprecation is deprecated",
     "advertise client URLs are not set",
     "Detected that checkpointing is enabled without persistence",
+    // Many lines override one of the usual flags.
+    "is set more than once; only its last value counts",
 ];
 
 /// Messages below the warning level that are compared anyway.
@@ -93,7 +95,7 @@ pub fn messages(text: &str) -> Vec<String> {
         }
         let is_notice = NOTICES.iter().any(|notice| line.message.contains(notice));
         let is_old_name = line.message.starts_with("--") && line.message.contains("is an old ");
-        let is_ignored = IGNORED_MESSAGES.iter().any(|start| line.message.starts_with(start));
+        let is_ignored = IGNORED_MESSAGES.iter().any(|part| line.message.contains(part));
         if !(line.is_warning_or_worse() || is_notice) || is_old_name || is_ignored {
             continue;
         }

@@ -23,10 +23,11 @@ fn steps_follow_from_the_clusters_versions_flags_and_auth() {
     let names = Vec::from_iter(steps.iter().map(|step| step["name"].as_str().unwrap()));
     assert_eq!(
         names.join(" "),
-        "backup patch-release cluster-version peer-endpoints v2 setting-without-effect swap"
+        "backup patch-release cluster-version peer-endpoints v2 setting-without-effect installers swap"
     );
     assert!(steps[5].to_string().contains("freelist-type, set on m2,"), "{report}");
-    follow(&steps[6]);
+    assert!(steps[6].to_string().contains("OXETCD_PLAIN_VERSION=1"), "{report}");
+    follow(&steps[7]);
 
     for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
         succeed(endpoint, line);

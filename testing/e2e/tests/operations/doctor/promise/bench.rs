@@ -75,8 +75,11 @@ impl Bench {
             std::fs::create_dir(bench.file(at, "logs")).unwrap();
             bench.hosts[at].config = bench.config(at);
             bench.edit(at, "name", format!("m{}", at + 1));
-            let flag = format!("--config-file={}", bench.file(at, "config").display());
-            bench.cluster.member(at).options.arguments.push(flag);
+            // The script drops the harness's flags, which would be a finding beside the file.
+            let (script, config) = (bench.file(at, "etcd"), bench.file(at, "config"));
+            let program = &mut bench.cluster.member(at).options.program;
+            let text = format!("#!/bin/sh\nexec {program:?} --config-file={config:?}\n");
+            *program = e2e::script(&script, &text);
         }
         bench.cluster.start().unwrap();
         for line in ["user add root:root", "user grant-role root root", "auth enable"] {
