@@ -17,6 +17,9 @@ pub fn help_omissions(root: &Spec, go: &[(&str, &str)]) -> Vec<String> {
         if !is_in_go && spec.is_runnable() && spec.examples.is_empty() {
             omissions.push(format!("{name} has no example"));
         }
+        if !spec.is_runnable() && spec.is_strict == go.iter().any(|row| row.0.starts_with(&name)) {
+            omissions.push(format!("{name} must be strict exactly if Go lacks it"));
+        }
         for flag in spec.flags.iter().chain(&spec.inherited) {
             let is_added = is_in_go && !go_flags.contains(&format!("--{}", flag.name).as_str());
             if is_added && !flag.help.ends_with("(oxetcd only)") {

@@ -26,6 +26,8 @@ pub struct Failure {
     message: Option<String>,
     /// Printed verbatim after the message.
     usage: Option<String>,
+    /// What to do; printed last, after `Hint: `.
+    hint: Option<Box<str>>,
     /// Not printed; lets a caller classify the failure by type.
     cause: Option<Box<dyn Error + Send + Sync>>,
 }
@@ -33,7 +35,7 @@ pub struct Failure {
 impl Failure {
     /// A failure with a message.
     pub fn new(code: u8, message: impl Display) -> Self {
-        Self { code, message: Some(message.to_string()), usage: None, cause: None }
+        Self { code, message: Some(message.to_string()), usage: None, hint: None, cause: None }
     }
 
     /// A failure with `error` as both its message and its cause.
@@ -48,12 +50,18 @@ impl Failure {
 
     /// A failure that prints nothing, because it has already been reported.
     pub fn silent(code: u8) -> Self {
-        Self { code, message: None, usage: None, cause: None }
+        Self { code, message: None, usage: None, hint: None, cause: None }
     }
 
     /// Adds a usage text to print after the message.
     pub fn with_usage(self, usage: String) -> Self {
         Self { usage: Some(usage), ..self }
+    }
+
+    /// Adds a last line that says what to do, unless the failure is silent or has one.
+    pub fn with_hint(self, hint: Option<impl Into<Box<str>>>) -> Self {
+        let hint = hint.filter(|_| self.message.is_some()).map(Into::into);
+        Self { hint: self.hint.or(hint), ..self }
     }
 
     /// Records the error that the message describes.
@@ -80,6 +88,9 @@ impl Failure {
         }
         if let Some(usage) = &self.usage {
             errln!("{usage}");
+        }
+        if let Some(hint) = &self.hint {
+            errln!("Hint: {hint}");
         }
         ExitCode::from(self.code)
     }

@@ -5,27 +5,30 @@ use std::fmt::Write as _;
 use super::flag::{FlagSpec, HELP, Kind};
 use super::spec::Spec;
 use crate::failure::{ERROR, Failure};
-use crate::{Parsed, errln, write_out};
+use crate::{Parsed, errln, unknown_command, write_out};
 
 /// Handles a command line that runs no command: `--help`, `help`, a group without a subcommand, or
 /// an unknown command. Returns `None` for any other command line.
 pub fn handle_help(root: &Spec, parsed: &Parsed<'_>) -> Option<Result<(), Failure>> {
     let arguments = &parsed.arguments;
+    let unknown = || {
+        let line = [&[root.name], &parsed.path[..]].concat().join(" ");
+        unknown_command(ERROR, &line, parsed.spec, &arguments.argument(0))
+    };
     Some(match parsed.path.as_slice() {
         path if parsed.help => print_help(root, path),
         [] if !arguments.positional.is_empty() => {
-            let message =
-                format!("unknown command {:?} for {:?}", arguments.argument(0), root.name);
-            let hint = format!("Run '{} --help' for usage.", root.name);
-            Err(Failure::new(ERROR, message).with_usage(hint))
+            Err(unknown().with_usage(format!("Run '{} --help' for usage.", root.name)))
         }
         ["help"] => {
             let topic: Vec<String> =
                 (0..arguments.positional.len()).map(|at| arguments.argument(at)).collect();
             print_help(root, &topic.iter().map(String::as_str).collect::<Vec<_>>())
         }
-        path if !parsed.spec.is_runnable() => print_help(root, path),
-        _ => return None,
+        _ if parsed.spec.is_runnable() => return None,
+        path if arguments.positional.is_empty() => print_help(root, path),
+        _ if parsed.spec.is_strict => Err(unknown()),
+        path => print_help(root, path).inspect(|()| _ = unknown().report()),
     })
 }
 

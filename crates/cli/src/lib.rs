@@ -16,6 +16,7 @@ mod parse;
 mod progress;
 pub mod signals;
 mod spec;
+mod suggest;
 mod table;
 
 pub use additions::help_omissions;
@@ -27,4 +28,5 @@ pub use output::write_out;
 pub use parse::{Parsed, parse};
 pub use progress::Progress;
 pub use spec::{Arguments, Spec};
+pub use suggest::unknown_command;
 pub use table::Table;

@@ -24,6 +24,12 @@ pub fn line(words: Arguments<'_>) {
     }
 }
 
+/// Whether a person reads standard error. A pseudo-terminal that a program opens to capture the
+/// output, as etcd's own tests do, has no width.
+pub fn is_interactive() -> bool {
+    rustix::termios::tcgetwinsize(std::io::stderr()).is_ok_and(|size| size.ws_col > 0)
+}
+
 /// Writes to standard output and flushes it.
 ///
 /// # Errors

@@ -42,8 +42,12 @@ pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
     let words = commands_first(root, words);
     let matches = build(root).try_get_matches_from(std::iter::once(name).chain(words));
     let matches = matches.map_err(|error| {
+        let word = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+        let unknown =
+            word.strip_prefix("--").filter(|_| error.kind() == ErrorKind::UnknownArgument);
         Failure::new(ERROR, explain(&error, &last.to_string_lossy()))
             .with_usage(usage(root, &usage_path))
+            .with_hint(unknown.and_then(|name| crate::suggest::flag(root, &usage_path, name)))
     })?;
     let mut specs = vec![root];
     let mut at = &matches;

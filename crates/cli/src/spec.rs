@@ -27,6 +27,10 @@ pub struct Spec {
     pub inherited: Vec<FlagSpec>,
     /// The subcommands of a group.
     pub commands: Vec<Spec>,
+    /// Whether an unknown subcommand is a failure. Go's groups print their help and exit with 0.
+    pub is_strict: bool,
+    /// Words that a user may take for subcommands, each with the command line that does the job.
+    pub elsewhere: &'static [(&'static str, &'static str)],
 }
 
 impl Spec {
@@ -84,10 +88,22 @@ impl Arguments {
         self.flags.get(flag.into().name).is_some_and(|given| given.changed)
     }
 
-    /// Sets a flag as if it had been given. A value that is invalid for the flag is ignored.
-    pub fn set_if_valid(&mut self, flag: FlagSpec, value: Bytes) {
-        if check(&flag, &String::from_utf8_lossy(&value)).is_ok() {
+    /// Sets a flag as if it had been given. Returns false if the value is invalid for the flag.
+    pub fn set_if_valid(&mut self, flag: FlagSpec, value: Bytes) -> bool {
+        let is_valid = check(&flag, &String::from_utf8_lossy(&value)).is_ok();
+        if is_valid {
             self.flags.insert(flag.name, Given { values: vec![value], changed: true });
+        }
+        is_valid
+    }
+
+    /// Logs the positional arguments after the first `used`, which Go's commands drop silently. The
+    /// line has no values, since they may be secret.
+    pub fn warn_of_surplus(&self, used: usize) {
+        let given = self.positional.len();
+        if given > used {
+            let message = "ignored surplus arguments; see --help";
+            crate::errln!(r#"{{"level":"warn","msg":"{message}","given":{given},"used":{used}}}"#);
         }
     }
 

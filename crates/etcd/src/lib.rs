@@ -10,7 +10,9 @@ mod mlock;
 mod notify;
 mod run;
 mod signals;
+mod start_progress;
 mod subcommand;
+mod terminal;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -78,6 +80,7 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
 fn refuse(notices: &[Notice], reason: &config::Error) -> ExitCode {
     notices.iter().for_each(Notice::log);
     reason.log();
+    terminal::print_failure(reason, Some("Correct that setting. `etcd --help` lists all flags."));
     ExitCode::FAILURE
 }
 

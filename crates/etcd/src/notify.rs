@@ -3,27 +3,30 @@
 //!
 //! Does not know the server. Sends nothing if the variable is unset.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io::{Error, ErrorKind, Result};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-const READY: &[u8] = b"READY=1";
+const READY: &str = "READY=1";
+
+/// The service manager's socket, if there is one.
+pub fn socket() -> Option<OsString> {
+    std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())
+}
 
 /// Sends the notification and logs the result.
 pub fn ready() {
-    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
-        return;
-    };
+    let Some(socket) = socket() else { return };
     tracing::info!("notifying init daemon");
-    match send(&socket) {
+    match send(&socket, READY) {
         Ok(()) => tracing::info!("successfully notified init daemon"),
         Err(error) => tracing::error!(%error, "failed to notify systemd for readiness"),
     }
 }
 
 /// Sends to a socket in the file system, or to an abstract one, whose name begins with `@`.
-fn send(socket: &OsStr) -> Result<()> {
+pub fn send(socket: &OsStr, message: &str) -> Result<()> {
     let address = match socket.as_bytes() {
         [b'@', name @ ..] => env::os::abstract_socket(name)?,
         _ => SocketAddr::from_pathname(socket)?,
@@ -31,8 +34,8 @@ fn send(socket: &OsStr) -> Result<()> {
     let sender = UnixDatagram::unbound()?;
     // A service manager that does not read must not block the server.
     sender.set_nonblocking(true)?;
-    match sender.send_to_addr(READY, &address)? {
-        sent if sent == READY.len() => Ok(()),
+    match sender.send_to_addr(message.as_bytes(), &address)? {
+        sent if sent == message.len() => Ok(()),
         _ => Err(Error::from(ErrorKind::WriteZero)),
     }
 }
@@ -54,7 +57,7 @@ mod tests {
         let folder = Folder::new("notify").unwrap();
         let path = folder.path().join("notify");
         let manager = UnixDatagram::bind(&path).unwrap();
-        send(path.as_os_str()).unwrap();
+        send(path.as_os_str(), READY).unwrap();
         assert_eq!(received(&manager), b"READY=1");
     }
 
@@ -62,18 +65,21 @@ mod tests {
     fn readiness_goes_to_an_abstract_socket() {
         let name = format!("oxetcd-notify-{}", std::process::id());
         if env::os::IS_PORTABLE {
-            return assert_eq!(send(OsStr::new("@a")).unwrap_err().kind(), ErrorKind::Unsupported);
+            return assert_eq!(
+                send(OsStr::new("@a"), READY).unwrap_err().kind(),
+                ErrorKind::Unsupported
+            );
         }
         let address = env::os::abstract_socket(name.as_bytes()).unwrap();
         let manager = UnixDatagram::bind_addr(&address).unwrap();
-        send(OsStr::new(&format!("@{name}"))).unwrap();
+        send(OsStr::new(&format!("@{name}")), READY).unwrap();
         assert_eq!(received(&manager), b"READY=1");
     }
 
     #[test]
     fn missing_socket_is_an_error() {
         let folder = Folder::new("notify").unwrap();
-        let error = send(folder.path().join("none").as_os_str()).unwrap_err();
+        let error = send(folder.path().join("none").as_os_str(), READY).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotFound);
     }
 }

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use config::Config;
 use server::{Environment, Error, Handle, Server, StartCause, StartError};
 
-use crate::notify;
 use crate::signals::{self, Signal, StopSignals};
+use crate::start_progress::StartProgress;
+use crate::{notify, terminal};
 
 /// The exit code of a failure after a panic, on which the systemd unit restarts the member. Rust
 /// uses the same code for a panic of the main thread.
@@ -18,15 +19,14 @@ static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 /// Runs the server until it exits.
 pub fn run(config: Config, environment: Environment, signals: StopSignals) -> ExitCode {
     if let Err(reason) = server::check_backup_flags(&config) {
-        reason.log();
-        return ExitCode::FAILURE;
+        return crate::refuse(&[], &reason);
     }
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         HAS_PANICKED.store(true, Ordering::SeqCst);
         print_panic(panic);
     }));
-    match serve(config.clone(), environment, signals) {
+    match serve(&config, environment, signals) {
         Ok(Some(signal)) => signal.exit(),
         // The member was removed from its cluster.
         Ok(None) => ExitCode::SUCCESS,
@@ -41,7 +41,9 @@ pub fn run(config: Config, environment: Environment, signals: StopSignals) -> Ex
                 Error::Fatal(_) | Error::Stopped => "the server has to stop",
             };
             let message = cause.and_then(own_message).unwrap_or(message);
-            tracing::error!("zap-level" = "fatal", %error, "{message}");
+            let hint = cause.and_then(hint);
+            tracing::error!("zap-level" = "fatal", %error, hint, "{message}");
+            terminal::print_failure(&error, hint);
             match HAS_PANICKED.load(Ordering::SeqCst) {
                 true => ExitCode::from(PANIC_EXIT_CODE),
                 false => ExitCode::FAILURE,
@@ -64,9 +66,26 @@ const fn own_message(cause: StartCause) -> Option<&'static str> {
     })
 }
 
+/// What to do about an error that has Go's text. oxetcd's own errors include their remedy.
+const fn hint(cause: StartCause) -> Option<&'static str> {
+    Some(match cause {
+        StartCause::AddressInUse => {
+            "Stop the program that uses this port, which may be another etcd, or choose a free port \
+             in listen-client-urls, listen-peer-urls or listen-metrics-urls."
+        }
+        StartCause::Bind => {
+            "Listen on an address of this machine or on 0.0.0.0, at a port or path that this user may use."
+        }
+        StartCause::Tls => {
+            "Correct that TLS setting or file. `etcdutl init` writes a complete set for a new cluster."
+        }
+        _ => return None,
+    })
+}
+
 /// Returns the signal that stopped the server, if there was one.
 fn serve(
-    config: Config,
+    config: &Config,
     environment: Environment,
     signals: StopSignals,
 ) -> Result<Option<Signal>, StartError> {
@@ -76,13 +95,14 @@ fn serve(
     let fatal = |action, error| Error::Fatal(format!("{action}: {error}"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
     let runtime = runtime.map_err(|error| fatal("start the runtime", error))?;
-    let server = Server::start_with_cause(config, environment)?;
+    let progress = StartProgress::report(config);
+    let server = Server::start_with_cause(config.clone(), environment)?;
     let served = runtime.block_on(async {
         // `errors` does not wait for a failed disk, which may never respond.
         let signal = tokio::select! {
             biased;
             signal = signals.wait() => signal.map_err(|error| fatal("wait for signals", error))?,
-            error = supervise(&server) => return error.map_or(Ok(None), Err),
+            error = supervise(&server, config, progress) => return error.map_or(Ok(None), Err),
         };
         tracing::info!(signal = signal.name(), "received signal; shutting down");
         drop(server.stop());
@@ -106,9 +126,15 @@ pub fn prepare_process() -> Option<StopSignals> {
 }
 
 /// Reports readiness to the service manager, then waits until the server fails or stops.
-async fn supervise(server: &Handle) -> Option<Error> {
+async fn supervise(
+    server: &Handle,
+    config: &Config,
+    progress: Option<StartProgress>,
+) -> Option<Error> {
     if server.ready().await.is_ok() {
+        drop(progress);
         notify::ready();
+        terminal::print_summary(config);
     }
     server.errors().await
 }

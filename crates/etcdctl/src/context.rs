@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, BAD_FEATURE, ERROR, Failure};
+use cli::output::is_interactive;
 use cli::{Arguments, Format, errln, write_out};
 use client::{
     Client, Config, Options, Problem, Safety, Security, Tls, TlsOptions, UnaryRequest, User,
@@ -9,12 +10,14 @@ use client::{
 use go_format::quote;
 use prost::Message;
 use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tonic::Status;
 
 use crate::command::password;
 use crate::global::Globals;
+use crate::hints;
 use crate::print::{self, Reply};
 
 /// The default request size limit, in bytes (the same as clientv3's).
@@ -35,6 +38,8 @@ pub struct Context {
     user: OnceLock<User>,
     /// The endpoints that a command used one by one, and that failed.
     failed_endpoints: Mutex<Vec<String>>,
+    /// A long-running command has reached a member, so its connection flags need no hint.
+    has_connected: AtomicBool,
 }
 
 /// The settings from which a client is created.
@@ -80,6 +85,7 @@ impl Context {
             tls: OnceLock::new(),
             user: OnceLock::new(),
             failed_endpoints: Mutex::new(Vec::new()),
+            has_connected: AtomicBool::new(false),
         }
     }
 
@@ -113,6 +119,7 @@ impl Context {
             Failure::new(BAD_CONNECTION, format!("failed to connect to {endpoints}: {error}"))
                 .with_cause(error)
         })?;
+        self.has_connected.store(true, Ordering::Relaxed);
         Ok(Arc::new(client))
     }
 
@@ -172,7 +179,8 @@ impl Context {
 
     /// Prints the endpoints that caused a failure, each with its problem. The command's own error
     /// is often only "context deadline exceeded", as Go's is, and scripts depend on that text.
-    pub async fn explain(&self, failure: &Failure) {
+    /// Returns a hint at what to do.
+    pub async fn explain(&self, failure: &Failure) -> Option<&'static str> {
         let error = failure.cause::<client::Error>().filter(|error| error.is_temporary());
         let noted = self.failed_endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let is_general = noted.is_empty() && error.is_some();
@@ -183,8 +191,10 @@ impl Context {
             let failures = tls.map(Tls::failures).unwrap_or_default();
             problems.extend(failures.into_iter().map(|(at, cause)| (at, Problem::Dial(cause))));
         }
+        let mut advice = None;
         for (endpoint, problem) in &problems {
             let is_plain = tls.is_none() || Security::of(endpoint) == Security::Off;
+            advice = advice.or(Some(hints::of_problem(problem, is_plain)));
             let (message, hint) = match problem {
                 Problem::NoLeader | Problem::Unavailable(_) => ("request failed", ""),
                 Problem::Closed | Problem::NotHttp2 if is_plain => (
@@ -200,6 +210,12 @@ impl Context {
         let passed = error.filter(|error| problems.is_empty() && error.known().is_none());
         if let Some(problem) = passed.and_then(Problem::of) {
             warn("request failed", &endpoints.join(","), &problem.to_string());
+            advice = Some(hints::of_problem(&Problem::NoResponse, true));
+        }
+        match failure.cause::<client::Error>().and_then(client::Error::known) {
+            // A member's error is usually the only output, so scripts may compare all of it.
+            Some(known) => hints::of_refusal(known).filter(|_| is_interactive()),
+            None => advice.filter(|_| !self.has_connected.load(Ordering::Relaxed)),
         }
     }
 

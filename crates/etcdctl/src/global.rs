@@ -165,7 +165,7 @@ fn variable_of(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
 
-/// Fills unset flags from environment variables. Invalid values are ignored, as in Go.
+/// Fills unset flags from environment variables. Invalid values are ignored, as in Go, but logged.
 fn apply_variables(arguments: &mut Arguments, flags: &[FlagSpec]) -> Result<(), Failure> {
     let mut known: BTreeSet<String> = OTHER_VARIABLES.map(str::to_owned).into();
     for flag in flags {
@@ -181,8 +181,10 @@ fn apply_variables(arguments: &mut Arguments, flags: &[FlagSpec]) -> Result<(), 
                 log("fatal", message, &name);
                 return Err(Failure::silent(ERROR));
             }
-        } else if let Some(value) = value {
-            arguments.set_if_valid(*flag, Bytes::from(OsString::into_vec(value)));
+        } else if let Some(value) = value
+            && !arguments.set_if_valid(*flag, Bytes::from(OsString::into_vec(value)))
+        {
+            log("warn", "ignored an environment variable with an invalid value", &name);
         }
         known.insert(name);
     }

@@ -9,6 +9,7 @@ mod command;
 mod context;
 mod discovery;
 mod global;
+mod hints;
 mod member_id;
 mod members;
 mod metrics;

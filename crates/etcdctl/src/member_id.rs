@@ -26,6 +26,7 @@ pub async fn resolve(
     // A lagging member could still list a replaced member under this name.
     let request = MemberListRequest { linearizable: true };
     let members = context.timed(client.send(Safety::Read, &request)).await?.members;
+    let id = id.map_err(|failure| failure.with_hint(Some(hint(&members))));
     named(&members, &argument, id.as_ref().ok().copied())?.map_or(id, Ok)
 }
 
@@ -35,7 +36,14 @@ pub fn find<'a>(members: &'a [Member], argument: &str) -> Result<&'a Member, Fai
     let id = named(members, argument, id)?.or(id);
     members.iter().find(|member| Some(member.id) == id).ok_or_else(|| {
         Failure::arguments(format_args!("no member has the name or ID {}", quote(argument)))
+            .with_hint(Some(hint(members)))
     })
+}
+
+fn hint(members: &[Member]) -> String {
+    let mut names = Vec::from_iter(members.iter().map(doctor::label));
+    names.sort();
+    format!("Give a member's ID, or one of these names: {}.", names.join(", "))
 }
 
 /// The member called `name`, unless `id`, which is the same text as a number, is a member too.

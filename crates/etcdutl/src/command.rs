@@ -63,9 +63,13 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
     if let Some(outcome) = cli::handle_help(&root, &parsed) {
         return outcome;
     }
-    let Parsed { path, arguments, .. } = parsed;
+    let Parsed { path, spec, arguments, .. } = parsed;
     check(&path, &arguments)
         .map_err(|message| Failure::new(ERROR, message).with_usage(cli::usage(&root, &path)))?;
+    // oxetcd's own commands refuse them.
+    if matches!(spec.name, "backup" | "defrag" | "migrate" | "v2store") {
+        arguments.warn_of_surplus(0);
+    }
     match path.as_slice() {
         ["backup"] => v2::backup::run(&arguments),
         ["cert", which] => setup::cert::run(&arguments, which),

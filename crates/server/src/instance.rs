@@ -86,7 +86,8 @@ impl Instance {
         check_data_dir(config, &**disk)?;
         let backup = BackupFlags::parse(config)?;
         let quotas = QuotaFile::load(config, &**disk)?;
-        let mut security = TransportSecurity::load(config, disk)?;
+        let mut security =
+            TransportSecurity::load(config, disk).map_err(|it| StartCause::Tls.of(it))?;
         security.monitor(&registry);
         let tracer = start_tracer(config)?;
         let audit = AuditLog::open(config, &registry, &mut security)?;
@@ -230,7 +231,7 @@ async fn bind(
     config: &Config,
     security: &TransportSecurity,
     peer_runtime: &tokio::runtime::Handle,
-) -> Result<(Listeners, ClientListeners, Listeners), Error> {
+) -> Result<(Listeners, ClientListeners, Listeners), StartError> {
     let peers = within(peer_runtime, Listeners::for_peers(config, security)).await?;
     let clients = ClientListeners::bind(config, security).await?;
     let metrics = Listeners::for_metrics(config, security).await?;

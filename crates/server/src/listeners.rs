@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::peers::PeerService;
 use crate::router::{Routes, Traffic};
 use crate::transport_security::TransportSecurity;
-use crate::{Error, descriptors, go_error_text};
+use crate::{Error, StartCause, StartError, descriptors, go_error_text};
 
 /// How long client connections stay in the backlog of a member that is not ready. Most starts take
 /// less, so a script's first health check succeeds, as with Go etcd.
@@ -37,7 +37,10 @@ pub struct Listeners(pub Vec<Bound>);
 
 impl Listeners {
     /// Binds `--listen-peer-urls`.
-    pub async fn for_peers(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
+    pub async fn for_peers(
+        config: &Config,
+        security: &TransportSecurity,
+    ) -> Result<Self, StartError> {
         let SocketOptions { reuse_address, reuse_port } = config.sockets;
         if reuse_address || reuse_port {
             tracing::info!(
@@ -50,12 +53,18 @@ impl Listeners {
     }
 
     /// Binds `--listen-client-urls` for a v2 proxy.
-    pub async fn for_proxy(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
+    pub async fn for_proxy(
+        config: &Config,
+        security: &TransportSecurity,
+    ) -> Result<Self, StartError> {
         Self::bind(&config.listen_client_urls, ListenerKind::Client, config.sockets, security).await
     }
 
     /// Binds `--listen-metrics-urls`.
-    pub async fn for_metrics(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
+    pub async fn for_metrics(
+        config: &Config,
+        security: &TransportSecurity,
+    ) -> Result<Self, StartError> {
         Self::bind(&config.listen_metrics_urls, ListenerKind::Metrics, config.sockets, security)
             .await
     }
@@ -65,7 +74,7 @@ impl Listeners {
         kind: ListenerKind,
         options: SocketOptions,
         security: &TransportSecurity,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, StartError> {
         let mut sockets: Vec<Bound> = Vec::new();
         for url in urls {
             let acceptor = security.acceptor(kind, url)?;
@@ -161,7 +170,7 @@ pub struct ClientListeners {
 
 impl ClientListeners {
     /// Binds `--listen-client-urls` and `--listen-client-http-urls`.
-    pub async fn bind(config: &Config, security: &TransportSecurity) -> Result<Self, Error> {
+    pub async fn bind(config: &Config, security: &TransportSecurity) -> Result<Self, StartError> {
         let bind = |urls| Listeners::bind(urls, ListenerKind::Client, config.sockets, security);
         Ok(Self {
             connections_max: descriptors::client_connections_max()?,
@@ -253,11 +262,16 @@ fn is_same_socket(one: &Url, other: &Url) -> bool {
 }
 
 /// Binds the address of a URL. Errors have Go's texts.
-async fn bind(url: &Url, options: SocketOptions) -> Result<Listener, Error> {
+async fn bind(url: &Url, options: SocketOptions) -> Result<Listener, StartError> {
     let address = address(url).await?;
     let network = if url.is_unix() { "unix" } else { "tcp" };
     Listener::bind_with(&address, options.reuse_port).await.map_err(|error| {
-        Error::Start(format!("listen {network} {address}: bind: {}", go_error_text(&error)))
+        let is_taken = error.kind() == io::ErrorKind::AddrInUse;
+        let cause = if is_taken { StartCause::AddressInUse } else { StartCause::Bind };
+        cause.of(Error::Start(format!(
+            "listen {network} {address}: bind: {}",
+            go_error_text(&error)
+        )))
     })
 }
 

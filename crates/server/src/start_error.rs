@@ -11,11 +11,11 @@ use crate::Error;
 pub struct StartError {
     /// The error that [`Server::start`](crate::Server::start) returns.
     pub error: Error,
-    /// Set if the start failed one of these checks, which Go etcd lacks.
+    /// Set if the start failed for one of these causes.
     pub cause: Option<StartCause>,
 }
 
-/// A check that only oxetcd makes at startup.
+/// Why a start failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum StartCause {
@@ -31,6 +31,12 @@ pub enum StartCause {
     OldMember,
     /// `--join` or `--restore-from-backup` cannot proceed.
     Join,
+    /// Another socket has the address of a listener.
+    AddressInUse,
+    /// A listener cannot be bound for another reason, such as an address of another machine.
+    Bind,
+    /// A TLS setting or file is unusable.
+    Tls,
 }
 
 impl StartCause {

@@ -20,6 +20,15 @@ pub fn spec() -> Spec {
         name: "backup",
         summary: "Shows the continuous backup, or adds a full snapshot to it",
         inherited: flags![CLUSTER],
+        is_strict: true,
+        elsewhere: &[
+            ("create", "etcdctl backup now"),
+            ("keep", "etcdutl snapshot keep"),
+            ("list", "etcdutl snapshot list"),
+            ("restore", "etcdutl snapshot restore"),
+            ("save", "etcdctl snapshot save"),
+            ("verify", "etcdutl snapshot verify"),
+        ],
         commands: vec![
             Spec {
                 name: "now",

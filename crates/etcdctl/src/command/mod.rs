@@ -31,6 +31,7 @@ mod role;
 mod signal;
 mod snapshot;
 mod space;
+mod status;
 mod top;
 mod txn;
 mod user;
@@ -52,6 +53,14 @@ pub fn root() -> Spec {
         name: "etcdctl",
         summary: "A command-line client for etcd.",
         inherited: Globals::flags(),
+        elsewhere: &[
+            ("cert", "etcdutl cert"),
+            ("health", "etcdctl endpoint health"),
+            ("init", "etcdutl init"),
+            ("ls", "etcdctl get --prefix --keys-only PREFIX"),
+            ("restore", "etcdutl snapshot restore"),
+            ("set", "etcdctl put"),
+        ],
         commands: vec![
             alarm::spec(),
             auth::spec(),
@@ -88,6 +97,7 @@ pub fn root() -> Spec {
             Spec { abbreviations: &["r"], ..role::spec() },
             Spec { abbreviations: &["s"], ..snapshot::spec() },
             space::spec(),
+            status::spec(),
             top::spec(),
             Spec { abbreviations: &["t"], ..txn::spec() },
             user::spec(),
@@ -123,11 +133,16 @@ pub async fn run(words: Vec<OsString>) -> Result<(), Failure> {
     let mut globals = Globals::read(&mut arguments, &inherited)?;
     Box::pin(crate::discovery::apply(&mut globals, &arguments)).await?;
     let context = Arc::new(Context::new(globals, arguments));
-    let outcome = dispatch(&path, &context, &words).await;
-    if let Err(failure) = &outcome {
-        context.explain(failure).await;
+    if let Err(failure) = dispatch(&path, &context, &words).await {
+        let hint = context.explain(&failure).await;
+        return Err(failure.with_hint(hint));
     }
-    outcome
+    match path.as_slice() {
+        ["del" | "get" | "put"] => context.arguments.warn_of_surplus(2),
+        _ if spec.arguments.is_empty() => context.arguments.warn_of_surplus(0),
+        _ => {}
+    }
+    Ok(())
 }
 
 /// The flags that a command inherits from its ancestors.
@@ -174,6 +189,7 @@ async fn dispatch(
         ["snapshot", "save"] => snapshot::run(context).await,
         ["space"] => Box::pin(space::run(context)).await,
         ["space", "reclaim"] => Box::pin(space::reclaim::run(context)).await,
+        ["status"] => Box::pin(status::run(context)).await,
         ["top"] => Box::pin(top::run(context)).await,
         ["txn"] => txn::run(context).await,
         ["user", which] => user::run(context, which).await,

@@ -32,6 +32,7 @@ const SYNC_BYTES_MIN: usize = 2 << 20;
 pub fn spec() -> Spec {
     Spec {
         name: "snapshot",
+        elsewhere: &[("list", "etcdutl snapshot list"), ("verify", "etcdutl snapshot verify")],
         summary: "Saves, inspects or restores a copy of a member's database",
         commands: vec![
             offline::restore_spec(),

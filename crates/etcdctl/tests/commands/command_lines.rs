@@ -37,14 +37,15 @@ fn start(folder: &Folder, ports: &[Port; 2]) -> Server {
     Server::start(&options, &ports[0], &ports[1]).unwrap()
 }
 
-/// Returns the exit code, standard output and the last line of standard error.
+/// Returns the exit code, standard output and the last line of standard error before any hint.
 fn outcome(program: &Path, port: &str, (line, input): (&[&str], &str)) -> (i32, String, String) {
     let mut command = Command::new(program);
     command.args(line.iter().map(|word| word.replace("$PORT", port)));
     command.env_remove("ETCDCTL_ENDPOINTS");
     let deadline = Duration::from_secs(60);
     let run = harness::run(Run { command, stdin: input.as_bytes().to_vec(), deadline }).unwrap();
-    (run.code, run.out(), run.err().lines().last().unwrap_or_default().to_owned())
+    let last = run.err().lines().rfind(|line| !line.starts_with("Hint: ")).map(str::to_owned);
+    (run.code, run.out(), last.unwrap_or_default())
 }
 
 #[test]

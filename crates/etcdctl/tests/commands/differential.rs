@@ -72,11 +72,13 @@ fn run(sequence: &Sequence, server: &Path, etcdctl: &Path) -> Vec<Outcome> {
 }
 
 /// Normalizes an outcome. Standard error keeps its messages, but not Go's log lines or the help and
-/// stack traces that follow.
+/// stack traces that follow, nor the hint that oxetcd adds as the last line.
 fn comparable(outcome: Outcome) -> Outcome {
     let code = outcome.code;
     let mut sentences = Vec::new();
-    for line in outcome.stderr.lines() {
+    let mut lines = Vec::from_iter(outcome.stderr.lines());
+    lines.pop_if(|line| line.starts_with("Hint: "));
+    for line in lines {
         if line.starts_with('{') || line.starts_with("stty:") {
             continue;
         }

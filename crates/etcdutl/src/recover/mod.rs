@@ -31,7 +31,7 @@ pub fn spec() -> Spec {
         ..Spec::default()
     };
     let summary = "Helps to recover from a lost quorum";
-    Spec { name: "recover", summary, commands: vec![plan], ..Spec::default() }
+    Spec { name: "recover", is_strict: true, summary, commands: vec![plan], ..Spec::default() }
 }
 
 /// Runs `recover plan`.

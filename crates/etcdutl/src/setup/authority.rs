@@ -31,7 +31,7 @@ pub struct Authority {
     /// The start of the public key, in hexadecimal. It tells apart the CAs of different clusters.
     pub id: String,
     /// Seconds since 1970.
-    not_after: i64,
+    pub not_after: i64,
 }
 
 /// What a certificate identifies.

@@ -9,7 +9,7 @@ use offline::error::{Result, failure};
 use super::folders::{Folders, PASSWORD, word};
 use super::init::SERVER_NAMES;
 use super::member::{Member, check_name, parse_server_names};
-use super::{files, revocation, rotation, shared_settings, upgrade};
+use super::{files, list, revocation, rotation, shared_settings, upgrade};
 use crate::flags::path_of;
 
 const DIR: Flag<Bytes> = Flag::new("dir", "the directory that init wrote").default(".");
@@ -25,7 +25,12 @@ pub fn spec() -> Spec {
     let command = |name, arguments, summary| Spec { name, arguments, summary, ..Spec::default() };
     Spec {
         inherited: flags![DIR],
+        is_strict: true,
         commands: vec![
+            Spec {
+                examples: &["etcdutl cert list --dir=pki -w table"],
+                ..command("list", "", "Lists the CAs, members and users, and when they expire")
+            },
             Spec {
                 examples: &["etcdutl cert member d=10.0.0.4 --dir=pki"],
                 flags: flags![SERVER_NAMES],
@@ -65,7 +70,7 @@ pub fn spec() -> Spec {
 
 /// Runs the subcommand `which`.
 pub fn run(arguments: &Arguments, which: &str) -> Result<()> {
-    let expected = usize::from(!matches!(which, "renew" | "upgrade"));
+    let expected = usize::from(!matches!(which, "list" | "renew" | "upgrade"));
     let count = arguments.positional.len();
     if count != expected {
         let message = format!("cert {which} accepts {expected} arg(s), received {count}");
@@ -73,6 +78,9 @@ pub fn run(arguments: &Arguments, which: &str) -> Result<()> {
     }
     let dir = path_of(&arguments.get(DIR));
     let _lock = files::lock(&dir)?;
+    if which == "list" {
+        return crate::report::print(arguments, || list::report(dir));
+    }
     let folders = &mut Folders::open(dir)?;
     let text = match which {
         "member" => add_member(folders, arguments),

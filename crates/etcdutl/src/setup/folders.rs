@@ -65,17 +65,24 @@ impl Folders {
     /// Returns whether the ledger lacked any certificate.
     fn record_certificates(&mut self) -> bool {
         let mut has_found = false;
-        for Member { name, .. } in &self.inventory.members {
-            for file in ["tls/server.crt", "tls/join.crt", "tls/peer.crt"] {
-                let file = self.dir.join(name).join(file);
-                has_found |= self.inventory.ledger.record(&format!("{MEMBERS}{name}"), &file);
+        for (holder, files) in self.certificate_files() {
+            for file in files {
+                has_found |= self.inventory.ledger.record(&holder, &file);
             }
         }
-        for name in &self.inventory.users {
-            let file = self.user_dir(name).join("tls/client.crt");
-            has_found |= self.inventory.ledger.record(&format!("{USERS}{name}"), &file);
-        }
         has_found
+    }
+
+    /// Each current member and user as the ledger names it, with its certificates.
+    pub fn certificate_files(&self) -> Vec<(String, Vec<PathBuf>)> {
+        let members = self.inventory.members.iter().map(|Member { name, .. }| {
+            let files = ["tls/server.crt", "tls/join.crt", "tls/peer.crt"];
+            (format!("{MEMBERS}{name}"), files.map(|file| self.dir.join(name).join(file)).to_vec())
+        });
+        let users = self.inventory.users.iter().map(|name| {
+            (format!("{USERS}{name}"), vec![self.user_dir(name).join("tls/client.crt")])
+        });
+        members.chain(users).collect()
     }
 
     /// Writes a member's CA files, revocation list and JWT keys, and with `issues` also new

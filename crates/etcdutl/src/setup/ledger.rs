@@ -51,6 +51,10 @@ impl Ledger {
         serial.is_some_and(|serial| serials.insert(serial))
     }
 
+    pub fn is_revoked(&self, serial: &str) -> bool {
+        self.revoked.contains_key(serial)
+    }
+
     /// Signs the next list, unless all of `serials` are revoked already.
     pub fn revoke(
         &mut self,

@@ -14,6 +14,7 @@ mod folders;
 pub mod init;
 mod inventory;
 mod ledger;
+mod list;
 mod member;
 mod revocation;
 mod rotation;

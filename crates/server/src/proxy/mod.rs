@@ -72,7 +72,7 @@ async fn start(
     let security = TransportSecurity::load(config, disk)?;
     security.monitor(&registry);
     let client_connector = client_connector(config, disk)?;
-    let listeners = Listeners::for_proxy(config, &security).await?;
+    let listeners = Listeners::for_proxy(config, &security).await.map_err(|it| it.error)?;
 
     // A start that fails before this point must not turn an empty directory into a proxy's.
     let file = ClusterFile::new(Arc::clone(disk), &config.data_dir);

@@ -8,6 +8,7 @@ mod doctor;
 mod inspect;
 mod live_top;
 mod memory;
+mod messages;
 mod procedures;
 pub mod restore;
 

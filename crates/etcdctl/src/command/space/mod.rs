@@ -62,7 +62,12 @@ There is no timeout for that unless --command-timeout is given.",
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         let word = context.arguments.argument(0);
-        return Err(Failure::arguments(format!("unknown command {word:?} for \"etcdctl space\"")));
+        return Err(cli::unknown_command(
+            cli::failure::BAD_ARGUMENTS,
+            "etcdctl space",
+            &spec(),
+            &word,
+        ));
     }
     let bounded = |flag: Flag<u64>, max| match context.arguments.get(flag) {
         value if (1..=max).contains(&value) => Ok(value as u32),

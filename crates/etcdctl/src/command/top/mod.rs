@@ -7,7 +7,7 @@ mod member;
 mod screen;
 mod text;
 
-pub use layout::wrap;
+pub use layout::{table, wrap};
 
 use cli::failure::{BAD_FEATURE, ERROR, Failure};
 use cli::{Flag, Format, Spec, flags, write_out};

@@ -15,8 +15,8 @@ use super::{Fixture, PORTS};
 const PAGE: &str = include_str!("../../../../../docs/tutorial.md");
 
 /// Parts of the commands that may be repeated until the cluster has caught up with the page.
-const REPEATABLE: [&str; 6] =
-    ["member list", " get ", "cat watch.log", "move-leader", "doctor", "history"];
+const REPEATABLE: [&str; 7] =
+    ["member list", " get ", "cat watch.log", "move-leader", "doctor", "history", "status"];
 
 /// The commands of a section's `console` blocks, each with its printed output.
 fn steps(section: &str) -> Vec<(&str, &str)> {
@@ -43,7 +43,11 @@ fn stable_parts<'a>(command: &str, output: &'a str) -> Vec<&'a str> {
             name.starts_with("slow-") || ["frequent-elections", "distant-leader"].contains(&name)
         };
         output.lines().filter_map(finding).filter(|name| !is_load(name)).collect()
-    } else if command.contains("move-leader") {
+    } else if command.contains("status") {
+        // Any member may lead, and the figures vary.
+        let words = output.split_whitespace().filter(|it| !it.contains(char::is_numeric));
+        words.map(|word| if word == "leader" { "follower" } else { word }).collect()
+    } else if command.contains("move-leader a") {
         output.trim_end().split(" to ").skip(1).collect()
     } else {
         output.lines().collect()
