@@ -93,8 +93,7 @@ impl Export {
 
     fn into_text(mut self, prefix: &[u8], revision: i64) -> io::Result<impl io::Read> {
         let mut first = spool::new();
-        write!(first, r#"{{"{VERSION_FIELD}":{VERSION}"#)?;
-        write_bytes(&mut first, ',', "prefix", prefix)?;
+        begin_first_line(&mut first, prefix)?;
         if !self.values_only {
             write!(first, r#","revision":{revision},"leases":["#)?;
             for (position, (id, ttl)) in self.leases.iter().enumerate() {
@@ -111,8 +110,20 @@ impl Export {
     }
 }
 
+/// The first line of an export of `prefix` with `--values-only`.
+pub fn first_line(prefix: &[u8]) -> String {
+    let mut line = Vec::new();
+    begin_first_line(&mut line, prefix).expect("a vector accepts every write");
+    format!("{}}}", String::from_utf8_lossy(&line))
+}
+
+fn begin_first_line(out: &mut impl Write, prefix: &[u8]) -> io::Result<()> {
+    write!(out, r#"{{"{VERSION_FIELD}":{VERSION}"#)?;
+    write_bytes(out, ',', "prefix", prefix)
+}
+
 /// Writes `separator`, and then the field `name` with text or `name_base64` with any other bytes.
-fn write_bytes(out: &mut Spool, separator: char, name: &str, bytes: &[u8]) -> io::Result<()> {
+fn write_bytes(out: &mut impl Write, separator: char, name: &str, bytes: &[u8]) -> io::Result<()> {
     let Ok(text) = str::from_utf8(bytes) else {
         return write!(out, r#"{separator}"{name}_base64":"{}""#, STANDARD.encode(bytes));
     };

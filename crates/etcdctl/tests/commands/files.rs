@@ -13,6 +13,7 @@ use crate::running::program;
 use crate::undo::{grant, script};
 use crate::undo_from_backup::{assert_fails, ok, path, save};
 
+const FIRST: &str = r#"{"oxetcd_export":1,"prefix":"a/"}"#;
 const END: &str = "{\"end\":true}\n";
 
 fn piped(command: std::process::Command, input: &str) -> Finished {
@@ -107,6 +108,8 @@ fn invalid_input_writes_nothing() {
         ("a/", with("a0", "2"), "line 202: the key \"a0\" is outside the prefix \"a/\""),
         ("b/ --from-prefix=a/", with("a/s", "k8s:enc:aesgcm:v1:"), "cannot be renamed"),
         ("a/ --prune", typed("a/0", "2"), "--prune needs the last line"),
+        ("a/ --prune", export.split_inclusive('\n').skip(100).collect(), FIRST),
+        ("a/ --prune", END.to_owned(), "--prune needs the first line"),
         ("a --prune", export.clone(), "is an export of \"a/\""),
         ("a/ --prune", member.ok("export b/"), "is an export of \"b/\""),
         ("a/", get(&member, "a/kept --keys-only -w json"), "--keys-only"),
@@ -133,7 +136,7 @@ fn diff_shows_changes_and_import_leaves_leased_keys_alone() {
     script(&member, "put a/changed old; put a/deleted k8s:enc:x; put a/taken old");
     member.ok(&format!("put a/gone 1 --lease={lease}"));
     let export = member.ok("export a/ --values-only");
-    let json = get(&member, "a/ --prefix -w json") + END;
+    let json = format!("{FIRST}\n{}{END}", get(&member, "a/ --prefix -w json"));
     script(&member, "put a/changed new; del a/deleted; del a/gone; put a/extra 1; put a0 1");
     member.txn(["a/lock", "a/taken"].map(|key| format!("put {key} new --lease={lease}")));
     for input in [&export, &json] {

@@ -2,6 +2,7 @@
 
 use cli::failure::{Failure, INVALID_INPUT};
 use cli::{Flag, Spec, flags};
+use key_file::export::first_line;
 use key_file::{END_LINE, Input};
 
 use super::{FROM_PREFIX, compare, file_prefix, read};
@@ -57,12 +58,18 @@ fn check_complete(input: &Input, prefix: &[u8]) -> Result<(), Failure> {
         _ if !input.has_end => {
             format!("--prune needs the last line {END_LINE}, which shows that the file is complete")
         }
+        // An export that has lost its start, as after `tail`, still has its last line.
+        None => format!(
+            "--prune needs the first line of an export, so this file may be cut; if it has all \
+             keys, begin it with {}",
+            first_line(prefix)
+        ),
         Some(header) if !prefix.starts_with(&header.prefix) => format!(
             "--prune needs all keys of \"{}\", but the file is an export of \"{}\"",
             display::name(prefix),
             display::name(&header.prefix)
         ),
-        _ => return Ok(()),
+        Some(_) => return Ok(()),
     };
     Err(Failure::new(INVALID_INPUT, problem))
 }
