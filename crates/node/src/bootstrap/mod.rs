@@ -117,6 +117,7 @@ impl BootContext<'_> {
             IndexFile::new(Arc::clone(&self.env.disk), paths.index(), Sizes::default())
                 .remove_draft();
         }
+        self.check_has_data_to_bump()?;
         data_dir::create(disk, paths)?;
         let has_wal = wal::exists(disk, &paths.wal)?;
         if has_wal {

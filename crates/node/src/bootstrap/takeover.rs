@@ -23,6 +23,7 @@ use types::{Index, RecordKey, Revision};
 use wal::Wal;
 
 use super::{BootContext, Booted, replay};
+use crate::data_dir;
 use crate::database;
 use crate::error::Error;
 use crate::pipeline::wal::record_of;
@@ -39,6 +40,16 @@ pub(crate) struct Takeover {
 }
 
 impl BootContext<'_> {
+    /// Refuses a takeover of a wrong or unmounted directory, which would serve an empty store.
+    pub(super) fn check_has_data_to_bump(&self) -> Result<(), Error> {
+        let options = self.options;
+        let is_takeover = options.force_new_cluster && options.force_new_cluster_bump > 0;
+        if is_takeover && data_dir::is_first_start(&*self.env.disk, &options.paths) {
+            return Err(Error::NothingToBump { dir: self.wal_dir() });
+        }
+        Ok(())
+    }
+
     /// Refuses an amount that is too large, before the takeover changes anything.
     pub(super) fn check_bump(&self, backend: &Backend) -> Result<(), Error> {
         let amount = self.options.force_new_cluster_bump;

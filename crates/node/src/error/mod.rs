@@ -82,6 +82,11 @@ pub enum Error {
     )]
     BumpTooLarge { amount: u64, revision: i64, max: i64 },
     #[error(
+        "--force-new-cluster-bump-amount needs a member's data, but there is no WAL in {dir}: \
+         correct --data-dir, or mount its volume"
+    )]
+    NothingToBump { dir: PathBuf },
+    #[error(
         "unknown member {leader} leads the cluster that this member {member} bootstrapped: either \
          this member lost its data after others joined, and must start with an empty data \
          directory and --join, or be removed and added again; or it was restored while the old members are still running"

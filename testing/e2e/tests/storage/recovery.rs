@@ -92,6 +92,17 @@ fn bump_that_is_too_large_or_not_forced_changes_nothing() {
     assert!(log(&member).contains("has no effect without --force-new-cluster"));
 }
 
+#[test]
+fn bump_of_a_mistyped_directory_is_refused() {
+    let mut member = killed_after_puts();
+    member.options.data_dir.set_file_name("mistyped");
+    member.options.arguments = vec![FORCE.to_owned(), BUMP.to_owned()];
+    assert_eq!(member.start_and_fail(harness::poll::DEADLINE), 1);
+    let log = std::fs::read_to_string(&member.options.log).unwrap();
+    assert!(log.contains("needs a member's data, but there is no WAL"), "{log}");
+    assert!(!member.options.data_dir.join("member").exists());
+}
+
 fn append(wal: &mut Wal, entry_type: EntryType, data: Vec<u8>) {
     let (index, term) = (wal.last_index().get() + 1, wal.hard_state().term);
     wal.append(None, &[Entry { index, term, entry_type, data: data.into() }]).unwrap();
