@@ -95,6 +95,22 @@ fn probes_wait_for_their_view_and_share_a_notification() {
 }
 
 #[test]
+fn newer_read_does_not_delay_an_older_one() {
+    let mut fixture = Fixture::new([pods(0)]);
+    fixture.read_at(2);
+    for revision in 2..5 {
+        fixture.read_at(revision + 1);
+        fixture.put(&["other"]);
+        assert_eq!(fixture.notifications(), [(0, revision)]);
+        assert_eq!(fixture.notifications(), []);
+    }
+    fixture.put(&["other"]);
+    assert_eq!(fixture.notifications(), [(0, 5)]);
+    fixture.put(&["other"]);
+    assert_eq!(fixture.notifications(), []);
+}
+
+#[test]
 fn revision_that_the_watcher_has_reached_is_not_repeated() {
     let mut fixture = Fixture::new([pods(0)]);
     assert_eq!(fixture.probe(), []);

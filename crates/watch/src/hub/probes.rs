@@ -7,7 +7,7 @@
 //!
 //! Invariants: a notification follows all events up to its revision, and is above every revision
 //! that its watcher had reached; a read that matches no watcher costs one lookup and does not
-//! involve the hub; at most one probe is pending for each connection and watched prefix.
+//! involve the hub; at most two probes are pending for each connection and watched prefix.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
@@ -30,8 +30,8 @@ pub struct Probes(Mutex<Table>);
 #[derive(Debug, Default)]
 struct Table {
     groups: HashMap<Target, Group>,
-    /// The highest revision that each target was read at since the hub last served it.
-    pending: BTreeMap<Target, i64>,
+    /// The lowest and the highest revision of each target's reads that the hub has yet to serve.
+    pending: BTreeMap<Target, (i64, i64)>,
 }
 
 /// The watchers of one target.
@@ -52,8 +52,8 @@ impl Probes {
             return false;
         }
         let was_empty = table.pending.is_empty();
-        let pending = table.pending.entry(target).or_default();
-        *pending = revision.max(*pending);
+        let (lowest, highest) = table.pending.entry(target).or_insert((revision, revision));
+        (*lowest, *highest) = (revision.min(*lowest), revision.max(*highest));
         was_empty
     }
 
@@ -76,15 +76,20 @@ impl Probes {
         }
     }
 
-    /// Takes the pending probes through `revision`, each with its revision and its watchers.
+    /// Takes the pending probes through `revision`, each with its revision and its watchers. A later
+    /// probe does not delay an earlier one, or a hub that trails the reads would never respond.
     fn take(&self, revision: i64) -> Vec<(Target, i64, Vec<u64>)> {
         let Table { groups, pending } = &mut *locked(&self.0);
-        let due = pending.extract_if(.., |_, read_at| *read_at <= revision);
-        let with_watchers = due.map(|(target, read_at)| {
-            let watchers = groups[&target].watchers.iter().copied().collect();
-            (target, read_at, watchers)
+        let mut due = Vec::new();
+        pending.retain(|target, (lowest, highest)| {
+            if *lowest <= revision {
+                let watchers = groups[target].watchers.iter().copied().collect();
+                due.push((target.clone(), revision.min(*highest), watchers));
+                *lowest = *highest;
+            }
+            *highest > revision
         });
-        with_watchers.collect()
+        due
     }
 
     fn set_reported(&self, target: Target, reported: i64) {
