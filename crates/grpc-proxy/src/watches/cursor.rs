@@ -45,7 +45,8 @@ impl Watches {
         let feed = group.feed_from(feed_start);
         feed.add_reader();
         let periodic_seen = feed.history().borrow().periodic_count;
-        Cursor { group, feed, next, periodic_seen }
+        let progress_min = request.progress_notify.then_some(request.start_revision);
+        Cursor { group, feed, next, periodic_seen, progress_min }
     }
 
     fn group(self: &Arc<Self>, caller: &Caller, request: &WatchCreateRequest) -> Arc<Group> {
@@ -140,6 +141,8 @@ pub struct Cursor {
     next: i64,
     /// The feed's `periodic_count` when it was last read.
     periodic_seen: u64,
+    /// The lowest revision of an [`Item::Progress`]. `None` without `progress_notify`.
+    progress_min: Option<i64>,
 }
 
 impl Cursor {
@@ -151,7 +154,7 @@ impl Cursor {
         self.next > revision
     }
 
-    /// The next item, without events after `revision_max`. `None` if there is none yet.
+    /// The next item, without events or progress after `revision_max`. `None` if there is none yet.
     pub fn read(&mut self, revision_max: i64) -> Option<Item> {
         if let Some(older) = self.group.older_feed(&self.feed, self.next) {
             self.move_to(older);
@@ -175,11 +178,15 @@ impl Cursor {
                     // The compaction affects only readers that are further back.
                     Some(Closed::Compacted(_, revision)) if self.next >= *revision => {}
                     Some(closed) => return Some(Item::Closed(closed.clone())),
+                    // The notification stays for a later read.
+                    None if history.progress.revision > revision_max => return None,
                     None => {
                         let is_new = self.periodic_seen != history.periodic_count;
                         self.periodic_seen = history.periodic_count;
-                        let is_current = history.progress.revision + 1 == self.next;
-                        return (is_new && is_current).then_some(Item::Progress(history.progress));
+                        let revision = history.progress.revision;
+                        let is_due = revision + 1 == self.next
+                            && self.progress_min.is_some_and(|min| revision >= min);
+                        return (is_new && is_due).then_some(Item::Progress(history.progress));
                     }
                 }
             }
@@ -193,13 +200,17 @@ impl Cursor {
         let (next, periodic_seen) = (self.next, self.periodic_seen);
         self.feed.want(next);
         let mut changes = self.feed.history().subscribe();
+        let notifications = self.progress_min.map(|_| self.feed.notifications());
         async move {
-            // This fails only if the cursor has left the feed.
-            let _ = changes
-                .wait_for(|it| {
-                    it.next > next || it.periodic_count != periodic_seen || it.closed.is_some()
-                })
-                .await;
+            let changed = changes.wait_for(|it| {
+                it.next > next || it.periodic_count != periodic_seen || it.closed.is_some()
+            });
+            let notified = async { notifications?.changed().await.ok() };
+            // These fail only if the cursor has left the feed.
+            tokio::select! {
+                _ = changed => {}
+                Some(()) = notified => {}
+            }
         }
     }
 

@@ -54,6 +54,8 @@ pub struct Feed {
 struct Shared {
     source: Arc<Source>,
     history: watch::Sender<History>,
+    /// Signals every progress notification. `history` signals only a few of them.
+    notifications: watch::Sender<()>,
     /// The highest revision that a reader has waited for.
     wanted: watch::Sender<i64>,
     progress_wanted: Notify,
@@ -65,6 +67,7 @@ impl Feed {
         let shared = Arc::new(Shared {
             source,
             history: watch::Sender::new(History::starting_at(revision)),
+            notifications: watch::Sender::new(()),
             wanted: watch::Sender::new(revision),
             progress_wanted: Notify::new(),
             readers: AtomicU64::new(0),
@@ -76,13 +79,14 @@ impl Feed {
         &self.shared.history
     }
 
+    /// Signals each later progress notification, once the history has it.
+    pub fn notifications(&self) -> watch::Receiver<()> {
+        self.shared.notifications.subscribe()
+    }
+
     /// Makes the feed read until it has passed `revision`.
     pub fn want(&self, revision: i64) {
-        self.shared.wanted.send_if_modified(|wanted| {
-            let is_higher = revision > *wanted;
-            *wanted = revision.max(*wanted);
-            is_higher
-        });
+        self.shared.want(revision);
     }
 
     pub fn add_reader(&self) {
@@ -101,6 +105,7 @@ impl Feed {
     /// events up to the returned header's revision. The caller must set a timeout.
     pub async fn progress(&self, revision_min: i64) -> ResponseHeader {
         let mut changes = self.history().subscribe();
+        let mut notifications = self.notifications();
         let seen = changes.borrow().progress_count;
         let mut requests = tokio::time::interval(PROGRESS_INTERVAL);
         loop {
@@ -115,6 +120,7 @@ impl Feed {
             tokio::select! {
                 _ = requests.tick() => self.shared.progress_wanted.notify_one(),
                 _ = changes.changed() => {}
+                _ = notifications.changed() => {}
             }
         }
     }
@@ -245,9 +251,26 @@ impl Shared {
             }
         } else if !response.created {
             let is_periodic = response.watch_id != NO_WATCH_ID;
-            self.history.send_modify(|history| history.add_progress(header, is_periodic));
+            self.add_progress(header, is_periodic, Instant::now());
         }
         None
+    }
+
+    fn add_progress(&self, header: ResponseHeader, is_periodic: bool, now: Instant) {
+        if !self.history.send_if_modified(|history| history.add_progress(header, is_periodic, now))
+        {
+            // The readers that were not woken still wait for the next event.
+            self.want(self.next_revision());
+        }
+        self.notifications.send_replace(());
+    }
+
+    fn want(&self, revision: i64) {
+        self.wanted.send_if_modified(|wanted| {
+            let is_higher = revision > *wanted;
+            *wanted = revision.max(*wanted);
+            is_higher
+        });
     }
 
     fn next_revision(&self) -> i64 {
@@ -271,3 +294,7 @@ fn refused(reason: &str) -> Closed {
 fn is_permanent(error: &Error) -> bool {
     matches!(error.code, Code::ResourceExhausted | Code::InvalidArgument | Code::Unimplemented)
 }
+
+#[cfg(test)]
+#[path = "feed_test.rs"]
+mod tests;

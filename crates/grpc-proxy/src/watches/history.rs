@@ -13,6 +13,9 @@ use service::Error;
 const BYTES_MAX: usize = 4 << 20;
 /// Events are dropped after this time.
 pub const AGE_MAX: Duration = Duration::from_secs(10);
+/// Progress wakes the readers that forward none at most this often. They need it only to merge feeds,
+/// and to keep their position ahead of compactions.
+pub const WAKE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An encoded `mvccpb.Event` and its revision.
 pub type Event = (i64, Bytes);
@@ -48,6 +51,8 @@ pub struct History {
     pub progress_count: u64,
     /// The number of those that the member sent unasked.
     pub periodic_count: u64,
+    /// When progress last woke all readers.
+    woke_at: Option<Instant>,
     pub closed: Option<Closed>,
 }
 
@@ -68,11 +73,22 @@ impl History {
         true
     }
 
-    pub fn add_progress(&mut self, header: ResponseHeader, is_periodic: bool) {
+    /// Returns whether to wake all readers.
+    pub fn add_progress(
+        &mut self,
+        header: ResponseHeader,
+        is_periodic: bool,
+        now: Instant,
+    ) -> bool {
         self.next = self.next.max(header.revision + 1);
         self.progress = header;
         self.progress_count += 1;
         self.periodic_count += u64::from(is_periodic);
+        let wakes_all = self.woke_at.is_none_or(|at| now >= at + WAKE_INTERVAL);
+        if wakes_all {
+            self.woke_at = Some(now);
+        }
+        wakes_all
     }
 
     pub fn drop_expired(&mut self, now: Instant) {

@@ -67,7 +67,6 @@ pub fn open(
 struct Watcher {
     cursor: Cursor,
     start_revision: i64,
-    progress_notify: bool,
     fragment: bool,
     /// Cancels the watcher's future in [`Stream::readable`].
     waiting: Option<AbortHandle>,
@@ -145,12 +144,12 @@ impl Stream {
         let Some(id) = self.choose_id(request.watch_id) else {
             return self.refuse(watch::DUPLICATE_ID).await;
         };
-        let WatchCreateRequest { progress_notify, fragment, .. } = request;
+        let WatchCreateRequest { fragment, .. } = request;
         let now = header.revision + 1;
         let start_revision = if request.start_revision == 0 { now } else { request.start_revision };
         let cursor =
             self.watches.subscribe(&self.caller, &request, start_revision, start_revision.min(now));
-        let watcher = Watcher { cursor, start_revision, progress_notify, fragment, waiting: None };
+        let watcher = Watcher { cursor, start_revision, fragment, waiting: None };
         self.watchers.insert(id, watcher);
         self.wait_for(id);
         self.send(WatchResponse { created: true, ..response(header, id) }).await
@@ -215,7 +214,7 @@ impl Stream {
         self.send(response(header, NO_WATCH_ID)).await
     }
 
-    /// Sends a watcher's next item, without events after `revision_max`. False if there is none.
+    /// Sends a watcher's next item up to `revision_max`. False if there is none.
     async fn send_next(&mut self, id: i64, revision_max: i64) -> Result<bool, Error> {
         let Some(watcher) = self.watchers.get_mut(&id) else { return Ok(false) };
         let Some(item) = watcher.cursor.read(revision_max) else { return Ok(false) };
@@ -228,11 +227,10 @@ impl Stream {
                     self.send(fragment).await?;
                 }
             }
-            Item::Progress(header) if watcher.progress_notify => {
+            Item::Progress(header) => {
                 self.advance(header);
                 self.send(response(header, id)).await?;
             }
-            Item::Progress(_) => {}
             Item::Closed(Closed::Compacted(header, compact_revision)) => {
                 self.watchers.remove(&id);
                 let canceled = response(header, id);
