@@ -12,6 +12,7 @@ values:
   backup.restore: [restore]
   backup.url: [url]
   clusterDomain: []
+  confirmFullname: []
   extraArgs: [args, extraFlags]
   extraEnv: [env, extraEnvVars]
   extraVolumeMounts: [volumeMounts]
@@ -37,7 +38,15 @@ values:
   tls.serverSecret: [serverSecret, tls.secretName, tls.existingSecret, auth.client.existingSecret]
   tolerations: []
 
+# These names can contradict the result only if their value, as JSON, matches the pattern.
+patterns:
+  env: '^[\[{]'
+  url: '^"(s3|file)://'
+  serviceMonitor.enabled: (?i)^"?(true|yes|on|1)"?$
+  metrics.serviceMonitor.enabled: (?i)^"?(true|yes|on|1)"?$
+
 # Other charts' switches. Here the feature is on if `value` or `flag` is set, or as `always` says.
+# If the value in `unknownWith` is set, it may be on or off.
 switches:
   - names: [tls.enabled, auth.client.secureTransport]
     value: tls.serverSecret
@@ -51,7 +60,8 @@ switches:
     advice: the backup is on if backup.url is set
   - names: [auth.enabled, auth.rbac.enabled, auth.rbac.create, auth.password, auth.rootPassword, auth.rbac.rootPassword]
     value: auth.passwordSecret
-    advice: turn authentication on with `etcdctl auth enable`, and give the members auth.passwordSecret
+    unknownWith: tls.joinSecret
+    advice: turn authentication on with `etcdctl auth enable`, and give the members auth.passwordSecret or tls.joinSecret
   - names: [persistence.enabled]
     always: true
     advice: each member always has a volume

@@ -3,6 +3,9 @@
 # The name of the StatefulSet and the services. Defaults to the release's. It cannot change after the
 # installation, because the volumes and the members are named after it.
 fullnameOverride: ""
+# The same name again, for `helm template` and Argo CD, where the chart cannot see the cluster. Set it
+# only for a new cluster, or if the StatefulSet already has this name.
+confirmFullname: ""
 
 image:
   # No image is published. Build it with `cargo xtask dist`, and push it to your registry.

@@ -1,6 +1,17 @@
 {{/* Leaves room for the suffixes that a StatefulSet adds to its labels. */}}
+{{- define "oxetcd.toName" -}}
+{{- toString . | replace "." "-" | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
 {{- define "oxetcd.name" -}}
-{{- .Values.fullnameOverride | default .Release.Name | toString | replace "." "-" | trunc 52 | trimSuffix "-" -}}
+{{- .Values.fullnameOverride | default .Release.Name | include "oxetcd.toName" -}}
+{{- end -}}
+
+{{/* Empty for a switch that is off, also if it is quoted. */}}
+{{- define "oxetcd.isOn" -}}
+{{- if and . (not (regexMatch "(?i)^(false|no|off|0)$" (toString .))) -}}
+true
+{{- end -}}
 {{- end -}}
 
 {{- define "oxetcd.selector" -}}
@@ -110,11 +121,14 @@ true
 {{- range $field, $value := .Values.podSecurityContext -}}
 {{- if or (has (toJson $value) (list "null" `""`)) (eq $field "enabled") -}}
 {{- $_ := unset $context $field -}}
-{{- else if regexMatch "^[1-9][0-9]*$" (toString $value) -}}
+{{- else if regexMatch "^(0|[1-9][0-9]*)$" (toString $value) -}}
 {{- $_ := set $context $field (int64 $value) -}}
 {{- else -}}
 {{- $_ := set $context $field $value -}}
 {{- end -}}
+{{- end -}}
+{{- if and $context.runAsNonRoot (eq (toString $context.runAsUser) "0") -}}
+{{- fail "podSecurityContext.runAsUser must not be 0 while runAsNonRoot is true, as it is by default: no pod would start. Remove runAsUser, or set podSecurityContext.runAsNonRoot=false" -}}
 {{- end -}}
 {{- toYaml $context -}}
 {{- end -}}
@@ -145,6 +159,18 @@ name. An ordinary installation or upgrade lists no objects, so it needs no permi
 {{- end -}}
 {{- end -}}
 
+{{/*
+Without a cluster, `lookup` returns an empty map; with one, even an empty list has fields. 0.2.0
+ignored fullnameOverride, so that value alone does not show what the StatefulSet is called.
+*/}}
+{{- define "oxetcd.validateConfirmedName" -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- $confirmed := .Values.confirmFullname | default .Release.Name | include "oxetcd.toName" -}}
+{{- if and (ne $name $confirmed) (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) (not (lookup "apps/v1" "StatefulSet" .Release.Namespace "")) -}}
+{{- fail (printf "the chart cannot see whether the StatefulSet exists under another name than %s. Renaming it would start it on empty volumes.\nFor a new cluster, set confirmFullname=%s.\nFor an existing cluster, set both fullnameOverride and confirmFullname to the name in `kubectl get statefulsets --namespace=%s`. If that is the release's name, as always up to chart 0.2.0, remove both instead" $name $name .Release.Namespace) -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Stopped pods remain voters. Without a StatefulSet, as during a recovery, any number passes. */}}
 {{- define "oxetcd.validateQuorum" -}}
 {{- $name := include "oxetcd.name" . -}}
@@ -161,10 +187,8 @@ name. An ordinary installation or upgrade lists no objects, so it needs no permi
 {{- if and (lt (int .Values.replicas) 3) (ne (int .Values.replicas) 1) -}}
 {{- fail "replicas must be at least 3, or 1 for development" -}}
 {{- end -}}
-{{- if and .Values.monitoring.enabled (regexMatch "(?i)^(false|no|off|0)$" (toString .Values.monitoring.enabled)) -}}
-{{- fail "monitoring.enabled must be true or false, without quotes" -}}
-{{- end -}}
 {{- include "oxetcd.validateName" . -}}
+{{- include "oxetcd.validateConfirmedName" . -}}
 {{- include "oxetcd.validateQuorum" . -}}
 {{- if not (has (.Values.backup.restore | default "auto") (list "auto" "wait" "never")) -}}
 {{- fail "backup.restore must be auto, wait, never or empty" -}}

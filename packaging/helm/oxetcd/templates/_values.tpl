@@ -15,19 +15,23 @@ message shows a value, since it may be a password.
     {{- end -}}
     {{- $value = get $value . -}}
   {{- end -}}
+  {{- if eq $path "monitoring.enabled" -}}
+    {{- $value = include "oxetcd.isOn" $value | eq "true" -}}
+  {{- end -}}
   {{- $_ := set $actual $path $value -}}
   {{- $entries = append $entries (dict "names" (append $aliases $path) "actual" $value "advice" (printf "use %s" $path)) -}}
 {{- end -}}
 {{- $extra := toJson (list .Values.extraArgs .Values.extraEnv) -}}
 {{- range $known.switches -}}
   {{- $isOn := or .always (get $actual (.value | default "")) (regexMatch (.flag | default "^$") $extra) -}}
-  {{- $entries = append $entries (dict "names" .names "isSwitch" true "actual" (not (empty $isOn)) "advice" .advice) -}}
+  {{- $entries = append $entries (dict "names" .names "isSwitch" true "isUnknown" (get $actual (.unknownWith | default "")) "actual" (not (empty $isOn)) "advice" .advice) -}}
 {{- end -}}
 {{- $bySpelling := dict -}}
 {{- range $entry := $entries -}}
   {{- range .names -}}
+    {{- $named := set (omit $entry "names") "pattern" (get $known.patterns .) -}}
     {{- range include "oxetcd.spellings" . | splitList " " -}}
-      {{- $_ := set $bySpelling . $entry -}}
+      {{- $_ := set $bySpelling . $named -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
@@ -54,6 +58,31 @@ share a spelling if they differ by one typing error.
 {{- end -}}
 {{- end -}}
 
+{{/*
+Takes a wanted and an actual value. Empty if the actual one has all of the wanted one's keys or items.
+A plain name equals {name: NAME}, as in image.pullSecrets.
+*/}}
+{{- define "oxetcd.isMissing" -}}
+{{- $wanted := first . -}}
+{{- $actual := last . -}}
+{{- if or (kindIs "map" $wanted) (kindIs "map" $actual) -}}
+  {{- $actual = ternary $actual (dict "name" $actual) (kindIs "map" $actual) -}}
+  {{- range $key, $value := ternary $wanted (dict "name" $wanted) (kindIs "map" $wanted) -}}
+    {{- include "oxetcd.isMissing" (list $value (index $actual $key)) -}}
+  {{- end -}}
+{{- else if and (kindIs "slice" $wanted) (kindIs "slice" $actual) -}}
+  {{- range $item := $wanted -}}
+    {{- $isFound := false -}}
+    {{- range $actual -}}
+      {{- $isFound = or $isFound (not (include "oxetcd.isMissing" (list $item .))) -}}
+    {{- end -}}
+    {{- ternary "" "true" $isFound -}}
+  {{- end -}}
+{{- else if ne (toString $wanted) (toString $actual) -}}
+  true
+{{- end -}}
+{{- end -}}
+
 {{/* Takes the state of the check, the prefix of a map's keys, and that map. */}}
 {{- define "oxetcd.checkKeys" -}}
 {{- $check := first . -}}
@@ -61,18 +90,20 @@ share a spelling if they differ by one typing error.
 {{- range $key, $value := last . -}}
   {{- $path := print $prefix $key -}}
   {{- $isRead := and (hasKey $check.known $path) (not (contains "." $key)) -}}
-  {{- if not (or $isRead (has (toJson $value) (list "null" `""` "[]" "{}"))) -}}
+  {{- $isAnchor := regexMatch "^(x-|[_.])" $key -}}
+  {{- if not (or $isRead $isAnchor (has (toJson $value) (list "null" `""` "[]" "{}"))) -}}
     {{- $entry := dict -}}
     {{- range include "oxetcd.spellings" $path | splitList " " -}}
       {{- $entry = or $entry (get $check.bySpelling .) -}}
     {{- end -}}
     {{- if $entry -}}
-      {{- $wanted := toString $value -}}
+      {{- $wanted := $value -}}
       {{- if $entry.isSwitch -}}
-        {{- $wanted = regexMatch "(?i)^(false|no|off|0)$" $wanted | not | toString -}}
+        {{- $wanted = include "oxetcd.isOn" $value | eq "true" -}}
       {{- end -}}
       {{- $advice := print $entry.advice (ternary ", as nested keys" "" (contains "." $key)) -}}
-      {{- if eq $wanted (toString $entry.actual) -}}
+      {{- $canContradict := and (not $entry.isUnknown) (regexMatch $entry.pattern (toJson $value)) -}}
+      {{- if not (and $canContradict (include "oxetcd.isMissing" (list $wanted $entry.actual))) -}}
         {{- printf "\nWARNING: %q is ignored: %s." $path $advice -}}
       {{- else -}}
         {{- $_ := set $check "errors" (append $check.errors (printf "  %q: %s" $path $advice)) -}}

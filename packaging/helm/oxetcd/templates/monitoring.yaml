@@ -1,4 +1,4 @@
-{{- if .Values.monitoring.enabled }}
+{{- if include "oxetcd.isOn" .Values.monitoring.enabled }}
 {{- $job := printf "%s/%s" .Release.Namespace (include "oxetcd.name" .) }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
