@@ -109,7 +109,7 @@ impl Masks {
         let quoted = text.split('"').enumerate().map(|(position, piece)| {
             let inside = position % 2 == 1 && piece.len() >= 16;
             let plain = inside.then(|| base64(piece)).flatten();
-            match plain.filter(|plain| words(plain).iter().any(|(word, _)| id(word).is_some())) {
+            match plain.filter(|plain| words(plain).iter().any(|word| !ids(word).is_empty())) {
                 Some(plain) => format!("base64({})", self.mask_ids(&plain)),
                 None => piece.to_owned(),
             }
@@ -117,19 +117,17 @@ impl Masks {
         quoted.collect::<Vec<_>>().join("\"")
     }
 
-    /// Replaces 64-bit ids, in hexadecimal (13 to 16 digits) or decimal (16 to 20).
+    /// Replaces 64-bit ids, in hexadecimal (13 to 16 digits) or decimal (13 to 20).
     fn mask_ids(&mut self, text: &str) -> String {
         let mut out = String::with_capacity(text.len());
-        for (word, is_word) in words(text) {
+        for word in words(text) {
             if word.starts_with("0xc0") {
                 // The client prints the address of one of its own objects.
                 out.push_str("<pointer>");
                 continue;
             }
-            match id(word).filter(|_| is_word) {
-                Some(id) => {
-                    let next = self.ids.len() + 1;
-                    let number = *self.ids.entry(id).or_insert(next);
+            match self.number(word) {
+                Some(number) => {
                     // Hexadecimal ids are padded to sixteen columns.
                     out.truncate(out.trim_end_matches(' ').len() + usize::from(out.ends_with(' ')));
                     out.push_str(&format!("<id {number}>"));
@@ -138,6 +136,15 @@ impl Masks {
             }
         }
         out
+    }
+
+    /// The number that replaces a word, if the word is an id.
+    fn number(&mut self, word: &str) -> Option<usize> {
+        let ids = Some(ids(word)).filter(|ids| !ids.is_empty())?;
+        let known = ids.iter().find_map(|id| self.ids.get(id).copied());
+        let number = known.unwrap_or_else(|| self.ids.values().max().map_or(1, |last| last + 1));
+        self.ids.extend(ids.into_iter().map(|id| (id, number)));
+        Some(number)
     }
 }
 
@@ -219,30 +226,28 @@ fn mask_times(text: &str) -> String {
     out
 }
 
-/// Splits text into alternating runs of ASCII alphanumerics (`true`) and other characters.
-fn words(text: &str) -> Vec<(&str, bool)> {
+/// Splits text into alternating runs of ASCII alphanumerics and other characters.
+fn words(text: &str) -> Vec<&str> {
     let mut pieces = Vec::new();
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
         let is_word = first.is_ascii_alphanumeric();
         let end = rest.find(|c: char| c.is_ascii_alphanumeric() != is_word).unwrap_or(rest.len());
         let (piece, after) = rest.split_at(end);
-        pieces.push((piece, is_word));
+        pieces.push(piece);
         rest = after;
     }
     pieces
 }
 
-fn id(word: &str) -> Option<u64> {
-    let lower_hex = |c: char| c.is_ascii_digit() || ('a'..='f').contains(&c);
-    // Try decimal first: sixteen random hexadecimal digits are rarely all decimal.
-    if word.len() >= 16 && word.bytes().all(|byte| byte.is_ascii_digit()) {
-        return word.parse().ok();
-    }
-    let long = (13..=16).contains(&word.len()) && word.chars().all(lower_hex);
-    (long && word.contains(|c: char| c.is_ascii_digit()))
-        .then(|| u64::from_str_radix(word, 16).ok())
-        .flatten()
+/// The ids that a word can stand for. About one random id in a thousand has a form that is valid in
+/// both bases.
+fn ids(word: &str) -> Vec<u64> {
+    let is_id = word.len() >= 13
+        && word.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+        && word.bytes().any(|byte| byte.is_ascii_digit());
+    let bases = [10, 16].into_iter().filter(|base| is_id && (*base == 10 || word.len() <= 16));
+    bases.filter_map(|base| u64::from_str_radix(word, base).ok()).collect()
 }
 
 /// Decodes base64; `None` if the input is invalid or does not decode to printable text.

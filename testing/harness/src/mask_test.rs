@@ -17,6 +17,15 @@ fn ids_keep_their_identity() {
 }
 
 #[test]
+fn an_id_that_is_valid_in_both_bases_keeps_its_identity() {
+    for id in [0x8203_9135_5502_1473_u64, 8_203_913_555_021_473, 820_391_355_502_147] {
+        for text in [format!("{id:x} {id}"), format!("{id} {id:x}")] {
+            assert_eq!(masked(&format!("{text} 3fb3a20b760e3216"), &[]), "<id 1> <id 1> <id 2>");
+        }
+    }
+}
+
+#[test]
 fn ids_in_base64_lock_keys_are_masked() {
     let text = "{\"key\":\"bDEvM2ZiM2EyMGI3NjBlMzIxNg==\",\"lease\":4590190615329649174}";
     assert_eq!(masked(text, &[]), "{\"key\":\"base64(l1/<id 1>)\",\"lease\":<id 1>}");
