@@ -173,11 +173,16 @@ impl Runner {
         for (name, _) in clean {
             process.env_remove(name);
         }
-        // A command may name its own endpoints.
-        let elsewhere = command.words.iter().any(|word| word.starts_with(b"--endpoints"))
-            || command.variables.iter().any(|(name, _)| name == "ETCDCTL_ENDPOINTS");
-        if !elsewhere {
-            process.env("ETCDCTL_ENDPOINTS", &self.variables["ENDPOINT"]);
+        // A command may set these itself. The dial timeout also limits a login, and a busy machine
+        // can exceed its default of 2 s.
+        for (flag, variable, value) in [
+            ("--endpoints", "ETCDCTL_ENDPOINTS", &*self.variables["ENDPOINT"]),
+            ("--dial-timeout", "ETCDCTL_DIAL_TIMEOUT", "20s"),
+            ("--command-timeout", "ETCDCTL_COMMAND_TIMEOUT", "20s"),
+        ] {
+            if !command.words.iter().any(|word| word.starts_with(flag.as_bytes())) {
+                process.env(variable, value);
+            }
         }
         for (name, value) in &command.variables {
             let value = self.expand(value.as_bytes())?;
