@@ -168,9 +168,24 @@ impl Server {
     /// The contents of the log file so far.
     #[must_use]
     pub fn log(&self) -> String {
+        self.wait_for_logger();
         std::fs::read(&self.log)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .unwrap_or_default()
+    }
+
+    /// Waits until the threads that write oxetcd's log are idle. On a busy machine, a response can
+    /// otherwise arrive before the line that was queued for it is in the file.
+    pub(crate) fn wait_for_logger(&self) {
+        let is_writing = |task: std::fs::DirEntry| {
+            let stat = std::fs::read_to_string(task.path().join("stat")).unwrap_or_default();
+            stat.contains("(logger) R") || stat.contains("(logger) D")
+        };
+        // A server that never stops logging is read as it is.
+        let _ = poll::within(Duration::from_secs(5), "an idle logger", || {
+            let tasks = std::fs::read_dir(format!("/proc/{}/task", self.child.id()));
+            !tasks.into_iter().flatten().flatten().any(is_writing)
+        });
     }
 
     /// Sends SIGTERM and waits for the process to exit.

@@ -165,6 +165,9 @@ impl Member {
     /// The member's log lines from all its starts.
     #[must_use]
     pub fn log(&self) -> Vec<LogLine> {
+        if let Ok(server) = self.server() {
+            server.wait_for_logger();
+        }
         read_log(&self.options.log)
     }
 }
