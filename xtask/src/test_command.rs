@@ -8,7 +8,8 @@ use crate::process::{cpu_time, succeed};
 use crate::programs::{self, Build, Warnings};
 use crate::schedule::{self, Job, Queue};
 use crate::tier::Tier;
-use crate::{compiler, jobs, linters, tidy, workspace};
+use crate::workspace::cargo;
+use crate::{compiler, jobs, linters, tidy};
 use anyhow::{Context, Result, bail, ensure};
 use signal_hook::consts::SIGINT;
 use std::fs::File;
@@ -75,22 +76,15 @@ pub fn run(arguments: &[&str]) -> Result<()> {
 
 /// Builds the three programs and the quick tier's tests, with the settings of `cargo run`.
 fn build_quick(features: &[&str]) -> Result<Build> {
-    let mut binaries = workspace::cargo(&["build", "--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"]);
+    let mut binaries = cargo(&["build", "--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"]);
     ensure!(binaries.args(features).status()?.success(), "cargo build failed");
     // A newer compiler has new warnings, which must not keep a user from running the tests.
     let build = |targets: &[&str]| {
-        programs::build(workspace::cargo(&[&["test"], features, targets].concat()), Warnings::Print)
+        programs::build(cargo(&[&["test"], features, targets].concat()), Warnings::Print)
     };
     let mut all = build(&QUICK_TARGETS)?;
     all.programs.extend(build(&QUICK_WITH_FAIL_POINTS)?.programs);
     Ok(all)
-}
-
-/// A cargo command of the landing and full tiers. Incremental state would slow their one build.
-fn cargo(arguments: &[&str]) -> Command {
-    let mut command = workspace::cargo(arguments);
-    command.env("CARGO_INCREMENTAL", std::env::var_os("CARGO_INCREMENTAL").unwrap_or("0".into()));
-    command
 }
 
 fn test_everything(arguments: &[&str]) -> Result<Command> {
@@ -169,7 +163,7 @@ impl Run<'_> {
         let jobs = std::thread::scope(|scope| {
             let jobs = scope.spawn(|| workspace_jobs(tier, filter));
             // These mostly wait for downloads.
-            self.check("lint::format", || succeed(workspace::cargo(&["fmt", "--all", "--check"])));
+            self.check("lint::format", || succeed(cargo(&["fmt", "--all", "--check"])));
             self.check("lint::tidy", tidy::run);
             self.check("lint::client-crates", linters::client_crates);
             self.check("lint::cargo-deny", linters::dependencies);
