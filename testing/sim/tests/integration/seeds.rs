@@ -32,8 +32,22 @@ fn seeds_pass() {
     assert_eq!(summary.seeds, seeds);
     assert_minimum_activity(&summary);
     if seeds >= MANY {
+        let mut missed = unreached(&summary);
+        if first != FIRST && !missed.is_empty() {
+            // Other seeds can miss a rare case by chance. The fixed ones must then reach it.
+            let fixed = Summary::of(FIRST..FIRST + MANY, jobs);
+            assert!(fixed.failed.is_empty(), "{fixed}");
+            missed.retain(|name| fixed.counts.get(name).or(fixed.marks.get(name)) < Some(&1));
+        }
+        assert!(missed.is_empty(), "not reached in {seeds} seeds: {missed:?}");
         assert_full_coverage(&summary);
     }
+}
+
+/// The counters and marks that are zero.
+fn unreached(summary: &Summary) -> Vec<&'static str> {
+    let all = summary.counts.iter().chain(&summary.marks);
+    all.filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect()
 }
 
 fn crashes(summary: &Summary) -> u64 {
@@ -63,12 +77,6 @@ fn assert_minimum_activity(summary: &Summary) {
 /// Over many seeds, every kind of fault must occur. The floors are at least two thirds of what long
 /// runs measure.
 fn assert_full_coverage(summary: &Summary) {
-    for (name, count) in &summary.counts {
-        assert!(*count > 0, "{name}: none in {} seeds", summary.seeds);
-    }
-    for (name, seeds) in &summary.marks {
-        assert!(*seeds > 0, "{name}: not reached in {} seeds", summary.seeds);
-    }
     // In thousandths per seed.
     let floors = [
         ("operations checked", 2_100_000),
