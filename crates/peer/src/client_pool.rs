@@ -19,6 +19,10 @@ use crate::connect::{self, Connector, Error};
 const IDLE_MAX: usize = 128;
 /// Dials in flight to one URL.
 const DIALS_MAX: usize = 32;
+/// The least timeout of a URL's first dial in flight. It covers a lookup that waits for two dead
+/// name servers, so that requests with short timeouts get a connection too. Further dials keep
+/// their requests' timeouts, so that a silent host does not hold all permits.
+const FIRST_DIAL_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct Pool {
     connector: Arc<dyn Connector>,
@@ -84,8 +88,11 @@ impl Pool {
         url: &PeerUrl,
         timeout: Duration,
     ) -> Result<Connection, Error> {
+        let permits = self.dial_permits(url);
+        let is_first = permits.available_permits() == DIALS_MAX;
+        let timeout = if is_first { timeout.max(FIRST_DIAL_TIMEOUT) } else { timeout };
         // The semaphore is never closed.
-        let permit = self.dial_permits(url).acquire_owned().await;
+        let permit = permits.acquire_owned().await;
         let (pool, to, (sender, dialed)) = (Arc::clone(self), url.clone(), oneshot::channel());
         tokio::spawn(async move {
             let result = connect::http(&*pool.connector, &to, timeout).await;
@@ -130,5 +137,35 @@ impl Pool {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connect::{Connecting, Plain};
+
+    const TIMEOUT: Duration = Duration::from_millis(10);
+
+    struct SlowLookup;
+
+    impl Connector for SlowLookup {
+        fn connect<'a>(&'a self, url: &'a PeerUrl) -> Connecting<'a> {
+            Box::pin(async {
+                tokio::time::sleep(10 * TIMEOUT).await;
+                Plain.connect(url).await
+            })
+        }
+    }
+
+    #[tokio::test]
+    async fn requests_that_are_shorter_than_every_dial_get_a_connection() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url: PeerUrl = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let pool = Pool::new(Arc::new(SlowLookup));
+        harness::poll::until_async("a connection", async || {
+            matches!(tokio::time::timeout(TIMEOUT, pool.take(&url, TIMEOUT)).await, Ok(Ok(_)))
+        })
+        .await;
     }
 }
