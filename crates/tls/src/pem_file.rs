@@ -173,13 +173,17 @@ pub fn roots(file: &[u8]) -> Result<(Vec<Certificate>, Vec<String>), String> {
 pub fn revocation_list(file: &[u8]) -> Result<RevocationList, String> {
     let mut list = RevocationList::default();
     let Err(not_der) = list.add(file) else { return Ok(list) };
-    let blocks = blocks(file)?;
-    if blocks.is_empty() {
+    // Skipping a list would lift its revocations, so byte order marks and indentation hide none.
+    let text = String::from_utf8_lossy(file).replace('\u{feff}', "");
+    let text = String::from_iter(text.lines().flat_map(|line| [line.trim_start(), "\n"]));
+    let blocks = blocks(text.as_bytes())?;
+    let starts = text.lines().filter(|line| line.starts_with("-----BEGIN ")).count();
+    if blocks.is_empty() || blocks.len() != starts {
         return Err(not_der.to_string());
     }
-    // Skipping a list would lift its revocations.
-    if let Some(why) = skipped(file) {
-        return Err(format!("{not_der}: {why}"));
+    // Go and released versions start with such a file.
+    if let Some(reason) = skipped(text.as_bytes()) {
+        tracing::error!(reason, "ignored a part of a CRL file, and any revocations in that part");
     }
     let mut list = RevocationList::default();
     for block in blocks {

@@ -42,22 +42,23 @@ fn the_jwt_rotation_works_with_pub_key_set() {
 }
 
 #[test]
-fn a_revocation_list_is_never_read_in_part() {
+fn no_part_of_a_revocation_list_is_dropped_silently() {
     let (shell, ports) = set_up();
-    // A member that accepts the list then exits too.
+    // The member exits after it has read the list.
     let _taken = TcpListener::bind(("127.0.0.1", ports[0].number())).unwrap();
     shell.ok("cp pki/a/tls/revoked.crl list");
-    for content in [
-        "cat list; openssl crl -in list -outform DER",
-        "cat list; sed 's/^/  /' list",
-        r"printf '\xef\xbb\xbf'; cat list list",
-        "cat list; tail -n +2 list",
+    for (content, is_whole) in [
+        ("sed 's/^/  /' list", true),
+        ("cat list; sed 's/^/  /' list", true),
+        (r"printf '\xef\xbb\xbf'; cat list", true),
+        ("openssl crl -text -in list; sed 's/^/# /' list", true),
+        ("cat list; openssl crl -in list -outform DER", false),
+        ("cat list; tail -n +2 list", false),
     ] {
-        let failed = shell.run(&format!("({content}) >pki/a/tls/revoked.crl; {START}"));
-        assert_has(&failed.err(), &["malformed crl: ", "revoked.crl"]);
+        let log = shell.run(&format!("({content}) >pki/a/tls/revoked.crl; {START}")).err();
+        assert_has(&log, &["address already in use"]);
+        assert_eq!(log.contains("ignored a part of a CRL file"), !is_whole, "{content}: {log}");
     }
-    let commented = "(openssl crl -text -in list; sed 's/^/# /' list) >pki/a/tls/revoked.crl";
-    assert_has(&shell.run(&format!("{commented}; {START}")).err(), &["address already in use"]);
 }
 
 #[test]
