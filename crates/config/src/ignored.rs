@@ -6,8 +6,8 @@ use crate::config::{Config, Flags};
 use crate::flag::{self, Flag, Status};
 use crate::{environment, file};
 
-/// The packaged unit always sets their variables, so a file that has these keys is no mistake.
-const SET_BY_UNIT: [&str; 2] = [Flag::name.name, Flag::data_dir.name];
+/// The settings that decide where a member looks for its data.
+const LOCATING: [&str; 3] = [Flag::name.name, Flag::data_dir.name, Flag::wal_dir.name];
 
 /// One sentence for each of the `arguments` and `variables` that differs from the configuration file.
 pub fn beside_file(
@@ -29,8 +29,10 @@ pub fn beside_file(
         if arguments.is_set(flag) && differs(flag, arguments) {
             ignored.push(describe(&format!("--{}", flag.name), flag));
         }
-        let (name, is_expected) =
-            (flag.variable(), SET_BY_UNIT.contains(&flag.name) && file.is_set(flag));
+        // The packaged unit always sets these two variables.
+        let is_expected =
+            flag.name == Flag::name.name || flag.name == Flag::data_dir.name && file.is_set(flag);
+        let name = flag.variable();
         let value =
             environment::value(variables, &name).filter(|it| !it.is_empty() && !is_expected);
         if value.is_some_and(|it| {
@@ -48,6 +50,11 @@ fn describe(given: &str, flag: &Flag) -> String {
         _ => file::key_of(flag),
     };
     match key {
+        Some(key) if LOCATING.contains(&flag.name) => {
+            format!(
+                "{given} is ignored beside --config-file; a new {key} in the file can hide the data"
+            )
+        }
         Some(key) => format!("{given} is ignored beside --config-file; the file's key is {key}"),
         None => format!("{given} is ignored beside --config-file, and the file has no key for it"),
     }
@@ -64,7 +71,7 @@ pub fn among(flags: &Flags) -> impl Iterator<Item = String> {
         (Flag::client_cert_allowed_hostname, !has_client_tls, "without --cert-file"),
         (Flag::client_crl_file, !has_client_tls, "without --cert-file"),
         (Flag::log_rotation_config_json, !rotates, "without --enable-log-rotation"),
-        (Flag::trusted_ca_file, !has_client_tls, "without --cert-file"),
+        (Flag::trusted_ca_file, !has_client_tls && !flags.enable_ui, "without --cert-file"),
     ];
     let defaults = Flags::new();
     let without_effect = without_effect.into_iter().filter_map(move |(flag, applies, why)| {
@@ -105,6 +112,7 @@ mod tests {
             ("--auth-token=simple,ttl=5m", 1),
             ("--trusted-ca-file=a --client-crl-file=b", 2),
             ("--trusted-ca-file=a --cert-file=b", 0),
+            ("--trusted-ca-file=a --enable-ui", 0),
             ("--trusted-ca-file=", 0),
         ] {
             assert_eq!(among(&parsed(line)).count(), count, "{line}");

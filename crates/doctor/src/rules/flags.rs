@@ -56,7 +56,8 @@ pub fn setting_ignored(facts: &Facts) -> Finding {
         summary: "A member runs with --config-file, so its flags and variables have no effect."
             .to_owned(),
         evidence: evidence.collect(),
-        advice: "Move each setting that you want into the file, and remove the others. Then \
+        advice: "Move each setting that you want into the file, and remove the others. Leave \
+                 name, data-dir and wal-dir as they are, unless you move the data too. Then \
                  restart one member at a time, and check again.",
         command: facts.etcdctl_for_all("doctor"),
         last_resort: None,

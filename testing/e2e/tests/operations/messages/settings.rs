@@ -6,12 +6,14 @@ use super::{START, assert_has, log, set_up, start};
 fn flags_and_variables_that_differ_from_the_file_are_reported_without_their_values() {
     let (shell, _ports) = set_up();
     let variables = "ETCD_ENABLE_UI=true ETCD_DATA_DIR=of-the-unit ETCD_BCRYPT_COST=4";
-    let flags = "--backup-url=file:///secret --ca-file=secret --name=a --max-txn-ops=128";
+    let flags =
+        "--backup-url=file:///secret --ca-file=secret --name=a --wal-dir=w --max-txn-ops=128";
     let _member = start(&shell, &format!("env {variables} {START} {flags}"));
     let expected = [
         "--backup-url is ignored beside --config-file; the file's key is backup-url",
         "the file's key is client-transport-security.trusted-ca-file",
         "ETCD_ENABLE_UI is ignored",
+        "a new wal-dir in the file can hide the data",
     ];
     let doctor = shell.run("etcdctl doctor").out();
     for text in [&log(&shell), &doctor] {
