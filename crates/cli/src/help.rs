@@ -26,7 +26,9 @@ pub fn handle_help(root: &Spec, parsed: &Parsed<'_>) -> Option<Result<(), Failur
             print_help(root, &topic.iter().map(String::as_str).collect::<Vec<_>>())
         }
         _ if parsed.spec.is_runnable() => return None,
-        path if arguments.positional.is_empty() => print_help(root, path),
+        path if arguments.positional.is_empty() || arguments.argument(0) == "help" => {
+            print_help(root, path)
+        }
         _ if parsed.spec.is_strict => Err(unknown()),
         path => print_help(root, path).inspect(|()| _ = unknown().report()),
     })

@@ -213,8 +213,9 @@ impl Context {
             advice = Some(hints::of_problem(&Problem::NoResponse, true));
         }
         match failure.cause::<client::Error>().and_then(client::Error::known) {
-            // A member's error is usually the only output, so scripts may compare all of it.
-            Some(known) => hints::of_refusal(known).filter(|_| is_interactive()),
+            // Scripts compare the last line of a failed request.
+            _ if !is_interactive() => None,
+            Some(known) => hints::of_refusal(known),
             None => advice.filter(|_| !self.has_connected.load(Ordering::Relaxed)),
         }
     }

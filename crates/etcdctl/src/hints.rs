@@ -11,8 +11,8 @@ pub const fn of_problem(problem: &Problem, is_plain: bool) -> &'static str {
         Problem::NoLeader | Problem::Unavailable(_) => DOCTOR,
         // As in Go, a member checks the revocation list after the handshake, and sends no alert.
         Problem::Closed | Problem::Dial(_) if !is_plain => {
-            "Check --endpoints, --cacert and --cert. If the server closes the connection, your \
-             certificate may be revoked: ask the administrator for a new one."
+            "Check that the member runs, and --endpoints, --cacert and --cert. If it closes the \
+             connection, your certificate may be revoked: ask the administrator for a new one."
         }
         Problem::Dial(_) => "Start the member, or give its client URL in --endpoints.",
         Problem::NoResponse => "Check the member and the network, or raise --command-timeout.",

@@ -25,7 +25,7 @@ fn an_unknown_command_or_flag_gets_a_suggestion_and_gos_groups_keep_their_exit_c
         assert_eq!(finished.code, code, "{line}");
         assert_hint(&finished.err(), hint);
     }
-    shell.ok("etcdutl cert; etcdctl backup");
+    shell.ok("etcdutl cert && etcdctl backup && etcdctl backup help");
 }
 
 #[test]
@@ -59,9 +59,9 @@ fn gos_message_is_followed_by_what_to_do() {
     assert!(captured.ends_with("Error: etcdserver: user name not found\r\n"), "{captured}");
 
     // On a busy machine, the probe for the cause can time out.
-    let get =
-        ". pki/users/alice/alice.env; ETCDCTL_COMMAND_TIMEOUT=1s etcdctl get k 2>&1 | tail -1";
-    shell.wait_for(get, |line| line.starts_with("Hint: ") && line.contains("may be revoked"));
+    let get = on_terminal(80, "ETCDCTL_COMMAND_TIMEOUT=1s etcdctl get k");
+    let get = format!(". pki/users/alice/alice.env; {get} | tail -1");
+    shell.wait_for(&get, |line| line.starts_with("Hint: ") && line.contains("may be revoked"));
 }
 
 #[test]

@@ -59,8 +59,7 @@ impl Fixture {
             let finished = self.run(&format!("{line} put k v --command-timeout={timeout}"));
             error = finished.err();
             assert_eq!(finished.code, 1, "{line}: {error}");
-            let last = error.lines().rfind(|it| !it.starts_with("Hint: "));
-            assert_eq!(last, Some("Error: context deadline exceeded"), "{line}: {error}");
+            assert!(error.ends_with("Error: context deadline exceeded\n"), "{line}: {error}");
             if error.contains(cause) {
                 return;
             }
