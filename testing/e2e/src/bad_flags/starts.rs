@@ -73,7 +73,7 @@ const LINES: &[&str] = &[
     "--auth-token=junk",
     "--auth-token=Simple",
     "--auth-token=,",
-    "--auth-token=simple,a=b",
+    "--auth-token=simple,b=c",
     "--auth-token=simple,a=b,a=c",
     "--auth-token=simple,a=b=c",
     "--quota-backend-bytes=-1",
