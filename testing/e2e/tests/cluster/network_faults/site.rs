@@ -85,6 +85,9 @@ impl Site {
             Fault::DeadIpv6Address => drop_packets("meta nfproto ipv6"),
             Fault::OnlyHttpProxy => site.https_proxy = http_proxy::working(&site),
             Fault::StalledLog => site.log_to_pipes(),
+            // Go caches `resolv.conf` for 5 s, so it lists both servers from the start. Until the
+            // fault, the first one refuses each query at once.
+            Fault::RestartWithFirstNameServerDown => drop(site.dns.add_silent_primary()),
             _ => {}
         }
         site.positions().skip(1).for_each(|it| site.cluster.member(it).spawn().unwrap());
