@@ -1,7 +1,7 @@
 //! The tables of the report: which figures each shows, and their floors.
 
 use super::loads::{LOADS, Workload};
-use super::results::{Medians, Pair, counts_failures, row_of};
+use super::results::{Medians, Sides, counts_failures, row_of};
 
 use Floor::{AtMost, FractionOfReference, ReferencePlus, TimesReference};
 
@@ -36,7 +36,7 @@ pub struct Line {
     /// The name for `--only`.
     pub row: String,
     pub label: String,
-    pub figures: Pair,
+    pub figures: Sides,
     /// Whether the figures are whole numbers, which have no ratio in the table.
     pub is_count: bool,
     pub floor: Option<Floor>,
@@ -223,7 +223,10 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         Some(Line { row, label: label.to_owned(), figures, is_count, floor, aim })
     };
     let listed = |entries: &[Entry]| -> Vec<Line> {
-        entries.iter().filter_map(|(name, label, floor)| line(name, label, *floor, None)).collect()
+        let lines =
+            entries.iter().filter_map(|(name, label, floor)| line(name, label, *floor, None));
+        // The latest Go has too few of these figures for a column.
+        lines.map(|it| Line { figures: Sides { latest: f64::NAN, ..it.figures }, ..it }).collect()
     };
     let loads = |measure: &str| -> Vec<Line> {
         let lines = LOADS.iter().filter_map(|load| {

@@ -1,8 +1,8 @@
 //! `cargo xtask bench`: compares request cost, memory use, startup time and incidents with Go etcd
 //! 3.5.16, in one run on one machine, and writes the tables and plots of `docs/performance.md`.
 //!
-//! Both servers get the same requests from the same program ([`subject`]), one after the other and
-//! in alternating order. CPU time and memory are those of the server processes. On a busy machine
+//! All servers get the same requests from the same program ([`subject`]), one after the other and
+//! in rotating order. CPU time and memory are those of the server processes. On a busy machine
 //! throughput and latency are unreliable, so most floors use CPU seconds and ratios.
 
 mod command;
@@ -49,7 +49,10 @@ pub fn run(arguments: &[&str]) -> Result<()> {
         _ => {}
     }
     let plan = Plan::parse(arguments)?;
-    let subjects = Subjects::prepare()?;
+    let mut subjects = Subjects::prepare()?;
+    if let Some(program) = &plan.latest {
+        subjects.add_latest(program)?;
+    }
     let mut samples = Samples::default();
     let failed = measure(&plan, &subjects, &mut samples);
     // A failed row shows its earlier rounds here, but not in the manual.

@@ -123,11 +123,11 @@ mod tests {
     fn new_results_replace_only_their_rows() {
         let page =
             |changes| manual_files(&results::from_tsv(changes).unwrap()).unwrap().pop().unwrap().1;
-        let (before, after) = (page(""), page("cas.cpu\t80\t8"));
+        let (before, after) = (page(""), page("million.count\t80\t8"));
         let changed = before.lines().zip(after.lines()).filter(|(old, new)| old != new);
         let changed: Vec<&str> = changed.map(|(_, new)| new).collect();
         assert_eq!(changed.len(), 1);
-        assert!(changed[0].contains("| `cas` | 80.0 | 8.00 | 0.100 |"), "{changed:?}");
+        assert!(changed[0].contains("| `million` | 80.0 | 8.00 | 0.100 |"), "{changed:?}");
     }
 
     #[test]

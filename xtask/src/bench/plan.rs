@@ -1,11 +1,13 @@
 //! The command line, and the steps that it selects.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, bail, ensure};
 
 use super::incidents::{self, Incident};
 use super::loads::{LOADS, Setup, Workload};
-use super::results::Side;
-use super::subject::{Scale, order};
+use super::results::{LATEST_VERSION, Side};
+use super::subject::Scale;
 use super::{command, consistent_lists, distance, growth, journaled, ordinary};
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
@@ -89,6 +91,7 @@ impl Task {
     /// In how many of `rounds` the task runs on `side`.
     fn rounds(&self, side: Side, rounds: usize) -> usize {
         match (self, side) {
+            (task, Side::Latest) if !matches!(task, Self::Loads(..)) => 0,
             (Self::Loads(..) | Self::Command | Self::Incident(..), _)
             | (Self::OneKey, Side::Oxetcd) => rounds,
             (Self::IdleMember | Self::Ordinary(_) | Self::DistantReads(_) | Self::FarLeader, _)
@@ -116,6 +119,8 @@ pub struct Plan {
     /// The parts and rows named by `--only`.
     only: Option<Vec<String>>,
     skips_reference: bool,
+    /// The server named by `--latest-go`.
+    pub latest: Option<PathBuf>,
 }
 
 /// Every row, with its part.
@@ -129,7 +134,7 @@ fn rows() -> Vec<(&'static str, &'static str)> {
 
 pub fn usage() -> String {
     let mut usage = format!(
-        "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]] [--skip-go]
+        "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]] [--skip-go] [--latest-go FILE]
        cargo xtask bench --render
        cargo xtask bench kubernetes --help    (large stores under the Kubernetes load)
        cargo xtask bench recovery             (Go's client through each incident; needs root)
@@ -138,6 +143,7 @@ pub fn usage() -> String {
   --rounds N   number of runs from which medians are taken (default {ROUNDS})
   --only       run only these parts or rows; one-key runs only if it is named
   --skip-go    measure only oxetcd, for example to compare two builds named by OXETCD_BIN
+  --latest-go  also run the request rows on this server of Go etcd {LATEST_VERSION}
   --render     run nothing; rewrite docs/performance.md from docs/performance/results.tsv
 
 A run writes its tables and plots to target/bench. With at least {ROUNDS} rounds and without --quick
@@ -158,7 +164,7 @@ Parts and their rows:
 impl Plan {
     pub fn parse(arguments: &[&str]) -> Result<Self> {
         let scale = Scale { divisor: 1, rounds: ROUNDS };
-        let mut plan = Self { scale, only: None, skips_reference: false };
+        let mut plan = Self { scale, only: None, skips_reference: false, latest: None };
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value =
@@ -168,6 +174,7 @@ impl Plan {
                 "--rounds" => plan.scale.rounds = value()?.parse().context("--rounds")?,
                 "--only" => plan.only = Some(value()?.split(',').map(str::to_owned).collect()),
                 "--skip-go" => plan.skips_reference = true,
+                "--latest-go" => plan.latest = Some(value()?.into()),
                 "--render" => bail!("--render takes no other arguments"),
                 other => bail!("unknown bench argument {other}\n{}", usage()),
             }
@@ -192,7 +199,20 @@ impl Plan {
         }
     }
 
-    /// The steps in order. A task's rounds are consecutive, so both sides meet the same noise.
+    /// The sides that run `task` in `round`. Their order rotates, because a later server finds the
+    /// machine in a different state.
+    fn sides(&self, task: &Task, round: usize) -> Vec<Side> {
+        let reference = (!self.skips_reference).then_some(Side::Reference);
+        let latest = self.latest.is_some().then_some(Side::Latest);
+        let mut sides: Vec<_> =
+            [reference, Some(Side::Oxetcd), latest].into_iter().flatten().collect();
+        sides.retain(|side| round < task.rounds(*side, self.scale.rounds));
+        let first = round.checked_rem(sides.len()).unwrap_or(0);
+        sides.rotate_left(first);
+        sides
+    }
+
+    /// The steps in order. A task's rounds are consecutive, so all sides meet the same noise.
     pub fn steps(&self) -> Vec<Step> {
         let loads: Vec<_> = LOADS.iter().filter(|load| self.selects(load.part, load.row)).collect();
         let groups = loads.chunk_by(|a, b| a.setup == b.setup && a.setup != Setup::Empty);
@@ -211,11 +231,8 @@ impl Plan {
         let mut steps = Vec::new();
         for task in tasks.chain(others).chain(incidents) {
             for round in 0..self.scale.rounds {
-                for side in order(round) {
-                    let is_skipped = self.skips_reference && side == Side::Reference;
-                    if !is_skipped && round < task.rounds(side, self.scale.rounds) {
-                        steps.push(Step { task: task.clone(), side, round });
-                    }
+                for side in self.sides(&task, round) {
+                    steps.push(Step { task: task.clone(), side, round });
                 }
             }
         }
@@ -258,6 +275,17 @@ mod tests {
         );
         assert_eq!(steps(&["--rounds", "1", "--only", "watches"]).len(), 4);
         assert_eq!(steps(&["--skip-go", "--only", "updates-200"]), ["oxetcd updates-200"; 3]);
+    }
+
+    #[test]
+    fn latest_go_takes_turns_in_the_request_rows_only() {
+        let steps = steps(&["--rounds", "2", "--only", "cas,slow-link", "--latest-go", "etcd"]);
+        assert_eq!(steps[..3], ["Go cas", "oxetcd cas", "Go 3.7.1 cas"]);
+        assert_eq!(steps[3..6], ["oxetcd cas", "Go 3.7.1 cas", "Go cas"]);
+        assert_eq!(
+            steps[6..],
+            ["Go slow-link", "oxetcd slow-link", "oxetcd slow-link", "Go slow-link"]
+        );
     }
 
     #[test]

@@ -8,42 +8,52 @@ use std::fmt;
 
 use anyhow::{Context, Result};
 
-const HEADING: &str = "figure\tgo\toxetcd";
+/// The version of the Go etcd that `--latest-go` names.
+pub const LATEST_VERSION: &str = "3.7.1";
 
-/// One of the two servers under comparison.
+const HEADING: &str = "figure\tgo\toxetcd\tlatest go";
+
+/// One of the servers under comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Side {
     /// Go etcd.
     Reference,
     /// This project's server.
     Oxetcd,
+    /// Go etcd [`LATEST_VERSION`]. It runs only the request workloads, and no floor depends on it.
+    Latest,
 }
 
 impl fmt::Display for Side {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Self::Reference { "Go" } else { "oxetcd" })
+        match self {
+            Self::Reference => f.write_str("Go"),
+            Self::Oxetcd => f.write_str("oxetcd"),
+            Self::Latest => write!(f, "Go {LATEST_VERSION}"),
+        }
     }
 }
 
-/// One figure for both sides.
+/// One figure for each side.
 #[derive(Clone, Copy, Debug)]
-pub struct Pair {
+pub struct Sides {
     pub reference: f64,
     pub oxetcd: f64,
+    pub latest: f64,
 }
 
-impl Pair {
+impl Sides {
     pub fn ratio(self) -> f64 {
         self.oxetcd / self.reference
     }
 }
 
 /// The medians by figure name.
-pub type Medians = BTreeMap<String, Pair>;
+pub type Medians = BTreeMap<String, Sides>;
 
 /// The samples of a run by figure name and side.
 #[derive(Debug, Default)]
-pub struct Samples(BTreeMap<String, [Vec<f64>; 2]>);
+pub struct Samples(BTreeMap<String, [Vec<f64>; 3]>);
 
 impl Samples {
     pub fn add(&mut self, name: &str, side: Side, value: f64) {
@@ -52,9 +62,9 @@ impl Samples {
 
     pub fn medians(self) -> Medians {
         let medians = self.0.into_iter().map(|(name, samples)| {
-            let [reference, oxetcd] =
+            let [reference, oxetcd, latest] =
                 samples.map(if counts_failures(&name) { worst } else { median });
-            (name, Pair { reference, oxetcd })
+            (name, Sides { reference, oxetcd, latest })
         });
         medians.collect()
     }
@@ -81,23 +91,28 @@ pub fn median(mut figures: Vec<f64>) -> f64 {
 
 /// Formats medians as tab-separated values, without losing digits.
 pub fn to_tsv(medians: &Medians) -> String {
-    let lines =
-        medians.iter().map(|(name, it)| format!("{name}\t{}\t{}\n", it.reference, it.oxetcd));
+    let lines = medians
+        .iter()
+        .map(|(name, it)| format!("{name}\t{}\t{}\t{}\n", it.reference, it.oxetcd, it.latest));
     format!("{HEADING}\n{}", lines.collect::<String>())
 }
 
 pub fn from_tsv(text: &str) -> Result<Medians> {
     let parse = |line: &str| {
-        let [name, reference, oxetcd] = line.split('\t').collect::<Vec<_>>()[..] else {
-            return None;
+        let (name, figures) = line.split_once('\t')?;
+        let figures: Option<Vec<f64>> = figures.split('\t').map(|it| it.parse().ok()).collect();
+        let sides = match figures?[..] {
+            [reference, oxetcd] => Sides { reference, oxetcd, latest: f64::NAN },
+            [reference, oxetcd, latest] => Sides { reference, oxetcd, latest },
+            _ => return None,
         };
-        let pair = Pair { reference: reference.parse().ok()?, oxetcd: oxetcd.parse().ok()? };
-        Some((name.to_owned(), pair))
+        Some((name.to_owned(), sides))
     };
     let lines = text.lines().filter(|line| *line != HEADING);
     lines
         .map(|line| {
-            parse(line).with_context(|| format!("expected a name and two numbers: {line:?}"))
+            parse(line)
+                .with_context(|| format!("expected a name and two or three numbers: {line:?}"))
         })
         .collect()
 }
@@ -140,7 +155,7 @@ mod tests {
         for count in [0.0, 2.0, 0.0] {
             samples.add("a.failed", Side::Oxetcd, count);
         }
-        assert!(to_tsv(&samples.medians()).ends_with("a.failed\tNaN\t2\n"));
+        assert!(to_tsv(&samples.medians()).ends_with("a.failed\tNaN\t2\tNaN\n"));
     }
 
     #[test]
@@ -148,8 +163,12 @@ mod tests {
         let mut samples = Samples::default();
         samples.add("a.cpu", Side::Oxetcd, 0.125);
         samples.add("b.cpu", Side::Reference, 7.0);
+        samples.add("b.cpu", Side::Latest, 6.0);
         let text = to_tsv(&samples.medians());
-        assert_eq!(text, "figure\tgo\toxetcd\na.cpu\tNaN\t0.125\nb.cpu\t7\tNaN\n");
+        assert_eq!(
+            text,
+            "figure\tgo\toxetcd\tlatest go\na.cpu\tNaN\t0.125\tNaN\nb.cpu\t7\tNaN\t6\n"
+        );
         assert_eq!(to_tsv(&from_tsv(&text).unwrap()), text);
         assert!(from_tsv("a.cpu\t1").is_err());
     }

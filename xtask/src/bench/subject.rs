@@ -1,4 +1,4 @@
-//! The two servers under comparison, and the load generator.
+//! The servers under comparison, and the load generator.
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::{Cluster, ClusterOptions, Network, Port};
@@ -8,15 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use super::results::{Samples, Side, shown};
+use super::results::{LATEST_VERSION, Samples, Side, shown};
+use crate::dist::files::output_of;
 use crate::{process, release};
-
-/// The order of the sides in a round. It alternates, because the second server finds the machine in
-/// a different state.
-pub fn order(round: usize) -> [Side; 2] {
-    let (go, oxetcd) = (Side::Reference, Side::Oxetcd);
-    if round.is_multiple_of(2) { [go, oxetcd] } else { [oxetcd, go] }
-}
 
 /// The size of the benchmarks.
 #[derive(Clone, Copy, Debug)]
@@ -50,12 +44,13 @@ impl Run<'_> {
     }
 }
 
-/// The paths of both servers and of the load generator.
+/// The paths of the servers and of the load generator.
 pub struct Subjects {
     reference: PathBuf,
     /// The reference's `etcdctl`.
     pub etcdctl: PathBuf,
     oxetcd: PathBuf,
+    latest: Option<PathBuf>,
     benchmark: PathBuf,
     /// The version of the reference etcd.
     pub reference_version: String,
@@ -77,7 +72,24 @@ impl Subjects {
         }
         let reference_version = reference.version.clone();
         let [reference, etcdctl] = ["etcd", "etcdctl"].map(|name| reference.program(name));
-        Ok(Self { reference, etcdctl, oxetcd, benchmark, reference_version })
+        Ok(Self { reference, etcdctl, oxetcd, latest: None, benchmark, reference_version })
+    }
+
+    /// Adds the server of [`Side::Latest`].
+    pub fn add_latest(&mut self, program: &Path) -> Result<()> {
+        let name = format!("--latest-go {}", program.display());
+        let program = program.canonicalize().context(name.clone())?;
+        let mut command = Command::new(&program);
+        command.arg("--version").env_remove("OXETCD_PLAIN_VERSION");
+        let version = output_of(&mut command)?;
+        let has_version = version.starts_with(&format!("etcd Version: {LATEST_VERSION}\n"));
+        ensure!(
+            has_version && !version.contains("oxetcd"),
+            "{name} is not {}:\n{version}",
+            Side::Latest
+        );
+        self.latest = Some(program);
+        Ok(())
     }
 
     /// Starts one member of `side` with an empty data directory.
@@ -161,6 +173,7 @@ impl Subjects {
         match side {
             Side::Reference => &self.reference,
             Side::Oxetcd => &self.oxetcd,
+            Side::Latest => self.latest.as_ref().expect("only --latest-go plans this side"),
         }
     }
 

@@ -1,7 +1,9 @@
-//! The results of both servers side by side, with their floors, as Markdown.
+//! The results of the servers side by side, with their floors, as Markdown.
 
 use super::layout::{self, Floor, Line, Section};
-use super::results::{Medians, shown, shown_count};
+use super::results::{LATEST_VERSION, Medians, shown, shown_count};
+
+const COLUMNS: usize = 10;
 
 /// All tables that have results, and how many floors hold. `version` is the reference's.
 pub fn report(medians: &Medians, version: &str) -> String {
@@ -24,18 +26,21 @@ pub fn figures_only(mut section: Section, version: &str) -> String {
 /// A table with its title. Columns that would be empty are left out.
 fn markdown(section: &Section, version: &str) -> String {
     let reference = format!("Go {version}");
-    let headings = ["load", "row", &reference, "oxetcd", "ratio", "floor", "met", "aim"];
-    let lines: Vec<[String; 8]> = section.lines.iter().map(cells).collect();
-    let join = |cells: [&str; 8]| -> String {
+    let (latest, to_latest) =
+        (format!("Go {LATEST_VERSION}"), format!("ratio to {LATEST_VERSION}"));
+    let headings =
+        ["load", "row", &reference, &latest, "oxetcd", "ratio", &to_latest, "floor", "met", "aim"];
+    let lines: Vec<[String; COLUMNS]> = section.lines.iter().map(cells).collect();
+    let join = |cells: [&str; COLUMNS]| -> String {
         let used = (0..cells.len()).filter(|at| lines.iter().any(|line| !line[*at].is_empty()));
         format!("| {} |\n", used.map(|at| cells[at]).collect::<Vec<_>>().join(" | "))
     };
-    let alignments = ["---", "---", "--:", "--:", "--:", "--:", "---", "--:"];
+    let alignments = ["---", "---", "--:", "--:", "--:", "--:", "--:", "--:", "---", "--:"];
     let body: String = lines.iter().map(|line| join(line.each_ref().map(String::as_str))).collect();
     format!("{}:\n\n{}{}{body}", section.title, join(headings), join(alignments))
 }
 
-fn cells(line: &Line) -> [String; 8] {
+fn cells(line: &Line) -> [String; COLUMNS] {
     let value = if line.is_count { shown_count } else { shown };
     let floor = match line.floor {
         None => String::new(),
@@ -48,8 +53,10 @@ fn cells(line: &Line) -> [String; 8] {
         line.label.clone(),
         format!("`{}`", line.row),
         value(line.figures.reference),
+        value(line.figures.latest),
         value(line.figures.oxetcd),
         if line.is_count { String::new() } else { shown(line.figures.ratio()) },
+        shown(line.figures.oxetcd / line.figures.latest),
         floor,
         line.is_met().map_or("", |met| if met { "yes" } else { "NO" }).to_owned(),
         line.aim.map(|aim| format!("{aim:.2}")).unwrap_or_default(),
@@ -76,6 +83,19 @@ mod tests {
             "2 of 4 floors hold.",
         ] {
             assert!(report.lines().any(|line| line == expected), "{expected}\n{report}");
+        }
+    }
+
+    #[test]
+    fn latest_go_has_columns_only_for_requests_and_no_floor() {
+        let medians = from_tsv("cas.cpu\t10\t2\t4\nput-1000.resident\t10\t2\t4").unwrap();
+        let report = report(&medians, "3.5.16");
+        for expected in [
+            "| Go 3.5.16 | Go 3.7.1 | oxetcd | ratio | ratio to 3.7.1 | floor |",
+            "| `cas` | 10.0 | 4.00 | 2.00 | 0.200 | 0.500 | ratio ≤ 0.30 | yes |",
+            "| `put-1000` | 10.0 | 2.00 | 0.200 |\n",
+        ] {
+            assert!(report.contains(expected), "{expected}\n{report}");
         }
     }
 

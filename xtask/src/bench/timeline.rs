@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use super::plot::{BLUE, ORANGE, WIDTH, header};
 use super::probe::History;
-use super::results::{Medians, Pair, shown};
+use super::results::{Medians, Sides, shown};
 use super::subject::Run;
 
 pub const TITLE: &str = "Latency of a put at a follower while the leader is killed";
@@ -64,14 +64,14 @@ pub fn svg(medians: &Medians, version: &str) -> Option<String> {
     let (mut panels, mut top) = (String::new(), FIRST_TOP);
     for (row, heading) in PANELS {
         let slots = SLOTS.filter_map(|slot| Some((slot, *medians.get(&figure(row, slot))?)));
-        let slots: Vec<(i32, Pair)> = slots.collect();
+        let slots: Vec<(i32, Sides)> = slots.collect();
         if slots.is_empty() {
             continue;
         }
         panels += &axes(heading, top);
-        let go = slots.iter().map(|(slot, pair)| (*slot, pair.reference));
+        let go = slots.iter().map(|(slot, sides)| (*slot, sides.reference));
         panels += &curve(go.collect(), &format!("Go {version}"), ORANGE, RIGHT - 380.0, top);
-        let oxetcd = slots.iter().map(|(slot, pair)| (*slot, pair.oxetcd));
+        let oxetcd = slots.iter().map(|(slot, sides)| (*slot, sides.oxetcd));
         panels += &curve(oxetcd.collect(), "oxetcd", BLUE, RIGHT - 170.0, top);
         top += PANEL_DISTANCE;
     }
