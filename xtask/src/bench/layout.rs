@@ -93,7 +93,7 @@ const LARGE_READS: [Entry; 4] = [
     ("range-stream.relative", "RangeStream relative to pages", Some(AtMost(TOLERANCE))),
 ];
 
-/// The floors with a tolerance keep results that the manual's machine has reached.
+/// The floors with a tolerance keep results that were reached on 2 AMD EPYC cores.
 const MILLION: [Entry; 10] = [
     ("million.first", "range with limit 1, median ms", Some(AtMost(2.0))),
     ("million.first-old", "range with limit 1 at an old revision, median ms", Some(AtMost(2.0))),
