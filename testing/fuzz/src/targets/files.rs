@@ -19,7 +19,7 @@ use crate::target::{Target, choices};
 pub(super) const TARGETS: &[Target] = &[
     Target::new("log", log, log_seeds, 300),
     Target::new("log-records", log_records, choices, 300),
-    Target::new("snap", snap_file, snap_seeds, 1000),
+    Target::new("snap", snap_file, snap_seeds, 10_000),
     Target::new("v2store", v2store, v2store_seeds, 1000).with_words(&[
         "members",
         "removed_members",
@@ -30,7 +30,7 @@ pub(super) const TARGETS: &[Target] = &[
         "{",
         "\"",
     ]),
-    Target::new("database", database, database_seeds, 60),
+    Target::new("database", database, database_seeds, 600),
 ];
 
 const SEGMENT_BYTES: u64 = 1024;

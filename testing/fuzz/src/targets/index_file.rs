@@ -16,7 +16,7 @@ use crate::features::Features;
 use crate::input::Input;
 use crate::target::{Target, choices};
 
-pub(super) const TARGETS: &[Target] = &[Target::new("index-file", index_file, choices, 300)];
+pub(super) const TARGETS: &[Target] = &[Target::new("index-file", index_file, choices, 3000)];
 
 const DATABASE: &str = "/data/db";
 const SUMS: &str = "/data/db.sums";

@@ -18,7 +18,7 @@ use crate::input::Input;
 use crate::target::{Target, choices};
 
 pub(super) const TARGETS: &[Target] = &[
-    Target::new("log-end", log_end, choices, 300),
+    Target::new("log-end", log_end, choices, 3000),
     Target::new("checksums", checksums, choices, 300),
 ];
 
