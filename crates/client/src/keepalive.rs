@@ -2,7 +2,8 @@
 //!
 //! Invariant: a lease is considered lost only when the server reports that it no longer exists, or
 //! when its TTL has passed since the last successful renewal was sent. The server counts from a
-//! later time, so the client never outlasts it.
+//! later time, so the client never outlasts it. A refusal does not shorten that time, because tools
+//! edit a role by revoking a permission and granting it again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,9 @@ const INITIAL_TTL: Duration = Duration::from_secs(5);
 /// How long one renewal may take before it is retried on a new stream.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The pause before a refused renewal is sent again (the same as clientv3's).
+const REFUSAL_DELAY: Duration = Duration::from_millis(500);
+
 /// Renews a lease. Dropping it lets the lease expire.
 #[derive(Debug)]
 pub struct KeepAlive {
@@ -48,6 +52,10 @@ struct Renewer {
     stream: Option<(OpenStream, Slot)>,
     /// The generation of the connection that the stream is open on, or is being opened on.
     generation: Option<Generation>,
+    /// The lease was granted to this client or renewed by it, so a refusal is no mistake in its use.
+    is_held: bool,
+    /// The latest refusal since the last successful renewal.
+    refusal: Option<Error>,
 }
 
 struct Renewed {
@@ -80,7 +88,14 @@ impl KeepAlive {
         let now = Instant::now();
         let deadline = now + INITIAL_TTL;
         Self {
-            renewer: Some(Renewer { client, lease, stream: None, generation: None }),
+            renewer: Some(Renewer {
+                client,
+                lease,
+                stream: None,
+                generation: None,
+                is_held: false,
+                refusal: None,
+            }),
             renewal: JoinSet::new(),
             next: now,
             deadline,
@@ -93,6 +108,14 @@ impl KeepAlive {
     #[must_use]
     pub fn with_initial_ttl(self, ttl: Duration) -> Self {
         Self { deadline: Instant::now() + ttl, ..self }
+    }
+
+    /// Also retries a refused first renewal, for a lease that this client has just been granted.
+    pub(crate) fn after_grant(mut self) -> Self {
+        if let Some(renewer) = &mut self.renewer {
+            renewer.is_held = true;
+        }
+        self
     }
 
     /// Whether the lease counts as expired because no renewal succeeded within its TTL. It may
@@ -108,7 +131,7 @@ impl KeepAlive {
     /// Cancel safe: the renewal continues, and the next call returns its response.
     ///
     /// # Errors
-    /// If the server rejects the stream.
+    /// If the server refuses the first renewal, or refuses a later one until the TTL has passed.
     pub async fn next(&mut self) -> Result<Option<LeaseKeepAliveResponse>, Error> {
         tokio::time::sleep_until(self.next).await;
         if self.expired {
@@ -118,8 +141,10 @@ impl KeepAlive {
             let deadline = self.deadline;
             self.renewal.spawn(async move {
                 // The deadline covers logins and failovers, which wait while no member is reachable.
-                let result = tokio::time::timeout_at(deadline, renewer.renew_with_retries()).await;
-                (renewer, result.ok())
+                let result =
+                    tokio::time::timeout_at(deadline, renewer.renew_despite_refusals()).await;
+                let refusal = renewer.refusal.take();
+                (renewer, result.ok().or(refusal.map(Err)))
             });
         }
         // The task fails only if its runtime has stopped.
@@ -138,6 +163,21 @@ impl KeepAlive {
 }
 
 impl Renewer {
+    async fn renew_despite_refusals(&mut self) -> Result<Renewed, Error> {
+        loop {
+            match self.renew_with_retries().await {
+                Ok(renewed) => {
+                    self.is_held = true;
+                    return Ok(renewed);
+                }
+                Err(error) if self.is_held => self.refusal = Some(error),
+                Err(error) => return Err(error),
+            }
+            self.stream = None;
+            tokio::time::sleep(REFUSAL_DELAY).await;
+        }
+    }
+
     async fn renew_with_retries(&mut self) -> Result<Renewed, Error> {
         let mut tries = 0;
         loop {

@@ -47,7 +47,8 @@ pub(crate) struct Renewal(Arc<Lease>);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     Alive,
-    /// The server does not have the lease, or refuses to renew it, or the session has stopped.
+    /// The server does not have the lease, or refused to renew it until its TTL had passed, or the
+    /// session has stopped.
     Lost,
     TimedOut,
 }
@@ -63,7 +64,7 @@ impl Session {
         let sent_at = Instant::now();
         let granted = client.lease_grant(ttl).await?;
         let (id, ttl) = (LeaseId(granted.id), Duration::from_secs(granted.ttl.unsigned_abs()));
-        let mut keep_alive = KeepAlive::new(client.clone(), id).with_initial_ttl(ttl);
+        let mut keep_alive = KeepAlive::new(client.clone(), id).after_grant().with_initial_ttl(ttl);
         match sent_at.elapsed() {
             elapsed if elapsed < ttl / 3 => keep_alive = keep_alive.with_initial_ttl(ttl - elapsed),
             // The grant waited for a member, so only a renewal shows how long the lease lasts.

@@ -11,7 +11,7 @@ use crate::support::{assert_fails, cluster, connect, events, read, start, write}
 
 on_both_servers!(users_and_roles, invalid_tokens_are_renewed, client_certificates);
 
-async fn enable(client: &Client) {
+pub async fn enable(client: &Client) {
     client.user_add("root", "secret").await.unwrap();
     client.role_add("root").await.unwrap();
     client.user_grant_role("root", "root").await.unwrap();

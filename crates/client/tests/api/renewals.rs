@@ -1,17 +1,21 @@
-//! A keepalive does not report a lease as alive for longer than the server keeps it.
+//! A keepalive does not report a lease as alive for longer than the server keeps it, and does not
+//! give it up earlier.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{KeepAlive, LeaseId};
+use client::messages::PermissionType;
+use client::{Client, EtcdError, KeepAlive, Keys, LeaseId, Session};
+use harness::Cluster;
 use harness::poll::{DEADLINE, until_async};
 use tokio::io::copy;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::support::start;
+use crate::auth::enable;
+use crate::support::{assert_fails, connect, start};
 use crate::waits::sticky;
 
 on_both_servers!(slow_response_does_not_extend_the_deadline, canceled_calls_send_one_renewal);
@@ -72,4 +76,62 @@ async fn canceled_calls_send_one_renewal(program: &Path) {
     // Only the renewal that was in flight may still be reported.
     renewals.next().await.unwrap();
     assert_eq!(renewals.next().await.unwrap(), None);
+}
+
+/// Returns a cluster, root's client, and that of a user who may write `app/`. The server is oxetcd,
+/// because Go 3.5.16 checks no permission for a renewal.
+async fn with_limited_user() -> (Cluster, Client, Arc<Client>) {
+    let (cluster, anonymous) = start(&harness::oxetcd().unwrap().join("etcd"), 1, &[]).await;
+    anonymous.user_add("ann", "secret").await.unwrap();
+    anonymous.role_add("app").await.unwrap();
+    anonymous.user_grant_role("ann", "app").await.unwrap();
+    grant_permission(&anonymous).await;
+    enable(&anonymous).await;
+    let root = connect(cluster.endpoints()).user("root", "secret").await.unwrap();
+    let ann = connect(cluster.endpoints()).user("ann", "secret").await.unwrap();
+    (cluster, root, Arc::new(ann))
+}
+
+async fn grant_permission(root: &Client) {
+    let keys = Keys::prefix("app/");
+    root.role_grant_permission("app", keys, PermissionType::Readwrite).await.unwrap();
+}
+
+#[tokio::test]
+async fn lock_outlasts_a_role_edit_across_a_renewal() {
+    const TTL: i64 = 18;
+    let (_cluster, root, ann) = with_limited_user().await;
+    let session = Session::new(ann, TTL).await.unwrap();
+    let guard = session.lock("app/lock").await.unwrap();
+    let remaining = async || root.lease_time_to_live(session.lease()).await.unwrap().ttl;
+
+    let edit = async {
+        root.role_revoke_permission("app", Keys::prefix("app/")).await.unwrap();
+        until_async("a renewal is overdue", async || remaining().await < TTL * 2 / 3 - 1).await;
+        grant_permission(&root).await;
+        until_async("the lease is renewed", async || remaining().await >= TTL * 2 / 3).await;
+    };
+    tokio::select! {
+        biased;
+        () = guard.lost() => panic!("the lock was given up"),
+        () = Box::pin(edit) => {}
+    }
+    guard.unlock().await.unwrap();
+}
+
+#[tokio::test]
+async fn lasting_refusal_is_returned_at_the_deadline_or_for_the_first_renewal() {
+    const TTL: u64 = 6;
+    let (_cluster, root, ann) = with_limited_user().await;
+    let lease = LeaseId(ann.lease_grant(TTL.cast_signed()).await.unwrap().id);
+    ann.put("app/key", "").lease(lease).await.unwrap();
+    let began = tokio::time::Instant::now();
+    let mut renewals = KeepAlive::new(Arc::clone(&ann), lease).with_initial_ttl(DEADLINE);
+    renewals.next().await.unwrap().unwrap();
+
+    root.role_revoke_permission("app", Keys::prefix("app/")).await.unwrap();
+    let mut newcomer = KeepAlive::new(ann, lease).with_initial_ttl(DEADLINE);
+    assert_fails(newcomer.next().await, EtcdError::PermissionDenied);
+    assert_fails(renewals.next().await, EtcdError::PermissionDenied);
+    assert!(began.elapsed() >= Duration::from_secs(TTL), "the lease was given up early");
 }
