@@ -4,14 +4,14 @@ use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, flags};
 use client::{LockGuard, Session};
 use proto::etcdserverpb::RangeResponse;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
-use tokio::process::{Child, Command};
 
+use super::job::Job;
 use super::queue::{Participant, leave};
 use super::retry::retry;
 use super::signal::Signals;
@@ -21,11 +21,8 @@ const TTL: Flag<i64> =
     Flag::new("ttl", "session TTL in seconds; frees the lock if its holder dies").default("10");
 const STOP_ON_LOSS: Flag<bool> = Flag::new(
     "stop-on-loss",
-    "if the lock is lost, send the command SIGTERM, and SIGKILL after 5s (oxetcd only)",
+    "if the lock is lost, send the command and its children SIGTERM, and SIGKILL after 5s (oxetcd only)",
 );
-
-/// The time from SIGTERM to SIGKILL.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 const LOST: &str = "the lock was lost while the command ran";
 
@@ -81,27 +78,28 @@ async fn run_with_lock(
 ) -> Result<(), Failure> {
     let words = &context.arguments.positional[1..];
     let program = OsStr::from_bytes(&words[0]);
-    let child = Command::new(program)
+    let mut command = Command::new(program);
+    command
         .args(words[1..].iter().map(|word| OsStr::from_bytes(word)))
         .env("ETCD_LOCK_KEY", OsStr::from_bytes(guard.key()))
         .env("ETCD_LOCK_REV", guard.header().revision.to_string())
-        .stdin(std::process::Stdio::null())
-        .spawn();
-    let mut is_lost = false;
+        .stdin(Stdio::null());
     let stops = context.arguments.get(STOP_ON_LOSS);
+    let mut is_lost = false;
     let exit = async {
-        let mut child = child?;
+        let mut job = Job::start(&mut command, stops)?;
         tokio::select! {
             biased;
             () = guard.lost() => is_lost = true,
-            status = wait_for_exit(&mut child, signals) => return status,
+            status = wait_for_exit(&mut job, signals) => return status,
         }
+        let endpoints = session.client().endpoints().join(",");
         let action = if stops { "stopping the command" } else { "the command keeps running" };
-        warn(action, &session.client().endpoints().join(","), LOST);
-        if stops {
-            stop(&mut child).await;
+        warn(action, &endpoints, LOST);
+        if stops && let Err(error) = job.stop().await {
+            warn("a part of the command may keep running", &endpoints, &error.to_string());
         }
-        wait_for_exit(&mut child, signals).await
+        wait_for_exit(&mut job, signals).await
     };
     let outcome = match exit.await {
         Ok(status) if status.success() || is_lost && stops && status.code().is_none() => Ok(()),
@@ -125,30 +123,16 @@ async fn run_with_lock(
     outcome.and(if is_lost { Err(Failure::new(ERROR, LOST)) } else { released })
 }
 
-async fn stop(child: &mut Child) {
-    send(child, Signal::TERM);
-    if tokio::time::timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
-        send(child, Signal::KILL);
-    }
-}
-
-fn send(child: &Child, signal: Signal) {
-    if let Some(pid) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-        // A program that may not be signaled keeps running.
-        let _ = kill_process(pid, signal);
-    }
-}
-
 /// The lock must outlast the program, so signals do not stop the wait. A container is stopped by a
 /// signal to PID 1 alone, which therefore passes it on.
-async fn wait_for_exit(child: &mut Child, signals: &mut Signals) -> std::io::Result<ExitStatus> {
+async fn wait_for_exit(job: &mut Job, signals: &mut Signals) -> std::io::Result<ExitStatus> {
     loop {
         let code = tokio::select! {
-            status = child.wait() => return status,
+            status = job.wait() => return status,
             code = signals.next(), if cli::signals::is_pid_1() => code,
         };
         if let Some(signal) = Signal::from_named_raw(i32::from(code) - 128) {
-            send(child, signal);
+            job.signal(signal);
         }
     }
 }

@@ -10,6 +10,7 @@ mod differential;
 mod errors;
 mod files;
 mod fixture;
+mod jobs;
 mod large_get;
 mod limits;
 mod make_mirror;
