@@ -123,7 +123,8 @@ impl Context {
         Ok(Arc::new(client))
     }
 
-    /// Creates a client for the given endpoints.
+    /// Creates a client for the given endpoints. A `--command-timeout` that was given limits each
+    /// of its requests, also those that have no timeout by default.
     ///
     /// # Errors
     /// If authentication fails.
@@ -132,7 +133,11 @@ impl Context {
         if let Err(error) = &client {
             endpoints.iter().for_each(|endpoint| self.note_failure(endpoint, error));
         }
-        client.map(Arc::new).map_err(|error| Failure::from_error(BAD_CONNECTION, error))
+        let mut client = client.map_err(|error| Failure::from_error(BAD_CONNECTION, error))?;
+        if self.globals.command_timeout_given {
+            client = client.with_timeout(self.globals.command_timeout);
+        }
+        Ok(Arc::new(client))
     }
 
     /// Builds the client settings, prompting for the password if it is missing.

@@ -38,7 +38,7 @@ pub fn spec() -> Spec {
     }
 }
 
-/// Runs the command. As in Go, `--command-timeout` does not apply.
+/// Runs the command. As in Go, the request has no default timeout.
 ///
 /// # Errors
 /// If an input line is invalid or the request fails.

@@ -1,6 +1,6 @@
 //! `user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`.
 //!
-//! Requests have no timeout, as in Go's etcdctl, because password hashing is slow.
+//! Requests have no default timeout, as in Go's etcdctl, because password hashing is slow.
 
 use cli::failure::Failure;
 use cli::{Flag, Spec, flags, write_out};

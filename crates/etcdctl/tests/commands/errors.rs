@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use harness::poll::until;
-use harness::{Cluster, ClusterOptions, Folder, Network, Port};
+use harness::{Cluster, ClusterOptions, Folder, Network, Port, Run};
 
 use crate::fixture::{Member, command, go, run};
 use crate::running::program;
@@ -103,4 +103,33 @@ fn tls_is_suggested_for_a_tls_port_and_not_for_a_silent_one() {
     let member = Member::go_with_tls();
     let cause = format!("the server closed the connection; {TLS_HINT}");
     assert_names(&member.endpoint(), "watch k", &cause);
+}
+
+#[test]
+fn given_timeout_limits_the_requests_that_have_none_by_default() {
+    let port = Port::take().unwrap();
+    let lines = [
+        "user add u:secret",
+        "user delete u",
+        "user get u --detail",
+        "user list",
+        "user passwd u --interactive=false",
+        "user grant-role u r",
+        "user revoke-role u r",
+        "role add r",
+        "role delete r",
+        "role get r",
+        "role list",
+        "role grant-permission r read k",
+        "role revoke-permission r k",
+        "txn",
+    ];
+    for line in lines {
+        let words = format!("--endpoints={} --command-timeout=50ms {line}", port.url());
+        let command = command(&program("etcdctl"), &words);
+        let run = Run { command, stdin: b"\n\n\n".to_vec(), deadline: harness::poll::DEADLINE };
+        let finished = harness::run(run).unwrap();
+        assert_eq!(finished.code, 1, "{line}");
+        assert!(finished.err().ends_with("Error: context deadline exceeded\n"), "{line}");
+    }
 }
