@@ -1,7 +1,7 @@
 //! Output of the response header.
 
 use super::json::Object;
-use super::{Hex, Output};
+use super::{Hex, Output, lease_id};
 use proto::etcdserverpb::ResponseHeader;
 
 /// The header as a JSON object; `None` if there is no header.
@@ -43,7 +43,7 @@ pub fn lines(header: &Option<ResponseHeader>, out: &mut Output) {
 /// Writes a lease ID in the `fields` format.
 pub fn lease_line(name: &str, id: i64, out: &mut Output) {
     match out.hex {
-        Hex::On => out.field(name, format_args!("{id:016x}")),
+        Hex::On => out.field(name, lease_id::format(id)),
         Hex::Off => out.field(name, id),
     }
 }

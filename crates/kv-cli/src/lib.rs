@@ -7,6 +7,7 @@ pub mod get;
 pub mod header;
 pub mod json;
 pub mod kv;
+pub mod lease_id;
 mod output;
 pub mod range;
 mod range_writer;

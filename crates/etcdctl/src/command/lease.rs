@@ -4,6 +4,7 @@ use cli::failure::{BAD_CONNECTION, ERROR, Failure};
 use cli::{Flag, Format, Spec, flags, write_out};
 use client::{KeepAlive, Safety};
 use go_format::strconv::parse_int;
+use kv_cli::lease_id;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
@@ -114,7 +115,7 @@ async fn keep_alive(context: &Context) -> Result<(), Failure> {
         context.explain(&client::Error::Deadline.into()).await;
     }
     if context.globals.format == Some(Format::Simple) {
-        write_out(format!("lease {id:016x} expired or revoked.\n").as_bytes())?;
+        write_out(format!("lease {} expired or revoked.\n", lease_id::format(id)).as_bytes())?;
     }
     Ok(())
 }
@@ -124,7 +125,7 @@ fn lease_of(context: &Context, usage_error: &str) -> Result<i64, Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments(usage_error));
     }
-    parse_int(&context.arguments.argument(0), 16).map_err(|why| {
+    lease_id::parse(&context.arguments.argument(0)).map_err(|why| {
         Failure::arguments(format_args!("bad lease ID arg ({why}), expecting ID in Hex"))
     })
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
 use client::Safety;
-use go_format::strconv::parse_int;
+use kv_cli::lease_id;
 use proto::etcdserverpb::PutRequest;
 use std::io::Read;
 
@@ -64,7 +64,7 @@ pub fn request(
         (false, Some(value)) => value.clone(),
         (false, None) => missing().ok_or_else(needs)?,
     };
-    let lease = parse_int(&arguments.get(LEASE), 16).map_err(|why| {
+    let lease = lease_id::parse(&arguments.get(LEASE)).map_err(|why| {
         Failure::arguments(format_args!("bad lease ID ({why}), expecting ID in Hex"))
     })?;
     Ok(PutRequest {

@@ -6,6 +6,7 @@ use cli::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
 use cli::{Flag, Spec, flags, parse, write_out};
 use client::Safety;
 use go_format::strconv::parse_int;
+use kv_cli::lease_id;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
@@ -130,7 +131,7 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
         "val" | "value" => (CompareTarget::Value, TargetUnion::Value(value.clone().into())),
         // Go's etcdctl panics on a lease comparison.
         "lease" => {
-            let lease = parse_int(&String::from_utf8_lossy(value), 16);
+            let lease = lease_id::parse(&String::from_utf8_lossy(value));
             let lease =
                 lease.map_err(|_| failed(format!("invalid txn compare request: {shown}")))?;
             (CompareTarget::Lease, TargetUnion::Lease(lease))

@@ -6,6 +6,7 @@
 use super::json::{Object, array_or_null, base64};
 use super::{Hex, Output, Reply, header};
 use go_format::quote;
+use kv_cli::lease_id;
 use prost::Message;
 use proto::etcdserverpb::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
@@ -22,7 +23,7 @@ fn head(header: &Option<ResponseHeader>) -> Object {
 
 impl Reply for LeaseGrantResponse {
     fn simple(&self, out: &mut Output) {
-        out.line(format!("lease {:016x} granted with TTL({}s)", self.id, self.ttl));
+        out.line(format!("lease {} granted with TTL({}s)", lease_id::format(self.id), self.ttl));
     }
 
     fn json(&self, _: Hex) -> String {
@@ -56,7 +57,7 @@ pub struct Revoked {
 
 impl Reply for Revoked {
     fn simple(&self, out: &mut Output) {
-        out.line(format!("lease {:016x} revoked", self.id));
+        out.line(format!("lease {} revoked", lease_id::format(self.id)));
     }
 
     fn json(&self, _: Hex) -> String {
@@ -75,7 +76,7 @@ impl Reply for Revoked {
 
 impl Reply for LeaseKeepAliveResponse {
     fn simple(&self, out: &mut Output) {
-        out.line(format!("lease {:016x} keepalived with TTL({})", self.id, self.ttl));
+        out.line(format!("lease {} keepalived with TTL({})", lease_id::format(self.id), self.ttl));
     }
 
     fn json(&self, _: Hex) -> String {
@@ -106,11 +107,11 @@ pub struct TimeToLive {
 impl Reply for TimeToLive {
     fn simple(&self, out: &mut Output) {
         let LeaseTimeToLiveResponse { id, ttl, granted_ttl, keys, .. } = &self.response;
+        let id = lease_id::format(*id);
         if *granted_ttl == 0 && *ttl == -1 {
-            return out.line(format!("lease {id:016x} already expired"));
+            return out.line(format!("lease {id} already expired"));
         }
-        let mut line =
-            format!("lease {id:016x} granted with TTL({granted_ttl}s), remaining({ttl}s)");
+        let mut line = format!("lease {id} granted with TTL({granted_ttl}s), remaining({ttl}s)");
         let mut line = std::mem::take(&mut line).into_bytes();
         if self.with_keys {
             line.extend_from_slice(b", attached keys([");
@@ -148,7 +149,7 @@ impl Reply for TimeToLive {
 impl Reply for LeaseLeasesResponse {
     fn simple(&self, out: &mut Output) {
         out.line(format!("found {} leases", self.leases.len()));
-        self.leases.iter().for_each(|lease| out.line(format!("{:016x}", lease.id)));
+        self.leases.iter().for_each(|lease| out.line(lease_id::format(lease.id)));
     }
 
     fn json(&self, _: Hex) -> String {

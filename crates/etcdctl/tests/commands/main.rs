@@ -12,6 +12,7 @@ mod files;
 mod fixture;
 mod jobs;
 mod large_get;
+mod lease_ids;
 mod limits;
 mod make_mirror;
 mod offline;
