@@ -28,7 +28,7 @@ pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shorta
 pub use report::{Finding, Note, Remedy, Report, Severity, Unchecked};
 pub use rules::{
     BackupState, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backups_are_split,
-    examine, lacks_quorum, percent,
+    examine, lacks_quorum, percent, split_evidence,
 };
 pub use rules::{QUOTA_COLUMNS, RotationStep, is_safe_to_rotate, quota_cells, quota_notes};
 pub use shell::quote;

@@ -14,6 +14,7 @@ mod member_id;
 mod members;
 mod metrics;
 mod print;
+mod split;
 
 use cli::failure;
 use std::process::ExitCode;

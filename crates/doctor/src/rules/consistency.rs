@@ -60,18 +60,29 @@ fn member_in_other_cluster(facts: &Facts, mut finding: Finding) -> Finding {
     }
 }
 
-pub fn separate_clusters(facts: &Facts) -> Finding {
-    let is_split = facts.views.iter().any(|own| facts.views.iter().any(|it| excludes(own, it)));
-    let views = if is_split { &facts.views[..] } else { &[] };
-    let evidence = views.iter().map(|view| {
-        let (endpoint, header) =
-            (display::name(&view.endpoint), view.status.header.unwrap_or_default());
+/// A printable line about each view if they belong to separate clusters, and otherwise none.
+pub fn split_evidence(views: &[View]) -> Vec<String> {
+    let is_split = views.iter().any(|own| views.iter().any(|it| excludes(own, it)));
+    if !is_split {
+        return Vec::new();
+    }
+    let describe = |view: &View| {
+        let endpoint = display::name(&view.endpoint);
+        let header = view.status.header.unwrap_or_default();
         let mut members: Vec<_> = view.members.iter().map(label).collect();
         members.sort();
         let members = if members.is_empty() { "unknown".to_owned() } else { members.join(", ") };
-        let (cluster, revision) = (header.cluster_id, header.revision);
-        format!("{endpoint}: cluster {cluster:x} at revision {revision}; members: {members}")
-    });
+        format!(
+            "{endpoint}: cluster {:x} at revision {}; members: {members}",
+            header.cluster_id, header.revision
+        )
+    };
+    views.iter().map(describe).collect()
+}
+
+pub fn separate_clusters(facts: &Facts) -> Finding {
+    let evidence = split_evidence(&facts.views);
+    let is_split = !evidence.is_empty();
     let addressed = facts.evidence(|observation| {
         let requests = &observation.check.agreement.as_ref()?.foreign_requests;
         let cluster = requests.first()?.cluster;
@@ -94,7 +105,7 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
             "Another cluster takes a member for its own, so clients may see different data."
         }
         .to_owned(),
-        evidence: evidence.chain(addressed).collect(),
+        evidence: evidence.into_iter().chain(addressed).collect(),
         advice: "If the servers should be one cluster, save a snapshot of each, because their data \
                  cannot be merged. Point the clients at the one to keep, and add the others to it \
                  with empty data directories. Otherwise stop the other cluster's members, or remove \

@@ -25,6 +25,7 @@ mod space;
 mod tolerance;
 
 pub use backup::{BackupState, backup_facts, backups_are_split};
+pub use consistency::split_evidence;
 pub use quotas::{QUOTA_COLUMNS, quota_cells, quota_notes};
 pub use rotation::{RotationStep, is_safe_to_rotate};
 pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};

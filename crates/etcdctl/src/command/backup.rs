@@ -13,6 +13,7 @@ use crate::context::{Context, Dialer};
 use crate::members::{ClusterEndpoints, cluster_endpoints, is_in_service};
 use crate::print::json::{self, Object};
 use crate::print::{Hex, Output, Reply};
+use crate::split;
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
@@ -61,7 +62,10 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     let is_json = context.is_json()?;
     let given = context.globals.endpoints.clone();
     let ClusterEndpoints { urls: endpoints, gap } = match context.arguments.get(CLUSTER) {
-        true => cluster_endpoints(context, &context.dialer(given)?).await?,
+        true => {
+            split::warn(context).await?;
+            cluster_endpoints(context, &context.dialer(given)?).await?
+        }
         false => ClusterEndpoints { urls: given, gap: None },
     };
     if let Some(gap) = &gap {

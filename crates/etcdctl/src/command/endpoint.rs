@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use super::alarm;
 use crate::context::{Context, Dialer};
 use crate::print::{Hashes, Health, HealthList, Statuses};
+use crate::split;
 
 const REV: Flag<i64> = Flag::new("rev", "hash the history up to a revision; 0 means the latest");
 
@@ -75,6 +76,7 @@ pub async fn endpoints(context: &Context) -> Result<Vec<String>, Failure> {
     if !context.arguments.get(CLUSTER) {
         return Ok(context.globals.endpoints.clone());
     }
+    split::warn(context).await?;
     let client = context.client().await?;
     let request = MemberListRequest { linearizable: true };
     let members = context.timed(client.send(Safety::Read, &request)).await.map_err(|error| {

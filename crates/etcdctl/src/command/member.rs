@@ -11,6 +11,7 @@ use proto::etcdserverpb::{
 
 use crate::context::Context;
 use crate::print::{Added, Changed};
+use crate::split;
 use go_format::quote;
 
 const PEER_URLS: Flag<String> = Flag::new("peer-urls", "comma-separated peer URLs of the member");
@@ -71,6 +72,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
 
 async fn list(context: &Context) -> Result<(), Failure> {
     let linearizable = !serializable(&context.arguments.get(CONSISTENCY))?;
+    split::warn(context).await?;
     let client = context.client().await?;
     let request = MemberListRequest { linearizable };
     context.print(&context.timed(client.send(Safety::Read, &request)).await?)

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use cli::failure::Failure;
 use cli::{Spec, write_out};
-use doctor::BackupState;
-use futures_util::future::join_all;
+use doctor::{BackupState, View};
+use futures_util::future::{join, join_all};
 use proto::etcdserverpb::StatusResponse;
 use proto::status_error::StatusError;
 
@@ -13,6 +13,7 @@ use super::top::{table, wrap};
 use crate::context::Context;
 use crate::members::{self, Link, Member};
 use crate::print::json::{Object, array};
+use crate::split;
 
 /// The width of the output, in columns.
 const WIDTH: usize = 80;
@@ -62,7 +63,10 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let is_json = context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
-    let members = Box::pin(members::discover(context, &dialer)).await?;
+    let found = join(members::discover(context, &dialer), split::views(context, &dialer));
+    let (members, views) = Box::pin(found).await;
+    let members = members?;
+    let warnings = warnings(&members, views);
     let statuses = || members.iter().flat_map(|member| &member.link).map(|link| &link.status);
     let commit_index = statuses().map(|status| status.raft_index).max();
     let rows = members.iter().map(|member| Row::query(context, member, commit_index.unwrap_or(0)));
@@ -74,7 +78,35 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         Some((alarm.alarm().as_str_name(), member))
     });
     let render = if is_json { json } else { text };
-    write_out(render(&rows, &alarms.collect()).as_bytes())
+    write_out(render(&rows, &alarms.collect(), &warnings).as_bytes())
+}
+
+/// The reasons why `members` may not be all that clients of `--endpoints` reach.
+fn warnings(members: &[Member], results: Vec<Result<View, (String, String)>>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut views = Vec::new();
+    for result in results {
+        match result {
+            Ok(view) => views.push(view),
+            // The member's own row shows the error.
+            Err((endpoint, _))
+                if members.iter().any(|it| members::advertises(&it.info, &endpoint)) => {}
+            Err((endpoint, error)) => {
+                let endpoint = display::name(endpoint);
+                warnings.push(format!("Warning: the cluster of {endpoint} is unknown: {error}"));
+            }
+        }
+    }
+
+    let evidence = doctor::split_evidence(&views);
+    if !evidence.is_empty() {
+        warnings.push(split::WARNING.to_owned());
+        warnings.extend(evidence);
+    } else if members.iter().filter(|member| member.is_leader()).count() > 1 {
+        // A member that was forced into a cluster of its own keeps both of its IDs.
+        warnings.push("Warning: several members lead, so the cluster may be split.".to_owned());
+    }
+    warnings
 }
 
 impl Row {
@@ -146,7 +178,7 @@ fn shorten_names(rows: &mut [Vec<String>]) {
     }
 }
 
-fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>) -> String {
+fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) -> String {
     let mut cells = Vec::from_iter(rows.iter().map(Row::cells));
     shorten_names(&mut cells);
     let listed = Vec::from_iter(alarms.iter().map(|(kind, member)| format!("{kind} on {member}")));
@@ -165,7 +197,8 @@ fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>) -> String {
         row.errors.is_empty()
             && matches!(row.backup, None | Some(BackupState::Ok | BackupState::Starting))
     };
-    if !alarms.is_empty() || !rows.iter().all(is_well) {
+    notes.extend_from_slice(warnings);
+    if !alarms.is_empty() || !warnings.is_empty() || !rows.iter().all(is_well) {
         notes.push("Run `etcdctl doctor` for the causes and their fixes.".to_owned());
     }
     let table = table(&HEAD, 4, cells, WIDTH).join("\n");
@@ -173,7 +206,7 @@ fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>) -> String {
     format!("{}\n\n{notes}\n", table.trim_start())
 }
 
-fn json(rows: &[Row], alarms: &BTreeSet<(&str, String)>) -> String {
+fn json(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) -> String {
     let members = rows.iter().map(|row| {
         let object = Object::new().text("name", &row.name).text("id", &format!("{:x}", row.id));
         let object = object.text("role", row.role).text("product", row.product);
@@ -186,5 +219,6 @@ fn json(rows: &[Row], alarms: &BTreeSet<(&str, String)>) -> String {
     });
     let alarms = alarms.iter();
     let alarms = alarms.map(|it| Object::new().text("alarm", it.0).text("member", &it.1).finish());
-    Object::new().always("members", array(members)).always("alarms", array(alarms)).finish() + "\n"
+    let object = Object::new().always("members", array(members)).always("alarms", array(alarms));
+    object.texts("warnings", warnings).finish() + "\n"
 }

@@ -20,6 +20,7 @@ mod outages;
 mod relay;
 mod running;
 mod signals;
+mod splits;
 mod surface;
 mod undo;
 mod undo_from_backup;

@@ -1,55 +1,11 @@
-//! Examines URLs rather than members: the cluster behind each, its certificate, and whether it hangs.
+//! Examines URLs rather than members: the certificate of each, and whether it hangs.
 
 use client::contact::{self, Contact};
-use client::{EtcdError, Safety};
-use doctor::{Presented, View, quote};
-use futures_util::future::join_all;
-use proto::etcdserverpb::MemberListRequest;
+use doctor::{Presented, quote};
 use proto::oxetcd::v1::Certificate;
 use std::time::SystemTime;
 
 use crate::context::{Context, Dialer};
-use crate::members::{describe, metrics};
-
-/// The cluster behind each of `--endpoints`, or the endpoint and a printable error.
-pub async fn views(context: &Context, dialer: &Dialer) -> Vec<Result<View, (String, String)>> {
-    let endpoints = &dialer.config.endpoints;
-    if endpoints.len() < 2 {
-        return Vec::new();
-    }
-    let results = join_all(endpoints.iter().map(|it| view(context, dialer, it))).await;
-    let results = endpoints.iter().zip(results).filter_map(|(endpoint, result)| match result {
-        Err(error) if error.known() == Some(EtcdError::NotSupportedForLearner) => None,
-        result => Some(result.map_err(|error| (endpoint.clone(), describe(&error)))),
-    });
-    let mut results: Vec<_> = results.collect();
-    let id = |view: &View| view.status.header.unwrap_or_default().member_id;
-    let ids: Vec<u64> = results.iter().flatten().map(id).collect();
-    for view in results.iter_mut().flatten() {
-        if ids.iter().filter(|other| **other == id(view)).count() > 1 {
-            // Behind a load balancer, another member may serve the metrics.
-            let own = metrics(context, &view.endpoint).await.ok();
-            let own = own.filter(|metrics| metrics.member_id() == Some(id(view)));
-            view.started = own.and_then(|metrics| metrics.value("process_start_time_seconds"));
-        }
-    }
-    results
-}
-
-/// Logs in at the endpoint itself, because a token is valid in only one cluster.
-async fn view(context: &Context, dialer: &Dialer, endpoint: &str) -> Result<View, client::Error> {
-    let client = dialer.only(endpoint).client().await?;
-    let client = client.with_timeout(context.globals.command_timeout);
-    let status = client.status(endpoint).await?;
-    let mut members = Vec::new();
-    if !status.is_learner {
-        let request = MemberListRequest { linearizable: false };
-        members = client.send(Safety::Read, &request).await?.members;
-    }
-    // A gRPC proxy lists proxies, which have no ID.
-    members.retain(|member| member.id != 0);
-    Ok(View { endpoint: endpoint.to_owned(), status, members, started: None })
-}
 
 /// Connects to `url` without credentials other than the client certificate.
 pub async fn contact(context: &Context, url: &str) -> Contact {

@@ -77,7 +77,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let is_json = context.is_json()?;
     let dialer = &context.dialer(context.globals.endpoints.clone())?;
-    let found = join(members::discover(context, dialer), endpoints::views(context, dialer));
+    let found = join(members::discover(context, dialer), crate::split::views(context, dialer));
     let (members, views) = Box::pin(found).await;
     let (mut steps, mut verdict) = (Vec::new(), String::new());
     let confirms_step = rotation_step.is_some() && members.is_ok();

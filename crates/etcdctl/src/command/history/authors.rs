@@ -11,6 +11,7 @@ use proto::oxetcd::v1::AuthorsRequest;
 use crate::context::Context;
 use crate::members::{self, Link};
 use crate::print::json::{Object, string};
+use crate::split;
 
 /// The members that can be queried, and the authors of the events that are printed next.
 #[derive(Default)]
@@ -28,6 +29,7 @@ impl Attribution {
             return Self::default();
         }
         let members = async {
+            split::warn(context).await?;
             members::discover(context, &context.dialer(context.globals.endpoints.clone())?).await
         };
         let members = members.await.inspect_err(|failure| warn("the members", failure.message()));

@@ -12,6 +12,7 @@ use proto::oxetcd::v1::{LeaseUse, SpaceRequest, SpaceResponse};
 
 use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe, describe_refusal};
+use crate::split;
 use usage::Usage;
 
 const DEPTH: Flag<u64> =
@@ -79,6 +80,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let (depth, limit) = (bounded(DEPTH, DEPTH_MAX)?, bounded(LIMIT, LIMIT_MAX)?);
     let is_json = context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
+    split::warn(context).await?;
     let members = members::discover(context, &dialer).await?;
     let checks = join_all(members.iter().map(|member| Usage::with_check(context, member))).await;
     let (usages, quotas, leases): (Vec<_>, Vec<_>, Vec<_>) = checks.into_iter().collect();

@@ -20,6 +20,7 @@ use super::{leader_last, measure};
 use crate::context::{Context, Dialer};
 use crate::members::{self, Link, Member, describe};
 use crate::print::json::{Object, array};
+use crate::split;
 
 const KEEP: Flag<u64> = Flag::new("keep", "number of most recent revisions whose history is kept");
 const DRY_RUN: Flag<bool> = Flag::new("dry-run", "print the steps without changing anything");
@@ -71,6 +72,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let is_json = context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
+    split::warn(context).await?;
     let members = members::discover(context, &dialer).await?;
     let mut reclaim = Reclaim {
         context,

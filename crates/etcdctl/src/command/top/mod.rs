@@ -24,6 +24,7 @@ use super::endpoint::CLUSTER;
 use super::signal::Signals;
 use crate::context::Context;
 use crate::members::cluster_endpoints;
+use crate::split;
 
 const BY: Flag<String> = Flag::new("by", "group the requests by client, user or prefix")
     .default("client")
@@ -66,6 +67,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let mut endpoints = context.globals.endpoints.clone();
     let dialer = context.dialer(endpoints.clone())?;
     if context.arguments.get(CLUSTER) {
+        split::warn(context).await?;
         let all = cluster_endpoints(context, &dialer).await?;
         if let Some(gap) = all.gap {
             cli::errln!("Warning: {gap}");
