@@ -5,7 +5,7 @@ use crate::workspace::{DependencyKind, Package};
 /// The crates, layer by layer. A crate may depend only on lower layers, except that every crate may
 /// use layer 0. A new crate must be added here.
 const LAYERS: [&[&str]; 10] = [
-    &["types", "proto", "go-format", "display", "env", "telemetry", "activity", "dial"],
+    &["types", "proto", "go-format", "display", "env", "telemetry", "activity", "dial", "stdio"],
     &[
         "raft",
         "wal",

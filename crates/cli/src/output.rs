@@ -18,7 +18,7 @@ macro_rules! errln {
 
 /// The implementation of [`errln!`].
 pub fn line(words: Arguments<'_>) {
-    let written = writeln!(std::io::stderr().lock(), "{words}");
+    let written = writeln!(stdio::Stderr, "{words}");
     if written.is_err_and(|error| error.kind() == ErrorKind::BrokenPipe) {
         std::process::exit(BROKEN_PIPE.into());
     }
@@ -35,7 +35,7 @@ pub fn is_interactive() -> bool {
 /// # Errors
 /// If the write fails, for example because the pipe is closed.
 pub fn write_out(bytes: &[u8]) -> Result<(), Failure> {
-    write_to(&mut std::io::stdout().lock(), bytes)
+    write_to(&mut stdio::Stdout, bytes)
 }
 
 /// As [`write_out`], for any writer.

@@ -45,5 +45,5 @@ fn render(done: u64, total: u64) -> String {
 
 fn draw(text: &str) {
     // The work goes on if the terminal is gone.
-    let _ = std::io::stderr().write_all(text.as_bytes());
+    let _ = stdio::Stderr.write_all(text.as_bytes());
 }

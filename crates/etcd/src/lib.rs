@@ -48,8 +48,8 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     match config::parse(&arguments, &context) {
         Outcome::Exit { code, stdout, stderr } => {
             // There is nowhere to report a closed output.
-            let _ = std::io::stdout().write_all(stdout.as_bytes());
-            let _ = std::io::stderr().write_all(stderr.as_bytes());
+            let _ = stdio::Stdout.write_all(stdout.as_bytes());
+            let _ = stdio::Stderr.write_all(stderr.as_bytes());
             ExitCode::from(code)
         }
         Outcome::Refused { logging, notices, reason } => match logs::install(&logging) {

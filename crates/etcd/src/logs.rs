@@ -100,15 +100,15 @@ fn print_panic(panic: &PanicHookInfo<'_>) -> io::Result<()> {
     }
     let (done, printed) = sync_channel(1);
     std::thread::Builder::new()
-        .spawn(move || done.send(io::stderr().write_all(text.as_bytes())))?;
+        .spawn(move || done.send(stdio::Stderr.write_all(text.as_bytes())))?;
     let _ = printed.recv_timeout(FLUSH_TIMEOUT);
     Ok(())
 }
 
 fn sink(output: &LogOutput) -> Result<Box<dyn Sink>, Error> {
     Ok(match output {
-        LogOutput::Stderr => Box::new(io::stderr()),
-        LogOutput::Stdout => Box::new(io::stdout()),
+        LogOutput::Stderr => Box::new(stdio::Stderr),
+        LogOutput::Stdout => Box::new(stdio::Stdout),
         LogOutput::Nowhere => Box::new(io::sink()),
         LogOutput::File(path) => {
             let file = OpenOptions::new().append(true).create(true).mode(0o644).open(path);
@@ -121,7 +121,8 @@ fn sink(output: &LogOutput) -> Result<Box<dyn Sink>, Error> {
         LogOutput::Journal => {
             let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
             let name = program.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let journal = Journal::connect(Path::new(JOURNAL_SOCKET), name, Box::new(io::stderr()));
+            let journal =
+                Journal::connect(Path::new(JOURNAL_SOCKET), name, Box::new(stdio::Stderr));
             Box::new(journal.map_err(Error::Journal)?)
         }
     })

@@ -119,10 +119,10 @@ fn serve(
 /// Prints the cause and returns `None` if the stop signals cannot be caught.
 pub fn prepare_process() -> Option<StopSignals> {
     if let Err(error) = signals::ignore_harmless() {
-        eprintln!("ignore harmless signals: {error}");
+        cli::errln!("ignore harmless signals: {error}");
     }
     env::os::raise_descriptor_limit();
-    StopSignals::catch().inspect_err(|error| eprintln!("catch signals: {error}")).ok()
+    StopSignals::catch().inspect_err(|error| cli::errln!("catch signals: {error}")).ok()
 }
 
 /// Reports readiness to the service manager, then waits until the server fails or stops.

@@ -39,7 +39,7 @@ pub fn print_failure(error: &dyn Display, hint: Option<&str>) {
 fn print(text: &str) {
     logs::flush();
     // There is nowhere to report a closed terminal.
-    let _ = std::io::stderr().write_all(text.as_bytes());
+    let _ = stdio::Stderr.write_all(text.as_bytes());
 }
 
 fn summary(config: &Config) -> String {

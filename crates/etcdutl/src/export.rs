@@ -49,5 +49,5 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             *ttl = lease::decode(&key, &row)?.ttl;
         }
     }
-    export.finish(prefix, revision, &mut std::io::stdout())
+    export.finish(prefix, revision, &mut stdio::Stdout)
 }

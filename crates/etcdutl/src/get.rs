@@ -16,9 +16,9 @@ use offline::progress::{Progress, catch_interrupts, check_interrupt};
 use offline::restore::{Staging, copy_verified, wal_tail};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
 use proto::raw::RangeResponse;
-use std::io::Stdout;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use stdio::Stdout;
 
 use crate::continuous;
 use crate::continuous::arguments::{TO_INDEX, TO_REVISION, TO_TIME, catalogs, source, target};
@@ -61,7 +61,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     };
     let (_database, view) = open(&source, &mut arguments, request.revision)?;
     let header = ResponseHeader { revision: view.revision(), ..ResponseHeader::default() };
-    print(&view, request, RangeWriter::new(std::io::stdout(), format, arguments.get(HEX), header)?)
+    print(&view, request, RangeWriter::new(Stdout, format, arguments.get(HEX), header)?)
 }
 
 /// Opens and verifies a source, which must have the revision `wanted` unless that is 0.

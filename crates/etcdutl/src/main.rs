@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         format: Format::Console,
         level: Level::Info,
         time: Box::new(move || Timestamp { unix_nanos: clock.wall().0, offset_seconds: 0 }),
-        sinks: vec![Box::new(std::io::stderr())],
+        sinks: vec![Box::new(stdio::Stderr)],
         quiet: Vec::new(),
     })
     .install();

@@ -47,7 +47,7 @@ impl Input {
     /// If the file cannot be read. With the code `INVALID_INPUT` and a line, if it is invalid.
     pub fn open(path: &[u8], check: Check<'_>) -> Result<Self, Failure> {
         let (name, input) = if path == b"-" {
-            ("standard input".into(), Self::read(&mut io::stdin().lock(), check))
+            ("standard input".into(), Self::read(&mut stdio::stdin(), check))
         } else {
             let file = File::open(OsStr::from_bytes(path)).map_err(Error::Read);
             (String::from_utf8_lossy(path), file.and_then(|mut file| Self::read(&mut file, check)))

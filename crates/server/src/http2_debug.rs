@@ -13,7 +13,7 @@ use telemetry::Timestamp;
 pub fn print_headers<'a>(fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
     let now = Timestamp { unix_nanos: RealClock::new().wall().0, offset_seconds: 0 };
     // There is nowhere to report a failure to write to standard error.
-    let _ = std::io::stderr().write_all(lines(fields, &now.to_the_second()).as_bytes());
+    let _ = stdio::Stderr.write_all(lines(fields, &now.to_the_second()).as_bytes());
 }
 
 /// One line for each field.

@@ -46,7 +46,7 @@ impl AuditWriter {
         check_room: CheckRoom,
     ) -> io::Result<Self> {
         let append: Append = match file {
-            None => Box::new(|lines| io::stdout().write_all(lines)),
+            None => Box::new(|lines| stdio::Stdout.write_all(lines)),
             Some(path) => {
                 if let Some(dir) = path.parent() {
                     // It may be the data directory of a first start.

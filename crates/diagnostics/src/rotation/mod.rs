@@ -64,7 +64,7 @@ impl RotatingFile {
             if let (Err(error), false) = (&rotated, self.is_failing) {
                 // This runs inside the logger, which cannot be reentered.
                 let path = self.backups.log.display();
-                let _ = writeln!(io::stderr(), "failed to rotate log file {path}: {error}");
+                let _ = writeln!(stdio::Stderr, "failed to rotate log file {path}: {error}");
             }
             self.is_failing = rotated.is_err();
         }

@@ -7,7 +7,7 @@ use client::{Client, Pages, Safety};
 use kv_cli::RangeWriter;
 use kv_cli::get::{CONSISTENCY, range_format, request};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
-use std::io::Stdout;
+use stdio::Stdout;
 
 use crate::context::Context;
 
@@ -89,5 +89,5 @@ async fn print_stream(
 /// Starts the output. Go checks the output flags only after the request has succeeded.
 fn writer(context: &Context, header: ResponseHeader) -> Result<RangeWriter<Stdout>, Failure> {
     let format = range_format(&context.arguments, context.format()?)?;
-    RangeWriter::new(std::io::stdout(), format, context.globals.hex, header)
+    RangeWriter::new(Stdout, format, context.globals.hex, header)
 }

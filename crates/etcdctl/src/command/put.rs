@@ -80,6 +80,6 @@ pub fn request(
 /// Reads all of standard input; `None` if it is empty.
 fn read_stdin() -> Option<Bytes> {
     let mut bytes = Vec::new();
-    std::io::stdin().lock().read_to_end(&mut bytes).ok()?;
+    stdio::stdin().read_to_end(&mut bytes).ok()?;
     (!bytes.is_empty()).then(|| bytes.into())
 }

@@ -68,7 +68,7 @@ fn read_list<T>(parse_line: impl Fn(&[u8]) -> Result<T, Failure>) -> Result<Vec<
     let mut list = Vec::new();
     loop {
         let mut line = Vec::new();
-        let read = std::io::stdin().lock().read_until(b'\n', &mut line);
+        let read = stdio::stdin().read_until(b'\n', &mut line);
         read.map_err(|error| Failure::new(INVALID_INPUT, error))?;
         if line.last() != Some(&b'\n') {
             return Err(Failure::new(INVALID_INPUT, "EOF"));

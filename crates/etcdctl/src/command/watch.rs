@@ -201,7 +201,7 @@ fn parse_watch_line(words: Vec<Vec<u8>>, preset: &[Bytes]) -> Result<WatchArgs, 
 fn lines() -> Receiver<Vec<u8>> {
     let (sender, receiver) = channel(QUEUE_CAPACITY);
     tokio::task::spawn_blocking(move || {
-        let mut stdin = std::io::stdin().lock();
+        let mut stdin = stdio::stdin();
         loop {
             let mut line = Vec::new();
             let read = stdin.read_until(b'\n', &mut line);

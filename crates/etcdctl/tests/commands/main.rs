@@ -21,6 +21,7 @@ mod relay;
 mod running;
 mod signals;
 mod splits;
+mod streams;
 mod surface;
 mod undo;
 mod undo_from_backup;

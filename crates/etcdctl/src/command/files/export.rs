@@ -62,7 +62,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         lease.map(|lease| *ttl = lease.granted_ttl)
     });
     requests.buffer_unordered(LEASE_REQUESTS_MAX).try_collect::<()>().await?;
-    export.finish(prefix, keys.revision(), &mut std::io::stdout())
+    export.finish(prefix, keys.revision(), &mut stdio::Stdout)
 }
 
 fn etcdutl_words(arguments: &Arguments, prefix: &[u8]) -> Vec<OsString> {

@@ -45,7 +45,7 @@ impl Screen {
 
     /// Resolves when the user presses `q`; never without a keyboard.
     pub async fn quit(&self) {
-        let read = || stdin().lock().bytes().map_while(Result::ok).any(|key| b"qQ".contains(&key));
+        let read = || stdio::stdin().bytes().map_while(Result::ok).any(|key| b"qQ".contains(&key));
         if self.keyboard.is_none() || !tokio::task::spawn_blocking(read).await.unwrap_or(false) {
             std::future::pending::<()>().await;
         }
