@@ -1,12 +1,16 @@
 //! Client errors, with the same texts as Go's client.
 
-use proto::error::Error as EtcdError;
+use proto::error::{Error as EtcdError, QUOTA_EXCEEDED, QUOTA_RATE_SUFFIX};
 use proto::etcdserverpb::WatchResponse;
 use proto::outage::Outage;
 use tonic::{Code, ConnectError, Status};
 
 /// The metadata key under which the status of a compacted watch carries the compaction's revision.
 const COMPACT_REVISION: &str = "compact-revision";
+
+/// Parts of the texts with which grpc-go and tonic refuse a message for its size. They have no
+/// status code of their own: quotas and the rate limits of proxies use the same one.
+const SIZE_TEXTS: [&str; 4] = ["larger than max", "too large", "size limit", "more than 4GB"];
 
 /// Why a call or a connection failed. `Display` prints what Go's client prints.
 #[derive(Debug, thiserror::Error)]
@@ -93,6 +97,23 @@ impl Error {
         let Self::Status(status) = self else { return false };
         matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted)
             && self.known().is_none()
+            && self.quota_text().is_none()
+            && SIZE_TEXTS.iter().any(|text| status.message().contains(text))
+    }
+
+    /// Whether the member refused the request because too many arrive: by a quota's
+    /// `writes-per-second`, or with [`EtcdError::TooManyRequests`]. The request was not executed,
+    /// so it may be sent again after a pause.
+    #[must_use]
+    pub fn is_rate_limited(&self) -> bool {
+        self.known() == Some(EtcdError::TooManyRequests)
+            || self.quota_text().is_some_and(|text| text.ends_with(QUOTA_RATE_SUFFIX))
+    }
+
+    /// The server's message, if a prefix quota refused the request.
+    fn quota_text(&self) -> Option<&str> {
+        let Self::Status(status) = self else { return None };
+        Some(status.message()).filter(|text| text.starts_with(QUOTA_EXCEEDED))
     }
 
     /// Whether a call failed with an HTTP/2 error code instead of a gRPC status, as it does when a
@@ -274,6 +295,23 @@ mod tests {
         let garbled = h2::Error::from(h2::Reason::FRAME_SIZE_ERROR);
         assert!(Error::from(Status::from_error(garbled.into())).is_http2_error());
         assert!(!Error::from(Status::internal("h2 protocol error")).is_http2_error());
+    }
+
+    #[test]
+    fn only_size_errors_are_too_large() {
+        let exhausted = |text: &str| Error::from(Status::resource_exhausted(text));
+        let decoded = "Error, decoded message length too large: found 9 bytes, the limit is: 8";
+        assert!(Error::from(Status::out_of_range(decoded)).is_too_large());
+        assert!(exhausted("grpc: received message larger than max (9 vs. 8)").is_too_large());
+        assert!(exhausted("trying to send message larger than max (9 vs. 8)").is_too_large());
+
+        let quota = r#"etcdserver: quota exceeded: prefix "too large" uses"#;
+        let full = exhausted(&format!("{quota} 1 of 1 keys, and the request adds 1"));
+        let fast = exhausted(&format!("{quota} all of its 20 writes per second on this member"));
+        assert!(!full.is_too_large() && !full.is_rate_limited());
+        assert!(!fast.is_too_large() && fast.is_rate_limited());
+        assert!(!exhausted("local_rate_limited").is_too_large());
+        assert!(!Error::from_known(EtcdError::LeaseTtlTooLarge).is_too_large());
     }
 
     #[test]

@@ -206,6 +206,11 @@ impl fmt::Display for Error {
 
 impl std::error::Error for Error {}
 
+/// The start of every refusal by a prefix quota, whose code is `ResourceExhausted`.
+pub const QUOTA_EXCEEDED: &str = "etcdserver: quota exceeded";
+/// The end of such a refusal if the limit is a rate. Clients wait and send the request again.
+pub const QUOTA_RATE_SUFFIX: &str = "writes per second on this member";
+
 /// The status of a failed RPC: a code and a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Status {

@@ -16,7 +16,7 @@ use flow::{Capacity, Condition, Pool};
 use mvcc::{ReadView, UsageCounter};
 use node::Node;
 use proto::access::Op;
-use proto::error::{Code, Error as EtcdError};
+use proto::error::{Code, Error as EtcdError, QUOTA_EXCEEDED, QUOTA_RATE_SUFFIX};
 use service::Error;
 use telemetry::{Counter, Labelled, Registry};
 use types::{KeyRange, locked, prefix_end};
@@ -144,12 +144,11 @@ impl Quotas {
                 format!("{used} of {max} bytes with its history, and the request needs {needed}"),
             ),
             Limit::Keys => ("keys", format!("{used} of {max} keys, and the request adds {needed}")),
-            Limit::Rate => ("rate", format!("all of its {max} writes per second on this member")),
+            Limit::Rate => ("rate", format!("all of its {max} {QUOTA_RATE_SUFFIX}")),
         };
         self.refused.with(&[label]).inc();
         let prefix = display::name(prefix);
-        let message =
-            format!("etcdserver: quota exceeded: prefix \"{prefix}\" uses {detail}{cause}");
+        let message = format!("{QUOTA_EXCEEDED}: prefix \"{prefix}\" uses {detail}{cause}");
         Error::new(Code::ResourceExhausted, message)
     }
 }
