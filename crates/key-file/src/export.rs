@@ -9,6 +9,8 @@ use cli::failure::Failure;
 use cli::output::write_to;
 use cli::{Arguments, Flag};
 use proto::mvccpb::KeyValue;
+use serde::Serializer as _;
+use serde_json::ser::{Formatter, Serializer};
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write};
 
@@ -128,5 +130,29 @@ fn write_bytes(out: &mut impl Write, separator: char, name: &str, bytes: &[u8]) 
         return write!(out, r#"{separator}"{name}_base64":"{}""#, STANDARD.encode(bytes));
     };
     write!(out, r#"{separator}"{name}":"#)?;
-    Ok(serde_json::to_writer(out, text)?)
+    Ok(Serializer::with_formatter(out, Printable).serialize_str(text)?)
+}
+
+/// Also escapes what JSON allows in a string, but a terminal would obey or hide: DEL, C1 controls,
+/// direction marks and invisible characters. Unlike [`display::json_string`], it leaves `<`, `>`
+/// and `&` as they are, because people edit these files.
+struct Printable;
+
+impl Formatter for Printable {
+    fn write_string_fragment<W>(&mut self, out: &mut W, fragment: &str) -> io::Result<()>
+    where
+        W: Write + ?Sized,
+    {
+        let mut rest = fragment;
+        while let Some((position, character)) =
+            rest.char_indices().find(|(_, character)| !go_format::is_printable(*character))
+        {
+            out.write_all(&rest.as_bytes()[..position])?;
+            for unit in character.encode_utf16(&mut [0; 2]) {
+                write!(out, "\\u{unit:04x}")?;
+            }
+            rest = &rest[position + character.len_utf8()..];
+        }
+        out.write_all(rest.as_bytes())
+    }
 }
