@@ -1,11 +1,11 @@
 //! Splits the input into JSON objects, and finds the line of each.
 //!
 //! An object may span lines, as after `jq`. The arrays `kvs` and `leases` are streamed, because
-//! `get -w json` prints all keys on one line.
+//! `get -w json` prints all keys on one line. Any other array or object in a field is skipped.
 
 use cli::failure::Failure;
 use proto::mvccpb::KeyValue;
-use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 use std::cell::Cell;
 use std::fmt;
@@ -184,11 +184,65 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
                 map.next_value_seed(Array { parser, has_leases: name == "leases" })?;
                 Value::Null
             } else {
-                map.next_value()?
+                map.next_value_seed(Scalar)?
             };
             fields.insert(name, value).map_err(|problem| parser.refuse(problem))?;
         }
         Ok(fields)
+    }
+}
+
+/// The value of a field, with `null` in place of an array or an object. As a tree, the wrong JSON
+/// file would take many times its size in memory before it is refused.
+struct Scalar;
+
+impl<'de> DeserializeSeed<'de> for Scalar {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Value, D::Error> {
+        json.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Scalar {
+    type Value = Value;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a value")
+    }
+
+    fn visit_unit<E: de::Error>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E: de::Error>(self, flag: bool) -> Result<Value, E> {
+        Ok(flag.into())
+    }
+
+    fn visit_i64<E: de::Error>(self, number: i64) -> Result<Value, E> {
+        Ok(number.into())
+    }
+
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<Value, E> {
+        Ok(number.into())
+    }
+
+    fn visit_f64<E: de::Error>(self, number: f64) -> Result<Value, E> {
+        Ok(number.into())
+    }
+
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Value, E> {
+        Ok(text.into())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, elements: A) -> Result<Value, A::Error> {
+        IgnoredAny.visit_seq(elements)?;
+        Ok(Value::Null)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Value, A::Error> {
+        IgnoredAny.visit_map(map)?;
+        Ok(Value::Null)
     }
 }
 
