@@ -35,7 +35,7 @@ impl Fields {
     }
 
     pub fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|field| field.0 == name)
+        self.position(name).is_some()
     }
 
     /// Reads the first line, whose `leases` were streamed.
@@ -59,6 +59,13 @@ impl Fields {
     }
 
     pub fn into_key(mut self) -> Result<KeyValue> {
+        if self.is_range_key() {
+            return Err(
+                "this is an element of \"kvs\" from `get -w json`, whose key and value are \
+                        in base64; use that whole output, or `etcdctl export`"
+                    .into(),
+            );
+        }
         let kv = KeyValue {
             key: self.bytes("key")?,
             value: self.bytes("value")?,
@@ -103,6 +110,25 @@ impl Fields {
         self.finish(())
     }
 
+    /// Whether this is a line of `get -w json | jq -c '.kvs[]'`. It has the fields of an exported
+    /// key, but `get` prints the value after the version, and `export` before it.
+    fn is_range_key(&self) -> bool {
+        let (Some(key), Some(version)) = (self.position("key"), self.position("version")) else {
+            return false;
+        };
+        let is_base64 = |position: usize| {
+            self.0[position].1.as_str().is_some_and(|text| STANDARD.decode(text).is_ok())
+        };
+        match self.position("value") {
+            Some(value) => value > version && is_base64(key) && is_base64(value),
+            None => !self.has("value_base64") && is_base64(key),
+        }
+    }
+
+    fn position(&self, name: &str) -> Option<usize> {
+        self.0.iter().position(|field| field.0 == name)
+    }
+
     fn finish<T>(self, result: T) -> Result<T> {
         match self.0.first() {
             Some((name, _)) => Err(format!("unexpected field \"{}\"", display::name(name))),
@@ -111,7 +137,7 @@ impl Fields {
     }
 
     fn take(&mut self, name: &str) -> Option<Value> {
-        let position = self.0.iter().position(|field| field.0 == name)?;
+        let position = self.position(name)?;
         Some(self.0.remove(position).1)
     }
 

@@ -2,6 +2,8 @@
 //!
 //! The keys come from a private copy, so a pipe works, and a later change of the file has no effect.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use cli::failure::{ERROR, Failure, INVALID_INPUT};
 use proto::mvccpb::KeyValue;
@@ -36,6 +38,9 @@ pub struct Input {
     pub has_end: bool,
     /// The number of keys.
     pub count: u64,
+    /// Whether it seems that the keys and values were left in base64, as by
+    /// `jq '.kvs[] | {key, value}'`. They may also be meant that way.
+    pub seems_encoded: bool,
     by_key: Sorted,
 }
 
@@ -64,6 +69,7 @@ impl Input {
     pub(crate) fn read(input: &mut dyn Read, check: Check<'_>) -> Result<Self, Error> {
         let (mut header, mut has_end) = (None, false);
         let (mut previous, mut is_ascending) = (Bytes::new(), true);
+        let mut are_all_encoded = true;
         let mut sorter = Sorter::new(Order::Key, RUN_BYTES);
         let mut progress = Progress::new("Checked", None);
         let last_line = parse(input, &mut |line, item| {
@@ -77,6 +83,7 @@ impl Input {
                 Item::End => has_end = true,
                 Item::Key(kv) if kv.key.is_empty() => return invalid("the key is empty".into()),
                 Item::Key(mut kv) => {
+                    are_all_encoded = are_all_encoded && seems_encoded(&kv);
                     if let Err(problem) = check(header.as_ref(), &mut kv) {
                         return invalid(about_key(&kv, &problem));
                     }
@@ -93,7 +100,9 @@ impl Input {
             return Err(Error::Invalid(last_line, problem));
         }
         let by_key = sorter.finish().map_err(spool_error)?;
-        let input = Self { header, has_end, count: progress.done, by_key };
+        let is_exported = header.as_ref().is_some_and(|header| header.revision > 0);
+        let seems_encoded = are_all_encoded && progress.done > 0 && !is_exported;
+        let input = Self { header, has_end, count: progress.done, seems_encoded, by_key };
         if !is_ascending {
             input.refuse_duplicates()?;
         }
@@ -164,6 +173,13 @@ impl Keys {
         let next = std::mem::replace(&mut self.next, self.merge.pop()?);
         Ok(next.inspect(|_| self.progress.count_key()))
     }
+}
+
+/// Whether the value is base64, and the key is the base64 of printable text.
+fn seems_encoded(kv: &KeyValue) -> bool {
+    let Ok(key) = STANDARD.decode(&kv.key) else { return false };
+    str::from_utf8(&key).is_ok_and(|key| key.chars().all(go_format::is_printable))
+        && STANDARD.decode(&kv.value).is_ok()
 }
 
 fn about_key(kv: &KeyValue, problem: &str) -> String {

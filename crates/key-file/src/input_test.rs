@@ -49,6 +49,35 @@ fn export_has_the_text_of_version_1() {
 }
 
 #[test]
+fn hidden_characters_are_escaped_and_read_in_both_forms() {
+    let text = "<\u{7f}\u{9b}\u{202e}ü\u{e0041}";
+    let escaped = r"<\u007f\u009b\u202eü\udb40\udc41";
+    let kv = KeyValue { key: text.into(), value: text.into(), ..KeyValue::default() };
+    let mut export = Export::new(true);
+    export.push(&kv).unwrap();
+    let mut out = Vec::new();
+    export.finish(text.as_bytes(), 9, &mut out).unwrap();
+
+    let out = String::from_utf8(out).unwrap();
+    assert_eq!(out.matches(escaped).count(), 3, "{out}");
+    for file in [out.replace(escaped, text), out] {
+        assert_eq!(read(file).unwrap().1, std::slice::from_ref(&kv));
+    }
+}
+
+#[test]
+fn lines_of_an_export_are_text_even_if_they_are_valid_base64() {
+    for line in [
+        r#"{"key":"Yw==","value":"MQ==","create_revision":2,"mod_revision":2,"version":1}"#,
+        r#"{"key":"Yw==","value_base64":"gA==","create_revision":2,"mod_revision":2,"version":1}"#,
+        r#"{"create_revision":2,"key":"Yw==","mod_revision":2,"value":"MQ==","version":1}"#,
+        r#"{"key":"Yw==","value":"MQ=="}"#,
+    ] {
+        assert_eq!(read(line).unwrap().1[0].key, "Yw==", "{line}");
+    }
+}
+
+#[test]
 fn editors_and_jq_do_not_change_the_result() {
     let pretty = |line: &str| format!("{:#}\n", line.parse::<serde_json::Value>().unwrap());
     let mut reordered: Vec<&str> = EXPORT.lines().collect();
@@ -87,6 +116,9 @@ fn mistakes_are_refused_with_their_line() {
         (r#"{"key":"c","Value":"secret"}"#, r#""value" is missing"#),
         (r#"{"key":"c","value":1.10}"#, "must be a string"),
         (r#"{"key":"c","value":null}"#, "must be a string"),
+        (r#"{"key":"c","value":{"a":["secret"]}}"#, "must be a string"),
+        (r#"{"key":"Yw==","mod_revision":2,"version":1,"value":"MQ=="}"#, "in base64"),
+        (r#"{"key":"Yw==","mod_revision":2,"version":1,"lease":7}"#, "in base64"),
         (r#"{"key":"c","value":"secret","value":"2"}"#, "appears twice"),
         (r#"{"key":"c","value":"1","value_base64":""}"#, r#"unexpected field "value_base64""#),
         (r#"{"key":"c","value":"1","ttl":5}"#, r#"unexpected field "ttl""#),
