@@ -1,19 +1,59 @@
-//! Reads passwords from the terminal with echo disabled.
+//! Reads passwords with echo disabled.
+//!
+//! As in Go, a password is the next line of standard input, so that a script can pipe it in. If
+//! standard input carries the command's data instead, the password comes from the terminal.
+//!
+//! Invariant: no prompt goes to standard output, which may be a file of results.
 
+use cli::errln;
 use cli::failure::Failure;
-use cli::write_out;
-use rustix::termios::{LocalModes, OptionalActions, isatty, tcgetattr, tcsetattr};
-use std::io::{self, BufRead};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, IsTerminal as _, Write};
+use std::os::fd::AsFd;
+use std::sync::OnceLock;
 
-/// Prompts for a password. If standard input is not a terminal, reads its next line.
+/// Tells from the next line of standard input whether it is the command's data.
+static IS_DATA: OnceLock<fn(&[u8]) -> bool> = OnceLock::new();
+
+/// Declares that all of standard input is the command's data.
+pub fn reserve_stdin() {
+    reserve_stdin_if(|_| true);
+}
+
+/// Declares that standard input has the command's data, perhaps after a line with the password.
+/// `is_data` recognizes the first line of the data.
+pub fn reserve_stdin_if(is_data: fn(&[u8]) -> bool) {
+    IS_DATA.get_or_init(|| is_data);
+}
+
+/// Prompts for a password.
 ///
 /// # Errors
 /// If terminal I/O fails.
 pub fn prompt_password(prompt: &str) -> io::Result<String> {
-    let broken = |_| io::Error::from(io::ErrorKind::BrokenPipe);
-    write_out(prompt.as_bytes()).map_err(broken)?;
-    let password = read_hidden();
-    write_out(b"\n").map_err(broken)?;
+    if io::stdin().is_terminal() {
+        // The user must see the prompt even if standard error goes to a log.
+        if !io::stderr().is_terminal()
+            && let Ok(terminal) = open_terminal()
+        {
+            return read_hidden(prompt, io::stdin(), stdio::stdin(), &terminal);
+        }
+        return read_hidden(prompt, io::stdin(), stdio::stdin(), stdio::Stderr);
+    }
+
+    if stdin_has_data()? {
+        if let Ok(terminal) = open_terminal() {
+            return read_hidden(prompt, &terminal, BufReader::new(&terminal), &terminal);
+        }
+        errln!(
+            "Warning: standard input has the data, and there is no terminal for the password. \
+             Set ETCDCTL_PASSWORD."
+        );
+    }
+    write!(stdio::Stderr, "{prompt}")?;
+    let password = read_line(stdio::stdin());
+    writeln!(stdio::Stderr)?;
     password
 }
 
@@ -36,26 +76,43 @@ pub fn prompt_new(user: &str) -> Result<String, Failure> {
 
 /// Reads the first word of the next line without disabling echo, for `--interactive=false`.
 pub fn read_word() -> String {
-    let line = read_line().unwrap_or_default();
+    let line = read_line(stdio::stdin()).unwrap_or_default();
     line.split_whitespace().next().unwrap_or_default().to_owned()
 }
 
-fn read_hidden() -> io::Result<String> {
-    let stdin = io::stdin();
-    if !isatty(&stdin) {
-        return read_line();
-    }
-    let before = tcgetattr(&stdin)?;
+/// The process's controlling terminal.
+fn open_terminal() -> io::Result<File> {
+    File::options().read(true).write(true).open("/dev/tty")
+}
+
+/// Looks at the next line of standard input without consuming it.
+fn stdin_has_data() -> io::Result<bool> {
+    let Some(is_data) = IS_DATA.get() else { return Ok(false) };
+    let mut stdin = stdio::stdin();
+    let line = stdin.fill_buf()?.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    Ok(is_data(line.trim_ascii()))
+}
+
+/// Prompts on `out`, and reads a line of `input`, which comes from `terminal`.
+fn read_hidden(
+    prompt: &str,
+    terminal: impl AsFd,
+    input: impl BufRead,
+    mut out: impl Write,
+) -> io::Result<String> {
+    let before = tcgetattr(&terminal)?;
     let mut hidden = before.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
-    tcsetattr(&stdin, OptionalActions::Flush, &hidden)?;
-    let line = read_line();
-    tcsetattr(&stdin, OptionalActions::Flush, &before)?;
+    // This discards what was typed so far, so it must precede the prompt.
+    tcsetattr(&terminal, OptionalActions::Flush, &hidden)?;
+    let line = write!(out, "{prompt}").and_then(|()| read_line(input));
+    tcsetattr(&terminal, OptionalActions::Flush, &before)?;
+    writeln!(out)?;
     line
 }
 
-fn read_line() -> io::Result<String> {
+fn read_line(mut input: impl BufRead) -> io::Result<String> {
     let mut line = String::new();
-    stdio::stdin().read_line(&mut line)?;
+    input.read_line(&mut line)?;
     Ok(line.trim_end_matches(['\n', '\r']).to_owned())
 }

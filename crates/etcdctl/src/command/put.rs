@@ -79,6 +79,7 @@ pub fn request(
 
 /// Reads all of standard input; `None` if it is empty.
 fn read_stdin() -> Option<Bytes> {
+    super::password::reserve_stdin();
     let mut bytes = Vec::new();
     stdio::stdin().read_to_end(&mut bytes).ok()?;
     (!bytes.is_empty()).then(|| bytes.into())

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use cli::failure::{BAD_CONNECTION, Failure, INVALID_INPUT};
-use cli::{Flag, Spec, flags, parse, write_out};
+use cli::{Flag, Spec, errln, flags, parse, write_out};
 use client::Safety;
 use go_format::strconv::parse_int;
 use kv_cli::lease_id;
@@ -11,10 +11,10 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 use std::ffi::OsString;
-use std::io::BufRead;
+use std::io::{BufRead, IsTerminal as _};
 use std::os::unix::ffi::OsStringExt;
 
-use super::{del, get, put};
+use super::{del, get, password, put};
 use crate::argify::argify;
 use crate::context::Context;
 use go_format::{quote, unquote};
@@ -47,8 +47,15 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments("txn command does not accept argument"));
     }
+    password::reserve_stdin_if(|line| line.is_empty() || parse_compare(line).is_ok());
     let client = context.client().await?;
+    // Scripts find the prompts in the output, as in Go. A person who types must see them instead.
+    let is_hidden = std::io::stdin().is_terminal() && !std::io::stdout().is_terminal();
     let prompt = |text: &str| match context.arguments.get(INTERACTIVE) {
+        true if is_hidden => {
+            errln!("{text}");
+            Ok(())
+        }
         true => write_out(format!("{text}\n").as_bytes()),
         false => Ok(()),
     };

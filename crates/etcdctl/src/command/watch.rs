@@ -138,6 +138,7 @@ impl WatchArgs {
 
 /// Starts a watch for each input line, until EOF.
 async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Failure> {
+    super::password::reserve_stdin_if(|line| line.starts_with(b"watch "));
     let client = context.connected_client().await?;
     let mut lines = lines();
     let mut progress_senders: Vec<Sender<()>> = Vec::new();

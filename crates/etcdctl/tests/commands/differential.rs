@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 
 use harness::{Compared, Outcome, Pins, Port, Sequence, reference};
 
+/// The starts of the password prompts.
+const PROMPTS: [&str; 3] = ["Password: ", "Password of ", "Type password of "];
+
 #[test]
 #[ignore = "long run"]
 fn keys_and_transactions_match_go() {
@@ -72,10 +75,18 @@ fn run(sequence: &Sequence, server: &Path, etcdctl: &Path) -> Vec<Outcome> {
 }
 
 /// Normalizes an outcome. Standard error keeps its messages, but not Go's log lines or the help and
-/// stack traces that follow, nor the hint that oxetcd adds as the last line.
+/// stack traces that follow, nor the hint that oxetcd adds as the last line. Go's password prompts
+/// move from standard output to standard error, where oxetcd prints them.
 fn comparable(outcome: Outcome) -> Outcome {
     let code = outcome.code;
     let mut sentences = Vec::new();
+    let mut stdout = &outcome.stdout[..];
+    while let Some((line, rest)) = stdout.split_once('\n')
+        && PROMPTS.iter().any(|prompt| line.starts_with(prompt))
+    {
+        sentences.push(line);
+        stdout = rest;
+    }
     let mut lines = Vec::from_iter(outcome.stderr.lines());
     lines.pop_if(|line| line.starts_with("Hint: "));
     for line in lines {
@@ -94,7 +105,7 @@ fn comparable(outcome: Outcome) -> Outcome {
         sentences.iter().flat_map(|line| [line, "\n"]).collect()
     };
     // After an error, 3.5 prints the help to standard output and 3.7 to standard error.
-    let help = outcome.stdout.starts_with("NAME:\n") && stderr.starts_with("Error: ");
-    let stdout = if help { String::new() } else { outcome.stdout };
+    let help = stdout.starts_with("NAME:\n") && stderr.starts_with("Error: ");
+    let stdout = if help { String::new() } else { stdout.to_owned() };
     Outcome { stdout, stderr, ..outcome }
 }

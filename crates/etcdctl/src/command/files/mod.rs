@@ -5,8 +5,8 @@ pub mod export;
 pub mod import;
 
 use bytes::Bytes;
-use cli::Flag;
 use cli::failure::Failure;
+use cli::{Flag, errln};
 use client::Client;
 use key_file::{Input, Order};
 use kv_cli::range::prefix_range;
@@ -14,6 +14,7 @@ use proto::etcdserverpb::RangeRequest;
 use proto::mvccpb::KeyValue;
 use std::sync::Arc;
 
+use super::password;
 use super::reconcile::diff::{Diff, Leased, Scope};
 use super::reconcile::source::{Desired, Source};
 use crate::context::Context;
@@ -35,7 +36,17 @@ fn read(context: &Context, command: &str) -> Result<Input, Failure> {
     };
     context.is_json()?;
     let from = file_prefix(context);
-    Input::open(path, &|_, kv| rename(kv, &from, prefix))
+    if &path[..] == b"-" {
+        password::reserve_stdin();
+    }
+    let input = Input::open(path, &|_, kv| rename(kv, &from, prefix))?;
+    if input.seems_encoded {
+        errln!(
+            "Warning: all keys and values look like base64, but are taken as text. To decode them, \
+             name the fields \"key_base64\" and \"value_base64\"."
+        );
+    }
+    Ok(input)
 }
 
 fn rename(kv: &mut KeyValue, from: &[u8], to: &[u8]) -> Result<(), String> {
