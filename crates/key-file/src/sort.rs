@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use tempfile::SpooledTempFile;
 
-use crate::spool::{self, Spool};
+use crate::spool::{self, Spool, read_bytes, read_number, write_bytes};
 
 /// The memory for the records of a run.
 pub const RUN_BYTES: usize = 8 << 20;
@@ -140,21 +140,6 @@ impl Merge {
         }
         Ok(())
     }
-}
-
-fn write_bytes(spool: &mut Spool, bytes: &[u8]) -> io::Result<()> {
-    spool.write_all(&(bytes.len() as u64).to_le_bytes())?;
-    spool.write_all(bytes)
-}
-
-fn read_number(run: &mut BufReader<Run>) -> io::Result<u64> {
-    let mut bytes = [0; 8];
-    run.read_exact(&mut bytes).map(|()| u64::from_le_bytes(bytes))
-}
-
-fn read_bytes(run: &mut BufReader<Run>) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; read_number(run)? as usize];
-    run.read_exact(&mut bytes).map(|()| bytes)
 }
 
 #[cfg(test)]

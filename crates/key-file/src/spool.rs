@@ -1,7 +1,7 @@
 //! Temporary storage that starts in memory, so that small inputs need no writable directory.
 
 use cli::failure::{ERROR, Failure};
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Read, Write as _};
 use tempfile::SpooledTempFile;
 
 /// The size at which the contents move to an unnamed file.
@@ -11,6 +11,31 @@ pub type Spool = BufWriter<SpooledTempFile>;
 
 pub fn new() -> Spool {
     BufWriter::new(SpooledTempFile::new(MEMORY_BYTES_MAX))
+}
+
+/// As [`new`], but stays in memory if no temporary file can be created.
+pub fn with_memory_fallback() -> Spool {
+    match tempfile::tempfile() {
+        Ok(_) => new(),
+        Err(_) => BufWriter::new(SpooledTempFile::new(usize::MAX)),
+    }
+}
+
+/// Writes the length, and then the bytes.
+pub fn write_bytes(spool: &mut Spool, bytes: &[u8]) -> io::Result<()> {
+    spool.write_all(&(bytes.len() as u64).to_le_bytes())?;
+    spool.write_all(bytes)
+}
+
+pub fn read_number(input: &mut impl Read) -> io::Result<u64> {
+    let mut bytes = [0; 8];
+    input.read_exact(&mut bytes).map(|()| u64::from_le_bytes(bytes))
+}
+
+/// Reads what [`write_bytes`] wrote.
+pub fn read_bytes(input: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; read_number(input)? as usize];
+    input.read_exact(&mut bytes).map(|()| bytes)
 }
 
 pub fn failure(error: io::Error) -> Failure {

@@ -3,6 +3,7 @@
 mod alarm;
 mod auth;
 mod backup;
+mod batch;
 mod check;
 mod compaction;
 mod defrag;

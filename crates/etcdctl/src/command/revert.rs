@@ -8,7 +8,7 @@ use proto::etcdserverpb::RangeRequest;
 use super::reconcile::backup::{Backup, FROM, TO_TIME, check_flags, url_flags};
 use super::reconcile::diff::{Diff, Leased, Scope};
 use super::reconcile::source::{Desired, Source};
-use super::reconcile::{self, YES};
+use super::reconcile::{self, MAX_DELETES, YES};
 use crate::context::Context;
 
 const TO_REVISION: Flag<i64> = Flag::new("to-revision", "the revision whose values the keys get");
@@ -29,17 +29,21 @@ since, updates those that were changed, and deletes those that were created. Wit
 lists the changes. `history --prefix` shows which revision to choose.
 
 A key is skipped if another client writes it while the command runs, or if its old lease no longer
-exists. The command is not atomic; after an interruption, run it again.
+exists. The command is not atomic; after an interruption, run it again. It deletes last, and
+deletes nothing if a put is refused.
 
 If the revision is compacted, give a backup with --from, or a restored member with --from-endpoints.
 --to-revision then defaults to the newest revision there, and keys with a lease are never deleted.",
         examples: &[
             "etcdctl revert /app/ --prefix --to-revision=3",
-            "etcdctl revert /app/ --prefix --to-revision=3 --yes",
+            "etcdctl revert /app/ --prefix --to-revision=3 --max-deletes=10 --yes",
             "etcdctl revert /app/ --prefix --deleted-only --from=backup.db --yes",
         ],
-        flags: [flags![PREFIX, TO_REVISION, YES, DELETED_ONLY, FROM, FROM_ENDPOINTS], url_flags()]
-            .concat(),
+        flags: [
+            flags![PREFIX, TO_REVISION, YES, MAX_DELETES, DELETED_ONLY, FROM, FROM_ENDPOINTS],
+            url_flags(),
+        ]
+        .concat(),
         ..Spec::default()
     }
 }
@@ -83,6 +87,17 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             }
         };
         return Err(Failure::new(ERROR, message));
+    }
+    if arguments.get(PREFIX) && !deleted_only && current.peek().await?.is_some() {
+        if !had_keys {
+            let revision = old.revision();
+            errln!(
+                "Warning: revision {revision} has none of the keys, so revert removes them all."
+            );
+        }
+        if context.positional(0).is_empty() {
+            errln!("Warning: the prefix is empty, so revert applies to all keys of the cluster.");
+        }
     }
     if arguments.changed(TO_TIME) && !arguments.get(YES) {
         // A duration names a later point in the next run.

@@ -1,7 +1,7 @@
 //! `export`, `diff`, `import` and `etcdutl snapshot create`, against oxetcd and Go etcd.
 
 use std::fs;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use env::{Rng as _, SeededRng};
@@ -14,9 +14,9 @@ use crate::undo::{grant, script};
 use crate::undo_from_backup::{assert_fails, ok, path, save};
 
 const FIRST: &str = r#"{"oxetcd_export":1,"prefix":"a/"}"#;
-const END: &str = "{\"end\":true}\n";
+pub const END: &str = "{\"end\":true}\n";
 
-fn piped(command: std::process::Command, input: &str) -> Finished {
+pub fn piped(command: std::process::Command, input: &str) -> Finished {
     harness::run(Run { command, stdin: input.into(), deadline: poll::DEADLINE }).unwrap()
 }
 
@@ -29,7 +29,7 @@ fn create(export: &str, snapshot: &str) -> Finished {
     piped(command(&program("etcdutl"), &format!("snapshot create - {snapshot}")), export)
 }
 
-fn typed(key: &str, value: &str) -> String {
+pub fn typed(key: &str, value: &str) -> String {
     format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n")
 }
 
@@ -38,7 +38,7 @@ fn get(member: &Member, arguments: &str) -> String {
     ok(run(member.command(&go("etcdctl"), &format!("get {arguments}"))))
 }
 
-fn revision(member: &Member) -> i64 {
+pub fn revision(member: &Member) -> i64 {
     let fields = get(member, "none -w fields");
     fields.lines().find_map(|it| it.strip_prefix("\"Revision\" : ")).unwrap().parse().unwrap()
 }
@@ -127,6 +127,43 @@ fn invalid_input_writes_nothing() {
     }
     assert!(!Path::new(&snapshot).exists());
     assert_fails(create(&export, &path(&member, "log")), 1, "log exists");
+}
+
+#[test]
+fn base64_from_get_is_not_silently_stored_as_text() {
+    let member = Member::go();
+    let import = |input: &str| {
+        let mut import = member.command(&program("etcdctl"), "import --yes");
+        import.args(["", "-"]);
+        piped(import, input)
+    };
+    member.ok("put /app/color blue");
+    let json = get(&member, "/app/color -w json");
+    let element = json.split(['[', ']']).nth(1).unwrap();
+    assert_fails(import(element), 3, "in base64");
+    assert_eq!(revision(&member), 2);
+
+    // Only these two fields could also be typed text.
+    assert!(import(&typed("L2FwcC9jb2xvcg==", "Ymx1ZQ==")).err().contains("look like base64"));
+    assert!(!import(&typed("name", "true")).err().contains("base64"));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn wrong_json_file_is_not_held_in_memory() {
+    let mut import = Background::start(command(&program("etcdctl"), "import a/ -"));
+    let mut stdin = import.0.stdin.take().unwrap();
+    // As a tree, these 3 MB take more than 200 MB.
+    let items = r#"{"a":1},"#.repeat(400_000);
+    stdin.write_all(format!(r#"{{"kind":"List","items":[{items}"#).as_bytes()).unwrap();
+
+    let status = fs::read_to_string(format!("/proc/{}/status", import.0.id())).unwrap();
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    let peak_kib: u64 = peak.trim_end_matches("kB").trim().parse().unwrap();
+    assert!(peak_kib < 100 << 10, "{peak}");
+    stdin.write_all(b"{}]}").unwrap();
+    drop(stdin);
+    assert_fails(import.finish(), 3, r#"line 1: the field "key" is missing"#);
 }
 
 #[test]

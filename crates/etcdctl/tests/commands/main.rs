@@ -17,6 +17,8 @@ mod limits;
 mod make_mirror;
 mod offline;
 mod outages;
+mod prompts;
+mod prune;
 mod relay;
 mod running;
 mod signals;

@@ -1,13 +1,13 @@
 //! `import`: gives the keys of a prefix the values in a file.
 
 use cli::failure::{Failure, INVALID_INPUT};
-use cli::{Flag, Spec, flags};
+use cli::{Flag, Spec, errln, flags};
 use key_file::export::first_line;
 use key_file::{END_LINE, Input};
 
 use super::{FROM_PREFIX, compare, file_prefix, read};
 use crate::command::reconcile::diff::Scope;
-use crate::command::reconcile::{self, YES};
+use crate::command::reconcile::{self, MAX_DELETES, YES};
 use crate::context::Context;
 
 const PRUNE: Flag<bool> = Flag::new("prune", "also delete the prefix's keys that the file lacks");
@@ -24,13 +24,14 @@ The file is the output of `export` or `get -w json`, or has lines such as {"key"
 The name - stands for standard input. The whole file is checked before the first write.
 
 A key is skipped if it has a lease, or if another client writes it while the command runs. The
-command is not atomic; after an interruption, run it again."#,
+command is not atomic; after an interruption, run it again. --prune deletes last, and deletes
+nothing if a put is refused."#,
         examples: &[
             "etcdctl import /app/ keys.jsonl",
-            "etcdctl import /app/ keys.jsonl --prune --yes",
+            "etcdctl import /app/ keys.jsonl --prune --max-deletes=10 --yes",
             "etcdctl import /staging/ keys.jsonl --from-prefix=/app/ --yes",
         ],
-        flags: flags![FROM_PREFIX, PRUNE, YES],
+        flags: flags![FROM_PREFIX, PRUNE, MAX_DELETES, YES],
         ..Spec::default()
     }
 }
@@ -42,7 +43,11 @@ command is not atomic; after an interruption, run it again."#,
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let input = read(context, "import")?;
     let scope = if context.arguments.get(PRUNE) {
-        check_complete(&input, &file_prefix(context))?;
+        let from = file_prefix(context);
+        check_complete(&input, &from)?;
+        for warning in prune_warnings(&input, &from, &context.positional(0)) {
+            errln!("Warning: {warning}.");
+        }
         Scope::All
     } else {
         Scope::CreateAndUpdate
@@ -50,6 +55,36 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let client = context.connected_client().await?;
     let diff = compare(context, &client, input, scope).await?;
     reconcile::run(context, "import", &client, diff).await
+}
+
+/// The signs of a slip with which `--prune` deletes far more keys than was meant. The keys have the
+/// prefix `from` in the file, and `to` in the cluster.
+fn prune_warnings(input: &Input, from: &[u8], to: &[u8]) -> Vec<String> {
+    let from_name = display::name(from);
+    let to_name = display::name(to);
+    let mut warnings = Vec::new();
+    if input.count == 0 {
+        warnings
+            .push(format!("the file has no keys, so --prune removes all keys of \"{to_name}\""));
+    }
+
+    let has_slash = |prefix: &[u8]| prefix.ends_with(b"/");
+    // Keys may have another separator than the slash.
+    let ends_in_name = |prefix: &[u8]| prefix.last().is_some_and(u8::is_ascii_alphanumeric);
+    if to.is_empty() {
+        warnings.push("the prefix is empty, so --prune applies to all keys of the cluster".into());
+    } else if from != to && !has_slash(to) && (has_slash(from) || ends_in_name(to)) {
+        warnings.push(format!(
+            "\"{to_name}\" does not end with a slash, so --prune also applies to keys such as \
+             \"{to_name}-other/a\""
+        ));
+    } else if has_slash(to) && ends_in_name(from) {
+        warnings.push(format!(
+            "--from-prefix does not end with a slash, so \"{from_name}/a\" becomes \"{to_name}/a\", \
+             and --prune removes \"{to_name}a\""
+        ));
+    }
+    warnings
 }
 
 /// Checks that the file claims to have every key with `prefix`.

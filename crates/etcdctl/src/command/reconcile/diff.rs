@@ -7,12 +7,6 @@ use std::cmp::Ordering;
 
 use super::source::{Desired, Source};
 
-/// The most changes in a batch: the default of the server's `--max-txn-ops`.
-const BATCH_CHANGES_MAX: usize = 128;
-
-/// The size of keys and values that completes a batch. The server's default limit is 1.5 MiB.
-pub const BATCH_BYTES: usize = 1 << 20;
-
 /// What a change does to its key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
@@ -55,6 +49,8 @@ pub enum Outcome {
     Conflict,
     /// The write and its comparison exceed the limit on the size of a request.
     TooLarge,
+    /// A deletion that was not sent, because a put was too large.
+    AfterRefusedPut,
 }
 
 /// A write to one key.
@@ -154,19 +150,16 @@ impl Diff<'_> {
         }
     }
 
-    /// Returns the next changes in the order of their keys; none after the last.
+    /// Returns the next change in the order of the keys; `None` after the last.
     ///
     /// # Errors
     /// If a page cannot be read.
-    pub async fn next_batch(&mut self) -> Result<Vec<Change>, Failure> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
-        while batch.len() < BATCH_CHANGES_MAX && bytes < BATCH_BYTES {
-            let Some((desired, current)) = self.next_pair().await? else { break };
+    pub async fn next_change(&mut self) -> Result<Option<Change>, Failure> {
+        while let Some((desired, current)) = self.next_pair().await? {
             if let Some(change) = Change::between(desired.as_ref(), current.as_ref(), self.leased) {
-                bytes += change.key.len() + change.value.len();
-                batch.push(change);
+                return Ok(Some(change));
             }
         }
-        Ok(batch)
+        Ok(None)
     }
 }

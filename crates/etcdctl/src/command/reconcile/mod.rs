@@ -1,56 +1,105 @@
 //! Makes the keys of a range equal to those of another source, for `revert`, `import` and `diff`.
 //!
 //! `source` and `backup` read the desired and the current keys, `diff` merges them into changes, and
-//! `writer` writes those in batches. Memory holds one page of each side and one batch.
+//! `plan` collects those. `writer` then writes them in batches, the deletions last. Memory holds one
+//! page of each side and one batch.
 //!
 //! No state is kept. A key that already has its desired value and lease is not a change, so a second
 //! run continues where an interrupted one stopped.
 
 pub mod backup;
 pub mod diff;
+mod plan;
 pub mod report;
 pub mod source;
 mod writer;
 
-use cli::Flag;
-use cli::failure::Failure;
+use cli::failure::{ERROR, Failure};
+use cli::{Flag, errln};
 use client::Client;
 
+use super::batch::BATCH_BYTES;
 use crate::context::Context;
-use diff::Diff;
-use report::Report;
+use diff::{Change, Diff};
+use plan::Plan;
+use report::{Report, Revisions};
 use writer::Writer;
 
 pub const YES: Flag<bool> = Flag::new("yes", "write the changes instead of only listing them");
+pub const MAX_DELETES: Flag<u64> =
+    Flag::new("max-deletes", "write nothing if more keys than this would be deleted");
+
+/// The most changes in a batch: the default of the server's `--max-txn-ops`.
+const BATCH_CHANGES_MAX: usize = 128;
 
 /// Lists the changes, and with `--yes` writes them. `command` is the name in messages.
 ///
 /// # Errors
-/// If a request fails, or a key is skipped for another reason than its lease.
+/// If the deletions exceed `--max-deletes`, a request fails, or a key is skipped for another reason
+/// than its lease.
 pub async fn run(
     context: &Context,
     command: &'static str,
     client: &Client,
-    diff: Diff<'_>,
+    mut diff: Diff<'_>,
 ) -> Result<(), Failure> {
     let is_dry_run = !context.arguments.get(YES);
-    let mut report = Report::start(command, &diff, is_dry_run, context.is_json()?)?;
-    let outcome = write(diff, Writer::new(context, client, is_dry_run), &mut report).await;
+    let is_json = context.is_json()?;
+    let revisions =
+        Revisions { current: diff.current.revision(), desired: diff.desired.revision() };
+    let writer = Writer::new(context, client, is_dry_run);
+
+    if is_dry_run {
+        let mut report = Report::start(command, revisions, is_dry_run, is_json)?;
+        let outcome = write(async || diff.next_change().await, writer, &mut report).await;
+        let delete_count = report.deleted();
+        report.finish(outcome)?;
+        return check_deletions(context, command, delete_count);
+    }
+
+    let mut plan = Box::pin(Plan::collect(diff)).await?;
+    check_deletions(context, command, plan.delete_count)?;
+    if plan.put_count + plan.delete_count > 0 {
+        // After an interruption, a second run can no longer know this revision.
+        errln!("To undo this {command}, use revert with --to-revision={}.", revisions.current);
+    }
+    let mut report = Report::start(command, revisions, is_dry_run, is_json)?;
+    let outcome = write(async || plan.next_change(), writer, &mut report).await;
     report.finish(outcome)
 }
 
+fn check_deletions(context: &Context, command: &str, delete_count: u64) -> Result<(), Failure> {
+    let max = context.arguments.get(MAX_DELETES);
+    if !context.arguments.changed(MAX_DELETES) || delete_count <= max {
+        return Ok(());
+    }
+    let count = display::count(delete_count);
+    let problem =
+        format!("the {command} would delete more keys ({count}) than --max-deletes={max}");
+    Err(Failure::new(ERROR, format!("{problem}; nothing was written")))
+}
+
+/// Passes all changes to the writer in batches, and reports each batch.
 async fn write(
-    mut diff: Diff<'_>,
+    mut next_change: impl AsyncFnMut() -> Result<Option<Change>, Failure>,
     mut writer: Writer<'_>,
     report: &mut Report,
 ) -> Result<(), Failure> {
     loop {
-        let mut batch = diff.next_batch().await?;
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        while batch.len() < BATCH_CHANGES_MAX && bytes < BATCH_BYTES {
+            let Some(change) = next_change().await? else { break };
+            bytes += change.key.len() + change.value.len();
+            batch.push(change);
+        }
         if batch.is_empty() {
             return Ok(());
         }
+
         let written = writer.write(&mut batch).await;
         // A part of the batch may have been written before a failure.
+        batch.sort_by(|one, other| one.key.cmp(&other.key));
         report.changes(&batch)?;
         written?;
     }

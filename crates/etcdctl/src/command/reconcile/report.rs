@@ -4,9 +4,17 @@ use cli::failure::{ERROR, Failure};
 use cli::{errln, write_out};
 use display::count;
 
-use super::diff::{Action, Change, Diff, Outcome};
+use super::diff::{Action, Change, Outcome};
 use crate::print::json::{Object, base64, string};
 use crate::print::key_line;
+
+/// The revisions at which the two sides were read.
+#[derive(Clone, Copy)]
+pub struct Revisions {
+    pub current: i64,
+    /// 0 for a file.
+    pub desired: i64,
+}
 
 /// Prints and counts the changes.
 #[derive(Default)]
@@ -23,6 +31,7 @@ pub struct Report {
     /// The skipped keys that make the command fail.
     conflicts: u64,
     too_large: u64,
+    after_refused_put: u64,
 }
 
 impl Report {
@@ -32,13 +41,13 @@ impl Report {
     /// If the write fails.
     pub fn start(
         command: &'static str,
-        diff: &Diff<'_>,
+        revisions: Revisions,
         is_dry_run: bool,
         is_json: bool,
     ) -> Result<Self, Failure> {
-        let revision = diff.current.revision();
+        let revision = revisions.current;
         if is_json {
-            let revisions = match diff.desired.revision() {
+            let revisions = match revisions.desired {
                 0 => format!(r#""revision":{revision}"#),
                 to_revision => format!(r#""to_revision":{to_revision},"revision":{revision}"#),
             };
@@ -67,6 +76,7 @@ impl Report {
             } += 1;
             self.conflicts += u64::from(outcome == Outcome::Conflict);
             self.too_large += u64::from(outcome == Outcome::TooLarge);
+            self.after_refused_put += u64::from(outcome == Outcome::AfterRefusedPut);
         }
         write_out(out.as_bytes())
     }
@@ -89,11 +99,17 @@ impl Report {
         let problems = [
             (self.conflicts, "that another client wrote meanwhile; a new run would overwrite them"),
             (self.too_large, "that exceed --max-request-bytes, of etcdctl or of the server"),
+            (self.after_refused_put, "that are deleted only if no put is refused"),
         ];
         let problems: Vec<String> = (problems.iter().filter(|(keys, _)| *keys > 0))
             .map(|(keys, reason)| format!("skipped keys ({}) {reason}", count(*keys)))
             .collect();
         if problems.is_empty() { Ok(()) } else { Err(Failure::new(ERROR, problems.join("; "))) }
+    }
+
+    /// The keys that were deleted, or in a dry run would be.
+    pub const fn deleted(&self) -> u64 {
+        self.deleted
     }
 
     const fn accepted(&self) -> u64 {
@@ -135,6 +151,7 @@ fn text(change: &Change, outcome: Outcome) -> String {
         Outcome::LeasedInFile => "it has a lease in the file".to_owned(),
         Outcome::Conflict => "another client wrote it meanwhile".to_owned(),
         Outcome::TooLarge => "the request is too large".to_owned(),
+        Outcome::AfterRefusedPut => "nothing is deleted after a refused put".to_owned(),
     };
     format!("skip   {key}: {reason}\n")
 }
@@ -146,6 +163,7 @@ fn json(change: &Change, outcome: Outcome) -> String {
         Outcome::Leased(_) | Outcome::LeasedInFile => "leased",
         Outcome::Conflict => "conflict",
         Outcome::TooLarge => "too_large",
+        Outcome::AfterRefusedPut => "after_refused_put",
     };
     let object = Object::new().always("key", base64(&change.key));
     let object = object.always("action", string(change.action.verb()));

@@ -1,21 +1,22 @@
 //! Writes changes in guarded transactions.
 //!
 //! A transaction that is rejected, or whose comparisons fail, has written nothing. It is split in
-//! halves until the parts succeed or a single key is left, which is then skipped. That also finds
-//! the server's limits, which no RPC reports. Nested transactions would isolate a conflict in one
-//! request, but Go etcd 3.5 does not count their puts against the quota.
+//! halves until the parts succeed or a single key is left, which is then skipped. Nested
+//! transactions would isolate a conflict in one request, but Go etcd 3.5 does not count their puts
+//! against the quota. A refusal for any other reason than a size, a lease or a rate stops the run.
 //!
-//! Invariant: a key is written only if its `mod_revision` is still the one that was read.
+//! Invariants: changes are written in the order given; a key is written only if its `mod_revision`
+//! is still the one that was read; no key is deleted after a put was refused.
 
 use client::messages::CompareResult;
 use client::{Client, EtcdError, Safety};
-use prost::Message;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use std::collections::HashMap;
 
-use super::diff::{Action, BATCH_BYTES, Change, Outcome};
+use super::diff::{Action, Change, Outcome};
+use crate::command::batch::Limits;
 use crate::context::Context;
 
 /// The number of leases at which their cache is cleared.
@@ -26,9 +27,9 @@ pub struct Writer<'a> {
     context: &'a Context,
     client: &'a Client,
     is_dry_run: bool,
-    /// The limits of a transaction with several keys. A rejection lowers them.
-    ops_max: usize,
-    bytes_max: usize,
+    limits: Limits,
+    /// Whether a put was too large. The keys to delete may hold the only copy of its value.
+    has_refused_put: bool,
     /// Whether each lease exists, by ID.
     leases: HashMap<i64, bool>,
 }
@@ -36,8 +37,14 @@ pub struct Writer<'a> {
 impl<'a> Writer<'a> {
     /// In a dry run, the writer only checks the leases.
     pub fn new(context: &'a Context, client: &'a Client, is_dry_run: bool) -> Self {
-        let (ops_max, bytes_max) = (usize::MAX, BATCH_BYTES);
-        Self { context, client, is_dry_run, ops_max, bytes_max, leases: HashMap::new() }
+        Self {
+            context,
+            client,
+            is_dry_run,
+            limits: Limits::default(),
+            has_refused_put: false,
+            leases: HashMap::new(),
+        }
     }
 
     /// Writes a batch, and sets the outcome of each change.
@@ -57,7 +64,12 @@ impl<'a> Writer<'a> {
         }
         let mut parts = vec![&mut pending[..]];
         while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
-            let outcome = self.send(transaction(part)).await?;
+            let has_deletion = part.iter().any(|change| change.action == Action::Delete);
+            let outcome = if has_deletion && self.has_refused_put {
+                Outcome::AfterRefusedPut
+            } else {
+                self.send(transaction(part)).await?
+            };
             if outcome != Outcome::Accepted && part.len() > 1 {
                 let (first, second) = part.split_at_mut(part.len() / 2);
                 parts.extend([second, first]);
@@ -66,7 +78,12 @@ impl<'a> Writer<'a> {
             if outcome == Outcome::LeaseNotFound {
                 self.leases.remove(&part[0].lease);
             }
-            part.iter_mut().for_each(|change| change.outcome = Some(outcome));
+            if outcome == Outcome::TooLarge && !has_deletion {
+                self.has_refused_put = true;
+            }
+            for change in part {
+                change.outcome = Some(outcome);
+            }
         }
         Ok(())
     }
@@ -87,25 +104,19 @@ impl<'a> Writer<'a> {
     }
 
     async fn send(&mut self, request: TxnRequest) -> Result<Outcome, client::Error> {
-        let (ops, bytes) = (request.success.len(), request.encoded_len());
-        let is_over_limits = ops > 1 && (ops > self.ops_max || bytes > self.bytes_max);
-        if is_over_limits || self.context.check_request_size(&request).is_err() {
+        if !self.limits.allow(&request) || self.context.check_request_size(&request).is_err() {
             return Ok(Outcome::TooLarge);
         }
-        let error = match self.context.timed(self.client.send(Safety::Write, &request)).await {
-            Ok(response) if response.succeeded => return Ok(Outcome::Accepted),
-            Ok(_) => return Ok(Outcome::Conflict),
-            Err(error) => error,
-        };
-        match error.known() {
-            Some(EtcdError::LeaseNotFound) => return Ok(Outcome::LeaseNotFound),
-            Some(EtcdError::TooManyOps) if ops > 1 => self.ops_max = ops.div_ceil(2),
-            known if known == Some(EtcdError::RequestTooLarge) || error.is_too_large() => {
-                self.bytes_max = self.bytes_max.min(bytes * 3 / 4);
+        let send = async || self.context.timed(self.client.send(Safety::Write, &request)).await;
+        match self.limits.throttled(&request, send).await {
+            Ok(response) if response.succeeded => Ok(Outcome::Accepted),
+            Ok(_) => Ok(Outcome::Conflict),
+            Err(error) if error.known() == Some(EtcdError::LeaseNotFound) => {
+                Ok(Outcome::LeaseNotFound)
             }
-            _ => return Err(error),
+            Err(error) if self.limits.lower_after(&request, &error) => Ok(Outcome::TooLarge),
+            Err(error) => Err(error),
         }
-        Ok(Outcome::TooLarge)
     }
 }
 

@@ -1,0 +1,61 @@
+//! Prompts stay out of the output, and work while standard input carries data.
+
+use std::io::Write as _;
+use std::path::Path;
+
+use crate::files::piped;
+use crate::fixture::{Member, TIMEOUTS, command};
+use crate::running::{Running, program};
+use crate::undo::script;
+use crate::undo_from_backup::ok;
+
+fn member_with_auth() -> Member {
+    let member = Member::go();
+    script(&member, "put a/1 one; user add root:secret; user grant-role root root; auth enable");
+    member
+}
+
+#[test]
+fn password_from_a_pipe_leaves_no_prompt_in_the_output() {
+    let member = member_with_auth();
+    let export = member.ok("export a/ --user=root:secret");
+    for (line, input, expected) in [
+        ("export a/", "secret\n", &export[..]),
+        ("get a/1 --print-value-only", "secret\n", "one\n"),
+        ("txn", "secret\n\nput a/2 two\n\n\n", "SUCCESS\n\nOK\n"),
+        ("user add ann", "new\nnew\nsecret\n", "User ann created\n"),
+    ] {
+        let command = member.command(&program("etcdctl"), &format!("{line} --user=root"));
+        let finished = piped(command, input);
+        assert!(finished.err().contains("Password: "), "{line}: {}", finished.err());
+        assert_eq!(ok(finished), expected);
+    }
+}
+
+#[test]
+fn terminal_gives_the_password_while_the_data_is_in_a_pipe() {
+    let member = member_with_auth();
+    let flags = format!("{} {} --user=root", member.flags[0], TIMEOUTS.join(" "));
+    let etcdctl = format!("'{}' {flags}", program("etcdctl").display());
+    let lines = [
+        format!("{etcdctl} export a/ 2>/dev/null | {etcdctl} import b/ - --from-prefix=a/ --yes"),
+        format!("printf two | {etcdctl} put b/2"),
+        format!(r"printf '\nput b/3 three\n\n\n' | {etcdctl} txn"),
+        format!("{etcdctl} txn -i >/dev/null"),
+    ];
+    let mut terminal = command(Path::new("script"), "--quiet --return /dev/null --command");
+    terminal.arg(lines.join(" && "));
+    let mut terminal = Running::start(terminal);
+    let mut keyboard = terminal.process.0.stdin.take().unwrap();
+    for prompts in 1..=5 {
+        terminal.runs_until("a prompt", &|it| it.out().matches("Password: ").count() == prompts);
+        keyboard.write_all(b"secret\n").unwrap();
+    }
+    terminal.prints("compares:");
+    keyboard.write_all(b"\n\n\n").unwrap();
+
+    terminal.exits_with(0);
+    assert!(!terminal.out().contains("secret"), "{}", terminal.out());
+    let values = member.ok("get b/ --prefix --print-value-only --user=root:secret");
+    assert_eq!(values, "one\ntwo\nthree\n");
+}
