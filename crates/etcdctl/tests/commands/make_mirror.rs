@@ -5,7 +5,11 @@ use std::path::Path;
 
 use harness::poll::until;
 
-use crate::fixture::{Background, Member, etcdctl, go, outcome, run};
+use crate::files::revision;
+use crate::fixture::{Background, Member, TIMEOUTS, command, etcdctl, go, outcome, run};
+use crate::relay::Relay;
+use crate::running::{Running, program};
+use crate::undo::script;
 
 fn mirror(program: &Path, source: &Member, destination: &Member, flags: &str) -> Background {
     let line = format!("make-mirror {} {flags}", destination.endpoint());
@@ -16,14 +20,26 @@ fn wait_for_key(member: &Member, key: &str) {
     until(&format!("{key} is mirrored"), || !member.ok(&format!("get {key}")).is_empty());
 }
 
-/// All keys with their values, revisions and leases, without the header.
-fn contents(member: &Member) -> String {
+/// All keys with their values, versions and leases. Go copies each key in a revision of its own.
+fn contents(member: &Member) -> Vec<String> {
     let fields = member.ok("get --from-key ! -w fields");
-    fields.lines().skip(4).collect::<Vec<_>>().join("\n")
+    fields.lines().skip(4).filter(|line| !line.contains("Revision")).map(str::to_owned).collect()
+}
+
+/// The create and mod revisions of the keys that were written since `key`, relative to its own.
+fn revisions_since(member: &Member, key: &str) -> Vec<i64> {
+    let revisions = |arguments: &str| -> Vec<i64> {
+        let fields = member.ok(&format!("get {arguments} -w fields"));
+        let values = fields.lines().skip(4).filter_map(|line| line.split_once("Revision\" : "));
+        values.map(|(_, revision)| revision.parse().unwrap()).collect()
+    };
+    let first = revisions(key)[0];
+    let later = revisions(&format!("--from-key ! --min-mod-rev={first}"));
+    later.iter().map(|revision| revision - first).collect()
 }
 
 #[test]
-fn destination_has_the_same_keys_and_revisions_as_with_go() {
+fn destination_has_the_same_keys_and_replayed_revisions_as_with_go() {
     let (source, by_oxetcd, by_go) = (Member::go(), Member::go(), Member::go());
     for (name, flags, mapped) in [
         ("a/", "", "a/"),
@@ -46,6 +62,8 @@ fn destination_has_the_same_keys_and_revisions_as_with_go() {
             wait_for_key(destination, &format!("{mapped}last"));
         }
         assert_eq!(contents(&by_oxetcd), contents(&by_go), "{flags}");
+        let key = format!("{mapped}3");
+        assert_eq!(revisions_since(&by_oxetcd, &key), revisions_since(&by_go, &key), "{flags}");
     }
     for flags in ["", "a b", &format!("{} --dest-prefix=a --no-dest-prefix", by_oxetcd.endpoint())]
     {
@@ -77,6 +95,59 @@ fn replay_splits_large_revisions_survives_restarts_and_fails_after_compaction() 
     let (code, _, message) = outcome(&mirror(&etcdctl(), &source, &destination, flags).finish());
     assert_eq!(code, 1);
     assert_eq!(message, "Error: etcdserver: mvcc: required revision has been compacted");
+}
+
+#[test]
+fn copy_outlasts_compactions_and_deletes_only_its_own_keys() {
+    let source = Member::go();
+    let mut destination = Member::with_flags(go("etcd"), &["--max-txn-ops=50"]);
+    script(&destination, "put to/1050 own; put to/own own; user add root:r; role add writer");
+    script(&destination, "user add writer:w; role grant-permission writer write to/ --prefix");
+    script(&destination, "user grant-role writer writer; user grant-role root root; auth enable");
+    destination.flags.push("--user=root:r".to_owned());
+    // The first page has 1,000 keys.
+    source.txn((0..1100).map(|number| format!("put p/{number:04} value-{number:04}")));
+
+    let from = Relay::to(source.endpoint());
+    let to = Relay::to(destination.endpoint());
+    let compact_after = |lines: &str| {
+        script(&source, lines);
+        script(&source, &format!("put other 1; compaction {}", revision(&source) + 1));
+    };
+    let is_mirrored = |_: &Running| {
+        let expected = source.ok("get p/ --prefix").replace("p/", "to/");
+        let found = destination.ok("get to/ --prefix");
+        found.replace("to/1050\nown\n", "").replace("to/own\nown\n", "") == expected
+    };
+    to.cut_at(b"value-010", 0);
+    let flags = format!("--endpoints={} {}", from.endpoint, TIMEOUTS.join(" "));
+    let line = format!("make-mirror --prefix=p/ --dest-prefix=to/ --dest-user=writer:w {flags}");
+    let mut mirror =
+        Running::start(command(&program("etcdctl"), &format!("{line} {}", to.endpoint)));
+
+    mirror.runs_until("the first page", &|_| to.has_hung_up(0));
+    compact_after("put p/0000 new; del p/0001; put p/0001a new; del p/0999; del p/1050");
+    to.cut_at(b"value-108", 0);
+    to.restore();
+
+    mirror.runs_until("the last page", &|_| to.has_hung_up(0));
+    compact_after("put p/1000 new; del p/1099; put p/0000 newer");
+    to.restore();
+    mirror.runs_until("the copy", &is_mirrored);
+
+    // The replay has not begun yet.
+    from.cut();
+    compact_after("del p/0002; put p/0003 new");
+    from.restore();
+    mirror.runs_until("another pass", &is_mirrored);
+    source.ok("put p/0004 replayed");
+    mirror.runs_until("the replay", &is_mirrored);
+
+    assert_eq!(
+        destination.ok("get to/1050") + &destination.ok("get to/own"),
+        "to/1050\nown\nto/own\nown\n"
+    );
+    assert!(revision(&destination) < 100, "the writes are batched");
 }
 
 #[test]
