@@ -113,7 +113,8 @@ fn server_keeps_the_lines_that_a_full_pipe_does_not_take() {
     let [client, peer] = ports.each_ref().map(Port::url);
     let line = format!(
         "--log-outputs=stdout,stderr,log --listen-client-urls={client} \
-         --advertise-client-urls={client} --listen-peer-urls={peer}"
+         --advertise-client-urls={client} --listen-peer-urls={peer} \
+         --initial-advertise-peer-urls={peer} --initial-cluster=default={peer}"
     );
     let (out_reader, out_writer) = full_pipe();
     let (error_reader, error_writer) = full_pipe();
