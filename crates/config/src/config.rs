@@ -369,6 +369,8 @@ declare_config! {
         diagnostics: telemetry::Diagnostics = crate::logging::diagnostics(flags),
         /// Set if the configuration was read from a file.
         file: Option<crate::ConfigFile> = None,
+        /// The variable that asks for a root password, as Bitnami's image takes it. It has no effect.
+        root_password_variable: Option<&'static str> = None,
         /// The state of the feature gates.
         feature_gates: FeatureGates = feature_gates,
     }

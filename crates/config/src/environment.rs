@@ -71,3 +71,9 @@ pub fn apply(
 pub fn value<'a>(variables: &'a [(String, String)], name: &str) -> Option<&'a str> {
     variables.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
 }
+
+/// The variable that is set, of those with which Bitnami's image would enable authentication.
+pub fn root_password_variable(variables: &[(String, String)]) -> Option<&'static str> {
+    let is_set = |name: &&str| value(variables, name).is_some_and(|value| !value.is_empty());
+    ["ETCD_ROOT_PASSWORD_FILE", "ETCD_ROOT_PASSWORD"].into_iter().find(is_set)
+}

@@ -216,6 +216,7 @@ fn configure(
     let logging = validate::check(flags, &gates, notices)?;
     let auto_compaction = validate::auto_compaction(flags)?;
     let mut config = Config::from_flags(flags, logging, gates, auto_compaction);
+    config.root_password_variable = environment::root_password_variable(&context.variables);
     warn_of_deprecated_flags(flags, notices);
     notices.extend(ignored::among(flags).map(Notice::Warning));
     if config.name == DEFAULT_NAME {

@@ -6,8 +6,11 @@ use proto::oxetcd::v1::{Certificate, Peer, SelfCheckResponse, Trial, Validity};
 
 use crate::Observation;
 
-/// The one key of a [`Trial`]'s settings in which members may differ.
+/// A key of a [`Trial`]'s settings in which members may differ.
 pub const LEADER_PRIORITY: &str = "leader-priority";
+
+/// Another such key. Its value is the name of a variable that asks for a root password.
+pub const ROOT_PASSWORD_VARIABLE: &str = "root-password-variable";
 
 /// The input of the rules. Reasons and errors in it must be printable.
 #[derive(Clone, Debug)]

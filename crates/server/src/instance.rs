@@ -21,6 +21,7 @@ use crate::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_sto
 use crate::peers::{PeerConnections, StartingPeers};
 use crate::quota_file::QuotaFile;
 use crate::restored_alarms::disarm_when_ready;
+use crate::root_password::warn_if_auth_is_off;
 use crate::router::{OptionalHandlers, Routes};
 use crate::runtimes::within;
 use crate::transport_security::TransportSecurity;
@@ -136,7 +137,10 @@ impl Instance {
         let promoted = promote(config, joiner, &node, &closed, &mut client_tasks);
         client_tasks.spawn(crate::unrestored::watch(unrestored, closed.clone()));
         let disarmed = disarm_when_ready(node.clone(), Arc::clone(disk), config.member_dir());
-        let started = disarmed.then(|()| promoted);
+        let variable = config.root_password_variable;
+        let ready_node = node.clone();
+        let started =
+            disarmed.then(|()| promoted).map(move |()| warn_if_auth_is_off(variable, &ready_node));
         client_tasks.spawn(serve_clients(node, started, serve, Arc::clone(&ready), closed));
         other_tasks.spawn(metrics.serve_metrics(routes, listeners::limits(config), others_closed));
 

@@ -40,6 +40,7 @@ mod proxy;
 mod quota_file;
 mod repairing;
 mod restored_alarms;
+mod root_password;
 mod router;
 mod runtimes;
 mod start_error;

@@ -98,6 +98,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     consistency::version_skew,
     consistency::build_skew,
     flags::fsync_off,
+    security::root_password_ignored,
     security::auth_off,
     security::tls_off,
 ];

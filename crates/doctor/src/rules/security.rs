@@ -184,6 +184,25 @@ pub fn auth_off(facts: &Facts) -> Finding {
     }
 }
 
+pub fn root_password_ignored(facts: &Facts) -> Finding {
+    let evidence = facts.trials().filter_map(|(member, trial)| {
+        let variable = trial.settings.get(crate::ROOT_PASSWORD_VARIABLE)?;
+        let is_open = facts.auth_enabled == Ok(false);
+        is_open.then(|| format!("{}: {} is set", member.label(), name(variable)))
+    });
+    Finding {
+        name: "root-password-ignored",
+        severity: Severity::Warning,
+        summary: "A member's environment has a root password, but authentication is off."
+            .to_owned(),
+        evidence: evidence.collect(),
+        advice: "Only Bitnami's image reads that variable. Enable authentication with a file that \
+                 holds the password, or remove the variable if the cluster is meant to be open.",
+        command: facts.etcdctl("auth enable --root-password-file=FILE"),
+        last_resort: None,
+    }
+}
+
 pub fn auth_not_enabled(facts: &Facts) -> Option<Note> {
     let (_, observation) = facts.observed().find(|(_, it)| it.check.users > 0)?;
     let mut clients = observation.listeners.iter().filter(|it| it.kind() == Kind::Client);

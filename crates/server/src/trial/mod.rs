@@ -59,6 +59,9 @@ impl Trials {
         trial.settings = settings::shared(&self.config, &tokens);
         let priority = self.config.leader_priority.to_string();
         trial.settings.insert(doctor::LEADER_PRIORITY.to_owned(), priority);
+        if let Some(variable) = self.config.root_password_variable {
+            trial.settings.insert(doctor::ROOT_PASSWORD_VARIABLE.to_owned(), variable.to_owned());
+        }
         trial.build = config::Build::current().to_string();
         trial.moved_to = moved::new_urls(&self.config, &self.node);
         trial.start_errors = start::errors(&self.config, &*self.disk, &self.node);
