@@ -1,19 +1,25 @@
 //! `auth enable`, `auth disable` and `auth status`.
 
-use cli::failure::{ERROR, Failure};
+use cli::failure::Failure;
 use cli::{Flag, Spec, flags, write_out};
 use client::{Client, Error, Safety};
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
-    AuthUserAddRequest, AuthUserGrantRoleRequest, AuthUserListRequest,
+    AuthUserGrantRoleRequest,
 };
 
+use super::auth_root;
 use crate::context::Context;
 
 const CREATE_ROOT: Flag<bool> = Flag::new(
     "create-root",
     "first add the user root, whom the certificate in --cert identifies (oxetcd only)",
+);
+const ROOT_PASSWORD_FILE: Flag<String> = Flag::new(
+    "root-password-file",
+    "first add the user root with the password in this file; safe to run again, and fails if \
+     root has another password (oxetcd only)",
 );
 
 /// Declares the subcommands and their flags.
@@ -24,7 +30,10 @@ pub fn spec() -> Spec {
         summary: "Enables or disables authentication",
         commands: vec![
             command("disable", "Disables authentication"),
-            Spec { flags: flags![CREATE_ROOT], ..command("enable", "Enables authentication") },
+            Spec {
+                flags: flags![CREATE_ROOT, ROOT_PASSWORD_FILE],
+                ..command("enable", "Enables authentication")
+            },
             command("status", "Shows whether authentication is enabled"),
         ],
         ..Spec::default()
@@ -40,15 +49,13 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         let message = format!("auth {which} command does not accept any arguments");
         return Err(Failure::arguments(message));
     }
+    if which == "enable" {
+        Box::pin(run_enable(context)).await?;
+        return write_out(b"Authentication Enabled\n");
+    }
+
     let client = context.client().await?;
     match which {
-        "enable" => {
-            match context.arguments.get(CREATE_ROOT) {
-                true => Box::pin(enable_with_new_root(context, &client)).await?,
-                false => context.timed(enable(&client)).await?,
-            }
-            write_out(b"Authentication Enabled\n")
-        }
         "disable" => {
             let request = AuthDisableRequest {};
             context.timed(client.send(Safety::Write, &request)).await?;
@@ -61,37 +68,23 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     }
 }
 
-/// Adds root if it is missing, and enables authentication. Only then does it show whether members
-/// take the caller for root. So root gets a random password, which any failure reveals.
-async fn enable_with_new_root(context: &Context, client: &Client) -> Result<(), Failure> {
-    let mut random = [0; 16];
-    getrandom::fill(&mut random).map_err(|error| Failure::new(ERROR, error))?;
-    let password = format!("{:032x}", u128::from_be_bytes(random));
-    let request = AuthUserAddRequest {
-        name: "root".into(),
-        password: password.clone(),
-        ..Default::default()
-    };
-    let mut is_new = true;
-    let steps = async {
-        if let Err(error) = client.send(Safety::Write, &request).await {
-            is_new = error.known() != Some(EtcdError::UserAlreadyExist);
-            if is_new {
-                return Err(error);
-            }
+async fn run_enable(context: &Context) -> Result<(), Failure> {
+    let creates_root = context.arguments.get(CREATE_ROOT);
+    // An empty path, as from an unset variable, must not fall back to the plain command.
+    if context.arguments.changed(ROOT_PASSWORD_FILE) {
+        if creates_root {
+            let message = "--create-root and --root-password-file cannot be combined";
+            return Err(Failure::arguments(message));
         }
-        enable(client).await?;
-        client.send(Safety::Read, &AuthUserListRequest {}).await
-    };
-    match context.timed(steps).await {
-        Err(error) if is_new => {
-            let message = format!(
-                "{error}\n--create-root needs a --cert for root, and members with --client-cert-auth. \
-                 If root was added, log in with --user=root:{password}"
-            );
-            Err(Failure::new(ERROR, message))
-        }
-        result => Ok(result.map(drop)?),
+        let password = auth_root::read_password(&context.arguments.get(ROOT_PASSWORD_FILE))?;
+        let client = context.client().await?;
+        return auth_root::enable_with_password(context, &client, &password).await;
+    }
+
+    let client = context.client().await?;
+    match creates_root {
+        true => auth_root::enable_with_certificate(context, &client).await,
+        false => Ok(context.timed(enable(&client)).await?),
     }
 }
 

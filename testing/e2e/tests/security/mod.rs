@@ -3,5 +3,6 @@
 mod authorization;
 mod repair;
 mod revocation;
+mod root_user;
 mod setup;
 mod tls;

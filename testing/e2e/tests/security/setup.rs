@@ -185,18 +185,3 @@ fn go_member_and_client_accept_the_files() {
     shell.wait_for(&get, |output| output == "key\nvalue\n");
     shell.wait_for_unsafe("etcdctl doctor --after-rotation-step=trust", "a: did not report its");
 }
-
-#[test]
-fn create_root_with_another_certificate_locks_no_one_out() {
-    let (mut shell, mut ports) = (Shell::default(), Vec::new());
-    let printed =
-        shell.ok(&format!("etcdutl init --members={} --out=pki", member("a", &mut ports)));
-    shell.ok("cd pki; etcdutl cert user alice");
-    shell.deploy("{a,users}");
-    let _member = shell.start(&printed[0]);
-    shell.setup = AS_ALICE.to_owned();
-    shell.wait_for("etcdctl endpoint health 2>&1", |it| it.contains("is healthy"));
-    let error = shell.run(&printed[2]).err();
-    let (_, login) = error.split_once("log in with ").unwrap();
-    shell.ok(&format!("etcdctl auth disable {login}"));
-}

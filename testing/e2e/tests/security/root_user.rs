@@ -1,0 +1,149 @@
+//! The flags of `auth enable` that add the user root, and the variable that does not.
+
+use e2e::operator::{Shell, member};
+use harness::{Background, Port};
+
+const CREATE_ROOT: &str = "etcdctl auth enable --create-root";
+const WITH_FILE: &str = "etcdctl auth enable --root-password-file";
+const LOG_WARNING: &str = "the root password in the environment has no effect";
+const FINDING: &str = "WARNING root-password-ignored";
+
+/// The secure set-up of one member, which does not run yet. `etcdctl` has root's certificate.
+fn set_up() -> (Shell, Vec<Port>) {
+    let mut shell = Shell::default();
+    let mut ports = Vec::new();
+    shell.ok(&format!("etcdutl init --members={} --out=pki", member("a", &mut ports)));
+    shell.ok("echo 'bcrypt-cost: 4' >>pki/a/etcd.yaml; echo hunter2 >right; printf other >wrong");
+    shell.setup = ". pki/root.env".to_owned();
+    (shell, ports)
+}
+
+/// Starts the member with an empty log, and waits until it is ready.
+fn start(shell: &Shell, variables: &str) -> Background {
+    shell.ok(": >background.log");
+    let member = shell.spawn(&format!("exec env {variables} etcd --config-file=pki/a/etcd.yaml"));
+    shell.wait_for("cat background.log", |log| log.contains("ready to serve client requests"));
+    member
+}
+
+/// Runs a command that must fail with `part` in its error, and returns that error.
+#[track_caller]
+fn fails(shell: &Shell, line: &str, part: &str) -> String {
+    let finished = shell.run(line);
+    assert!(finished.code != 0 && finished.err().contains(part), "{line}: {}", finished.err());
+    finished.err()
+}
+
+#[track_caller]
+fn assert_unchanged(shell: &Shell) {
+    assert_eq!(shell.run("etcdctl user list").out(), "");
+    assert!(shell.run("etcdctl auth status").out().contains("Status: false"));
+}
+
+#[test]
+fn a_root_password_variable_is_reported_until_auth_is_on() {
+    let (shell, _ports) = set_up();
+    let log = || shell.run("cat background.log").out();
+    let doctor = || shell.run("etcdctl doctor").out();
+
+    let member = start(&shell, "ETCD_ROOT_PASSWORD=");
+    assert!(!log().contains(LOG_WARNING) && !doctor().contains(FINDING));
+    drop(member);
+
+    for variable in ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"] {
+        let _member = start(&shell, &format!("{variable}=hunter2"));
+        assert!(log().contains(LOG_WARNING) && !log().contains("hunter2"), "{}", log());
+        let report = doctor();
+        assert!(report.contains(FINDING) && !report.contains("hunter2"), "{report}");
+        assert!(report.contains(&format!("a: {variable} is set")), "{report}");
+    }
+
+    let member = start(&shell, "ETCD_ROOT_PASSWORD=hunter2");
+    shell.ok(&format!("{WITH_FILE}=right"));
+    shell.wait_for_green("etcdctl doctor");
+    drop(member);
+    let _member = start(&shell, "ETCD_ROOT_PASSWORD=hunter2");
+    assert!(!log().contains(LOG_WARNING), "{}", log());
+}
+
+#[test]
+fn enabling_with_a_password_file_can_be_repeated_and_keeps_the_password() {
+    let (mut shell, _ports) = set_up();
+    shell.ok("cd pki; etcdutl cert user alice");
+    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let _member = start(&shell, "");
+
+    shell.ok("echo >empty");
+    fails(&shell, &format!("{WITH_FILE}=empty"), "the file has no password");
+    fails(&shell, &format!("{WITH_FILE}=missing"), "\"missing\": No such file");
+    fails(&shell, &format!("{WITH_FILE}="), "No such file");
+    fails(&shell, &format!("{WITH_FILE}=right --create-root"), "cannot be combined");
+    assert_unchanged(&shell);
+
+    // An earlier run may have been interrupted before it granted the role.
+    shell.ok("etcdctl user add root:hunter2; etcdctl role add root");
+    shell.ok(&format!("{WITH_FILE}=right; {WITH_FILE}=right"));
+    fails(&shell, "etcdctl put key value", "permission denied");
+    fails(&shell, &format!("{WITH_FILE}=wrong"), "root has another password");
+
+    shell.ok("etcdctl auth disable --user=root:hunter2");
+    fails(&shell, &format!("{WITH_FILE}=wrong"), "authentication is on, but root has another");
+    shell.ok("etcdctl put key value --user=root:hunter2");
+}
+
+#[test]
+fn create_root_changes_nothing_if_the_caller_would_lose_access() {
+    let (mut shell, ports) = set_up();
+    shell.ok("cd pki; etcdutl cert user alice");
+    let member = start(&shell, "");
+    let as_alice = format!(". pki/users/alice/alice.env; {CREATE_ROOT}");
+    fails(&shell, &as_alice, "\"alice\" is not a user with the root role");
+    fails(&shell, &format!("{CREATE_ROOT} --user=root:new"), "nothing was changed");
+    assert_unchanged(&shell);
+    drop(member);
+
+    let url = format!("https://127.0.0.1:{}", ports[0].number());
+    let files = "--cert-file=pki/a/tls/server.crt --key-file=pki/a/tls/server.key";
+    let peer_url = format!("http://127.0.0.1:{}", ports[1].number());
+    let _member = shell.spawn(&format!(
+        "exec etcd --listen-client-urls={url} --advertise-client-urls={url} \
+         --listen-peer-urls={peer_url} {files}"
+    ));
+    shell.wait_for_health();
+    fails(&shell, CREATE_ROOT, "the member does not check client certificates");
+    shell.setup.push_str("; unset ETCDCTL_CERT ETCDCTL_KEY");
+    fails(&shell, CREATE_ROOT, "no --cert is given");
+    assert_unchanged(&shell);
+}
+
+#[test]
+fn create_root_accepts_the_certificate_of_another_administrator() {
+    let (mut shell, _ports) = set_up();
+    shell.ok("cd pki; etcdutl cert user alice");
+    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let _member = start(&shell, "");
+    shell.ok("etcdctl user add --no-password alice; etcdctl user grant-role alice root");
+    shell.ok(CREATE_ROOT);
+    assert!(shell.run("etcdctl auth status").out().contains("Status: true"));
+}
+
+/// Such a member requires a certificate, but takes no user from it.
+#[test]
+fn create_root_locks_no_one_out_of_a_member_that_only_has_a_trusted_ca() {
+    let (shell, _ports) = set_up();
+    shell.ok("sed -i 's/client-cert-auth: true/client-cert-auth: false/' pki/a/etcd.yaml");
+    let _member = start(&shell, "");
+    let error = fails(&shell, CREATE_ROOT, "--client-cert-auth");
+    let login = error.lines().find_map(|line| line.split_once("log in with ")).unwrap().1;
+    shell.ok(&format!("etcdctl auth disable {login}"));
+}
+
+#[test]
+fn after_a_timeout_both_flags_say_to_run_the_command_again() {
+    let (shell, _ports) = set_up();
+    for line in [CREATE_ROOT.to_owned(), format!("{WITH_FILE}=right")] {
+        let line = format!("ETCDCTL_COMMAND_TIMEOUT=200ms {line}");
+        let error = fails(&shell, &line, "Run the command again");
+        assert!(!error.contains("--cert"), "{error}");
+    }
+}
