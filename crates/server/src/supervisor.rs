@@ -156,13 +156,17 @@ impl Supervisor {
                 // A member that has served was removed on purpose.
                 let removed =
                     instance.unready_member().filter(|_| matches!(reason, ExitReason::Removed));
-                return match (instance.stop_gracefully(&reason).await, removed) {
+                let next = match (instance.stop_gracefully(&reason).await, removed) {
                     (Err(error), _) => self.fail(error),
                     (Ok(()), Some(removed)) if may_restart(&self.config) => {
                         self.rejoin(removed).await
                     }
                     (Ok(()), _) => Next::Exit,
                 };
+                if matches!((reason, &next), (ExitReason::Removed, Next::Exit)) {
+                    log_removal(&self.config);
+                }
+                return next;
             }
             ExitReason::Corrupt(reason) if may_restart(&self.config) => {
                 tracing::error!(error = %reason,
@@ -224,6 +228,22 @@ impl Supervisor {
 enum Next {
     Restart,
     Exit,
+}
+
+/// Says how a removed member can return, since a restart on the same data only exits again.
+fn log_removal(config: &Config) {
+    let hint = match config.join {
+        Some(_) => {
+            "To add it again, start it with empty data and WAL directories. In Kubernetes, delete \
+             its volume claim and then its pod."
+        }
+        None => {
+            "To add it again, start it with empty data and WAL directories, and with --join or the \
+             settings that `etcdctl member add` prints."
+        }
+    };
+    tracing::warn!("data-dir" = %config.data_dir.display(), hint,
+        "this member was removed, and exits at every start with this data");
 }
 
 /// A restart reuses the configuration, so `--force-new-cluster` would remove all peers again.

@@ -210,3 +210,28 @@ fn a_server_that_responds_403_at_a_peer_url_does_not_stop_the_member() {
     });
     put(&member.endpoint());
 }
+
+#[test]
+fn a_removed_member_says_at_each_start_how_to_add_it_again() {
+    let mut cluster = one_and_a_spare();
+    let membership = Membership::through(&cluster.members()[0].endpoint());
+    let member = cluster.member(1);
+    runtime().block_on(membership.add_learner(&member.peer_url()));
+    member.start().unwrap();
+    let learner = runtime().block_on(membership.list()).into_iter().find(|it| it.is_learner);
+    runtime().block_on(membership.remove(learner.unwrap().id));
+
+    let hint_at_exit = |member: &mut harness::Member| {
+        assert_eq!(member.wait_exit(DEADLINE).unwrap().code, 0);
+        let is_removal = |line: &LogLine| line.message.starts_with("this member was removed");
+        let line = member.log().into_iter().rfind(is_removal).expect("a line with the remedy");
+        line.fields["hint"].to_string()
+    };
+    assert!(hint_at_exit(member).contains("etcdctl member add"));
+
+    let first = cluster.members()[0].address.client;
+    let member = cluster.member(1);
+    member.options.arguments.push(format!("--join=http://{first}"));
+    member.spawn().unwrap();
+    assert!(hint_at_exit(member).contains("delete its volume claim"));
+}
