@@ -3,6 +3,7 @@
 # Each value, with the names that it has in other charts or after a lost indentation.
 values:
   antiAffinity: []
+  auth.enableJob: []
   auth.passwordSecret: [passwordSecret, auth.existingSecret, auth.rbac.existingSecret]
   auth.user: [auth.username]
   backup.credentialsSecret: [credentialsSecret, backup.existingSecret]
@@ -61,7 +62,7 @@ switches:
   - names: [auth.enabled, auth.rbac.enabled, auth.rbac.create, auth.password, auth.rootPassword, auth.rbac.rootPassword]
     value: auth.passwordSecret
     unknownWith: tls.joinSecret
-    advice: turn authentication on with `etcdctl auth enable`, and give the members auth.passwordSecret or tls.joinSecret
+    advice: turn authentication on with auth.enableJob or `etcdctl auth enable`, and give the members auth.passwordSecret or tls.joinSecret
   - names: [persistence.enabled]
     always: true
     advice: each member always has a volume

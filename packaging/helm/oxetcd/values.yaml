@@ -41,6 +41,9 @@ tls:
 auth:
   user: root
   passwordSecret: ""
+  # Runs a job at each installation and upgrade, which adds root with that password and enables
+  # authentication. It fails if root has another password.
+  enableJob: false
 
 backup:
   # s3://bucket/prefix, or file:///dir together with existingClaim. Empty for no backup.

@@ -133,6 +133,30 @@ true
 {{- toYaml $context -}}
 {{- end -}}
 
+{{- define "oxetcd.image" -}}
+{{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toString) | quote }}
+{{- end -}}
+
+{{/* The fields that the specs of all pods share. */}}
+{{- define "oxetcd.podSettings" -}}
+automountServiceAccountToken: false
+# A service named etcd would otherwise set ETCD_* variables.
+enableServiceLinks: false
+{{- range $key := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
+{{- with index $.Values $key }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - {{ ternary . (dict "name" (toString .)) (kindIs "map" .) | toJson }}
+  {{- end }}
+{{- end }}
+securityContext:
+  {{- include "oxetcd.podSecurityContext" . | nindent 2 }}
+{{- end -}}
+
 {{/*
 A renamed StatefulSet would start on empty volumes. If a recovery has deleted it, its claims show the
 name. An ordinary installation or upgrade lists no objects, so it needs no permission for that.
@@ -195,6 +219,9 @@ ignored fullnameOverride, so that value alone does not show what the StatefulSet
 {{- end -}}
 {{- if ne (empty .Values.tls.serverSecret) (empty .Values.tls.joinSecret) -}}
 {{- fail "set both tls.serverSecret and tls.joinSecret, or neither" -}}
+{{- end -}}
+{{- if and (include "oxetcd.isOn" .Values.auth.enableJob) (or (empty .Values.auth.passwordSecret) (ne .Values.auth.user "root")) -}}
+{{- fail "auth.enableJob needs auth.passwordSecret, and root as auth.user" -}}
 {{- end -}}
 {{- if ne (hasPrefix "file://" .Values.backup.url) (not (empty .Values.backup.existingClaim)) -}}
 {{- fail "set both a file:// backup.url and backup.existingClaim, or neither" -}}

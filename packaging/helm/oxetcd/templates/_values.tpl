@@ -15,7 +15,7 @@ message shows a value, since it may be a password.
     {{- end -}}
     {{- $value = get $value . -}}
   {{- end -}}
-  {{- if eq $path "monitoring.enabled" -}}
+  {{- if has $path (list "auth.enableJob" "monitoring.enabled") -}}
     {{- $value = include "oxetcd.isOn" $value | eq "true" -}}
   {{- end -}}
   {{- $_ := set $actual $path $value -}}

@@ -28,22 +28,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      automountServiceAccountToken: false
-      # A service named etcd would otherwise set ETCD_* variables.
-      enableServiceLinks: false
-      {{- range $key := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
-      {{- with index $.Values $key }}
-      {{ $key }}: {{ toJson . }}
-      {{- end }}
-      {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - {{ ternary . (dict "name" (toString .)) (kindIs "map" .) | toJson }}
-        {{- end }}
-      {{- end }}
-      securityContext:
-        {{- include "oxetcd.podSecurityContext" . | nindent 8 }}
+      {{- include "oxetcd.podSettings" . | nindent 6 }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
@@ -63,7 +48,7 @@ spec:
           {{- end }}
       containers:
         - name: etcd
-          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toString) | quote }}
+          image: {{ include "oxetcd.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [/usr/local/bin/etcd]
           args:
