@@ -10,6 +10,7 @@
 //!
 //! Invariant: a load yields what a scan of the records yields, even during a compaction. So an index
 //! is saved only while it has exactly the database's records, and a load omits the removed ones.
+//! The saved index has only current leases, so its superseded puts are loaded as possibly leased.
 
 use std::ops::ControlFlow;
 
@@ -76,14 +77,18 @@ impl ReadView {
         Ok(draft)
     }
 
-    /// Whether both views have the same keys, with the same revisions and versions. For tests: copies
-    /// both indexes.
+    /// Whether both views have the same keys, with the same revisions and versions, and agree on which
+    /// keys have a lease now. For tests: copies both indexes.
     #[must_use]
     pub fn has_same_index(&self, other: &Self) -> bool {
         let copy = |index: &Index| {
             let mut keys = Vec::new();
             let _ = index.visit_entries::<()>(&mut |key, entries| {
-                keys.push((key.to_vec(), entries.to_vec()));
+                let mut entries = entries.to_vec();
+                for superseded in entries.iter_mut().rev().skip(1) {
+                    superseded.may_have_lease = false;
+                }
+                keys.push((key.to_vec(), entries));
                 ControlFlow::Continue(())
             });
             keys
@@ -151,7 +156,7 @@ impl Load<'_> {
         emit: &mut impl FnMut(IndexBatch),
     ) -> Option<()> {
         while !rest.is_empty() {
-            let (shared, suffix, entry, lease) = take_row(&mut rest)?;
+            let (shared, suffix, mut entry, lease) = take_row(&mut rest)?;
             let (replaced, revision) = (self.key.get(shared..)?, Some(entry.revision));
             let is_ordered = match order {
                 Order::Key => (replaced, self.previous) < (suffix, revision),
@@ -163,6 +168,9 @@ impl Load<'_> {
             (self.previous, self.newest) = (revision, self.newest.max(revision));
             if self.saved.removed().binary_search(&entry.revision).is_ok() {
                 continue;
+            }
+            if order == Order::Key && entry.is_live() && repeats_key(rest, self.key.len()) {
+                entry.may_have_lease = true;
             }
             let (row, scan) = (Row { key: &self.key, entry, lease }, &mut self.scan);
             // In the saved index, no earlier row of the key has a lease to be removed.
@@ -197,6 +205,14 @@ fn put_row(out: &mut Vec<u8>, shared: usize, row: &Row<'_>) {
     varint::put(out, lease.get() as u64);
 }
 
+/// Whether the first row of `rest` has the same key as the row before it, whose key has `key_len`
+/// bytes. The rows of a key are in one frame.
+#[inline]
+fn repeats_key(mut rest: &[u8], key_len: usize) -> bool {
+    let mut next_number = || varint::take(&mut rest).ok();
+    next_number() == Some(key_len as u64) && next_number() == Some(0)
+}
+
 /// Consumes a row. Its key is returned as the number of shared bytes, and the rest.
 #[inline]
 fn take_row<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8], Entry, LeaseId)> {
@@ -211,6 +227,7 @@ fn take_row<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8], Entry, LeaseId)
     if sub & 1 == 1 {
         return Some((shared, suffix, Entry::tombstone(revision), LeaseId::NONE));
     }
-    let entry = Entry { create: main - age, version, ..Entry::created(revision) };
+    let may_have_lease = lease.is_some();
+    let entry = Entry { create: main - age, version, may_have_lease, ..Entry::created(revision) };
     (age <= main).then_some((shared, suffix, entry, lease))
 }

@@ -130,7 +130,9 @@ impl<'a> Row<'a> {
         if !(0..=revision.main).contains(&create) || version < 0 {
             return Err("a valid create revision and version");
         }
-        Ok(Self { key, entry: Entry { create, version, ..Entry::created(revision) }, lease })
+        let may_have_lease = lease.is_some();
+        let entry = Entry { create, version, may_have_lease, ..Entry::created(revision) };
+        Ok(Self { key, entry, lease })
     }
 }
 

@@ -113,7 +113,7 @@ impl<'a> Write<'a> {
     /// Writes a key.
     pub(crate) fn put(&mut self, key: &Bytes, value: &[u8], lease: LeaseId) {
         let revision = self.next_revision();
-        let entry = self.store.index.put(key, revision);
+        let entry = self.store.index.put(key, revision, lease);
         let record = Record {
             key,
             create_revision: entry.create,

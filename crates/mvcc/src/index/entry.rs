@@ -25,26 +25,34 @@ pub(crate) struct Entry {
     /// The number of puts since the key was created, including this one.
     pub(crate) version: i64,
     pub(crate) kind: Kind,
+    /// If false, the record has no lease, so a keys-only read need not fetch it. It is exact except
+    /// in a superseded entry from the index file, which stores only current leases.
+    pub(crate) may_have_lease: bool,
 }
 
 impl Entry {
     /// The first write of a key, or the first after a deletion.
     pub(crate) const fn created(revision: Revision) -> Self {
-        Self { revision, create: revision.main, version: 1, kind: Kind::Put }
+        Self { revision, create: revision.main, version: 1, kind: Kind::Put, may_have_lease: false }
     }
 
     /// A deletion.
     pub(crate) const fn tombstone(revision: Revision) -> Self {
-        Self { revision, create: revision.main, version: 0, kind: Kind::Tombstone }
+        Self {
+            revision,
+            create: revision.main,
+            version: 0,
+            kind: Kind::Tombstone,
+            may_have_lease: false,
+        }
     }
 
-    /// The entry of a put that follows this entry.
-    pub(crate) const fn rewritten(&self, revision: Revision) -> Self {
+    /// The entry of a put that follows this entry. The create revision and version of `put` are
+    /// ignored.
+    pub(crate) const fn rewritten(&self, put: &Self) -> Self {
         match self.kind {
-            Kind::Tombstone => Self::created(revision),
-            Kind::Put => {
-                Self { revision, create: self.create, version: self.version + 1, kind: Kind::Put }
-            }
+            Kind::Tombstone => Self { create: put.revision.main, version: 1, ..*put },
+            Kind::Put => Self { create: self.create, version: self.version + 1, ..*put },
         }
     }
 
@@ -95,7 +103,7 @@ impl Entry {
             (self.revision.sub as u64) << 2 | u64::from(bit) << 1 | u64::from(tombstone),
         );
         varint::put(out, (self.revision.main - self.create) as u64);
-        varint::put(out, self.version as u64);
+        varint::put(out, (self.version as u64) << 1 | u64::from(self.may_have_lease));
     }
 
     /// Consumes what [`pack`](Self::pack) wrote from the front of `rest`.
@@ -103,10 +111,12 @@ impl Entry {
     pub(super) fn unpack(main: i64, rest: &mut &[u8]) -> (Self, bool) {
         let head = unpack_varint(rest);
         let create = main - unpack_varint(rest) as i64;
-        let version = unpack_varint(rest) as i64;
+        let tail = unpack_varint(rest);
+        let version = (tail >> 1) as i64;
+        let may_have_lease = tail & 1 == 1;
         let kind = if head & 1 == 1 { Kind::Tombstone } else { Kind::Put };
         let revision = Revision::new(main, (head >> 2) as i64);
-        (Self { revision, create, version, kind }, head & 2 == 2)
+        (Self { revision, create, version, kind, may_have_lease }, head & 2 == 2)
     }
 }
 

@@ -34,7 +34,7 @@ mod tests;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use types::{KeyRange, Revision};
+use types::{KeyRange, LeaseId, Revision};
 
 use branch::{Bounds, Branch, Child, Others, Siblings};
 pub(crate) use compact::Removed;
@@ -210,8 +210,9 @@ impl Index {
     ///
     /// # Panics
     /// If the revision is not above the key's latest revision.
-    pub(crate) fn put(&mut self, key: &[u8], revision: Revision) -> Entry {
-        let change = Change { key, entry: Entry::created(revision) };
+    pub(crate) fn put(&mut self, key: &[u8], revision: Revision, lease: LeaseId) -> Entry {
+        let entry = Entry { may_have_lease: lease.is_some(), ..Entry::created(revision) };
+        let change = Change { key, entry };
         self.apply(&[change]).expect("a change has an outcome")
     }
 

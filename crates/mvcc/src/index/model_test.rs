@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use env::{Rng, SeededRng};
-use types::{KeyRange, Revision};
+use types::{KeyRange, LeaseId, Revision};
 
 use super::{Direction, Entry, Index, IndexBuilder, RecordBuffer};
 
@@ -28,7 +28,7 @@ impl Model {
         self.keys.iter().filter(|(key, _)| range.contains(key)).filter_map(visible).collect()
     }
 
-    fn put(&mut self, key: &[u8], revision: Revision) -> Entry {
+    fn put(&mut self, key: &[u8], revision: Revision, lease: LeaseId) -> Entry {
         let entries = self.keys.entry(key.to_vec()).or_default();
         let entry = match entries.last() {
             Some(last) if last.is_live() => {
@@ -36,6 +36,7 @@ impl Model {
             }
             _ => Entry::created(revision),
         };
+        let entry = Entry { may_have_lease: lease.is_some(), ..entry };
         entries.push(entry);
         entry
     }
@@ -160,8 +161,9 @@ impl Run {
             let revision = |sub| Revision::new(self.revision, sub);
             if self.rng.below(4) > 0 {
                 let key = self.keys.pick(&mut self.rng);
-                let found = self.index.put(&key, revision(sub));
-                assert_eq!(found, self.model.put(&key, revision(sub)), "seed {}", self.seed);
+                let lease = LeaseId((self.revision + sub) % 2);
+                let found = self.index.put(&key, revision(sub), lease);
+                assert_eq!(found, self.model.put(&key, revision(sub), lease), "seed {}", self.seed);
                 sub += 1;
                 continue;
             }
@@ -325,9 +327,9 @@ fn few_keys_with_long_histories_agree_with_the_model() {
 #[test]
 fn tombstone_at_the_compact_revision_survives_until_the_next_compaction() {
     let mut index = Index::default();
-    index.put(b"key", Revision::new(2, 0));
+    index.put(b"key", Revision::new(2, 0), LeaseId::NONE);
     index.delete(&[b"key"], Revision::new(3, 0));
-    index.put(b"other", Revision::new(4, 0));
+    index.put(b"other", Revision::new(4, 0), LeaseId::NONE);
     index.compact(3, usize::MAX);
     assert_eq!(index.newest(b"key", 3), Some(Entry::tombstone(Revision::new(3, 0))));
     assert_eq!(index.get(b"key", 3), None);
@@ -339,10 +341,10 @@ fn tombstone_at_the_compact_revision_survives_until_the_next_compaction() {
 #[test]
 fn version_and_create_revision_reset_after_a_delete() {
     let mut index = Index::default();
-    index.put(b"key", Revision::new(2, 0));
-    index.put(b"key", Revision::new(3, 0));
+    index.put(b"key", Revision::new(2, 0), LeaseId::NONE);
+    index.put(b"key", Revision::new(3, 0), LeaseId::NONE);
     index.delete(&[b"key"], Revision::new(4, 0));
-    let entry = index.put(b"key", Revision::new(5, 1));
+    let entry = index.put(b"key", Revision::new(5, 1), LeaseId::NONE);
     assert_eq!((entry.create, entry.version), (5, 1));
     let before = index.get(b"key", 3).unwrap();
     assert_eq!((before.create, before.version), (2, 2));
@@ -376,7 +378,7 @@ fn a_key_of_20_bytes_costs_at_most_60() {
         // Random keys share almost no prefix, which is the worst case.
         let mut key = [0; 20];
         rng.fill(&mut key);
-        index.put(&key, Revision::new(1_000_000_000 + main, 0));
+        index.put(&key, Revision::new(1_000_000_000 + main, 0), LeaseId::NONE);
     }
     let each = index.heap_bytes() as f64 / count as f64;
     assert!(each <= 60.0, "{each} bytes per key");
@@ -387,7 +389,7 @@ fn a_key_of_20_bytes_costs_at_most_60() {
 fn a_key_with_many_revisions_costs_a_few_bytes_each() {
     let mut index = Index::default();
     for main in 2..100_002 {
-        index.put(b"key", Revision::new(main, 0));
+        index.put(b"key", Revision::new(main, 0), LeaseId::NONE);
     }
     index.check_invariants();
     let each = index.heap_bytes() / 100_000;
@@ -401,7 +403,7 @@ fn a_key_with_many_revisions_costs_a_few_bytes_each() {
 fn compaction_shrinks_the_tree() {
     let mut index = Index::default();
     for main in 0..20_000_i64 {
-        index.put(format!("{main:08}").as_bytes(), Revision::new(main + 2, 0));
+        index.put(format!("{main:08}").as_bytes(), Revision::new(main + 2, 0), LeaseId::NONE);
     }
     for main in 0..20_000_i64 {
         if main % 100 > 0 {
@@ -418,11 +420,11 @@ fn compaction_shrinks_the_tree() {
 fn writes_and_compactions_copy_only_the_affected_path() {
     let mut index = Index::default();
     for main in 0..20_000_i64 {
-        index.put(format!("{main:08}").as_bytes(), Revision::new(main + 2, 0));
+        index.put(format!("{main:08}").as_bytes(), Revision::new(main + 2, 0), LeaseId::NONE);
     }
     let depth = index.depth();
     let before = index.clone();
-    index.put(b"00007000", Revision::new(30_000, 0));
+    index.put(b"00007000", Revision::new(30_000, 0), LeaseId::NONE);
     assert_eq!(index.nodes_not_in(&before), depth);
     let overwritten = index.clone();
     index.compact(29_999, usize::MAX);
@@ -438,7 +440,11 @@ fn length_of_the_live_keys_is_estimated_from_all_parts_of_the_index() {
     assert_eq!(index.live_key_bytes(), 0);
     for main in 0..10_000_i64 {
         let width = if main < 5000 { 10 } else { 90 };
-        index.put(format!("{main:08}{:1$}", "", width - 8).as_bytes(), Revision::new(main + 2, 0));
+        index.put(
+            format!("{main:08}{:1$}", "", width - 8).as_bytes(),
+            Revision::new(main + 2, 0),
+            LeaseId::NONE,
+        );
     }
     assert!((400_000..600_000).contains(&index.live_key_bytes()), "{}", index.live_key_bytes());
 }
@@ -446,11 +452,11 @@ fn length_of_the_live_keys_is_estimated_from_all_parts_of_the_index() {
 #[test]
 fn revisions_since_visits_only_the_new_entries_of_the_range() {
     let mut index = Index::default();
-    index.put(b"quiet", Revision::new(1, 0));
+    index.put(b"quiet", Revision::new(1, 0), LeaseId::NONE);
     // Three entries for each main revision, so that some revisions span two chunks.
     let busy: Vec<_> = (6..3000).map(|at| Revision::new(at / 3, at % 3)).collect();
     for revision in &busy {
-        index.put(b"busy", *revision);
+        index.put(b"busy", *revision, LeaseId::NONE);
     }
     index.delete(&[b"quiet"], Revision::new(1000, 0));
     let quiet = index.revisions_since(&KeyRange::From("q".into()), 2, &mut 3);

@@ -23,8 +23,8 @@ pub(super) enum Node {
 #[derive(Clone, Copy)]
 pub(super) struct Change<'a> {
     pub(super) key: &'a [u8],
-    /// The entry to store if the key is new. For a put of an existing key, only the revision is
-    /// used.
+    /// The entry to store if the key is new. A put of an existing key derives its create
+    /// revision and version from the key's previous entry.
     pub(super) entry: Entry,
 }
 
@@ -239,7 +239,7 @@ fn change(
     for change in changes {
         assert!(head.revision < change.revision, "{change:?} follows {head:?}");
         let next = match change.kind {
-            Kind::Put => head.rewritten(change.revision),
+            Kind::Put => head.rewritten(&change),
             Kind::Tombstone => change,
         };
         if !head.is_live() && !next.is_live() {

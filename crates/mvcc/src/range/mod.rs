@@ -1,7 +1,7 @@
 //! Range requests with all their options, served from a view with the semantics of Go etcd 3.7.
 //!
-//! Only records that appear in the response are read. Filters, counts, `keys_only` and all sort
-//! targets except the value need only the index.
+//! Only records that appear in the response are read. Filters, counts and all sort targets except
+//! the value need only the index. So does `keys_only`, for keys without a lease.
 
 mod draft;
 mod fields;
@@ -49,8 +49,8 @@ impl ReadView {
     /// Executes a range request.
     ///
     /// `count` is the number of keys in the range at the revision, regardless of limit and filters.
-    /// `more` is set if the limit truncated the result. `keys_only` also omits leases, unless the
-    /// sort target is VALUE. Keys that sort as equal stay in key order.
+    /// `more` is set if the limit truncated the result. `keys_only` omits values but keeps leases, as
+    /// Go etcd does before 3.7. Keys that sort as equal stay in key order.
     ///
     /// # Errors
     /// [`Error::FutureRevision`](crate::Error::FutureRevision),
@@ -161,10 +161,29 @@ impl ReadView {
         }
         found.truncate(page);
         if selection.keys_only {
-            self.spend(found.iter().map(|found| found.key.len()).sum())?;
-            return Ok(found.iter().map(key_only).collect());
+            return self.without_values(&found);
         }
         self.fetch(&found)
+    }
+
+    /// The encoded key-values of `found` without their values. Records are read only for leases.
+    fn without_values(&self, found: &[Found<'_>]) -> Result<Vec<Bytes>> {
+        let mut kvs = Vec::with_capacity(found.len());
+        let mut leased = Vec::new();
+        let mut leased_positions = Vec::new();
+        self.spend(found.iter().map(|found| found.key.len()).sum())?;
+        for (position, found) in found.iter().enumerate() {
+            if found.entry.may_have_lease {
+                leased.push(*found);
+                leased_positions.push(position);
+                kvs.push(Bytes::new());
+            } else {
+                kvs.push(unleased_key(found));
+            }
+        }
+
+        self.scan(&leased, |at, record| kvs[leased_positions[at]] = without_value(&record))?;
+        Ok(kvs)
     }
 
     fn page_by_value(
@@ -293,8 +312,17 @@ const fn field(target: SortTarget, entry: &Entry) -> i64 {
     }
 }
 
-/// The encoded key-value without its value and lease.
-fn key_only(found: &Found<'_>) -> Bytes {
+fn parsed(record: &[u8]) -> Record<'_> {
+    Record::parse(record).expect("records are validated when they are read")
+}
+
+/// The keys-only form of a record that has been read.
+fn without_value(record: &[u8]) -> Bytes {
+    Record { value: b"", ..parsed(record) }.encode()
+}
+
+/// The keys-only form of a key without a lease, which the index holds in full.
+fn unleased_key(found: &Found<'_>) -> Bytes {
     let Found { key, entry } = found;
     Record {
         key: &key.to_vec(),

@@ -10,9 +10,8 @@ use types::{KeyRange, RecordKey, Revision};
 
 use super::draft::Deferred;
 use super::memory::{ResponseMemory, Working};
-use super::{Order, Selection, field, key_only};
+use super::{Order, Selection, field, parsed, unleased_key, without_value};
 use crate::Result;
-use crate::record::Record;
 use crate::view::Found;
 
 /// The memory of a row while it is selected, sorted and read.
@@ -140,16 +139,17 @@ impl Deferred {
         if self.request.sort_target() != SortTarget::Value {
             return self.read_keys(rows, visit);
         }
-        self.read_records(rows, &mut |row, record| {
-            visit(row, &Record { value: b"", ..parsed(record) }.encode())
-        })
+        self.read_records(rows, &mut |row, record| visit(row, &without_value(record)))
     }
 
-    /// Reads in revision order, so that each page is read once.
     fn read_records(&self, rows: &mut [Row], visit: Visit<'_>) -> Result<()> {
-        // Main revision and position in one number, which sorts fastest. Then by sub-revision.
-        let rank = |(at, row): (usize, &Row)| (row.revision.main as u128) << 64 | at as u128;
-        let mut order: Vec<u128> = rows.iter().enumerate().map(rank).collect();
+        let all = rows.iter().enumerate().map(|(at, row)| row.rank(at)).collect();
+        self.read_ranked(rows, all, visit)
+    }
+
+    /// Reads the records of the rows whose [ranks](Row::rank) are in `order`. It reads in revision
+    /// order, so that each page is read once.
+    fn read_ranked(&self, rows: &mut [Row], mut order: Vec<u128>, visit: Visit<'_>) -> Result<()> {
         order.sort_unstable();
         for of_txn in order.chunk_by_mut(|a, b| a >> 64 == b >> 64) {
             of_txn.sort_unstable_by_key(|ranked| rows[*ranked as u64 as usize].revision.sub);
@@ -168,17 +168,22 @@ impl Deferred {
         Ok(())
     }
 
-    /// Finds the rows in the index again, which has all that `keys_only` returns.
+    /// Finds the rows in the index again, which has all that `keys_only` returns except leases.
     fn read_keys(&self, rows: &mut [Row], visit: Visit<'_>) -> Result<()> {
         let mut order: Vec<usize> = (0..rows.len()).collect();
         order.sort_unstable_by_key(|at| rows[*at].ordinal);
         let mut order = order.into_iter().peekable();
         let selection = Selection::of(&self.request);
         let (mut ordinal, mut result) = (0, Ok(()));
+        let mut leased = Vec::new();
         self.view.index.visit(&self.keys(), self.at, selection.direction, &mut |key, entry| {
             if selection.filter.matches(&entry) {
                 if let Some(at) = order.next_if(|at| rows[*at].ordinal == ordinal) {
-                    result = visit(&mut rows[at], &key_only(&Found { key, entry }));
+                    if entry.may_have_lease {
+                        leased.push(rows[at].rank(at));
+                    } else {
+                        result = visit(&mut rows[at], &unleased_key(&Found { key, entry }));
+                    }
                 }
                 ordinal += 1;
             }
@@ -187,11 +192,19 @@ impl Deferred {
                 false => ControlFlow::Break(()),
             }
         });
-        result
+        result?;
+        drop(order);
+
+        self.read_ranked(rows, leased, &mut |row, record| visit(row, &without_value(record)))
     }
 }
 
 impl Row {
+    /// The main revision and the row's position in one number, which sorts fastest.
+    const fn rank(&self, position: usize) -> u128 {
+        (self.revision.main as u128) << 64 | position as u128
+    }
+
     pub(super) const fn record_key(&self) -> RecordKey {
         RecordKey { revision: self.revision, tombstone: false }
     }
@@ -202,10 +215,6 @@ fn sort_by_place(rows: &mut [Row], order: Order) {
     rows.sort_unstable_by(|a, b| {
         order.apply(a.place.cmp(&b.place)).then(a.ordinal.cmp(&b.ordinal))
     });
-}
-
-fn parsed(record: &[u8]) -> Record<'_> {
-    Record::parse(record).expect("records are validated when they are read")
 }
 
 fn value(record: &[u8]) -> &[u8] {

@@ -5,6 +5,7 @@ use mvcc::{Error, LargeResponse, Ranges, ResponseMemory};
 use prost::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::mvccpb::KeyValue;
 use simenv::Operation;
 
 use crate::support::Fixture;
@@ -95,4 +96,32 @@ fn a_write_defers_a_range_that_is_not_cached() {
     assert_eq!(deferred(&mut fixture), 1);
     fixture.view().get(&key(7), 0).unwrap();
     assert_eq!(deferred(&mut fixture), 0);
+}
+
+#[test]
+fn a_keys_only_list_reads_only_the_records_of_leased_keys() {
+    let mut fixture = cold_store();
+    let unleased_at = fixture.store.revision();
+    let put = PutRequest { key: key(7), lease: 9, ..PutRequest::default() };
+    fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+    fixture.commit();
+    evict(&mut fixture);
+    let memory = ResponseMemory::new(8 << 20, 8 << 20);
+    // Lists the page both at once and in chunks, and returns its leases and the reads of the file.
+    let list = |revision| {
+        let request = RangeRequest { keys_only: true, revision, ..page() };
+        let reads_before = fixture.disk.counts().of(Operation::Read);
+        let whole = fixture.view().range(&request).unwrap();
+        let draft = fixture.view().draft_range(&request).unwrap();
+        let mut large = LargeResponse::new(draft, &memory, usize::MAX).unwrap();
+        assert_eq!(large.next_chunk(usize::MAX).unwrap(), whole.encode_to_vec());
+        let kvs = whole.kvs.into_iter().map(|kv| KeyValue::decode(kv).unwrap());
+        let leases: Vec<_> = kvs.filter(|kv| kv.lease != 0).map(|kv| (kv.key, kv.lease)).collect();
+        (leases, fixture.disk.counts().of(Operation::Read) - reads_before)
+    };
+
+    assert_eq!(list(unleased_at), (vec![], 0));
+    let (leases, reads) = list(0);
+    assert_eq!(leases, [(key(7), 9)]);
+    assert!(reads < 10, "{reads}");
 }

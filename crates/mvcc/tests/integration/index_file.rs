@@ -10,7 +10,8 @@ use backend::index_file::{Draft, Error, IndexFile};
 use bytes::Bytes;
 use env::{Disk, Rng, SeededRng};
 use mvcc::{IndexBuilder, Restored, Store};
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use proto::mvccpb::KeyValue;
 use simenv::{Fault, SimDisk};
 use types::LeaseId;
 
@@ -183,6 +184,30 @@ fn keys_that_span_frames_and_batches_are_loaded() {
     (0..100).for_each(|_| member.put("hot", 0, 3));
     member.save();
     assert_eq!(Member::loaded(member.killed()).unwrap().fixture.view().live_keys(), 901);
+}
+
+#[test]
+fn keys_only_reads_of_a_loaded_store_have_the_lease_of_each_revision() {
+    let leases = [5, 0, 6, 7, 0, 8];
+    for saved in 1..=leases.len() {
+        let mut member = Member::new();
+        for (position, lease) in leases.into_iter().enumerate() {
+            member.put("key", 10, lease);
+            if position + 1 == saved {
+                member.save();
+            }
+        }
+        member.fixture.commit();
+
+        let loaded = Member::loaded(member.killed()).unwrap();
+        for (revision, lease) in (2..).zip(leases) {
+            let key = "key".into();
+            let request = RangeRequest { key, revision, keys_only: true, ..Default::default() };
+            let found = loaded.fixture.view().range(&request).unwrap().kvs.remove(0);
+            let found: KeyValue = proto::decode(found).unwrap();
+            assert_eq!((found.lease, found.value.len()), (lease, 0), "{saved} puts were saved");
+        }
+    }
 }
 
 #[test]

@@ -109,12 +109,6 @@ impl Model {
         if limit > 0 {
             kvs.truncate(limit as usize + 1);
         }
-        if request.keys_only && target != SortTarget::Value {
-            kvs.iter_mut().for_each(|kv| {
-                kv.value = Bytes::new();
-                kv.lease = 0;
-            });
-        }
         let [min_mod, max_mod, min_create, max_create] = filters;
         kvs.retain(|kv| max_mod == 0 || kv.mod_revision <= max_mod);
         kvs.retain(|kv| min_mod == 0 || kv.mod_revision >= min_mod);
