@@ -32,7 +32,8 @@ pub enum Lock {
     FlockExclusive,
     /// BSD `flock`, shared: a read-only open of the database file.
     FlockShared,
-    /// An open-file-description write lock on the whole file: WAL segments.
+    /// An open-file-description write lock on the whole file, or `flock` on a system without such
+    /// locks: WAL segments.
     OfdExclusive,
 }
 

@@ -61,7 +61,7 @@ pub use api::{Api, runtime};
 pub use limits::raise_descriptor_limit;
 pub use member::{Member, Start};
 pub use parallel::in_parallel;
-pub use script::{script, without_capabilities};
+pub use script::{preload_library, script, without_capabilities};
 pub use small_disk::SmallDisk;
 pub use socket::allow_closed;
 pub use timeouts::{ETCDCTL_TIMEOUTS, STABLE_LEADER, connect, dial_options};

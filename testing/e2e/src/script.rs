@@ -16,6 +16,16 @@ pub fn script(path: &Path, text: &str) -> PathBuf {
     path.to_owned()
 }
 
+/// Compiles C source into `library`, and returns the variable that loads it into a program.
+pub fn preload_library(source: &str, library: &Path) -> (String, String) {
+    let mut command = Command::new("cc");
+    command.args(["-shared", "-fPIC", "-xc", "-", "-o"]).arg(library);
+    let run = harness::Run { command, stdin: source.into(), deadline: DEADLINE };
+    let built = harness::run(run).unwrap();
+    assert_eq!(built.code, 0, "{}", built.err());
+    ("LD_PRELOAD".to_owned(), library.display().to_string())
+}
+
 /// The prefix of a shell command that subjects its program to file permissions. It is empty for an
 /// unprivileged user, and drops all capabilities for root.
 pub fn without_capabilities() -> &'static str {

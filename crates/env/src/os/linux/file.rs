@@ -5,10 +5,10 @@ use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::path::Path;
 
-use rustix::fs::{Advice, FallocateFlags, FsWord, fadvise, fallocate};
+use rustix::fs::{Advice, FallocateFlags, FlockOperation, FsWord, fadvise, fallocate};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 
-use crate::os::unix::extend;
+use crate::os::unix::{extend, try_flock};
 
 /// The most bytes in one request to read ahead. Linux ignores what exceeds the device's limit, which
 /// is at least this by default.
@@ -41,7 +41,8 @@ pub(crate) fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
     Ok(retry_on_intr(|| fallocate(file, mode, offset, len))?)
 }
 
-/// An open-file-description lock on the whole file, as etcd takes it on WAL segments.
+/// An open-file-description lock on the whole file, as etcd takes it on WAL segments. Like Go
+/// etcd, it falls back to `flock` if the kernel or a sandbox does not offer such locks.
 pub(crate) fn try_lock_segment(file: &File) -> io::Result<bool> {
     use nix::errno::Errno;
     use nix::libc;
@@ -55,6 +56,9 @@ pub(crate) fn try_lock_segment(file: &File) -> io::Result<bool> {
     match nix::fcntl::fcntl(file, nix::fcntl::FcntlArg::F_OFD_SETLK(&whole)) {
         Ok(_) => Ok(true),
         Err(Errno::EAGAIN | Errno::EACCES) => Ok(false),
+        Err(Errno::EINVAL | Errno::ENOSYS | Errno::EOPNOTSUPP | Errno::EPERM) => {
+            try_flock(file, FlockOperation::NonBlockingLockExclusive)
+        }
         Err(error) => Err(error.into()),
     }
 }

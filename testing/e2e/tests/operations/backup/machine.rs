@@ -2,9 +2,7 @@
 
 use backup::layout::format_time;
 use env::{Clock as _, RealClock};
-use harness::poll::{self, DEADLINE};
-use harness::{Folder, Run};
-use std::process::Command;
+use harness::{Folder, poll};
 
 use super::mock::{MockS3, UNAVAILABLE};
 use super::{Access, back_up_now, back_up_put, wait_for_status};
@@ -13,13 +11,9 @@ const HOUR: i64 = 3600;
 
 /// The access of a member with the library, which is built in `folder`.
 fn preloaded(folder: &Folder, access: &Access) -> Access {
-    let path = |name| folder.path().join(name).display().to_string();
-    let mut command = Command::new("cc");
-    command.args(["-shared", "-fPIC", "-xc", "-", "-o", &path("machine.so")]);
-    let stdin = include_bytes!("machine.c").to_vec();
-    let built = harness::run(Run { command, stdin, deadline: DEADLINE }).unwrap();
-    assert_eq!(built.code, 0, "{}", built.err());
-    let added = [("LD_PRELOAD".into(), path("machine.so")), ("CLOCK_STEP".into(), path("step"))];
+    let library =
+        e2e::preload_library(include_str!("machine.c"), &folder.path().join("machine.so"));
+    let added = [library, ("CLOCK_STEP".into(), folder.path().join("step").display().to_string())];
     Access { url: access.url.clone(), variables: [&access.variables[..], &added].concat() }
 }
 
