@@ -4,7 +4,7 @@ use backend::{Committer, DefragProgress};
 use cli::{Arguments, Spec, flags, human_size};
 use env::RealDisk;
 use offline::data_dir::MemberDir;
-use offline::error::{IoContext as _, Result, failure};
+use offline::error::{Result, failure};
 use offline::lock;
 use offline::progress::{Progress, catch_interrupts, check_interrupt};
 use std::sync::Arc;
@@ -35,13 +35,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 fn defragment(member: &MemberDir, timeout: Duration) -> Result<()> {
     let path = member.database();
     let checksums = member.prepare_for_writing(timeout)?;
-    let before = std::fs::metadata(&path).context("stat", &path)?;
     let options = backend::Options { checksums, ..backend::Options::new(&path) };
-    let (_, mut committer) = lock::open_when_free(&path, timeout, || {
-        backend::open(Arc::new(RealDisk), options.clone())
-    })?;
-    let rewritten = rewrite(member, &mut committer);
-    rewritten.and(member.restore_owner(&before))
+    member.keeping_access(|| {
+        let (_, mut committer) = lock::open_when_free(&path, timeout, || {
+            backend::open(Arc::new(RealDisk), options.clone())
+        })?;
+        rewrite(member, &mut committer)
+    })
 }
 
 fn rewrite(member: &MemberDir, committer: &mut Committer) -> Result<()> {

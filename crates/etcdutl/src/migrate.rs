@@ -13,7 +13,7 @@ use env::RealDisk;
 use go_format::quote;
 use go_format::strconv::parse_int;
 use offline::data_dir::MemberDir;
-use offline::error::{IoContext as _, Result, failure};
+use offline::error::{Result, failure};
 use offline::lock;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType};
@@ -49,12 +49,12 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let (member, timeout) = (member_dir(arguments)?, arguments.get(TIMEOUT));
     let path = member.database();
     let checksums = member.prepare_for_writing(timeout)?.map_or(Checksums::Off, Checksums::At);
-    let before = std::fs::metadata(&path).context("stat", &path)?;
     let options = bolt::Options { checksums, ..bolt::Options::default() };
-    let (mut writer, _) =
-        lock::open_when_free(&path, timeout, || Ok(bolt::open(&RealDisk, &path, &options)?))?;
-    let migrated = migrate(&member, &mut writer, target, arguments.get(FORCE));
-    migrated.and(member.restore_owner(&before))
+    member.keeping_access(|| {
+        let (mut writer, _) =
+            lock::open_when_free(&path, timeout, || Ok(bolt::open(&RealDisk, &path, &options)?))?;
+        migrate(&member, &mut writer, target, arguments.get(FORCE))
+    })
 }
 
 fn parse_target(text: &str) -> Result<Version, String> {

@@ -167,7 +167,10 @@ impl Job<'_> {
     fn open_copy(&self, path: &Path) -> Result<Database> {
         tracing::warn!(path = %path.display(), "the database is in use; later writes are not restored");
         catch_interrupts()?;
-        let (staging, timeout) = (Staging::temporary("restore")?, self.arguments.get(TIMEOUT));
+        // A container may have nothing writable but the destination.
+        let staging =
+            Staging::temporary("restore").or_else(|_| Staging::create(&self.destination))?;
+        let timeout = self.arguments.get(TIMEOUT);
         lock::copy_between_commits(path, &staging.member.database(), timeout)?;
         Database::open(&staging.member.database(), timeout)
     }

@@ -3,11 +3,12 @@
 use backend::state_file::StateFile;
 use backend::state_file::StateFiles;
 use env::RealDisk;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::access::Access;
 use crate::database::Database;
 use crate::error::{IoContext as _, Result, failure};
 use crate::progress::Progress;
@@ -100,17 +101,18 @@ impl MemberDir {
         Ok(checksums.try_exists().context("stat", &checksums)?.then_some(checksums))
     }
 
-    /// Gives the database and its checksums the owner that the database had in `before`, so that a
-    /// server can still open them after root has rewritten them.
-    pub fn restore_owner(&self, before: &Metadata) -> Result<()> {
-        let owner = (before.uid(), before.gid());
-        for path in [self.database(), self.checksums()] {
-            if fs::symlink_metadata(&path).is_ok_and(|now| now.uid() != owner.0) {
-                std::os::unix::fs::lchown(&path, Some(owner.0), Some(owner.1))
-                    .context("chown", &path)?;
-            }
-        }
-        Ok(())
+    /// Runs `modify`, and gives the database and its checksums the access that they had before, also
+    /// if `modify` fails.
+    pub fn keeping_access(&self, modify: impl FnOnce() -> Result<()>) -> Result<()> {
+        let database = self.database();
+        let checksums = self.checksums();
+        let of_database = Access::of(&fs::metadata(&database).context("stat", &database)?);
+        let of_checksums = fs::metadata(&checksums).map_or(of_database, |it| Access::of(&it));
+
+        let modified = modify();
+        let database_restored = restore_access(&database, of_database);
+        let checksums_restored = restore_access(&checksums, of_checksums);
+        modified.and(database_restored).and(checksums_restored)
     }
 
     /// Truncates the database to `size`, its high-water mark. Commits grow the file beyond that.
@@ -119,4 +121,21 @@ impl MemberDir {
         let file = File::options().write(true).open(&path).context("open", &path)?;
         file.set_len(size).and_then(|()| file.sync_all()).context("truncate", &path)
     }
+}
+
+/// Applies `before` to the file at `path`, if it has been replaced by one with another access.
+fn restore_access(path: &Path, before: Access) -> Result<()> {
+    let Ok(now) = fs::symlink_metadata(path) else { return Ok(()) };
+    if !now.is_file() || Access::of(&now) == before {
+        return Ok(());
+    }
+
+    // Root must not follow a link that the directory's owner has put in the file's place meanwhile.
+    let file = File::open(path).context("open", path)?;
+    let opened = file.metadata().context("stat", path)?;
+    if (opened.dev(), opened.ino()) != (now.dev(), now.ino()) {
+        return Err(failure(format!("{} was replaced by another process", path.display())));
+    }
+    before.apply(&file, path)?;
+    file.sync_all().context("sync", path)
 }

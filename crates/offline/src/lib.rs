@@ -7,6 +7,7 @@
 //! Invariants: a file that fails verification is not modified; a call that fails leaves nothing
 //! partial, and removes only what it created.
 
+pub mod access;
 pub mod continuous;
 pub mod data_dir;
 pub mod database;

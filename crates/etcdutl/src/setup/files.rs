@@ -2,9 +2,10 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::Write as _;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
+use offline::access::Access;
 use offline::error::{IoContext as _, Result, failure};
 
 pub fn read(path: &Path) -> Result<String> {
@@ -22,19 +23,14 @@ pub fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
     let staged = |name: &str| dir.join(format!(".{name}.tmp"));
     for (name, text) in files {
         let path = dir.join(name);
-        let stage = || {
-            // An interrupted command may have left it.
-            let _ = fs::remove_file(staged(name));
-            let mut file =
-                File::options().write(true).create_new(true).mode(0o600).open(staged(name))?;
-            if let Ok(old) = fs::metadata(&path) {
-                fchown(&file, Some(old.uid()), Some(old.gid()))?;
-                file.set_permissions(old.permissions())?;
-            }
-            file.write_all(text.as_bytes())?;
-            file.sync_all()
-        };
-        stage().context("write", &path)?;
+        // An interrupted command may have left it.
+        let _ = fs::remove_file(staged(name));
+        let created = File::options().write(true).create_new(true).mode(0o600).open(staged(name));
+        let mut file = created.context("write", &path)?;
+        if let Ok(old) = fs::metadata(&path) {
+            Access::of(&old).apply(&file, &path)?;
+        }
+        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).context("write", &path)?;
     }
     for (name, _) in files {
         fs::rename(staged(name), dir.join(name)).context("rename", &staged(name))?;

@@ -4,6 +4,7 @@
 
 mod bad_input;
 mod command_line;
+mod container;
 mod continuous;
 mod directories;
 mod fixture;

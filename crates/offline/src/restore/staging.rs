@@ -123,7 +123,11 @@ impl Staging {
     /// Creates directories in `$TMPDIR` that are never published.
     pub fn temporary(purpose: &str) -> Result<Self> {
         let name = format!("etcdutl-{purpose}-{:016x}", RandomState::new().hash_one(()));
-        Self::create(&Destination::new(("TMPDIR", std::env::temp_dir().join(name)), ("", None))?)
+        let destination = Destination::new(("TMPDIR", std::env::temp_dir().join(name)), ("", None));
+        destination.and_then(|destination| Self::create(&destination)).map_err(|cause| {
+            let cause = cause.message();
+            failure(format!("{cause}; set TMPDIR to a writable directory with room for a database"))
+        })
     }
 
     /// Creates `staged` and its missing ancestors. Fails if it exists, as during another restore.
