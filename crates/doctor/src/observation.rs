@@ -201,7 +201,9 @@ impl Observation {
         let sums = metrics.series("etcd_network_peer_round_trip_time_seconds_sum", "To");
         let peers = sums.iter().zip(counts).filter_map(|((id, sum), (_, count))| {
             let id = u64::from_str_radix(id, 16).ok()?;
-            Some(Peer { id, round_trip_us: Some((sum / count * 1e6) as u64), ..Peer::default() })
+            let round_trip_us = Some((sum / count * 1e6) as u64);
+            // The series exists before the first probe.
+            (count > 0.0).then(|| Peer { id, round_trip_us, ..Peer::default() })
         });
         self.peers = peers.collect();
         for id in metrics.peers("etcd_network_active_peers") {

@@ -65,6 +65,8 @@ impl PeerStatus {
     pub(crate) fn new(shared: Arc<Shared>, id: MemberId, urls: Vec<PeerUrl>) -> Self {
         let sent_bytes = shared.metrics.sent_bytes(id);
         let received_bytes = shared.metrics.received_bytes(id);
+        // Creates the series, so that `rate()` sees the first probe.
+        shared.metrics.round_trip(id);
         Self {
             shared,
             id,

@@ -68,6 +68,13 @@ impl Requests {
             &["type", "success"],
             &milliseconds,
         );
+        // The dashboard takes the `rate()` of these, which misses the request that creates a series.
+        let kinds = RequestKind::ALL.iter().map(|kind| kind.name());
+        for kind in kinds.chain([ReadKind::Txn.label()]) {
+            for success in ["true", "false"] {
+                let _ = proposals.with(&[kind, success]);
+            }
+        }
         let applies = registry.histograms(
             "etcd_server_apply_duration_seconds",
             "How long it took to apply requests, by request type.",
@@ -184,7 +191,7 @@ impl Drop for Pending<'_> {
     }
 }
 
-/// Histograms by request kind and success. As in Go, each is created on first use. Later lookups
+/// Histograms by request kind and success. Each is looked up or created on first use. Later lookups
 /// take no lock.
 struct Durations {
     family: Labelled<Histogram>,
@@ -220,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_observed_label_sets_are_rendered() {
+    fn observations_are_counted_under_their_labels() {
         let registry = Registry::new();
         let requests = Requests::new(&registry, Duration::from_millis(100));
         requests.proposed(RequestKind::Put, Duration::from_millis(3), true);
@@ -228,7 +235,8 @@ mod tests {
         requests.read(ReadKind::Txn, Duration::from_millis(1), true, slow);
         requests.ranged(Duration::from_micros(50), true);
         let text = registry.render();
-        let counts: Vec<&str> = text.lines().filter(|line| line.contains("_count{")).collect();
+        let counts: Vec<&str> =
+            text.lines().filter(|line| line.contains("_count{") && !line.ends_with(" 0")).collect();
         assert_eq!(
             counts,
             [

@@ -1,6 +1,7 @@
 //! Per-method call metrics, with the names of gRPC's Prometheus middleware.
 //!
-//! A call that does not parse or names no method is rejected earlier and is not counted.
+//! A call that does not parse or names no method is rejected earlier and is not counted. Every series
+//! exists from the start, because `rate()` misses the event that creates one.
 //!
 //! Invariants: for each method, calls started ≥ calls handled. A [`Call`] is counted as handled
 //! exactly once, with its final code, or as abandoned if it is dropped before it has one:
@@ -12,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use proto::error::Code;
 use service::Method;
-use telemetry::{Counter, Histogram, Kind, Labelled, Registry, Samples};
+use telemetry::{Counter, Histogram, Kind, Registry, Samples};
 
 /// The names of the status codes as Go prints them, indexed by number.
 const CODES: [&str; 17] = [
@@ -41,20 +42,10 @@ const HANDLING_BOUNDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.
 /// The longest time before its deadline at which an abandoned call counts as timed out.
 const DEADLINE_SLACK_MAX: Duration = Duration::from_millis(500);
 
-/// What `/metrics` shows of a method before its first call.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Unused {
-    /// Every series, with the value zero.
-    Zeros,
-    /// No series: etcd lacks these services, or registers them after it has initialized its metrics.
-    Nothing,
-}
-
 /// The metrics of one method.
 struct Counts {
     /// The `grpc_method`, `grpc_service` and `grpc_type` labels.
     labels: Labels,
-    unused: Unused,
     started: Counter,
     received: Counter,
     sent: Counter,
@@ -63,13 +54,7 @@ struct Counts {
     /// Calls that finished with another code, indexed by its number.
     failed: [AtomicU64; CODES.len()],
     /// The latency histogram, if it is enabled.
-    times: OnceLock<Times>,
-}
-
-/// The histogram family of all methods, and this method's histogram, created on first use.
-struct Times {
-    family: Labelled<Histogram>,
-    histogram: OnceLock<Histogram>,
+    times: OnceLock<Histogram>,
 }
 
 impl Counts {
@@ -80,11 +65,8 @@ impl Counts {
             service::Kind::BidiStream => "bidi_stream",
         };
         let (name, service) = (method.name(), method.service());
-        let is_lazy = matches!(service, "v3lockpb.Lock" | "v3electionpb.Election")
-            || service.starts_with("oxetcd.");
         Self {
             labels: [("grpc_method", name), ("grpc_service", service), ("grpc_type", kind)],
-            unused: if is_lazy { Unused::Nothing } else { Unused::Zeros },
             started: Counter::new(),
             received: Counter::new(),
             sent: Counter::new(),
@@ -92,21 +74,6 @@ impl Counts {
             failed: std::array::from_fn(|_| AtomicU64::new(0)),
             times: OnceLock::new(),
         }
-    }
-
-    /// Enables the latency histogram.
-    fn time(&self, family: &Labelled<Histogram>) {
-        let times =
-            self.times.get_or_init(|| Times { family: family.clone(), histogram: OnceLock::new() });
-        if self.unused == Unused::Zeros {
-            let _ = times.histogram(self.labels);
-        }
-    }
-}
-
-impl Times {
-    fn histogram(&self, labels: Labels) -> &Histogram {
-        self.histogram.get_or_init(|| self.family.with(&labels.map(|(_, value)| value)))
     }
 }
 
@@ -153,7 +120,7 @@ impl Call {
     pub fn finish(&mut self, code: Code) {
         self.code = Some(code);
         if let (Some(started_at), Some(times)) = (self.started_at.take(), self.counts.times.get()) {
-            times.histogram(self.counts.labels).observe_duration(started_at.elapsed());
+            times.observe_duration(started_at.elapsed());
         }
     }
 }
@@ -177,15 +144,8 @@ impl Counts {
         self.failed[code as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    fn is_exported(&self, value: u64) -> bool {
-        value > 0 || self.unused == Unused::Zeros
-    }
-
     fn add(&self, samples: &mut Samples, counter: &Counter) {
-        let value = counter.value();
-        if self.is_exported(value) {
-            samples.add("", &self.labels, value as f64);
-        }
+        samples.add("", &self.labels, counter.value() as f64);
     }
 
     fn add_handled(&self, samples: &mut Samples) {
@@ -195,9 +155,7 @@ impl Counts {
                 0 => self.succeeded.value(),
                 number => self.failed[number].load(Ordering::Relaxed),
             };
-            if self.is_exported(value) {
-                samples.add("", &[("grpc_code", *code), method, service, kind], value as f64);
-            }
+            samples.add("", &[("grpc_code", *code), method, service, kind], value as f64);
         }
     }
 }
@@ -216,7 +174,9 @@ impl Calls {
                 &["grpc_method", "grpc_service", "grpc_type"],
                 &HANDLING_BOUNDS,
             );
-            calls.0.iter().for_each(|counts| counts.time(&family));
+            for counts in &calls.0 {
+                counts.times.get_or_init(|| family.with(&counts.labels.map(|(_, value)| value)));
+            }
         }
         let family = |name, help, add: fn(&Counts, &mut Samples)| {
             let mut methods = calls.0.clone();
@@ -318,21 +278,17 @@ mod tests {
         let put = r#"{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#;
         let count = lines(&registry, &format!("grpc_server_handling_seconds_count{put}"));
         assert!(count[0].ends_with(" 1"), "{count:?}");
-        assert!(
-            lines(&registry, "grpc_server_handling_seconds_count{grpc_method=\"Lock\"").is_empty()
-        );
+        let unused = lines(&registry, "grpc_server_handling_seconds_count{grpc_method=\"Lock\"");
+        assert!(unused[0].ends_with(" 0"), "{unused:?}");
     }
 
     #[test]
-    fn unused_methods_export_zeros_except_locks_and_elections() {
+    fn unused_methods_export_zeros() {
         let registry = Registry::new();
-        let calls = Calls::new(&registry, false);
-        // The same series as a freshly started etcd 3.7.
-        assert_eq!(lines(&registry, "grpc_server_started_total{").len(), 45);
-        assert_eq!(lines(&registry, "grpc_server_handled_total{").len(), 45 * CODES.len());
-        assert!(lines(&registry, "v3lockpb").is_empty());
-        drop(calls.start(Method::Lock));
-        let series = lines(&registry, "v3lockpb");
-        assert_eq!(series.len(), 2, "started and canceled: {series:?}");
+        let _calls = Calls::new(&registry, false);
+        assert_eq!(lines(&registry, "grpc_server_started_total{").len(), Method::ALL.len());
+        let handled = lines(&registry, "grpc_server_handled_total{");
+        assert_eq!(handled.len(), Method::ALL.len() * CODES.len());
+        assert!(handled.iter().all(|line| line.ends_with(" 0")));
     }
 }

@@ -4,6 +4,7 @@ mod activity;
 mod alerts;
 pub mod backup;
 mod console;
+mod counters;
 mod doctor;
 mod inspect;
 mod live_top;
