@@ -57,6 +57,7 @@ budgets! {
     Sorting:         "responses",     1 / 64, 0..=256,  "Selecting and sorting of large ranges.";
     WatchEvents:     "watches",       1 / 32, 8..=512,  "Unsent events, shared by all streams.";
     WatchReserves:   "watches",       1 / 16, 32..=256, "Unsent events that any stream may have.";
+    WatchKeys:       "watches",       1 / 64, 8..=256,  "The keys of watchers, if they are long.";
     RaftLog:         "peers",         1 / 32, 16..=16,  "Entries that raft keeps in memory.";
     PeerInbox:       "peers",         1 / 16, 32..=64,  "Received entries that wait for raft.";
     Unstored:        "peers",         1 / 32, 16..=64,  "Received entries that wait for the WAL.";

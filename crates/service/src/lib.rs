@@ -8,6 +8,7 @@
 //! Invariant: streams buffer at most [`stream::STREAM_MESSAGES_MAX`] messages.
 
 mod caller;
+pub mod cancel_reason;
 pub mod check;
 mod chunked;
 pub mod dispatch;

@@ -25,6 +25,7 @@ mod response_budget;
 mod snapshot;
 mod stream_login;
 mod watch;
+mod watch_keys;
 
 pub use self::browse::LeaseKeys;
 pub use self::inspect::Deployment;
@@ -41,6 +42,7 @@ use service::table::types::*;
 use service::{Caller, Error, Health, Method, Read, Reply, Rule, Service, Versions, WatchStream};
 
 use crate::server::response_budget::ResponseBudget;
+use crate::server::watch_keys::WatchKeys;
 
 /// The flags that configure the API.
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +68,7 @@ pub struct Server {
     key_reads: Arc<Pool>,
     /// The memory for responses that are not sent yet.
     responses: Arc<ResponseBudget>,
+    watch_keys: Arc<WatchKeys>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
     /// Absent for a member without listeners.
@@ -99,6 +102,7 @@ impl Server {
             large_reads: read::large_reads(plan),
             key_reads: plan.pool(None, Capacity::of(read::KEY_READS_MAX)),
             responses: Arc::new(ResponseBudget::new(plan)),
+            watch_keys: Arc::new(WatchKeys::new(plan)),
             is_draining: tokio::sync::watch::Sender::new(false),
             deployment: None,
             quotas: None,

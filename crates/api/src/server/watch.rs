@@ -148,11 +148,13 @@ impl Reader {
         let create = to_create(request);
         let server = &self.session.server;
         let audited = server.audit(&self.caller, Method::Watch, &create);
-        let permitted =
-            self.check_permission(audited.caller(), &create.range).await.map_err(Error::from);
-        audited.finish(server, permitted.as_ref().err());
-        match permitted {
-            Ok(()) => self.hub.create(create).await,
+        let admitted = match self.check_permission(audited.caller(), &create.range).await {
+            Ok(()) => server.watch_keys.charge(&self.caller, &create.range),
+            Err(denial) => Err(denial.into()),
+        };
+        audited.finish(server, admitted.as_ref().err());
+        match admitted {
+            Ok(range) => self.hub.create(Create { range, ..create }).await,
             Err(refusal) => self.hub.refuse(refusal.to_string()).await,
         }
     }
@@ -184,20 +186,31 @@ fn to_create(request: WatchCreateRequest) -> Create {
     let key: &[u8] = if request.key.is_empty() { b"\0" } else { &request.key };
     // Copy the range, because a watch outlives the buffer of its request.
     let own = Bytes::copy_from_slice;
-    let filter = |filter: i32| match FilterType::try_from(filter) {
-        Ok(FilterType::Noput) => Some(Filter::NoPut),
-        Ok(FilterType::Nodelete) => Some(Filter::NoDelete),
-        Err(_) => None,
-    };
     Create {
         watch_id: request.watch_id,
         range: KeyRange::parse(own(key), own(&request.range_end)),
         start_revision: request.start_revision,
-        filters: request.filters.into_iter().filter_map(filter).collect(),
+        filters: to_filters(&request.filters),
         prev_kv: request.prev_kv,
         progress_notify: request.progress_notify,
         fragment: request.fragment,
     }
+}
+
+/// Returns each known filter once, because a watcher keeps the list and scans it for every event.
+fn to_filters(requested: &[i32]) -> Vec<Filter> {
+    let mut filters = Vec::new();
+    for number in requested {
+        let filter = match FilterType::try_from(*number) {
+            Ok(FilterType::Noput) => Filter::NoPut,
+            Ok(FilterType::Nodelete) => Filter::NoDelete,
+            Err(_) => continue,
+        };
+        if !filters.contains(&filter) {
+            filters.push(filter);
+        }
+    }
+    filters
 }
 
 #[cfg(test)]
@@ -222,5 +235,11 @@ mod tests {
     fn unknown_filters_filter_nothing() {
         let request = WatchCreateRequest { filters: vec![1, 7, 0], ..Default::default() };
         assert_eq!(to_create(request).filters, [Filter::NoDelete, Filter::NoPut]);
+    }
+
+    #[test]
+    fn repeated_filters_are_kept_once() {
+        let request = WatchCreateRequest { filters: [0, 1].repeat(1000), ..Default::default() };
+        assert_eq!(to_create(request).filters, [Filter::NoPut, Filter::NoDelete]);
     }
 }

@@ -13,6 +13,7 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
+use service::cancel_reason::exhausted_limit;
 use service::{Caller, Error, Method};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
@@ -231,7 +232,9 @@ impl Shared {
         if response.compact_revision != 0 {
             return Some(Closed::Compacted(header, response.compact_revision));
         }
-        if response.canceled && !response.created {
+        // A limit concerns only this watch, and a reconnecting client would meet it again.
+        let is_over_limit = exhausted_limit(&response.cancel_reason).is_some();
+        if response.canceled && (!response.created || is_over_limit) {
             return Some(Closed::Canceled(header, response.cancel_reason));
         }
         if response.canceled {

@@ -34,7 +34,8 @@ struct Batch {
 pub enum Closed {
     /// The revisions before this one are compacted.
     Compacted(ResponseHeader, i64),
-    /// The watch is canceled for this reason: its user has lost the permission for good.
+    /// The watch is canceled for this reason: its user has lost the permission for good, or the
+    /// member has no memory for its keys.
     Canceled(ResponseHeader, String),
     Failed(Error),
 }

@@ -20,6 +20,7 @@ scenarios!(
     stream_follows_the_watch_protocol,
     earlier_watcher_catches_up_and_merges,
     periodic_progress_reaches_only_watchers_that_want_it,
+    watcher_that_the_member_has_no_memory_for_is_canceled_alone,
     #[ignore = "writes 32 MiB"]
     stalled_watcher_delays_nobody_and_loses_nothing,
     #[ignore = "writes 30 MB"]
@@ -133,6 +134,24 @@ async fn unread_watches_leave_the_member_and_resume_without_a_gap(program: &Path
     for revision in REVISIONS {
         assert_eq!(Vec::from_iter(revisions(&streams[0].next().await)), [revision]);
     }
+}
+
+async fn watcher_that_the_member_has_no_memory_for_is_canceled_alone(program: &Path) {
+    let (cluster, direct) = start(program, 1, &["--max-memory-bytes=512MiB"]).await;
+    let proxy = Proxy::start(&cluster.endpoints(), &[]).await;
+    let mut stream = RawStream::open(proxy.channel().await, false).await;
+    let ordinary = stream.create(key("a")).await.watch_id;
+    // The proxy's connection gets 2 MiB for long keys, so only one of these fits.
+    let long = |byte| WatchCreateRequest { key: vec![byte; 1_100_000].into(), ..key("") };
+    stream.create(long(b'x')).await;
+    wait_for_watchers(&cluster, 2).await;
+
+    let refused = stream.create(long(b'y')).await.watch_id;
+    let response = stream.next().await;
+    assert_eq!((response.watch_id, response.canceled), (refused, true));
+    assert!(response.cancel_reason.contains("keys above 4 KiB"), "{response:?}");
+    write(&direct, "a=1").await;
+    assert_eq!(stream.next().await.watch_id, ordinary);
 }
 
 async fn stream_follows_the_watch_protocol(program: &Path) {

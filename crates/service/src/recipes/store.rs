@@ -104,6 +104,9 @@ impl<S: Service> Store for CallerStore<S> {
         if !response.canceled {
             return Ok(Some(response));
         }
+        if let Some(refusal) = crate::cancel_reason::exhausted_limit(&response.cancel_reason) {
+            return Err(refusal);
+        }
         let reason = EtcdError::from_text(&response.cancel_reason);
         Err(reason.map_or_else(canceled, |reason| Error::from(reason).into_unknown()))
     }

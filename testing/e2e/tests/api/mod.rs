@@ -8,6 +8,8 @@ mod etcdctl;
 mod everyday;
 mod gateway;
 mod http2_debug;
+mod keys_only;
 mod overload;
 mod sequences;
 mod v2;
+mod watch_keys;

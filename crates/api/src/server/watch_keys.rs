@@ -1,0 +1,63 @@
+//! The memory for the keys of watchers.
+//!
+//! A watcher holds its range for as long as it lives, and a key can be as large as a request. So a
+//! range with a long key takes its size from a budget. Any other range is not counted, and an
+//! ordinary watch is never refused.
+//!
+//! Invariant: the budget is returned when the last reference to the keys is dropped, wherever the
+//! hub has stored them.
+
+use std::sync::Arc;
+
+use activity::{Cause, Outcome};
+use bytes::Bytes;
+use flow::{Budget, Capacity, MemoryPlan, Pool};
+use proto::error::Code;
+use service::{Caller, Error, Share};
+use types::KeyRange;
+
+/// The longest key or range end that is not counted.
+const ORDINARY_KEY_BYTES_MAX: usize = 4 << 10;
+/// One connection gets this fraction of the budget, or else a single watcher.
+const CONNECTION_DIVISOR: usize = 4;
+
+const REFUSAL: &str = "etcdserver: too many watchers with keys above 4 KiB; cancel some, or raise \
+                       --max-memory-bytes";
+
+/// The budget of one server.
+pub(crate) struct WatchKeys(Arc<Pool>);
+
+impl WatchKeys {
+    pub(crate) fn new(plan: &MemoryPlan) -> Self {
+        let shared = plan.bytes(Budget::WatchKeys);
+        let per_connection = shared / CONNECTION_DIVISOR;
+        Self(
+            plan.pool(Some(Budget::WatchKeys), Capacity { per_connection, ..Capacity::of(shared) }),
+        )
+    }
+
+    /// Returns the same range, whose keys count against the budget if one of them is long.
+    ///
+    /// # Errors
+    /// `ResourceExhausted` if there is no room. A watcher may live for ever, so waiting is no use.
+    pub(crate) fn charge(&self, caller: &Caller, range: &KeyRange) -> Result<KeyRange, Error> {
+        let start_len = range.start().len();
+        let end_len = range.end().map_or(0, <[u8]>::len);
+        if start_len.max(end_len) <= ORDINARY_KEY_BYTES_MAX {
+            return Ok(range.clone());
+        }
+
+        let Some(permit) = self.0.try_acquire(caller.connection, start_len + end_len) else {
+            caller.hold_back(Cause::Memory, Outcome::Refused);
+            return Err(Error::new(Code::ResourceExhausted, REFUSAL));
+        };
+        let share = Share::new(permit);
+        let charged = |key: &Bytes| share.attach(key.clone());
+        Ok(match range {
+            KeyRange::Key(key) => KeyRange::Key(charged(key)),
+            KeyRange::Range(start, end) => KeyRange::Range(charged(start), charged(end)),
+            KeyRange::From(start) => KeyRange::From(charged(start)),
+            KeyRange::All => KeyRange::All,
+        })
+    }
+}
