@@ -237,7 +237,9 @@ fn range_response(request: &RangeRequest, mut kvs: Vec<KeyValue>) -> RangeRespon
         kvs.truncate(limit);
     }
     if request.keys_only {
-        kvs.iter_mut().for_each(|kv| (kv.value, kv.lease) = (Bytes::new(), 0));
+        for kv in &mut kvs {
+            kv.value = Bytes::new();
+        }
     }
     RangeResponse { header: None, kvs, more, count }
 }
@@ -262,8 +264,8 @@ fn sort(request: &RangeRequest, kvs: &mut [KeyValue]) {
     });
 }
 
-/// Whether two responses are equivalent. Ignores headers, and the lease of pairs without a value:
-/// minor versions differ on whether a keys-only response includes it.
+/// Whether two responses are equivalent. Ignores headers. A pair without a value may lack its lease,
+/// which the keys-only responses of Go etcd 3.7 omit, but may not have another lease.
 #[must_use]
 pub fn same_reply(expected: &Reply, found: &Reply) -> bool {
     match (expected, found) {
@@ -286,9 +288,9 @@ pub fn same_kvs(a: &[KeyValue], b: &[KeyValue]) -> bool {
     a.len() == b.len() && a.iter().zip(b).all(|(a, b)| same_kv(a, b))
 }
 
-fn same_kv(a: &KeyValue, b: &KeyValue) -> bool {
-    let without = |kv: &KeyValue| (kv.create_revision, kv.mod_revision, kv.version);
-    a == b || a.value.is_empty() && b.value.is_empty() && a.key == b.key && without(a) == without(b)
+fn same_kv(expected: &KeyValue, found: &KeyValue) -> bool {
+    expected == found
+        || found.value.is_empty() && *found == KeyValue { lease: 0, ..expected.clone() }
 }
 
 fn same_delete(a: &DeleteRangeResponse, b: &DeleteRangeResponse) -> bool {

@@ -75,7 +75,7 @@ impl KeyCache {
     }
 
     fn observe_range(&mut self, reply: &RangeResponse) {
-        // Keys-only responses carry no value or lease.
+        // Keys-only responses carry no value.
         for kv in reply.kvs.iter().filter(|kv| !kv.value.is_empty()) {
             let cached = self.pairs.entry(kv.key.clone()).or_default();
             if kv.mod_revision >= cached.mod_revision {

@@ -13,8 +13,6 @@ pub enum Mask {
     Hash,
     /// Remaining lease TTLs.
     Ttl,
-    /// The leases of keys in a keys-only response, which 3.7 omits.
-    Lease,
     /// Raft indexes, sizes and versions in the comma-separated lines of `endpoint status`.
     Status,
     /// The order of members. They are sorted by id, which depends on when they were added.
@@ -32,7 +30,6 @@ impl Mask {
         match name {
             "hash" => Some(Self::Hash),
             "ttl" => Some(Self::Ttl),
-            "lease" => Some(Self::Lease),
             "status" => Some(Self::Status),
             "members" => Some(Self::Members),
             "unordered" => Some(Self::Unordered),
@@ -67,7 +64,6 @@ fn fields_of(mask: Mask) -> &'static [&'static str] {
     match mask {
         Mask::Hash => &["HASH", "TOTAL KEYS", "TOTALKEY", "KEYS"],
         Mask::Ttl => &["TTL"],
-        Mask::Lease => &["LEASE"],
         Mask::Status | Mask::Members | Mask::Unordered | Mask::Crash => &[],
     }
 }
@@ -95,7 +91,7 @@ impl Masks {
         let mut names = ALWAYS.to_vec();
         names.extend(requested.iter().flat_map(|mask| fields_of(*mask)));
         let text = mask_table(&text, &names);
-        let text = mask_fields(&text, &names, requested.contains(&Mask::Lease));
+        let text = mask_fields(&text, &names);
         let text = mask_phrases(&text, requested);
         let text = mask_lists(&text, requested);
         let text = mask_times(&text);
@@ -300,7 +296,7 @@ fn mask_table(text: &str, names: &[&str]) -> String {
 
 /// Masks the values of named fields: `"name":value` in JSON, `"Name" : value` in the `fields`
 /// format.
-fn mask_fields(text: &str, names: &[&str], drop_lease: bool) -> String {
+fn mask_fields(text: &str, names: &[&str]) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(start) = rest.find('"') {
@@ -315,12 +311,7 @@ fn mask_fields(text: &str, names: &[&str], drop_lease: bool) -> String {
         // A key's version is a number and is kept; a server's version is a string.
         let counts = upper == "VERSION" && !value.starts_with('"');
         let head = &after[..after.len() - value.len()];
-        if upper == "LEASE" && drop_lease && head.ends_with("\":") {
-            // In JSON, a missing field and a masked field must look the same.
-            let length = value_length(value);
-            out.truncate(out.trim_end_matches(',').len());
-            rest = &value[length..];
-        } else if names.contains(&upper.as_str()) && !counts {
+        if names.contains(&upper.as_str()) && !counts {
             out.push_str(head);
             out.push_str("<masked>");
             rest = &value[value_length(value)..];

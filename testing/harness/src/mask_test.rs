@@ -51,10 +51,6 @@ fn fields_are_masked_by_name() {
     let expected =
         "\"Version\" : <masked>\n\"DBSize\" : <masked>\n\"Version\" : 2\n\"Key\" : \"a\"\n";
     assert_eq!(masked(text, &[]), expected);
-    let leased = "{\"key\":\"YQ==\",\"version\":1,\"lease\":7587862094283475000}";
-    assert_eq!(masked(leased, &[Mask::Lease]), "{\"key\":\"YQ==\",\"version\":1}");
-    let leased = "\"Lease\" : 75\n";
-    assert_eq!(masked(leased, &[Mask::Lease]), "\"Lease\" : <masked>\n");
 }
 
 #[test]

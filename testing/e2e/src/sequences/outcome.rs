@@ -2,11 +2,7 @@
 
 use super::generator::Request;
 use crate::Api;
-use proto::etcdserverpb::request_op::Request as Op;
-use proto::etcdserverpb::response_op::Response as OpResponse;
-use proto::etcdserverpb::{
-    LeaseLeasesRequest, RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse,
-};
+use proto::etcdserverpb::{LeaseLeasesRequest, ResponseHeader};
 use tonic::Code;
 
 /// The outcome of a request, without server-specific ids.
@@ -72,8 +68,7 @@ async fn exchange(api: &Api, request: &Request) -> Exchanged {
     let (mut kv, mut lease) = (api.kv.clone(), api.lease.clone());
     Ok(match request.clone() {
         Request::Range(request) => {
-            let mut response = kv.range(request.clone()).await?.into_inner();
-            mask_range(&request, &mut response);
+            let mut response = kv.range(request).await?.into_inner();
             (response.header.take(), format!("{response:?}"))
         }
         Request::Put(request) => {
@@ -85,10 +80,8 @@ async fn exchange(api: &Api, request: &Request) -> Exchanged {
             (response.header.take(), format!("{response:?}"))
         }
         Request::Txn(request) => {
-            let mut response = kv.txn(request.clone()).await?.into_inner();
-            let header = response.header.take();
-            mask_txn(&request, &mut response);
-            (header, format!("{response:?}"))
+            let mut response = kv.txn(request).await?.into_inner();
+            (response.header.take(), format!("{response:?}"))
         }
         Request::Compact(request) => {
             let mut response = kv.compact(request).await?.into_inner();
@@ -116,41 +109,4 @@ async fn exchange(api: &Api, request: &Request) -> Exchanged {
             (response.header.take(), format!("{response:?}"))
         }
     })
-}
-
-/// Keys-only responses include the lease before 3.7, and omit it since.
-fn mask_range(request: &RangeRequest, response: &mut RangeResponse) {
-    if request.keys_only {
-        response.kvs.iter_mut().for_each(|kv| kv.lease = 0);
-    }
-}
-
-fn mask_header(header: &mut Option<ResponseHeader>) {
-    if let Some(header) = header {
-        *header = ResponseHeader { revision: header.revision, ..ResponseHeader::default() };
-    }
-}
-
-fn mask_txn(request: &TxnRequest, response: &mut TxnResponse) {
-    mask_header(&mut response.header);
-    let branch = if response.succeeded { &request.success } else { &request.failure };
-    assert_eq!(branch.len(), response.responses.len(), "a response for each operation");
-    for (op, response) in branch.iter().zip(&mut response.responses) {
-        match (&op.request, &mut response.response) {
-            (Some(Op::RequestRange(request)), Some(OpResponse::ResponseRange(response))) => {
-                mask_header(&mut response.header);
-                mask_range(request, response);
-            }
-            (Some(Op::RequestPut(_)), Some(OpResponse::ResponsePut(response))) => {
-                mask_header(&mut response.header);
-            }
-            (Some(Op::RequestDeleteRange(_)), Some(OpResponse::ResponseDeleteRange(response))) => {
-                mask_header(&mut response.header)
-            }
-            (Some(Op::RequestTxn(request)), Some(OpResponse::ResponseTxn(response))) => {
-                mask_txn(request, response);
-            }
-            (request, response) => panic!("{request:?} got the response {response:?}"),
-        }
-    }
 }
