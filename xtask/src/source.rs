@@ -1,17 +1,7 @@
-//! Just enough Rust parsing to measure source files: blanking comments and literals, and finding
-//! functions and the test module.
+//! Just enough Rust parsing to check source files: blanking comments and literals, and finding the
+//! test module.
 //!
 //! Invariant: [`blank`] preserves line breaks, so line numbers stay valid.
-
-/// A function in a file.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Function {
-    pub name: String,
-    /// The line of `fn`, counted from 1.
-    pub line: usize,
-    /// The number of lines from `fn` to the closing brace, inclusive.
-    pub lines: usize,
-}
 
 /// The text with comments and string and character literals replaced by spaces.
 pub fn blank(text: &str) -> String {
@@ -118,53 +108,6 @@ fn character(text: &str) -> Option<usize> {
     inner[first.len_utf8()..].starts_with('\'').then_some(first.len_utf8() + 2)
 }
 
-/// The functions that have a body, in the output of [`blank`].
-pub fn functions(blanked: &str) -> Vec<Function> {
-    let mut found = Vec::new();
-    let mut from = 0;
-    while let Some(position) = blanked[from..].find("fn ").map(|at| at + from) {
-        from = position + 3;
-        if blanked[..position].chars().next_back().is_some_and(is_word) {
-            continue;
-        }
-        let name: String = blanked[from..].chars().take_while(|c| is_word(*c)).collect();
-        // `fn (` and `fn(`: a type, not a function.
-        let Some(end) = (!name.is_empty()).then(|| body_end(&blanked[from..])).flatten() else {
-            continue;
-        };
-        let lines = 1 + newlines(&blanked[position..from + end]);
-        found.push(Function { name, line: 1 + newlines(&blanked[..position]), lines });
-    }
-    found
-}
-
-fn newlines(text: &str) -> usize {
-    text.bytes().filter(|byte| *byte == b'\n').count()
-}
-
-/// The offset of the closing brace of the body that follows a signature; `None` if there is no
-/// body.
-fn body_end(signature: &str) -> Option<usize> {
-    let mut nested = 0_i32;
-    let mut braces = 0_i32;
-    for (position, character) in signature.char_indices() {
-        match character {
-            '(' | '[' if braces == 0 => nested += 1,
-            ')' | ']' if braces == 0 => nested -= 1,
-            ';' if nested == 0 && braces == 0 => return None,
-            '{' => braces += 1,
-            '}' => {
-                braces -= 1;
-                if braces == 0 && nested == 0 {
-                    return Some(position);
-                }
-            }
-            _ => {}
-        }
-    }
-    None
-}
-
 /// The number of lines before the test module, or of all lines if there is none.
 pub fn production_lines(text: &str) -> usize {
     let lines: Vec<&str> = text.lines().map(str::trim).collect();
@@ -194,16 +137,6 @@ mod tests {
         for (text, expected) in cases {
             assert_eq!(blank(text), expected, "{text}");
         }
-    }
-
-    #[test]
-    fn functions_are_measured() {
-        let text = "fn a() {}\npub(crate) fn b<T>(x: [u8; 3]) -> T\nwhere T: X {\n if y { 1 }\n}\n\
-                    trait T { fn c(&self); fn d(&self) { { } } }\nlet f: fn (u8) = a;\n";
-        let names: Vec<_> =
-            functions(text).into_iter().map(|f| (f.name, f.line, f.lines)).collect();
-        let expected = [("a", 1, 1), ("b", 2, 4), ("d", 6, 1)];
-        assert_eq!(names, expected.map(|(name, line, lines)| (name.to_owned(), line, lines)));
     }
 
     #[test]

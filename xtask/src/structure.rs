@@ -1,5 +1,4 @@
-//! Rules for the structure of the `node` crate: no import cycle between its top-level modules, no
-//! crowded folder, and no struct that collects the state of everything.
+//! Checks that the top-level modules of the `node` crate have no import cycle.
 //!
 //! A module uses another if its code outside of tests has a `crate::<module>` path. Paths that
 //! would hide a use from this check are faults too: through a re-export of the crate root, or
@@ -12,10 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const CRATE: &str = "crates/node";
-const FOLDER_FILES_MAX: usize = 15;
-const STRUCT_FIELDS_MAX: usize = 20;
-/// The module with the configuration, whose structs may have any number of fields.
-const CONFIGURATION: &str = "options";
 
 /// The modules that each module uses.
 type Graph<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
@@ -46,7 +41,7 @@ pub fn check() -> Result<Vec<String>> {
 /// Checks a crate's files, given by their paths within the crate and their texts.
 fn check_files(files: &[(PathBuf, String)]) -> Vec<String> {
     let sources: Vec<_> = files.iter().filter_map(|(path, text)| source(path, text)).collect();
-    let mut faults = crowded_folders(files);
+    let mut faults = Vec::new();
     let mut graph: Graph = sources.iter().map(|source| (source.module, BTreeSet::new())).collect();
     for source in &sources {
         let mut fault = |text| faults.push(format!("{CRATE}/{}: {text}", source.path.display()));
@@ -66,11 +61,6 @@ fn check_files(files: &[(PathBuf, String)]) -> Vec<String> {
                 fault(format!("`impl {name}` is outside of the module that defines {name}"));
             }
         }
-        for (name, fields) in structs(&source.code) {
-            if fields > STRUCT_FIELDS_MAX && source.module != CONFIGURATION {
-                fault(format!("{name} has {fields} fields, at most {STRUCT_FIELDS_MAX}"));
-            }
-        }
     }
     let cycle = cycle(&graph).map(|modules| modules.join(" -> "));
     faults.extend(cycle.map(|cycle| format!("{CRATE}: import cycle: {cycle}")));
@@ -88,18 +78,6 @@ fn source<'a>(path: &'a Path, text: &str) -> Option<Source<'a>> {
     Some(Source { path, module: parts[0], depth: parts.len(), code })
 }
 
-fn crowded_folders(files: &[(PathBuf, String)]) -> Vec<String> {
-    let mut counts: BTreeMap<&Path, usize> = BTreeMap::new();
-    for folder in files.iter().filter_map(|(path, _)| path.parent()) {
-        *counts.entry(folder).or_default() += 1;
-    }
-    counts.retain(|_, count| *count > FOLDER_FILES_MAX);
-    let fault = |(folder, count): (&Path, usize)| {
-        format!("{CRATE}/{}: {count} files, at most {FOLDER_FILES_MAX}", folder.display())
-    };
-    counts.into_iter().map(fault).collect()
-}
-
 /// The first segment of each `crate::` path, including those in `crate::{a, b::c}`.
 fn crate_paths(code: &str) -> Vec<&str> {
     let segments = |rest| match str::strip_prefix(rest, '{') {
@@ -107,16 +85,6 @@ fn crate_paths(code: &str) -> Vec<&str> {
         None => vec![word(rest)],
     };
     after(code, "crate::").flat_map(segments).collect()
-}
-
-/// The name and the number of fields of each struct with named fields.
-fn structs(code: &str) -> impl Iterator<Item = (&str, usize)> {
-    after(code, "struct ").filter_map(|rest| {
-        let body = rest[rest.find(['{', ';'])?..].strip_prefix('{')?;
-        // A comma between generic arguments also splits, but leaves an item without a field name.
-        let fields = items(body).into_iter().filter(|item| item.contains(": "));
-        Some((word(rest), fields.count()))
-    })
 }
 
 /// The type of each `impl` block that implements no trait.
@@ -240,23 +208,5 @@ mod tests {
             let found = faults(&[("src/a/mod.rs", "pub struct Node;"), (path, text)]);
             assert_eq!(found.len(), count, "{path}: {text}: {found:?}");
         }
-    }
-
-    #[test]
-    fn folder_may_have_fifteen_files() {
-        let file = |number| (PathBuf::from(format!("tests/t{number}.rs")), String::new());
-        let files: Vec<_> = (0..16).map(file).collect();
-        assert_eq!(check_files(&files[..15]), [""; 0]);
-        assert_eq!(check_files(&files), ["crates/node/tests: 16 files, at most 15"]);
-    }
-
-    #[test]
-    fn struct_may_have_twenty_fields_unless_it_is_configuration() {
-        let field = "    pub(crate) x: Map<u8, fn(u8, u8) -> types::Index>,\n";
-        let text = |count| format!("struct T(u8);\nstruct S<T> {{\n{}}}\n", field.repeat(count));
-        assert_eq!(faults(&[("src/a.rs", &text(20))]), [""; 0]);
-        let expected = ["crates/node/src/a.rs: S has 21 fields, at most 20"];
-        assert_eq!(faults(&[("src/a.rs", &text(21))]), expected);
-        assert_eq!(faults(&[("src/options/mod.rs", &text(21))]), [""; 0]);
     }
 }

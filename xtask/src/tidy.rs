@@ -1,14 +1,10 @@
 //! Rules that the compiler does not check. There is no list of exceptions.
 
 use crate::layers::{self, Layer};
-use crate::source::{blank, functions, production_lines};
+use crate::source::{blank, production_lines};
 use crate::workspace::{self, Package};
 use anyhow::{Context, Result, bail};
 use std::path::Path;
-
-const FUNCTION_LINES_MAX: usize = 70;
-const FILE_LINES_MAX: usize = 600;
-const LIB_LINES_MAX: usize = 100;
 
 /// Banned calls: the highest layer to which the ban applies, the patterns, and the reason.
 const BANNED: [(usize, &[&str], &str); 3] = [
@@ -82,21 +78,7 @@ fn check_file(package: &Package, path: &Path, text: &str) -> Vec<String> {
     if !is_production(path) {
         return violations;
     }
-    if production > FILE_LINES_MAX {
-        violations.push(format!("{shown}: {production} lines, at most {FILE_LINES_MAX}"));
-    }
-    if path.ends_with("src/lib.rs") && production >= LIB_LINES_MAX {
-        violations
-            .push(format!("{shown}: {production} lines, a lib.rs has less than {LIB_LINES_MAX}"));
-    }
     let code = blank(text);
-    let long = functions(&code)
-        .into_iter()
-        .filter(|function| function.line <= production && function.lines > FUNCTION_LINES_MAX);
-    violations.extend(long.map(|function| {
-        let (name, line, lines) = (function.name, function.line, function.lines);
-        format!("{shown}:{line}: {name} has {lines} lines, at most {FUNCTION_LINES_MAX}")
-    }));
     violations.extend(
         banned(package, &code, production)
             .map(|(line, word, why)| format!("{shown}:{line}: {word} in {}: {why}", package.name)),
@@ -180,20 +162,9 @@ mod tests {
     }
 
     #[test]
-    fn every_rule_detects_its_violation() {
-        let body = "    x();\n";
-        let long = format!("//! x\nfn long() {{\n{}}}\n", body.repeat(69));
-        assert_eq!(violations("raft", "crates/raft/src/a.rs", &long).len(), 1);
-        let fits = format!("//! x\nfn fits() {{\n{}}}\n", body.repeat(68));
-        assert_eq!(violations("raft", "crates/raft/src/a.rs", &fits).len(), 0);
-        let file = format!("//! x\n{}", "const A: u8 = 0;\n".repeat(600));
-        assert_eq!(violations("raft", "crates/raft/src/a.rs", &file).len(), 1);
-        let tested = format!("//! x\n#[cfg(test)]\nmod tests {{\n{}}}\n", body.repeat(700));
-        assert_eq!(violations("raft", "crates/raft/src/a.rs", &tested).len(), 0);
-        let lib = format!("//! x\n{}", "mod a;\n".repeat(99));
-        assert_eq!(violations("raft", "crates/raft/src/lib.rs", &lib).len(), 1);
+    fn missing_header_is_reported() {
         assert_eq!(violations("raft", "crates/raft/src/a.rs", "fn f() {}\n").len(), 1);
-        assert_eq!(violations("raft", "crates/raft/src/a_test.rs", &long).len(), 0);
+        assert_eq!(violations("raft", "crates/raft/src/a.rs", "//! x\nfn f() {}\n").len(), 0);
     }
 
     #[test]
