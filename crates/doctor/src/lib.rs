@@ -32,4 +32,5 @@ pub use rules::{
     examine, lacks_quorum, percent, split_evidence,
 };
 pub use rules::{QUOTA_COLUMNS, RotationStep, is_safe_to_rotate, quota_cells, quota_notes};
+pub use rules::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
 pub use shell::quote;

@@ -13,6 +13,8 @@ use crate::collect::{Refusal, RefusalKind};
 use crate::{Metrics, Unchecked};
 
 const HOUR: Duration = Duration::from_secs(3600);
+/// The metric with the time of the last compaction, in seconds since 1970.
+const LAST_COMPACTION: &str = "etcd_debugging_mvcc_db_compaction_last";
 
 /// What a member said about itself. Facts that it did not provide are empty.
 #[derive(Clone, Debug, Default)]
@@ -92,8 +94,25 @@ pub(crate) struct History {
     pub keys: i64,
     /// The time since the last compaction, or since the start if there was none.
     pub idle: Duration,
-    /// False if auto-compaction is off or unknown.
-    pub is_automatic: bool,
+    /// `None` if auto-compaction is off or unknown.
+    pub retention: Option<Retention>,
+}
+
+/// The history that auto-compaction keeps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Retention {
+    Period(Duration),
+    Revisions(i64),
+}
+
+impl Retention {
+    const fn of_report(report: &ReportResponse) -> Option<Self> {
+        match (report.auto_compaction_period_ms, report.auto_compaction_revisions) {
+            (0, 0) => None,
+            (0, revisions) => Some(Self::Revisions(revisions)),
+            (millis, _) => Some(Self::Period(Duration::from_millis(millis))),
+        }
+    }
 }
 
 impl Observation {
@@ -122,8 +141,7 @@ impl Observation {
                 compact_revision: report.compact_revision,
                 keys: report.keys,
                 idle: compaction.map_or(uptime, age),
-                is_automatic: report.auto_compaction_period_ms > 0
-                    || report.auto_compaction_revisions > 0,
+                retention: Retention::of_report(report),
             }),
             peers: report.peers.clone(),
             listeners: report.listeners.clone(),
@@ -191,11 +209,16 @@ impl Observation {
             metrics.latency("etcd_disk_wal_fsync_duration_seconds").unwrap_or_default();
         let compact_revision = metrics.value("etcd_debugging_mvcc_compact_revision");
         let keys = metrics.value("etcd_debugging_mvcc_keys_total");
+        let idle = match metrics.value(LAST_COMPACTION) {
+            Some(_) => since(LAST_COMPACTION).unwrap_or_default().min(uptime),
+            // Nothing shows that the member has compacted since its start.
+            None => uptime,
+        };
         self.history = compact_revision.zip(keys).map(|(compact_revision, keys)| History {
             compact_revision: compact_revision as i64,
             keys: keys as i64,
-            idle: since("etcd_debugging_mvcc_db_compaction_last").unwrap_or_default().min(uptime),
-            is_automatic: false,
+            idle,
+            retention: None,
         });
         let counts = metrics.series("etcd_network_peer_round_trip_time_seconds_count", "To");
         let sums = metrics.series("etcd_network_peer_round_trip_time_seconds_sum", "To");

@@ -74,6 +74,31 @@ pub fn log(config: &Config, disk: &dyn Disk) {
             "this is an unoptimized build; for real load or measurements, build with --release"
         );
     }
+    warn_of_compaction_that_is_never_due(config.auto_compaction);
+}
+
+/// Both cases are usually a value that was meant for the other `--auto-compaction-mode`.
+fn warn_of_compaction_that_is_never_due(compaction: Option<AutoCompaction>) {
+    match compaction {
+        Some(AutoCompaction::Periodic(period)) if period > doctor::RETENTION_PERIOD_MAX => {
+            tracing::warn!(
+                retention = duration(period),
+                hint = "a bare number counts hours; for revisions, set --auto-compaction-mode=revision",
+                "auto-compaction will not run until this member has been up for the whole retention"
+            );
+        }
+        Some(AutoCompaction::Revision(kept))
+            if !(1..doctor::RETENTION_REVISIONS_MAX).contains(&kept) =>
+        {
+            tracing::warn!(
+                revisions = kept,
+                hint = "in revision mode, each nanosecond of a duration counts as a revision; for a \
+                        duration, set --auto-compaction-mode=periodic",
+                "auto-compaction is not expected to ever run with this retention"
+            );
+        }
+        _ => {}
+    }
 }
 
 /// Whether the WAL directory has any files. An unreadable directory is reported when the member

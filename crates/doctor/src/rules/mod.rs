@@ -5,6 +5,7 @@ mod audit;
 mod availability;
 mod backup;
 mod client_urls;
+mod compaction;
 mod consistency;
 mod coverage;
 mod decisions;
@@ -25,6 +26,7 @@ mod space;
 mod tolerance;
 
 pub use backup::{BackupState, backup_facts, backups_are_split};
+pub use compaction::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
 pub use consistency::split_evidence;
 pub use quotas::{QUOTA_COLUMNS, quota_cells, quota_notes};
 pub use rotation::{RotationStep, is_safe_to_rotate};
@@ -63,7 +65,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     space::alarm_nospace,
     leases::lease_leak,
     space::quota_nearly_used,
-    space::no_compaction,
+    compaction::no_compaction,
     audit::audit_lines_lost,
     audit::audit_log_missing,
     quotas::quota_file_invalid,
@@ -114,6 +116,7 @@ pub fn examine(facts: &Facts) -> Report {
     unchecked.extend(coverage::unchecked_data(facts));
     unchecked.extend(consistency::unchecked_hashes(facts));
     unchecked.extend(security::unchecked_auth(facts));
+    unchecked.extend(security::unchecked_v2_auth(facts));
     let (is_incomplete, last_restore) = (coverage::is_incomplete(facts), facts.last_restore());
     let notes = client_urls::learner_discoverable(facts).chain(flags::unoptimized_build(facts));
     let notes = notes.chain(security::auth_not_enabled(facts)).collect();

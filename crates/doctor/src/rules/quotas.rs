@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use display::{count, size};
 use proto::oxetcd::v1::{QuotaUse, Quotas};
 
-use super::space::{COMPACTION_IDLE_MAX, QUOTA_WARNING_PERCENT, percent};
+use super::space::{QUOTA_WARNING_PERCENT, percent};
 use crate::collect::RefusalKind;
 use crate::{Facts, Finding, Severity};
 
@@ -77,9 +77,7 @@ pub fn prefix_quota_nearly_used(facts: &Facts) -> Finding {
 }
 
 pub fn quota_without_compaction(facts: &Facts) -> Finding {
-    let is_compacted = facts.observed().filter_map(|(_, it)| it.history).any(|history| {
-        history.is_automatic || history.compact_revision > 0 && history.idle < COMPACTION_IDLE_MAX
-    });
+    let is_compacted = super::compaction::is_compacted(facts);
     Finding {
         name: "quota-without-compaction",
         severity: Severity::Warning,

@@ -189,6 +189,81 @@ fn long_history_is_a_finding_only_if_nothing_compacts_it() {
     assert_eq!(by_kubernetes, "");
 }
 
+/// The findings for 50,000 uncompacted revisions of 1,000 bytes, under a quota in megabytes.
+fn with_retention(period_hours: u64, revisions: i64, quota_megabytes: i64) -> String {
+    after(|report| {
+        report.uptime_ms = 1000;
+        report.auto_compaction_period_ms = period_hours * HOUR_MS as u64;
+        report.auto_compaction_revisions = revisions;
+        status(report).header.as_mut().unwrap().revision = 50_001;
+        status(report).db_size_in_use = 50_000_000;
+        status(report).db_size_quota = quota_megabytes * 1_000_000;
+    })
+}
+
+#[test]
+fn auto_compaction_that_is_never_due_is_no_compaction() {
+    assert_eq!(with_retention(720, 0, -1), "");
+    assert_eq!(with_retention(1000, 0, -1), "no-compaction");
+    assert_eq!(with_retention(0, 1_000_000, -1), "");
+    assert_eq!(with_retention(0, 3_600_000_000_000, -1), "no-compaction");
+    assert_eq!(with_retention(0, -1, -1), "no-compaction");
+}
+
+#[test]
+fn auto_compaction_counts_only_if_its_history_fits_the_quota() {
+    assert_eq!(with_retention(0, 99_000, 100), "");
+    assert_eq!(with_retention(0, 101_000, 100), "no-compaction");
+    assert_eq!(with_retention(72, 0, 101), "");
+    assert_eq!(with_retention(72, 0, 100), "no-compaction");
+    assert_eq!(with_retention(1, 0, 100), "");
+}
+
+#[test]
+fn auto_compaction_on_a_follower_alone_is_no_compaction() {
+    let mut report = healthy();
+    status(&mut report).header.as_mut().unwrap().revision = 50_000;
+    let mut facts = facts_of(&report);
+
+    report.auto_compaction_revisions = 1000;
+    let follower = Observation::of_report(&report, Ok(SelfCheckResponse::default()));
+    facts.members[1].state = State::Observed(Box::new(follower));
+
+    assert_eq!(names(&facts), "no-compaction");
+}
+
+#[test]
+fn missing_time_of_the_last_compaction_is_not_a_recent_one() {
+    let text = "process_start_time_seconds 1000\n\
+                etcd_debugging_mvcc_compact_revision 5\n\
+                etcd_debugging_mvcc_keys_total 1\n";
+    let mut status = status(&mut healthy()).clone();
+    status.header.as_mut().unwrap().revision = 50_000;
+    let mut facts = facts_of(&healthy());
+    let metrics = Ok(Metrics(text.to_owned()));
+    let observation =
+        Observation::of_status(&facts.members[0].info, status, metrics, "Go".to_owned(), 100_000);
+    facts.members[0].state = State::Observed(Box::new(observation));
+
+    assert!(names(&facts).contains("no-compaction"), "{}", names(&facts));
+}
+
+#[test]
+fn v3_auth_leaves_an_exposed_v2_api_unchecked() {
+    let is_listed = |enable_v2: bool| {
+        let listeners = vec![Listener { tls: true, ..Listener::default() }];
+        let report = ReportResponse { listeners, auth_enabled: true, ..healthy() };
+        let mut check = SelfCheckResponse::default();
+        let settings = &mut check.trial.get_or_insert_default().settings;
+        settings.insert("enable-v2".to_owned(), enable_v2.to_string());
+
+        let unchecked = examine(&Facts::of_member(&report, Ok(check))).unchecked;
+        unchecked.iter().any(|it| it.what == "authentication of the v2 API")
+    };
+    assert!(is_listed(true));
+    assert!(!is_listed(false));
+}
+
 #[test]
 fn only_listeners_beyond_loopback_need_tls_and_auth() {
     let listening = |loopback, tls, client_cert_auth, auth| {

@@ -228,6 +228,19 @@ pub fn unchecked_auth(facts: &Facts) -> Option<Unchecked> {
     (!clients.is_empty()).then(|| Unchecked { what: "authentication".to_owned(), reason })
 }
 
+/// The v2 API has users of its own, and no member reports whether they are enabled.
+pub fn unchecked_v2_auth(facts: &Facts) -> Option<Unchecked> {
+    let open = exposed(facts, |observation, listener| {
+        let setting = observation.check.trial.as_ref().and_then(|it| it.settings.get("enable-v2"));
+        let serves_v2 = listener.kind() == Kind::Client && setting.is_some_and(|it| it == "true");
+        serves_v2 && is_open(observation, listener)
+    });
+    (facts.auth_enabled == Ok(true) && !open.is_empty()).then(|| Unchecked {
+        what: "authentication of the v2 API".to_owned(),
+        reason: "v3 auth does not protect it; GET /v2/auth/enable shows its own setting".to_owned(),
+    })
+}
+
 pub fn tls_off(facts: &Facts) -> Finding {
     let plain = exposed(facts, |_, listener| !listener.tls);
     let commands = facts.observed().filter_map(|(member, observation)| {

@@ -1,9 +1,8 @@
-//! The quota, its alarm, and history that is never compacted.
+//! The quota and its alarm.
 
-use display::{count, duration, human_size, size};
+use display::{human_size, size};
 use proto::etcdserverpb::{AlarmType, StatusResponse};
 use proto::self_check::Subject;
-use std::time::Duration;
 
 use super::consistency::alarm_evidence;
 use crate::{Facts, Finding, Observation, Severity, disk_shortage};
@@ -12,14 +11,6 @@ use crate::{Facts, Finding, Observation, Severity, disk_shortage};
 pub const QUOTA_WARNING_PERCENT: u64 = 80;
 /// The share of the quota from which a database counts as full.
 pub const QUOTA_CRITICAL_PERCENT: u64 = 95;
-
-/// The number of old revisions from which a history is long. `FEW` applies if they are the majority
-/// of the records and the records fill a quarter of the quota.
-const OLD_REVISIONS_MANY: i64 = 10_000;
-const OLD_REVISIONS_FEW: i64 = 100;
-
-/// Periodic auto-compaction runs at least hourly, and Kubernetes compacts every five minutes.
-pub const COMPACTION_IDLE_MAX: Duration = Duration::from_secs(2 * 3600);
 
 const RECLAIM: &str = "space reclaim";
 
@@ -123,38 +114,6 @@ pub fn quota_nearly_used(facts: &Facts) -> Finding {
         evidence,
         advice,
         command,
-        last_resort: None,
-    }
-}
-
-pub fn no_compaction(facts: &Facts) -> Finding {
-    // A compaction by any member applies to all.
-    let mut histories = facts.observed().filter_map(|(_, observation)| observation.history);
-    let is_automatic = histories.any(|history| history.is_automatic);
-    let evidence = facts.evidence(|observation| {
-        let history = observation.history.filter(|_| !is_automatic)?;
-        let revision = observation.status.header?.revision;
-        // A lower bound: each live key accounts for at most one revision.
-        let kept = revision.saturating_sub(history.compact_revision.max(1));
-        let old = kept.saturating_sub(history.keys);
-        let in_use = observation.status.db_size_in_use;
-        let is_large = observation.quota.is_some_and(|quota| percent(in_use, quota) >= 25);
-        let is_long =
-            old >= OLD_REVISIONS_MANY || is_large && old >= OLD_REVISIONS_FEW.max(history.keys);
-        let last = match history.compact_revision {
-            ..=0 => "never compacted".to_owned(),
-            _ if history.idle < COMPACTION_IDLE_MAX => return None,
-            _ => format!("not compacted for {}", duration(history.idle)),
-        };
-        is_long.then(|| format!("at least {} old revisions, {last}", count(old.unsigned_abs())))
-    });
-    Finding {
-        name: "no-compaction",
-        severity: Severity::Warning,
-        summary: "The history is not compacted, so the database keeps growing.".to_owned(),
-        evidence,
-        advice: "Restart the members with auto-compaction. etcdctl space reclaim compacts once.",
-        command: "etcd --auto-compaction-retention=1h ...".to_owned(),
         last_resort: None,
     }
 }

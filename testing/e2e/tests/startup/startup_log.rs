@@ -101,3 +101,25 @@ fn periods_are_logged_as_durations() {
     ];
     compare(&flags);
 }
+
+#[test]
+fn auto_compaction_that_is_never_due_is_logged() {
+    let cases = [
+        ("revision", "1h", true),
+        ("periodic", "1000", true),
+        ("revision", "1000", false),
+        ("periodic", "720h", false),
+    ];
+    for (mode, retention, is_never_due) in cases {
+        let mode = format!("--auto-compaction-mode={mode}");
+        let retention = format!("--auto-compaction-retention={retention}");
+        let mut member = Member::new("retention", server_under_test(), &[&mode, &retention]);
+        member.start();
+        member.terminate();
+
+        let log = std::fs::read_to_string(&member.options.log).unwrap();
+        let mut lines = log.lines().map(LogLine::parse);
+        let has_warning = lines.any(|line| line.message.starts_with("auto-compaction "));
+        assert_eq!(has_warning, is_never_due, "{mode} {retention}");
+    }
+}
