@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use concurrency::{QueueEntry, Store};
 use prost::Message;
-use proto::error::Error as EtcdError;
+use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     LeaseGrantRequest, RangeRequest, RangeResponse, TxnRequest, TxnResponse, WatchCreateRequest,
@@ -114,8 +114,16 @@ impl<S: Service> Store for CallerStore<S> {
 
 /// Converts a raw response, whose key-values are still encoded, to the generated message.
 fn decode<M: Message + Default>(response: Result<impl Message, Error>) -> Result<M, Error> {
-    let encoded = response.map_err(Error::into_unknown)?.encode_to_vec();
+    let encoded = response.map_err(recipe_error)?.encode_to_vec();
     M::decode(&encoded[..]).map_err(|_| Error::from(EtcdError::Corrupt).into_unknown())
+}
+
+/// Drops the code of an error, except that of a limit that is not among etcd's errors, such as a
+/// prefix quota. Clients recognize such a refusal by its code.
+fn recipe_error(error: Error) -> Error {
+    let is_limit =
+        error.code == Code::ResourceExhausted && EtcdError::from_text(&error.message).is_none();
+    if is_limit { error } else { error.into_unknown() }
 }
 
 /// Runs `work` to its end even if the call is canceled, and then drops the result. Entering a queue

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use client::Client;
-use e2e::gateway_client::{base64, enable_auth, metric, post};
+use e2e::gateway_client::{base64, enable_auth, metric, post, root_token};
 use futures_util::future::join_all;
 use harness::{Cluster, ClusterOptions, Network, poll};
 use proto::oxetcd::v1::SpaceRequest;
@@ -160,6 +160,11 @@ fn transactions_the_gateway_and_the_rate_are_covered_after_permissions() {
         etcdctl(endpoint, "--user=guest:pw put /t/<b>/2 v").err().contains("permission denied")
     );
     assert!(etcdctl(endpoint, "--user=root:pw put /t/<b>/2 v").err().contains("quota exceeded"));
+
+    let login = format!("Authorization: {}", root_token(endpoint, "pw"));
+    let lock = json!({"name": base64("/t/<b>/lock")}).to_string();
+    let (status, body) = post(endpoint, "/v3/lock/lock", &[&login], &lock);
+    assert_eq!((status, &body["message"]), (429, &json!(message)));
 }
 
 #[test]
