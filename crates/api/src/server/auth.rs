@@ -59,7 +59,8 @@ macro_rules! names {
             ) -> Result<pb::$reply, Error> {
                 let request =
                     InternalRaftRequest { $field: Some(request), ..InternalRaftRequest::default() };
-                let ApplyResult { revision, response, .. } = server.propose(principal, request).await?;
+                let ApplyResult { revision, response, .. } =
+                    propose_if_permitted(server, principal, request).await?;
                 let Response::Names($list) = response else { unreachable!("{response:?}") };
                 Ok(pb::$reply { header: server.header(revision), $list })
             }
@@ -92,9 +93,26 @@ pub(crate) async fn role_get(
 ) -> Result<pb::AuthRoleGetResponse, Error> {
     let request =
         InternalRaftRequest { auth_role_get: Some(request), ..InternalRaftRequest::default() };
-    let ApplyResult { revision, response, .. } = server.propose(principal, request).await?;
+    let ApplyResult { revision, response, .. } =
+        propose_if_permitted(server, principal, request).await?;
     let Response::Permissions(perm) = response else { unreachable!("{response:?}") };
     Ok(pb::AuthRoleGetResponse { header: server.header(revision), perm })
+}
+
+/// Keeps a denied request out of the raft log. Any user may request a user or role by a name of any
+/// length.
+async fn propose_if_permitted(
+    server: &Server,
+    principal: &Principal,
+    request: InternalRaftRequest,
+) -> Result<ApplyResult, Error> {
+    let check = || server.node.view().auth.check_request(&principal.identity, &request);
+    if check().is_err() {
+        // The role may just have been granted through another member.
+        server.linearize(principal).await?;
+        check().map_err(EtcdError::from)?;
+    }
+    server.propose(principal, request).await
 }
 
 pub(crate) async fn status(

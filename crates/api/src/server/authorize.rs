@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ::auth::Identity;
 use apply::View;
 use proto::error::{Code, Error as EtcdError};
+use proto::etcdserverpb::AlarmType;
 use proto::version::V3_6;
 
 use crate::server::{Server, stream_login};
@@ -22,6 +23,8 @@ pub(crate) struct Principal {
     pub(crate) caller: Arc<Caller>,
     /// The default for a caller with neither token nor certificate.
     pub(crate) identity: Identity,
+    /// Whether auth was enabled or an alarm was active when the caller was authorized.
+    pub(crate) has_auth_or_alarm: bool,
 }
 
 impl Principal {
@@ -44,7 +47,8 @@ impl Server {
             Box::pin(self.node.linearize()).await?;
             self.check_user_exists(caller, &identity, rule)?;
         }
-        let auth = &self.node.view().auth;
+        let view = self.node.view();
+        let auth = &view.auth;
         if auth.is_enabled() {
             match rule {
                 Rule::Root | Rule::LearnerRoot => {
@@ -63,7 +67,10 @@ impl Server {
                 | Rule::Stream => {}
             }
         }
-        Ok(Principal { caller: Arc::new(caller.clone()), identity })
+        let has_auth_or_alarm = auth.is_enabled()
+            || view.alarms.is_active(AlarmType::Nospace)
+            || view.alarms.is_active(AlarmType::Corrupt);
+        Ok(Principal { caller: Arc::new(caller.clone()), identity, has_auth_or_alarm })
     }
 
     /// A JWT and a certificate outlive their user, and some calls need no permission. Monitors and
@@ -172,7 +179,7 @@ impl Server {
             true => self.identity_in(&self.node.view(), principal)?,
             false => self.identity(&principal.caller).await.map_err(EtcdError::from)?,
         };
-        Ok(Principal { caller: Arc::clone(&principal.caller), identity })
+        Ok(Principal { caller: Arc::clone(&principal.caller), identity, ..*principal })
     }
 
     /// True if the identity comes from a JWT, whose signature is then not checked a second time.

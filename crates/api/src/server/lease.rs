@@ -10,7 +10,7 @@ use types::LeaseId;
 
 use crate::server::Server;
 use crate::server::authorize::Principal;
-use crate::server::quota::LEASE_COST;
+use crate::server::write::Write;
 use service::Error;
 
 pub(crate) async fn grant(
@@ -18,13 +18,14 @@ pub(crate) async fn grant(
     principal: &Principal,
     mut request: pb::LeaseGrantRequest,
 ) -> Result<pb::LeaseGrantResponse, Error> {
-    let _space = server.reserve_space(principal, LEASE_COST).await?;
+    let mut admission = server.admit_write(principal, Write::LeaseGrant).await?;
     while request.id == 0 {
         request.id = (server.node.next_id() & (u64::MAX >> 1)) as i64;
     }
     let request =
         InternalRaftRequest { lease_grant: Some(request), ..InternalRaftRequest::default() };
-    let ApplyResult { revision, response, .. } = server.propose(principal, request).await?;
+    let result = admission.propose(request).await;
+    let ApplyResult { revision, response, .. } = admission.finish(result)?;
     let Response::Lease(lease) = response else { unreachable!("{response:?}") };
     server.grants.record(lease.id, principal, &server.node.view().leases);
     Ok(pb::LeaseGrantResponse {
@@ -40,9 +41,12 @@ pub(crate) async fn revoke(
     principal: &Principal,
     request: pb::LeaseRevokeRequest,
 ) -> Result<pb::LeaseRevokeResponse, Error> {
+    let write = Write::LeaseRevoke(LeaseId(request.id));
+    let mut admission = server.admit_write(principal, write).await?;
     let request =
         InternalRaftRequest { lease_revoke: Some(request), ..InternalRaftRequest::default() };
-    let applied = server.propose(principal, request).await?;
+    let result = admission.propose(request).await;
+    let applied = admission.finish(result)?;
     Ok(pb::LeaseRevokeResponse { header: server.header(applied.revision) })
 }
 

@@ -18,7 +18,6 @@ mod lease;
 mod lease_use;
 mod maintenance;
 mod prefix_quota;
-mod quota;
 mod read;
 mod recipes;
 mod response_budget;
@@ -26,6 +25,7 @@ mod snapshot;
 mod stream_login;
 mod watch;
 mod watch_keys;
+mod write;
 
 pub use self::browse::LeaseKeys;
 pub use self::inspect::Deployment;

@@ -4,7 +4,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::auth::Identity;
 use api::Server;
 use apply::Quota;
 use env::{RealClock, RealDisk};
@@ -20,32 +19,7 @@ use service::{Caller, Service};
 use tokio::task::JoinHandle;
 
 use crate::fixture::{chunks, options, range, settings};
-
-/// Steps each of these workers once if it is due, then yields to the tasks.
-async fn step(member: &mut SteppedNode, parts: &[Worker]) {
-    for part in parts {
-        if member.due(*part).is_some_and(|due| due <= member.node().now()) {
-            let written = member.step(*part);
-            written.into_iter().for_each(|written| member.deliver(written));
-        }
-    }
-    tokio::task::yield_now().await;
-}
-
-async fn run_to_completion<T>(member: &mut SteppedNode, task: JoinHandle<T>) -> T {
-    while !task.is_finished() {
-        step(member, &Worker::ALL).await;
-    }
-    task.await.unwrap()
-}
-
-fn propose(
-    member: &SteppedNode,
-    request: InternalRaftRequest,
-) -> JoinHandle<Result<node::ApplyResult, Status>> {
-    let node = member.node();
-    tokio::spawn(async move { node.propose(Identity::root(u64::MAX), request).await })
-}
+use crate::stepping::{propose, run_to_completion, step};
 
 /// The requests that give `ann` access to the key `a`, attach it to lease 7, and enable
 /// authentication.
@@ -184,6 +158,33 @@ async fn role_change_does_not_fail_calls_waiting_for_apply() {
         assert_eq!(run_to_completion(&mut member, call).await, Ok(()), "call {number}");
     }
     run_to_completion(&mut member, change).await.unwrap();
+    member.kill();
+    let _ = std::fs::remove_dir_all(&data_dir);
+}
+
+#[tokio::test]
+async fn write_that_follows_its_grant_succeeds_while_apply_lags() {
+    let (mut member, server, ann, data_dir) = start("grant").await;
+    let perm = Permission { perm_type: Type::Write.into(), key: "b".into(), range_end: "".into() };
+    let grant = pb::AuthRoleGrantPermissionRequest { name: "a".to_owned(), perm: Some(perm) };
+    let grant =
+        InternalRaftRequest { auth_role_grant_permission: Some(grant), ..Default::default() };
+    let before = member.node().raft().committed;
+    propose(&member, grant);
+    while member.node().raft().committed == before {
+        step(&mut member, &[Worker::Raft, Worker::Log]).await;
+    }
+
+    let writing = tokio::spawn(async move {
+        let put = pb::PutRequest { key: "b".into(), ..Default::default() };
+        let delete = pb::DeleteRangeRequest { key: "b".into(), ..Default::default() };
+        tokio::try_join!(server.put(&ann, put), server.delete_range(&ann, delete)).map(drop)
+    });
+    for _ in 0..20 {
+        step(&mut member, &[Worker::Raft, Worker::Log]).await;
+    }
+    assert!(!writing.is_finished(), "a write was denied on an old view");
+    assert_eq!(run_to_completion(&mut member, writing).await, Ok(()));
     member.kill();
     let _ = std::fs::remove_dir_all(&data_dir);
 }

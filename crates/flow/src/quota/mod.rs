@@ -6,8 +6,8 @@ mod charge;
 mod gate;
 mod table;
 
-pub use charge::{Charge, Stored, charges};
-pub use gate::{Gate, Limit, Refusal, WAIT_MAX};
+pub use charge::{Charge, ExecutedPuts, PutKeys, RecordSizes, Stored, Value, charges, put_keys};
+pub use gate::{Gate, Limit, Refusal, Ticket, WAIT_MAX};
 pub use table::{Limits, Quota, Table};
 
 #[cfg(test)]

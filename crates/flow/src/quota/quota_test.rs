@@ -7,8 +7,11 @@ use env::Monotonic;
 use proto::access::Op;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+use proto::raw::{ResponseOp, TxnResponse};
 
 use super::*;
+
+const START: Monotonic = Monotonic(0);
 
 /// Each prefix has one key, which ends with `old`, and 900 bytes.
 struct Store;
@@ -16,9 +19,6 @@ struct Store;
 impl Stored for Store {
     fn has_key(&self, key: &[u8]) -> bool {
         key.ends_with(b"old")
-    }
-    fn record_bytes(&self, _: &[u8]) -> u64 {
-        900
     }
     fn keys(&self, _: &Bytes) -> u64 {
         1
@@ -45,14 +45,16 @@ fn txn(success: Vec<RequestOp>, failure: Vec<RequestOp>) -> RequestOp {
 }
 
 fn charged(limits: Limits, op: &RequestOp) -> Vec<Charge> {
-    charges(&table(&["*/", "compact"], limits), Op::of(op).unwrap(), &Store)
+    let sizes = RecordSizes::from([("a/old".into(), 900)]);
+    charges(&table(&["*/", "compact"], limits), Op::of(op).unwrap(), &Store, &sizes)
 }
 
 /// The time and the returned wait are in milliseconds.
 fn admit(gate: &mut Gate, limits: Limits, op: &RequestOp, now: u64) -> Result<u128, Limit> {
     let now = Monotonic::default() + Duration::from_millis(now);
     gate.forget_idle(now);
-    gate.admit(&charged(limits, op), &Store, now).map(|it| it.as_millis()).map_err(|it| it.limit)
+    let ticket = gate.admit(charged(limits, op), &Store, now).map_err(|it| it.limit)?;
+    Ok(ticket.wait().as_millis())
 }
 
 #[test]
@@ -93,11 +95,12 @@ fn updates_pass_up_to_a_quarter_above_the_bytes() {
 #[test]
 fn requests_in_flight_count_and_refused_ones_do_not() {
     let (gate, limits) = (&mut Gate::default(), Limits { keys: Some(2), ..Limits::default() });
-    assert_eq!(admit(gate, limits, &put("b/1", 100), 0), Ok(0));
+    let ticket = gate.admit(charged(limits, &put("b/1", 100)), &Store, START).unwrap();
+    assert_eq!(ticket.wait(), Duration::ZERO);
     let both = txn(vec![put("a/1", 100), put("b/2", 100)], Vec::new());
     assert_eq!(admit(gate, limits, &both, 0), Err(Limit::Keys));
     assert_eq!(admit(gate, limits, &put("b/old", 100), 0), Ok(0));
-    gate.release(&charged(limits, &put("b/1", 100)), Duration::ZERO);
+    gate.release(ticket, 1);
     assert_eq!(admit(gate, limits, &both, 0), Ok(0));
 }
 
@@ -112,4 +115,75 @@ fn puts_above_the_rate_wait_in_a_bounded_queue() {
     let large = txn(vec![put("c/1", 100); 10], Vec::new());
     let waits = [9000, 12_000, 13_000].map(|now| admit(gate, limits, &large, now));
     assert_eq!(waits, [Ok(0), Err(Limit::Rate), Ok(500)]);
+}
+
+#[test]
+fn released_bytes_count_until_their_records_are_counted() {
+    let limits = Limits { bytes: Some(1000), ..Limits::default() };
+    let gate = &mut Gate::default();
+    let ticket = gate.admit(charged(limits, &put("a/1", 100)), &Store, START).unwrap();
+    gate.release(ticket, 7);
+    gate.counted(6);
+    assert_eq!(admit(gate, limits, &put("a/2", 100), 0), Err(Limit::Bytes));
+    gate.counted(7);
+    assert_eq!(admit(gate, limits, &put("a/2", 100), 0), Ok(0));
+}
+
+/// Admits a request at the start, with 2 puts a second for each tenant and 10 for all together.
+fn admit_shared(gate: &mut Gate, op: &RequestOp) -> Result<Ticket, Refusal> {
+    let quota = |prefix: &str, rate| Quota {
+        prefix: prefix.to_owned(),
+        limits: Limits { writes_per_second: Some(rate), ..Limits::default() },
+    };
+    let table = Table::new(vec![quota("*/", 2), quota("", 10)]);
+    gate.admit(charges(&table, Op::of(op).unwrap(), &Store, &RecordSizes::new()), &Store, START)
+}
+
+/// Admits a transaction that puts `key` this many times, and reports it as executed.
+fn execute_shared(gate: &mut Gate, key: &'static str, puts: usize) -> Result<(), Refusal> {
+    let op = txn(vec![put(key, 100); puts], Vec::new());
+    let ticket = admit_shared(gate, &op)?;
+    let Some(Op::Txn(request)) = Op::of(&op) else { unreachable!() };
+    let responses = vec![ResponseOp::default(); puts];
+    let response = TxnResponse { header: None, succeeded: true, responses };
+    gate.settle(&ticket, &ExecutedPuts::new(request, &response), START);
+    Ok(())
+}
+
+#[test]
+fn shared_rate_is_charged_for_executed_puts() {
+    let gate = &mut Gate::default();
+    for key in ["a/1", "b/1", "c/1", "d/1"] {
+        execute_shared(gate, key, 5).unwrap();
+    }
+    assert_eq!(execute_shared(gate, "e/1", 1).unwrap_err().prefix, "");
+}
+
+#[test]
+fn transaction_above_a_shared_burst_holds_up_only_others_like_it() {
+    let gate = &mut Gate::default();
+    execute_shared(gate, "a/1", 1000).unwrap();
+    assert_eq!(execute_shared(gate, "a/1", 1).unwrap_err().prefix, "a/");
+    assert_eq!(execute_shared(gate, "b/1", 1000).unwrap_err().prefix, "");
+    execute_shared(gate, "b/1", 2).unwrap();
+}
+
+#[test]
+fn request_that_is_not_proposed_gives_its_turn_back() {
+    let gate = &mut Gate::default();
+    for _ in 0..100 {
+        let ticket = admit_shared(gate, &txn(vec![put("a/1", 100); 50], Vec::new())).unwrap();
+        assert_eq!(ticket.wait(), Duration::ZERO);
+        gate.refund(&ticket, START);
+    }
+}
+
+#[test]
+fn wait_for_a_tenants_rate_does_not_fill_the_shared_queue() {
+    let gate = &mut Gate::default();
+    let waits =
+        [0; 3].map(|_| admit_shared(gate, &put("a/1", 1 << 20)).unwrap().wait().as_millis());
+    assert_eq!(waits, [0, 0, 500]);
+    execute_shared(gate, "b/1", 7).unwrap();
+    assert_eq!(admit_shared(gate, &put("c/1", 100)).unwrap().wait().as_millis(), 100);
 }

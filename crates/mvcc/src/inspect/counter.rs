@@ -106,6 +106,12 @@ impl UsageCounter {
         locked(&self.state).counts.get(prefix).map_or(0, |count| count.bytes)
     }
 
+    /// The revision up to which new records have been added.
+    #[must_use]
+    pub fn revision(&self) -> i64 {
+        locked(&self.state).revision
+    }
+
     /// Whether a prefix waits for a scan.
     #[must_use]
     pub fn is_stale(&self, prefix: &[u8]) -> bool {

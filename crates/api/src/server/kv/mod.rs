@@ -1,7 +1,7 @@
 //! `etcdserverpb.KV`.
 //!
-//! Read-only requests are served from a view. All others are proposed, and their permissions are
-//! checked during apply; those of a transaction also before it is proposed.
+//! Read-only requests are served from a view. All others are proposed, once they have passed the
+//! [checks of a write](crate::server::write).
 
 mod range_stream;
 
@@ -15,7 +15,7 @@ use node::{ApplyResult, ReadKind, Slow};
 use prost::Message;
 use proto::access::{Op, is_read_only, is_serializable};
 use proto::error::Error as EtcdError;
-use proto::etcdserverpb::{self as pb, AlarmType, InternalRaftRequest};
+use proto::etcdserverpb::{self as pb, InternalRaftRequest};
 use proto::raw;
 use proto::redacted::Redacted;
 use telemetry::OnAbandon;
@@ -24,6 +24,7 @@ use crate::server::Server;
 use crate::server::authorize::Principal;
 use crate::server::large_response::Outcome;
 use crate::server::read::{Query, read_error};
+use crate::server::write::Write;
 use service::stream::Boxed;
 use service::{Error, Read, Rule, Share, check};
 
@@ -116,11 +117,13 @@ pub(crate) async fn serve_put(
     principal: &Principal,
     request: pb::PutRequest,
 ) -> Result<Outcome<raw::PutResponse>, Error> {
-    let _space = server.reserve_space(principal, apply::put_cost(&request)).await?;
     check::put(&request)?;
-    let _quotas = server.admit_to_quotas(principal, Op::Put(&request)).await?;
+    let mut admission = server.admit_write(principal, Write::Keys(Op::Put(&request))).await?;
+
     let request = InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() };
-    let ApplyResult { response, index, .. } = server.propose(principal, request).await?;
+    let result = admission.propose(request).await;
+    let ApplyResult { response, index, .. } = admission.finish(result)?;
+
     principal.note_applied(index);
     let Response::Put(mut response) = response else {
         return complete(server, principal, response).await;
@@ -135,9 +138,14 @@ pub(crate) async fn serve_delete_range(
     request: pb::DeleteRangeRequest,
 ) -> Result<Outcome<raw::DeleteRangeResponse>, Error> {
     check::delete_range(&request)?;
+    let write = Write::Keys(Op::DeleteRange(&request));
+    let mut admission = server.admit_write(principal, write).await?;
+
     let request =
         InternalRaftRequest { delete_range: Some(request), ..InternalRaftRequest::default() };
-    let ApplyResult { response, index, .. } = server.propose(principal, request).await?;
+    let result = admission.propose(request).await;
+    let ApplyResult { response, index, .. } = admission.finish(result)?;
+
     principal.note_applied(index);
     let Response::DeleteRange(mut response) = response else {
         return complete(server, principal, response).await;
@@ -151,18 +159,17 @@ pub(crate) async fn serve_txn(
     principal: &Principal,
     request: pb::TxnRequest,
 ) -> Result<Outcome<raw::TxnResponse>, Error> {
-    let cost = apply::txn_cost(&request, NestedCost::Counted);
-    let _space = server.reserve_space(principal, cost).await?;
     check::txn(&request, server.settings.txn_ops_max)?;
-    // Only puts have a cost.
-    if cost == 0 && is_read_only(&request) {
+    // Only puts have a cost, which is quicker to find than a write.
+    if apply::txn_cost(&request, NestedCost::Counted) == 0 && is_read_only(&request) {
         return read_txn(server, principal, request).await;
     }
-    let refreshed = check_txn(server, principal, &request).await?;
-    let _quotas = server.admit_to_quotas(principal, Op::Txn(&request)).await?;
+    let mut admission = server.admit_write(principal, Write::Keys(Op::Txn(&request))).await?;
+
     let request = InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() };
-    let ApplyResult { response, index, .. } =
-        server.propose(refreshed.as_ref().unwrap_or(principal), request).await?;
+    let result = admission.propose(request).await;
+    let ApplyResult { response, index, .. } = admission.finish(result)?;
+
     principal.note_applied(index);
     let Response::Txn(mut response) = response else {
         return complete(server, principal, response).await;
@@ -179,37 +186,6 @@ fn complete<'a, T: Send + 'static>(
 ) -> Boxed<'a, Result<Outcome<T>, Error>> {
     let Response::Draft(draft) = response else { unreachable!("{response:?}") };
     Box::pin(server.complete(&principal.caller, draft))
-}
-
-/// Rejects a transaction before proposing it if this member would reject it during apply while
-/// other etcd patch releases would execute it, which would make their data diverge. Returns the
-/// refreshed principal if the check needed a linearizable read.
-async fn check_txn(
-    server: &Server,
-    principal: &Principal,
-    txn: &pb::TxnRequest,
-) -> Result<Option<Principal>, Error> {
-    if refusal(server, principal, txn).is_none() {
-        return Ok(None);
-    }
-    // The local state may be older than what the caller has seen.
-    let principal = server.linearize(principal).await?;
-    refusal(server, &principal, txn).map_or(Ok(Some(principal)), |refusal| Err(refusal.into()))
-}
-
-/// The error that applying the transaction would give, for the errors that etcd releases disagree
-/// on.
-fn refusal(server: &Server, principal: &Principal, txn: &pb::TxnRequest) -> Option<EtcdError> {
-    let view = server.node.view();
-    if view.alarms.is_active(AlarmType::Corrupt) {
-        return None;
-    }
-    if view.alarms.is_active(AlarmType::Nospace) && apply::txn_cost(txn, NestedCost::Counted) > 0 {
-        return Some(EtcdError::NoSpace);
-    }
-    let permitted =
-        view.auth.check_op(&principal.identity, txn, |id, from| view.leases.seek_key(id, from));
-    permitted.err().map(EtcdError::from)
 }
 
 async fn read_txn(

@@ -34,13 +34,28 @@ pub(super) fn prefixes(table: &Arc<Table>) -> Prefixes {
 impl Quotas {
     /// Keeps the use up to date. Returns only if the member has failed or its runtime stops.
     pub async fn count(self: Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = self.release_cancelled() => {}
+            () = self.count_records() => {}
+        }
+    }
+
+    async fn count_records(self: &Arc<Self>) {
         while let Ok(is_urgent) = self.step().await {
             self.scanned.notify();
-            locked(&self.gate).forget_idle(self.node.now());
+            self.trim_gate();
             if !is_urgent {
                 self.node.sleep(INTERVAL).await;
             }
         }
+    }
+
+    /// Frees the gate's memory for counted writes and idle prefixes.
+    fn trim_gate(&self) {
+        let mut gate = locked(&self.gate);
+        gate.counted(self.counter.revision());
+        gate.forget_idle(self.node.now());
     }
 
     /// Returns whether the next step should follow at once.

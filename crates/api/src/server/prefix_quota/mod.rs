@@ -1,28 +1,28 @@
 //! Enforces `--quota-file` before a write is proposed: `mvcc` counts the use, and `flow` decides.
 //!
-//! Invariants: a caller without permission neither learns of a quota nor takes from it; a size is
-//! refused only on a linearizable view; a request that puts below no quota never waits here.
+//! Invariants: a size is refused only on a linearizable view; a request that puts below no quota
+//! never waits here.
 
+mod admit;
+mod cancelled;
 mod count;
 mod history;
+mod key_locks;
 mod report;
 
+pub(crate) use self::admit::Admitted;
+
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use bytes::Bytes;
-use flow::quota::{Charge, Gate, Limit, Quota, Refusal, Stored, Table, WAIT_MAX, charges};
+use flow::quota::{Charge, Gate, Limit, Quota, Refusal, Stored, Table, Ticket, WAIT_MAX};
 use flow::{Capacity, Condition, Pool};
 use mvcc::{ReadView, UsageCounter};
 use node::Node;
-use proto::access::Op;
-use proto::error::{Code, Error as EtcdError, QUOTA_EXCEEDED, QUOTA_RATE_SUFFIX};
+use proto::error::{Code, QUOTA_EXCEEDED, QUOTA_RATE_SUFFIX};
 use service::Error;
 use telemetry::{Counter, Labelled, Registry};
 use types::{KeyRange, locked, prefix_end};
-
-use crate::server::Server;
-use crate::server::authorize::Principal;
 
 /// This many requests can wait for the scan after a compaction.
 const SCAN_WAITERS_MAX: usize = 4;
@@ -36,6 +36,8 @@ pub struct Quotas {
     error: Mutex<String>,
     counter: UsageCounter,
     gate: Mutex<Gate>,
+    key_locks: Arc<key_locks::KeyLocks>,
+    cancelled: cancelled::Cancelled,
     /// One permit, to read new records on a blocking thread.
     catch_ups: Arc<Pool>,
     scan_waiters: Arc<Pool>,
@@ -46,17 +48,10 @@ pub struct Quotas {
     delayed: Counter,
 }
 
-/// Counts a request as stored until it is dropped.
-pub(crate) struct Admitted<'a> {
-    quotas: &'a Quotas,
-    charges: Vec<Charge>,
-    wait: Duration,
-}
-
-impl Drop for Admitted<'_> {
-    fn drop(&mut self) {
-        locked(&self.quotas.gate).release(&self.charges, self.wait);
-    }
+/// What an admitted write holds until it is [released](Quotas::release).
+struct InFlight {
+    ticket: Ticket,
+    keys: key_locks::LockedKeys,
 }
 
 impl Quotas {
@@ -73,6 +68,8 @@ impl Quotas {
             table: Mutex::new(table),
             error: Mutex::default(),
             gate: Mutex::default(),
+            key_locks: Arc::default(),
+            cancelled: cancelled::Cancelled::default(),
             catch_ups: node.memory().pool(None, Capacity::of(1)),
             scan_waiters: node.memory().pool(None, Capacity::of(SCAN_WAITERS_MAX)),
             scanned: Condition::default(),
@@ -102,28 +99,30 @@ impl Quotas {
         Arc::clone(&locked(&self.table))
     }
 
-    fn charges(&self, op: Op<'_>) -> Vec<Charge> {
-        charges(&self.table(), op, &Usage(&self.node.view().read, &self.counter))
-    }
-
+    /// The caller must [release](Self::release) the ticket.
     async fn try_admit(
         self: &Arc<Self>,
         charges: Vec<Charge>,
-    ) -> Result<Result<Admitted<'_>, Refusal>, Error> {
-        let attempt = |may_lag| {
-            // A view taken under this lock has every write that was applied and released.
-            let mut gate = locked(&self.gate);
-            let view = &self.node.view().read;
-            (self.follow_inline(view) || may_lag)
-                .then(|| gate.admit(&charges, &Usage(view, &self.counter), self.node.now()))
-        };
-        let mut verdict = attempt(false);
-        if verdict.is_none() {
+    ) -> Result<Result<Ticket, Refusal>, Error> {
+        // The gate still has the bytes that the counter lacks, but it may then count some twice.
+        if !self.follow_inline(&self.node.view().read) {
             Box::pin(self.catch_up()).await?;
-            verdict = attempt(true);
         }
-        let verdict = verdict.expect("the second attempt decides");
-        Ok(verdict.map(|wait| Admitted { quotas: self, charges, wait }))
+
+        // A view taken under this lock has every write that was applied and released.
+        let mut gate = locked(&self.gate);
+        let view = &self.node.view().read;
+        self.follow_inline(view);
+        gate.counted(self.counter.revision());
+        Ok(gate.admit(charges, &Usage(view, &self.counter), self.node.now()))
+    }
+
+    /// Releases a write that is applied or has failed.
+    fn release(&self, InFlight { ticket, keys }: InFlight) {
+        let mut gate = locked(&self.gate);
+        gate.release(ticket, self.node.view().read.revision());
+        drop(gate);
+        drop(keys);
     }
 
     /// Gives the scan that follows a compaction up to [`WAIT_MAX`].
@@ -157,71 +156,12 @@ impl Quotas {
     }
 }
 
-impl Server {
-    /// Admits a valid write to its quotas. The caller keeps the result until the write is applied.
-    pub(crate) async fn admit_to_quotas(
-        &self,
-        principal: &Principal,
-        op: Op<'_>,
-    ) -> Result<Option<Admitted<'_>>, Error> {
-        let Some(quotas) = &self.quotas else { return Ok(None) };
-        let charges = quotas.charges(op);
-        if charges.is_empty() {
-            return Ok(None);
-        }
-        // Boxed, so that a member without quotas does not carry this state in every write.
-        Box::pin(self.charge(quotas, principal, op, charges)).await.map(Some)
-    }
-
-    async fn charge<'a>(
-        &self,
-        quotas: &'a Arc<Quotas>,
-        principal: &Principal,
-        op: Op<'_>,
-        charges: Vec<Charge>,
-    ) -> Result<Admitted<'a>, Error> {
-        let check_permission = |principal: &Principal| {
-            let view = self.node.view();
-            view.auth.check_op(&principal.identity, op, |id, from| view.leases.seek_key(id, from))
-        };
-        if check_permission(principal).is_err() {
-            let refreshed = Box::pin(self.linearize(principal)).await?;
-            check_permission(&refreshed).map_err(EtcdError::from)?;
-        }
-        let verdict = match quotas.try_admit(charges).await? {
-            Err(Refusal { prefix, limit, .. }) if limit != Limit::Rate => {
-                // The caller may have made room through another member.
-                Box::pin(self.linearize(principal)).await?;
-                if limit == Limit::Bytes {
-                    quotas.wait_for_scan(&prefix).await;
-                }
-                quotas.try_admit(quotas.charges(op)).await?
-            }
-            verdict => verdict,
-        };
-        let admitted = match verdict {
-            Ok(admitted) => admitted,
-            Err(refusal) => return Err(Box::pin(quotas.refuse(refusal)).await),
-        };
-        if !admitted.wait.is_zero() {
-            quotas.delayed.inc();
-            self.node.sleep(admitted.wait).await;
-        }
-        Ok(admitted)
-    }
-}
-
 /// The keys come from the view's index, and the bytes from the counter.
 struct Usage<'a>(&'a ReadView, &'a UsageCounter);
 
 impl Stored for Usage<'_> {
     fn has_key(&self, key: &[u8]) -> bool {
         self.0.has_key(key)
-    }
-
-    fn record_bytes(&self, key: &[u8]) -> u64 {
-        // The first such put brings the record into memory.
-        self.0.cached_record_bytes(key).unwrap_or(0) as u64
     }
 
     fn keys(&self, prefix: &Bytes) -> u64 {

@@ -12,6 +12,7 @@ mod grpc;
 mod http1;
 mod identity;
 mod jwt;
+mod lagging;
 mod promote;
 mod routes;
 mod rpcs;
