@@ -3,7 +3,11 @@
 //!
 //! Each request has a deadline and a size limit for its response. Connections are reused. Redirects
 //! are not followed.
+//!
+//! Invariant: a request that times out or is cancelled does not cost a working connection. Lease
+//! renewals depend on the open connections while no new one can be dialed.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +15,18 @@ use bytes::Bytes;
 use http::header::HOST;
 use http::{HeaderMap, Method, StatusCode};
 use http1::{Connection, RequestBody, full_body};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::address::PeerUrl;
 use crate::client_pool::{Origin, Pool};
 pub use crate::connect::Error;
 use crate::connect::{Connector, Plain};
+use crate::limits::DIAL_TIMEOUT;
+
+/// How long a connection waits for the response to an abandoned request, unless a new connection
+/// replaces it sooner.
+const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A request to a peer.
 #[derive(Clone, Debug)]
@@ -65,42 +76,105 @@ impl Client {
     /// # Errors
     /// If no response arrives in time, or its body exceeds the size limit.
     pub async fn send(&self, request: Request<'_>) -> Result<Response, Error> {
-        let Request { url, timeout, .. } = request;
-        let mut is_on_pooled = false;
-        let exchange = async {
-            let (mut connection, origin) = self.pool.take(url, timeout).await?;
-            is_on_pooled = origin == Origin::Pooled;
-            let mut response = connection.send(build(&request)?).await;
+        let deadline = Instant::now() + request.timeout;
+        let attempts = async {
+            let (connection, origin) = self.pool.take(request.url, request.timeout).await?;
+            let response = self.send_on(connection, &request, deadline).await;
+
             // The peer may have closed an idle connection. All of these endpoints are safe to retry.
-            if response.is_err() && std::mem::take(&mut is_on_pooled) {
-                connection = self.pool.dial(url, timeout).await?;
-                response = connection.send(build(&request)?).await;
+            if origin == Origin::Pooled && matches!(response, Err(Error::Http(_))) {
+                let connection = self.pool.dial(request.url, request.timeout).await?;
+                return self.send_on(connection, &request, deadline).await;
             }
-            self.finish(&request, connection, response?).await
+            response
         };
-        let response = tokio::time::timeout(timeout, exchange).await;
-        if response.is_err() && is_on_pooled {
-            // The other idle connections to this peer are probably dead too.
-            self.pool.close_idle(url);
-        }
+        let response = timeout_at(deadline, attempts).await;
         response.unwrap_or(Err(Error::Timeout { action: "send a request to a peer" }))
     }
 
-    /// Reads the response's body and returns the connection to the pool.
-    async fn finish(
+    async fn send_on(
         &self,
-        request: &Request<'_>,
         connection: Connection,
-        response: http::Response<hyper::body::Incoming>,
+        request: &Request<'_>,
+        deadline: Instant,
     ) -> Result<Response, Error> {
-        let (parts, body) = response.into_parts();
-        let body = http1::read_body(body, request.response_bytes_max).await;
-        let body = body.map_err(Error::Body)?;
-        // This status comes from another cluster, so a retry must look up the name again.
-        if parts.status != StatusCode::PRECONDITION_FAILED {
+        let exchange = exchange(connection, build(request)?, request.response_bytes_max);
+        let mut in_flight =
+            InFlight { pool: &self.pool, url: request.url, deadline, exchange: None };
+        let result = in_flight.exchange.insert(Box::pin(exchange)).await;
+        in_flight.exchange = None;
+
+        let (connection, response) = result?;
+        if is_reusable(&response) {
             self.pool.put(request.url, connection);
         }
-        Ok(Response { status: parts.status, headers: parts.headers, body })
+        Ok(response)
+    }
+}
+
+/// A running [`exchange`].
+type Exchange = Pin<Box<dyn Future<Output = Result<(Connection, Response), Error>> + Send>>;
+
+/// Sends a request and reads the whole response, after which the connection is free.
+async fn exchange(
+    mut connection: Connection,
+    request: http::Request<RequestBody>,
+    response_bytes_max: usize,
+) -> Result<(Connection, Response), Error> {
+    let (head, body) = connection.send(request).await?.into_parts();
+    let body = http1::read_body(body, response_bytes_max).await.map_err(Error::Body)?;
+    Ok((connection, Response { status: head.status, headers: head.headers, body }))
+}
+
+/// Status 412 comes from another cluster, so a retry must look up the name again.
+fn is_reusable(response: &Response) -> bool {
+    response.status != StatusCode::PRECONDITION_FAILED
+}
+
+/// Passes an exchange to [`recover`] if its request is dropped first.
+struct InFlight<'a> {
+    pool: &'a Arc<Pool>,
+    url: &'a PeerUrl,
+    deadline: Instant,
+    /// `None` once it has finished.
+    exchange: Option<Exchange>,
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        if let Some(exchange) = self.exchange.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let has_timed_out = Instant::now() >= self.deadline;
+            runtime.spawn(recover(
+                Arc::clone(self.pool),
+                self.url.clone(),
+                exchange,
+                has_timed_out,
+            ));
+        }
+    }
+}
+
+/// Gives the pool a connection for that of an abandoned request: the same one once its response has
+/// arrived, or a new one if that is dialed first.
+async fn recover(pool: Arc<Pool>, url: PeerUrl, exchange: Exchange, has_timed_out: bool) {
+    tokio::select! {
+        biased;
+        late = timeout(LATE_RESPONSE_TIMEOUT, exchange) => {
+            if let Ok(Ok((connection, response))) = late
+                && is_reusable(&response)
+            {
+                pool.put(&url, connection);
+            }
+        }
+        Ok(replacement) = pool.dial(&url, DIAL_TIMEOUT) => {
+            if has_timed_out {
+                // The idle connections to this peer are probably dead too.
+                pool.close_idle(&url);
+            }
+            pool.put(&url, replacement);
+        }
     }
 }
 

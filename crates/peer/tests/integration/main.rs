@@ -1,6 +1,7 @@
 //! The transport on loopback sockets, and against recorded traffic.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod abandoned_requests;
 mod endpoints;
 mod golden;
 mod snapshot;
