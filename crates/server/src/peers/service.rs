@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use types::ClusterId;
 
-use super::guard::Guard;
+use super::guard::{Guard, MemberAddresses, Verdict};
 use crate::trial::MEMBER_ID_HEADER;
 
 /// The limit on a request body, in bytes.
@@ -43,6 +43,7 @@ pub struct PeerService {
     /// Empty while the member waits to join.
     member: Arc<OnceLock<(Node, Transport)>>,
     joiner: Option<Arc<Joiner>>,
+    addresses: MemberAddresses,
     /// The runtime for endpoints other than raft's, including lease renewals that other members
     /// forward.
     others: Handle,
@@ -54,7 +55,8 @@ impl PeerService {
     /// # Panics
     /// If called outside a runtime.
     pub fn new(joiner: Option<Arc<Joiner>>) -> Self {
-        Self { member: Arc::default(), joiner, others: Handle::current() }
+        let addresses = MemberAddresses::default();
+        Self { member: Arc::default(), joiner, addresses, others: Handle::current() }
     }
 
     /// Serves the member's routes from now on, on open connections too.
@@ -69,15 +71,15 @@ impl PeerService {
 
     /// The service for one connection.
     pub fn for_connection(&self, connection: Connection) -> PeerRouter {
-        PeerRouter { service: self.clone(), connection, access: Guard::default() }
+        let guard = Guard::new(connection, self.addresses.clone());
+        PeerRouter { service: self.clone(), guard }
     }
 }
 
 /// The service of one peer connection.
 pub struct PeerRouter {
     service: PeerService,
-    connection: Connection,
-    access: Guard,
+    guard: Guard,
 }
 
 impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
@@ -110,12 +112,13 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
             let transport = transport.clone();
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
-        let (node, connection) = (node.clone(), self.connection.clone());
-        let access = self.access.clone();
+        let node = node.clone();
+        let transport = transport.clone();
+        let guard = self.guard.clone();
         // A `JoinSet`, so that the task is aborted when the peer disconnects.
         let mut work = JoinSet::new();
         work.spawn_on(
-            async move { serve_endpoint(&node, &connection, &access, path, request).await },
+            async move { serve_endpoint(&node, &transport, &guard, path, request).await },
             &self.service.others,
         );
         Box::pin(async move {
@@ -138,8 +141,8 @@ fn note_foreign_sender(node: &Node, headers: &http::HeaderMap) {
 
 async fn serve_endpoint(
     node: &Node,
-    connection: &Connection,
-    access: &Guard,
+    transport: &Transport,
+    guard: &Guard,
     path: String,
     request: Request<RequestBody>,
 ) -> Response<Full<Bytes>> {
@@ -147,8 +150,17 @@ async fn serve_endpoint(
     let Some(rule) = peer_api::rule_for(&path) else {
         return text(StatusCode::NOT_FOUND, "404 page not found");
     };
-    if !access.admits(node, connection, rule.access, &path).await {
-        return text(StatusCode::FORBIDDEN, "the caller is not a member of this cluster");
+    match guard.check(node, transport, rule.access, &path).await {
+        Verdict::Admitted => {}
+        Verdict::Refused => {
+            return text(StatusCode::FORBIDDEN, "the caller is not a member of this cluster");
+        }
+        Verdict::Undecided => {
+            return text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the members' names are not resolved yet",
+            );
+        }
     }
     let (method, name) = match rule.method {
         Method::Get => (http::Method::GET, "GET"),

@@ -127,12 +127,6 @@ pub fn drop_packets(packets: &str) {
     nft(&format!("{chain}; add rule inet faults input {packets} drop"));
 }
 
-/// Opens the firewall, and restores the names.
-pub fn lift(site: &Site) {
-    nft("delete table inet faults");
-    site.publish_names();
-}
-
 fn nft(script: &str) {
     let script = format!("add table inet faults; {script}");
     assert!(

@@ -5,12 +5,11 @@
 
 mod fault;
 mod http_proxy;
+mod peer_routes;
 mod site;
 mod subject;
 
 use std::time::{Duration, Instant};
-
-use harness::poll;
 
 use fault::Fault;
 use site::Site;
@@ -138,15 +137,5 @@ fn clients_proxies_and_the_backup_reach_a_sole_member() {
 #[ignore = "needs root, for network and mount namespaces"]
 fn follower_that_cannot_dial_renews_leases() {
     let faults = [Fault::SilentNameServer, Fault::UnknownNames, Fault::BlockedDials];
-    e2e::in_parallel(&faults, faults.len(), |&fault| {
-        let mut site = Site::start(Case { has_tls: false, ..Case::new(fault, &[Leases]) });
-        drop(Leases.start(&site).unwrap());
-        // On a busy machine, another request's timeout can close the only connection.
-        poll::until("all leases are renewed", || {
-            fault::lift(&site);
-            site.runtime.block_on(subject::renew(&site, 1))?;
-            fault.inject(&mut site);
-            site.runtime.block_on(subject::renew(&site, subject::LEASES))
-        });
-    });
+    assert_oxetcd_passes(&faults.map(|it| Case { has_tls: false, ..Case::new(it, &[Leases]) }));
 }

@@ -23,10 +23,12 @@ use super::{Case, http_proxy};
 use crate::operations::backup::mock::{MockS3, self_signed};
 
 pub const CLIENT_PORT: u16 = 2379;
-const PEER_PORT: u16 = 2380;
+pub const PEER_PORT: u16 = 2380;
 /// The revision of the first put.
 pub const FIRST_REVISION: i64 = 2;
 pub const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a member waits for a peer's digest: the election timeout and 1 s.
+pub const PEER_TIMEOUT: Duration = Duration::from_secs(6);
 /// A name of the first member that the name server lacks.
 const HIDDEN: &str = "m1.hidden.test";
 
@@ -119,7 +121,7 @@ impl Site {
         format!("{}://{host}:{port}", if self.case.has_tls { "https" } else { "http" })
     }
 
-    pub fn publish_names(&self) {
+    fn publish_names(&self) {
         self.positions().for_each(|it| self.dns.publish_host(&self.host(it), address(it)));
         self.dns.publish_host(&self.name("store"), Ipv4Addr::LOCALHOST);
     }

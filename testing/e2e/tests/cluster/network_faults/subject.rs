@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use client::{Options, Tls};
@@ -23,14 +23,16 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::fault::Fault;
-use super::site::{CLIENT_PORT, FIRST_REVISION, RETRY_INTERVAL, Site, address};
+use super::site::{CLIENT_PORT, FIRST_REVISION, PEER_TIMEOUT, RETRY_INTERVAL, Site, address};
 
 pub const KEY: &str = "k";
 /// The key's values before and after the fault has begun.
 pub const BEFORE: &str = "before";
 pub const AFTER: &str = "after";
-pub const LEASES: i64 = 20;
+const LEASES: i64 = 20;
 const TTL: i64 = 600;
+/// Long enough for a digest request, which a member sends each second, to time out during the fault.
+const RENEWAL_PERIOD: Duration = PEER_TIMEOUT.saturating_add(Duration::from_secs(3));
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Subject {
@@ -38,7 +40,7 @@ pub enum Subject {
     Command,
     /// So do several puts, also with Go's `etcdctl`.
     Puts,
-    /// A new client renews many leases at once through a follower.
+    /// New clients renew many leases at once through a follower, for [`RENEWAL_PERIOD`].
     Leases,
     /// A running `etcdctl watch` prints the next event.
     Watch,
@@ -123,11 +125,25 @@ fn leases(site: &Site) -> Result<Check> {
         // The follower then has a connection to the leader.
         renew(site, 1).await
     })?;
-    Ok(Box::new(|site| site.eventually(async || renew(site, LEASES).await)))
+    Ok(Box::new(keep_renewing))
+}
+
+/// One round would show only that the connections from before the fault are still open. The
+/// follower's other requests share them, and must not use them up.
+fn keep_renewing(site: &Site) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let is_last = began.elapsed() >= RENEWAL_PERIOD;
+        site.eventually(async || renew(site, LEASES).await)?;
+        if is_last {
+            return Ok(());
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+    }
 }
 
 /// Renews the first `count` leases at once, on one stream.
-pub async fn renew(site: &Site, count: i64) -> Result<()> {
+async fn renew(site: &Site, count: i64) -> Result<()> {
     let requests = Vec::from_iter((1..=count).map(|id| LeaseKeepAliveRequest { id }));
     let mut api = site.api(site.follower).await?;
     let mut responses = api.lease.lease_keep_alive(stream::iter(requests)).await?.into_inner();
@@ -230,6 +246,7 @@ fn backup_is_current(site: &Site) -> Result<()> {
     let read = site.eventually(async || Ok(site.api(site.leader).await?.all_at(0).await?))?;
     site.eventually(async || {
         ensure!(!store.keys("/head").is_empty(), "no head");
+        ensure!(store.head().full.is_some(), "no full snapshot");
         ensure!(store.head().revision >= read.kvs[0].mod_revision);
         Ok(())
     })
