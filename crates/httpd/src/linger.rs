@@ -5,6 +5,9 @@
 //! requests were not processed. So after the last write, incoming data is read and discarded until
 //! the client closes too. A [`Reset`] does the opposite.
 //!
+//! An HTTP/1 client that has sent its whole request sends nothing more before it has read the
+//! response. Its pool may notice the close only at the next request, so it is not waited for.
+//!
 //! Invariant: this takes at most [`limits::LINGER_TIMEOUT`].
 
 use std::io;
@@ -37,11 +40,26 @@ impl Reset {
     }
 }
 
+/// Whether the last HTTP/1 request of a connection was read to its end.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct RequestEnd(Arc<AtomicBool>);
+
+impl RequestEnd {
+    pub(crate) fn set(&self, is_read: bool) {
+        self.0.store(is_read, Ordering::Relaxed);
+    }
+
+    fn is_read(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// Wraps a stream so that its shutdown waits for the client to close.
 pub(crate) struct Lingering {
     stream: Stream,
     pub(crate) reset: Reset,
     pub(crate) half_close: HalfClose,
+    pub(crate) request_end: RequestEnd,
     /// How long a shutdown waits for the client.
     pub(crate) timeout: Duration,
     /// The linger deadline, set when the write side is shut down.
@@ -57,6 +75,7 @@ impl Lingering {
             stream,
             reset,
             half_close,
+            request_end: RequestEnd::default(),
             timeout: limits::LINGER_TIMEOUT,
             deadline: None,
             permits: [None, None],
@@ -97,6 +116,9 @@ impl AsyncRead for Lingering {
         };
         if is_end {
             ready!(self.half_close.poll_release(context));
+        } else {
+            // hyper rejects a malformed request without passing it on.
+            self.request_end.set(false);
         }
         Poll::Ready(read)
     }
@@ -139,10 +161,13 @@ impl AsyncWrite for Lingering {
         while deadline.as_mut().poll(context).is_pending() {
             let mut bytes = [0; 4096];
             let mut dropped = ReadBuf::new(&mut bytes);
-            // A read error also finishes the wait.
-            let read = ready!(Pin::new(&mut this.stream).poll_read(context, &mut dropped));
-            if read.is_err() || dropped.filled().is_empty() {
-                break;
+            match Pin::new(&mut this.stream).poll_read(context, &mut dropped) {
+                Poll::Pending if this.request_end.is_read() => break,
+                Poll::Pending => return Poll::Pending,
+                // A further request has begun.
+                Poll::Ready(Ok(())) if !dropped.filled().is_empty() => this.request_end.set(false),
+                // The client has closed the connection, or it has failed.
+                Poll::Ready(_) => break,
             }
         }
         Poll::Ready(Ok(()))

@@ -26,7 +26,7 @@ use crate::availability::{Admission, Availability};
 use crate::connection::{Connection, Security};
 use crate::descriptors::Descriptors;
 use crate::limits;
-use crate::linger::{Lingering, Permits, Reset};
+use crate::linger::{Lingering, Permits, RequestEnd, Reset};
 use crate::listener::{Listener, Stream};
 use crate::multiplex::{BoxError, Driver, HttpService, RequestBody, Signals};
 use crate::preface::{self, Protocol, Rewound};
@@ -333,11 +333,13 @@ async fn connection(
     match protocol {
         Protocol::Http1(first) => {
             let reset = stream.reset.clone();
+            let request_end = stream.request_end.clone();
             let service = stream.half_close.track(service);
             let stream = preface::rewind(first, stream, config.stream_window as usize);
+            let availability = availability.clone();
             let served =
-                Box::pin(serve_http1(stream, reset, service, deadline, availability.clone(), stop));
-            served.await.map_err(io::Error::other)
+                serve_http1(stream, reset, request_end, service, deadline, availability, stop);
+            Box::pin(served).await.map_err(io::Error::other)
         }
         Protocol::Http2 => {
             let serve_http2 =
@@ -360,6 +362,7 @@ async fn connection(
 async fn serve_http1(
     stream: Rewound<Lingering>,
     reset: Reset,
+    request_end: RequestEnd,
     service: HttpService,
     deadline: Instant,
     availability: Availability,
@@ -376,7 +379,7 @@ async fn serve_http1(
         let response = if admission == Admission::Reset {
             Err(reset.arm())
         } else {
-            Ok(service(request.map(RequestBody::from)))
+            Ok(service(request.map(|body| RequestBody::http1(body, request_end.clone()))))
         };
         let is_in_service = availability.is_in_service();
         async move {
@@ -448,7 +451,7 @@ mod tests {
 
     use http_body_util::Full;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpStream;
+    use tokio::net::{TcpStream, UnixStream};
 
     use super::*;
     use crate::listener::Address;
@@ -488,6 +491,56 @@ mod tests {
         assert_eq!(client.read(&mut response).await.expect("closed"), 0);
         drop(client);
         task.await.expect("no panic");
+    }
+
+    /// Serves one connection that lingers without a time limit, until `request` has its response
+    /// and the stop has closed the server's side.
+    async fn stop_after(request: &str) -> (UnixStream, tokio::task::JoinHandle<io::Result<()>>) {
+        let (mut client, socket) = UnixStream::pair().expect("a pair");
+        let mut stream = Lingering::new(Stream::Unix(socket));
+        stream.timeout = Duration::from_hours(24);
+        let service = erase(service_fn(|request: Request<RequestBody>| async {
+            if request.uri() == "/read" {
+                request.into_body().collect().await.expect("a body");
+            }
+            Ok::<_, Infallible>(Response::new(Full::new(Bytes::from_static(b"here"))))
+        }));
+        let (stop, stopped) = watch::channel(false);
+        let served = tokio::spawn(async move {
+            let config = Limits::default().http2(false);
+            connection(stream, config, (service, None), &Availability::default(), stopped).await
+        });
+
+        client.write_all(request.as_bytes()).await.expect("write");
+        let mut response = Vec::new();
+        while !response.ends_with(b"here") {
+            response.push(client.read_u8().await.expect("read"));
+        }
+        stop.send_replace(true);
+        client.read_to_end(&mut response).await.expect("a clean close");
+        (client, served)
+    }
+
+    #[tokio::test]
+    async fn stop_does_not_wait_for_an_idle_http1_client_to_close() {
+        for request in [
+            "GET / HTTP/1.1\r\n\r\n",
+            "POST /read HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}",
+            "POST /read HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n",
+        ] {
+            let (_open, served) = stop_after(request).await;
+            let served = tokio::time::timeout(Duration::from_secs(60), served).await;
+            served.expect(request).expect("no panic").expect("no error");
+        }
+    }
+
+    #[tokio::test]
+    async fn http1_client_can_finish_its_upload_after_an_early_response() {
+        let (mut client, served) =
+            stop_after("POST / HTTP/1.1\r\nContent-Length: 4000000\r\n\r\n").await;
+        client.write_all(&vec![0; 4_000_000]).await.expect("the server still reads");
+        drop(client);
+        served.await.expect("no panic").expect("no error");
     }
 
     /// A client's first bytes: the preface and an empty SETTINGS frame.

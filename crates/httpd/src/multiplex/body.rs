@@ -3,12 +3,14 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use types::locked;
+
+use crate::linger::RequestEnd;
 
 /// The body of a request. Its reader may run in any task.
 #[derive(Debug)]
@@ -16,7 +18,7 @@ pub struct RequestBody(Source);
 
 #[derive(Debug)]
 enum Source {
-    Http1(Incoming),
+    Http1(Incoming, RequestEnd),
     Http2(Arc<Mutex<Pipe>>),
 }
 
@@ -86,9 +88,11 @@ impl Pipe {
     }
 }
 
-impl From<Incoming> for RequestBody {
-    fn from(body: Incoming) -> Self {
-        Self(Source::Http1(body))
+impl RequestBody {
+    /// Keeps `end` up to date as the body is read.
+    pub(crate) fn http1(body: Incoming, end: RequestEnd) -> Self {
+        end.set(body.is_end_stream());
+        Self(Source::Http1(body, end))
     }
 }
 
@@ -101,14 +105,20 @@ impl Body for RequestBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut self.get_mut().0 {
-            Source::Http1(body) => Pin::new(body).poll_frame(context).map_err(io::Error::other),
+            Source::Http1(body, end) => {
+                let frame = ready!(Pin::new(&mut *body).poll_frame(context));
+                if frame.is_none() || body.is_end_stream() {
+                    end.set(true);
+                }
+                Poll::Ready(frame).map_err(io::Error::other)
+            }
             Source::Http2(pipe) => locked(pipe).poll_read(context).map_ok(Frame::data),
         }
     }
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
-            Source::Http1(body) => body.is_end_stream(),
+            Source::Http1(body, _) => body.is_end_stream(),
             Source::Http2(pipe) => {
                 let pipe = locked(pipe);
                 pipe.has_ended && pipe.unread.is_empty()
@@ -118,7 +128,7 @@ impl Body for RequestBody {
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
-            Source::Http1(body) => body.size_hint(),
+            Source::Http1(body, _) => body.size_hint(),
             Source::Http2(pipe) => {
                 locked(pipe).remaining.map(SizeHint::with_exact).unwrap_or_default()
             }
