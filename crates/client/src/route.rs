@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Either, select};
-use http::uri::Scheme;
+use http::uri::{Scheme, Uri};
 use http1::Io;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::net::UnixStream;
@@ -54,10 +54,29 @@ impl Variables {
         {
             return None;
         }
-        let matcher = Matcher::builder().https(&self.proxy).no(hosts.join(",")).build();
-        let proxy = matcher.intercept(&format!("https://{host}").parse().ok()?)?;
-        (proxy.uri().scheme() == Some(&Scheme::HTTP)).then_some(proxy)
+        let matcher = Matcher::builder().https(proxy_url(&self.proxy)?).no(hosts.join(",")).build();
+        matcher.intercept(&format!("https://{host}").parse().ok()?)
     }
+}
+
+/// Rewrites the value of `HTTPS_PROXY` so that the library reads it as Go does. `None` if its scheme
+/// is not that of an HTTP proxy.
+fn proxy_url(value: &str) -> Option<String> {
+    let (scheme, rest) = value.split_once("://").unwrap_or(("http", value));
+    if !matches!(&*scheme.to_ascii_lowercase(), "http" | "https") {
+        return None;
+    }
+
+    // In Go the last `@` ends the credentials, and in the library the first.
+    Some(match rest.rsplit_once('@') {
+        Some((login, address)) => format!("{scheme}://{}@{address}", login.replace('@', "%40")),
+        None => format!("{scheme}://{rest}"),
+    })
+}
+
+/// Go's gRPC client never uses TLS with the proxy, so the scheme selects only the default port.
+fn proxy_port(proxy: &Uri) -> u16 {
+    proxy.port_u16().unwrap_or(if proxy.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 })
 }
 
 /// One way to an endpoint.
@@ -122,7 +141,7 @@ impl Route {
             Target::Tcp(uri) => uri.host().unwrap_or_default(),
         };
         let (first_host, first_port) = match self.proxy.as_ref().map(Intercept::uri) {
-            Some(proxy) => (proxy.host().unwrap_or_default(), proxy.port_u16().unwrap_or(80)),
+            Some(proxy) => (proxy.host().unwrap_or_default(), proxy_port(proxy)),
             None => (host, self.port),
         };
         let addresses = dial::resolve(first_host, first_port).await?;
@@ -158,6 +177,23 @@ mod tests {
         ] {
             let variables = Variables { proxy: "proxy:3128".into(), excluded: excluded.into() };
             assert_eq!(variables.proxy_for(host, 2379).is_some(), has_proxy, "{host} {excluded}");
+        }
+    }
+
+    #[test]
+    fn scheme_of_the_proxy_selects_its_default_port() {
+        for (value, expected) in [
+            ("proxy", Some(80)),
+            ("proxy:3128/", Some(3128)),
+            ("HTTP://proxy", Some(80)),
+            ("https://proxy", Some(443)),
+            ("https://u:p@[fd00::1]:3128", Some(3128)),
+            ("socks5://proxy:1080", None),
+            ("", None),
+        ] {
+            let variables = Variables { proxy: value.into(), excluded: String::new() };
+            let proxy = variables.proxy_for("m1.test", 2379);
+            assert_eq!(proxy.map(|proxy| proxy_port(proxy.uri())), expected, "{value}");
         }
     }
 }

@@ -1,5 +1,10 @@
 //! A proxy for `HTTPS_PROXY`.
 
+use std::process::{Command, Stdio};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use harness::poll::DEADLINE;
+use harness::{Background, Port};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -51,4 +56,33 @@ fn member_stays_reachable_if_the_tunnel_fails_or_hangs() {
             succeed(&site, &site.etcdctl, "get k").expect(response);
         }
     });
+}
+
+#[tokio::test]
+async fn proxy_url_may_have_an_at_sign_in_its_credentials_and_either_scheme() {
+    let closed = Port::take().unwrap();
+    // Only the resolver knows this short form, so it is not exempt from the proxy.
+    let endpoint = format!("127.1:{}", closed.number());
+    for (prefix, login) in [
+        ("http://me:pa@ss", "me:pa@ss"),
+        ("http://me@corp.test:pass", "me@corp.test:pass"),
+        ("me@corp.test:p%40a@ss", "me@corp.test:p@a@ss"),
+        ("https://me:pass", "me:pass"),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
+        command.args(["--endpoints", &endpoint, "get", "k"]).args(e2e::ETCDCTL_TIMEOUTS);
+        command.env_clear().stderr(Stdio::null());
+        command.env("HTTPS_PROXY", format!("{prefix}@{}", listener.local_addr().unwrap()));
+        let _etcdctl = Background(command.spawn().unwrap());
+
+        let accepted = tokio::time::timeout(DEADLINE, listener.accept()).await;
+        let mut client = BufReader::new(accepted.expect(prefix).unwrap().0);
+        let mut head = String::new();
+        while client.read_line(&mut head).await.unwrap() > "\r\n".len() {}
+
+        assert!(head.starts_with(&format!("CONNECT {endpoint} ")), "{prefix}: {head}");
+        let credentials = format!(": Basic {}\r\n", BASE64_STANDARD.encode(login));
+        assert!(head.contains(&credentials), "{prefix}: {head}");
+    }
 }
