@@ -67,6 +67,8 @@ impl Variables<'_> {
             let excluded = self.0(Key::ProxyExcludes).and_then(|it| NoProxy::from_string(&it));
             let proxy = Proxy::all(url).map_err(|_| "AWS_PROXY_URL is not a URL")?;
             builder = builder.proxy(proxy.no_proxy(excluded));
+        } else {
+            builder = standard_proxies().fold(builder, ClientBuilder::proxy);
         }
         Ok(builder)
     }
@@ -79,6 +81,22 @@ impl Variables<'_> {
         let invalid = |text: &str| format!("invalid AWS_{}: {text:?}", key.as_ref().to_uppercase());
         self.0(key).map(|text| parse(&text).ok_or_else(|| invalid(&text))).transpose()
     }
+}
+
+/// The proxies in the standard variables, in their order of precedence. When `reqwest` reads them
+/// itself, it ends the credentials at their first `@`.
+fn standard_proxies() -> impl Iterator<Item = Proxy> {
+    let read = |name: &str| {
+        let values = [name.to_owned(), name.to_lowercase()].map(std::env::var);
+        values.into_iter().flatten().find(|value| !value.is_empty())
+    };
+    let excluded = read("NO_PROXY").and_then(|hosts| NoProxy::from_string(&hosts));
+    let proxies = [
+        read("HTTPS_PROXY").and_then(|url| Proxy::https(url).ok()),
+        read("HTTP_PROXY").and_then(|url| Proxy::http(url).ok()),
+        read("ALL_PROXY").and_then(|url| Proxy::all(url).ok()),
+    ];
+    proxies.into_iter().flatten().map(move |proxy| proxy.no_proxy(excluded.clone()))
 }
 
 /// The library's spellings.

@@ -1,8 +1,9 @@
 //! What S3 services require or refuse.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use e2e::Member;
-use harness::Folder;
 use harness::poll::{self, DEADLINE};
+use harness::{Folder, Port};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -117,4 +118,28 @@ fn variables_select_http2_and_a_read_timeout() {
     });
     let _member = start("AWS_HTTP2_ONLY", "true");
     poll::until("the preface of HTTP/2", || methods.lock().unwrap().iter().any(|it| it == "PRI"));
+}
+
+#[test]
+fn proxy_credentials_may_have_an_at_sign() {
+    const LOGIN: &str = "me@corp.test:pa@ss";
+    let mut proxy = MockS3::start();
+    let received = Arc::new(Mutex::new(None));
+    let recorded = Arc::clone(&received);
+    proxy.hook(move |request| {
+        *recorded.lock().unwrap() = request.field("proxy-authorization").map(str::to_owned);
+        Some(Fault::Refuse(403, "AccessDenied", ""))
+    });
+
+    let closed = Port::take().unwrap();
+    let variables = [
+        ("AWS_ENDPOINT_URL_S3", closed.url()),
+        ("HTTP_PROXY", format!("http://{LOGIN}@{}", proxy.address)),
+        ("NO_PROXY", "other.test".to_owned()),
+    ];
+    proxy.access.variables.extend(variables.map(|(name, value)| (name.to_owned(), value)));
+    let log = proxy.access.snapshot("list", &[], DEADLINE).err();
+
+    let expected = format!("Basic {}", BASE64_STANDARD.encode(LOGIN));
+    assert_eq!(*received.lock().unwrap(), Some(expected), "{log}");
 }
