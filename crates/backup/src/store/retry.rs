@@ -37,7 +37,7 @@ pub enum Kind {
     Refused,
     /// The next attempt uses another form of the request.
     Fallback,
-    /// No connection was made.
+    /// The request did not get to the store, through an outage or a wrong setting.
     Unreachable,
     Transient,
 }

@@ -31,7 +31,7 @@ pub struct Client {
 impl Client {
     /// Sends no request.
     pub fn new(bucket: &str, dialect: Dialect) -> Result<Self> {
-        let mut builder = AmazonS3Builder::from_env();
+        let mut builder = settings_from_env()?;
         let value = |key| builder.get_config_value(&key);
         // The library panics on a value that cannot be a header or a URL.
         let is_printable = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
@@ -94,6 +94,21 @@ impl Client {
     pub fn named_region(&self) -> Option<String> {
         locked(&self.transport.region).clone()
     }
+}
+
+/// Reads the `AWS_*` variables. An empty one counts as unset, as in Amazon's SDKs, because Compose
+/// files and charts pass on an unset variable that way. The library's `from_env` would use it.
+fn settings_from_env() -> Result<AmazonS3Builder> {
+    let mut builder = AmazonS3Builder::new();
+    for (name, value) in std::env::vars_os().filter(|(_, value)| !value.is_empty()) {
+        let Some(name) = name.to_str().filter(|name| name.starts_with("AWS_")) else { continue };
+        let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
+        let Some(value) = value.to_str() else {
+            return Err(Kind::Refused.error(format!("{name} is not valid UTF-8")));
+        };
+        builder = builder.with_config(key, value);
+    }
+    Ok(builder)
 }
 
 fn is_endpoint(text: &str) -> bool {

@@ -9,8 +9,27 @@ use crate::store::retry::{Error, Kind};
 
 const ERROR_CHARS_MAX: usize = 500;
 const SECRETS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
-/// Codes with the status 400 that the same request can get past.
-const TRANSIENT_CODES: [&str; 3] = ["RequestTimeout", "BadDigest", "IncompleteBody"];
+/// Codes with the status 400 that the same request can get past, from the store or a credential
+/// service. Amazon's SDKs retry them too.
+const TRANSIENT_CODES: &[&str] = &[
+    "BadDigest",
+    "IDPCommunicationError",
+    "IncompleteBody",
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "RequestThrottledException",
+    "RequestTimeout",
+    "RequestTimeoutException",
+    "SlowDown",
+    "ThrottledException",
+    "Throttling",
+    "ThrottlingException",
+    "TooManyRequestsException",
+];
+/// STS returns this code for a wrong token, but also while it cannot fetch the issuer's keys.
+const INVALID_IDENTITY_TOKEN: &str = "InvalidIdentityToken";
+/// The instance metadata service responds with 401 below this path once its token has expired.
+const METADATA_PATH: &str = "/latest/meta-data/";
 
 /// A failed request.
 pub struct Refusal {
@@ -25,6 +44,15 @@ impl Refusal {
         let text =
             response.and_then(RetryError::body).map_or_else(|| error.to_string(), str::to_owned);
         Self { status: response.and_then(RetryError::status).map(|it| it.as_u16()), text }
+    }
+
+    /// The error code in the body: XML from the store and STS, or JSON from a container's agent.
+    fn code(&self) -> Option<String> {
+        if let Some(code) = element(&self.text, "Code") {
+            return Some(code.to_owned());
+        }
+        let body: serde_json::Value = serde_json::from_str(&self.text).ok()?;
+        Some(body["code"].as_str().or_else(|| body["Code"].as_str())?.to_owned())
     }
 }
 
@@ -41,15 +69,18 @@ pub fn convert(error: object_store::Error) -> Error {
         text = format!("{text}: {cause}");
     }
     let transport = causes(&error).find_map(|it| it.downcast_ref()).map(HttpError::kind);
-    let code = element(&text, "Code").unwrap_or_default();
-    let kind = match (Refusal::of(&error).status, transport) {
+    let refusal = Refusal::of(&error);
+    let code = refusal.code().unwrap_or_default();
+    let kind = match (refusal.status, transport) {
         // A credential service's 404 is another variant.
         _ if matches!(error, object_store::Error::NotFound { .. }) && code != "NoSuchBucket" => {
             Kind::Missing
         }
         (Some(501 | 507), _) => Kind::Refused,
         (Some(200 | 408 | 409 | 429 | 500..), _) => Kind::Transient,
-        _ if TRANSIENT_CODES.contains(&code) => Kind::Transient,
+        _ if TRANSIENT_CODES.contains(&&*code) => Kind::Transient,
+        _ if code == INVALID_IDENTITY_TOKEN => Kind::Unreachable,
+        (Some(401), _) if text.contains(METADATA_PATH) => Kind::Unreachable,
         (_, Some(_)) if tls::WebTrust::has_refused(&text) => {
             text.push_str("; AWS_CA_BUNDLE names a file of further trusted certificates");
             Kind::Refused

@@ -15,6 +15,7 @@ const PAGE_OBJECTS: usize = 1000;
 
 pub struct Request {
     pub method: String,
+    pub path: String,
     pub key: String,
     /// The headers by their lowercase names, and the query's parameters.
     fields: BTreeMap<String, String>,
@@ -44,7 +45,7 @@ impl Request {
         let mut body = vec![0; fields.get("content-length").map_or(0, |it| it.parse().unwrap())];
         stream.read_exact(&mut body).ok()?;
         let key = path.strip_prefix("/bucket/").unwrap_or_default().to_owned();
-        Some(Self { method: method.to_owned(), key, fields, body })
+        Some(Self { method: method.to_owned(), path: path.to_owned(), key, fields, body })
     }
 }
 
@@ -52,6 +53,8 @@ impl Request {
 pub enum Fault {
     /// A status, an error code and a message.
     Refuse(u16, &'static str, &'static str),
+    /// A status and a body, as from a credential service.
+    Respond(u16, &'static str),
     /// Amazon's response to a request for another region than this one.
     Moved(&'static str),
     /// Closes the connection after this many bytes of the body.
@@ -171,6 +174,7 @@ fn serve(state: &Mutex<State>, stream: impl Read + Write) -> io::Result<()> {
         let (status, headers, body) = match fault {
             Some(Fault::Silence) => continue,
             Some(Fault::Refuse(status, code, message)) => refusal(status, code, message),
+            Some(Fault::Respond(status, body)) => (status, String::new(), body.into()),
             Some(Fault::Moved(to)) => (301, format!("x-amz-bucket-region: {to}\r\n"), Vec::new()),
             _ => state.lock().unwrap().respond(&request),
         };

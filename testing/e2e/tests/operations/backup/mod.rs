@@ -1,5 +1,6 @@
 //! The continuous backup after an operator's slip, with a wrong clock, and on imperfect stores.
 
+mod credentials;
 mod downloads;
 mod machine;
 pub mod mock;
