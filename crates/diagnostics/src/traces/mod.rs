@@ -3,6 +3,7 @@
 //! Spans wait in a bounded queue, and a thread exports them in batches. If the collector is slow or
 //! down, spans are dropped and calls are not delayed.
 
+mod collector;
 mod exporter;
 mod span;
 

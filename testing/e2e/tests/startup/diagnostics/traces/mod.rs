@@ -1,5 +1,8 @@
 //! `--enable-distributed-tracing`, with an OTLP collector in the test's process.
 
+mod secure;
+
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use e2e::{Api, Member, server_under_test};
@@ -24,6 +27,18 @@ use tonic::{Request, Response, Status};
 #[derive(Clone, Default)]
 struct Collector(Arc<Mutex<Vec<ResourceSpans>>>);
 
+impl Collector {
+    /// Serves plain-text gRPC on a loopback port.
+    fn start() -> (Self, SocketAddr) {
+        let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = incoming.local_addr().unwrap();
+        let collector = Self::default();
+        let service = TraceServiceServer::new(collector.clone());
+        tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
+        (collector, address)
+    }
+}
+
 #[tonic::async_trait]
 impl TraceService for Collector {
     async fn export(
@@ -42,11 +57,8 @@ async fn traced(
     flags: &[&str],
     calls: impl AsyncFnOnce(Api),
 ) -> (Vec<KeyValue>, Vec<Span>) {
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let address = format!("distributed-tracing-address={}", incoming.local_addr().unwrap());
-    let collector = Collector::default();
-    let service = TraceServiceServer::new(collector.clone());
-    tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
+    let (collector, address) = Collector::start();
+    let address = format!("distributed-tracing-address={address}");
 
     let mut member = Member::new("tracing", server_under_test(), &[]);
     let flags = flags.iter().copied().chain(["enable-distributed-tracing", &address]);
