@@ -62,6 +62,7 @@ const fn own_message(cause: StartCause) -> Option<&'static str> {
         StartCause::LostData => "the member has lost its data",
         StartCause::OldMember => "another member's version is too old",
         StartCause::Join => "cannot join the cluster",
+        StartCause::QuorumIsRunning => "cannot take over from a running quorum",
         _ => return None,
     })
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use apply::{Applier, Parts, V2};
-use backend::{Backend, Committer};
+use backend::{Backend, Committed, Committer};
 use env::{Disk, Lock, OpenMode};
 use membership::Store as Members;
 use mvcc::ScheduledCompaction;
@@ -48,16 +48,31 @@ pub(crate) fn is_in_use(disk: &dyn Disk, options: &Options) -> bool {
 /// Opens the database, waiting while another process holds its lock.
 pub(crate) async fn open(env: &Env, options: &Options) -> Result<(Backend, Committer), Error> {
     let config = backend_options(options);
+    let open = || backend::open(Arc::clone(&env.disk), config.clone());
+    let (backend, committer) = retry_while_locked(env, options, open).await?;
+    if backend.last_committed().had_lost_checksums() {
+        tracing::warn!(path = %options.paths.checksums().display(),
+            "page checksums were corrupt or stale; pages without one are trusted");
+    }
+    Ok((backend, committer))
+}
+
+/// Like [`open`], but creates and changes no file.
+pub(crate) async fn open_read_only(env: &Env, options: &Options) -> Result<Committed, Error> {
+    let open = || backend::open_read_only(&*env.disk, &options.paths.database());
+    retry_while_locked(env, options, open).await
+}
+
+async fn retry_while_locked<T>(
+    env: &Env,
+    options: &Options,
+    open: impl Fn() -> backend::Result<T>,
+) -> Result<T, Error> {
     let start = env.clock.now();
     let mut warned = false;
     loop {
-        match backend::open(Arc::clone(&env.disk), config.clone()) {
+        match open() {
             Err(backend::Error::Locked { .. }) => {}
-            Ok(opened) if opened.0.last_committed().had_lost_checksums() => {
-                tracing::warn!(path = %options.paths.checksums().display(),
-                    "page checksums were corrupt or stale; pages without one are trusted");
-                return Ok(opened);
-            }
             opened => return Ok(opened?),
         }
         if !warned && env.clock.now().since(start) >= LOCK_WARNING {

@@ -159,6 +159,7 @@ fn options(config: &Config) -> Options {
         paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
         initial_cluster: config.initial_cluster.clone(),
         peer_urls: config.advertise_peer_urls.clone(),
+        listen_peer_urls: config.listen_peer_urls.clone(),
         initial_cluster_token: discovery::token(config).to_owned(),
         cluster_state: match config.cluster_state {
             ClusterState::New => node::ClusterState::New,

@@ -37,6 +37,8 @@ pub enum StartCause {
     Bind,
     /// A TLS setting or file is unusable.
     Tls,
+    /// A takeover would remove voters that are running with a quorum.
+    QuorumIsRunning,
 }
 
 impl StartCause {
@@ -65,6 +67,7 @@ impl From<node::Error> for StartError {
             node::Error::OtherBeginning { .. } => Some(StartCause::DataDir),
             node::Error::LostData { .. } => Some(StartCause::LostData),
             node::Error::OldMember { .. } => Some(StartCause::OldMember),
+            node::Error::QuorumIsRunning { .. } => Some(StartCause::QuorumIsRunning),
             _ => None,
         };
         Self { error: error.into(), cause }

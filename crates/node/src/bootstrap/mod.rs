@@ -10,7 +10,8 @@
 //! | present | `--force-new-cluster` | `restart`, `force_new_cluster` |
 //!
 //! Then `checks` rejects a cluster that this member cannot run in, and `takeover` bumps the
-//! revision of a forced start.
+//! revision of a forced start. Before all of this, `running_quorum` refuses a takeover from voters
+//! that still serve.
 
 mod checks;
 pub(crate) mod copied;
@@ -24,11 +25,14 @@ pub(crate) mod recovered;
 mod replay;
 mod resolve;
 mod restart;
+mod running_quorum;
+mod stored_members;
 mod takeover;
 
 pub(crate) use self::checks::{check_cluster, check_not_lost};
 pub(crate) use self::leftovers::discard_leftovers;
 pub(crate) use self::restart::BaseSnapshot;
+pub(crate) use self::running_quorum::check_no_running_quorum;
 
 use std::path::PathBuf;
 use std::sync::Arc;

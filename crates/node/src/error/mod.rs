@@ -87,6 +87,12 @@ pub enum Error {
     )]
     NothingToBump { dir: PathBuf },
     #[error(
+        "the other voters are running with a quorum, and a takeover would lose their writes. To \
+         restart this member, remove --force-new-cluster and --force-new-cluster-bump-amount. To \
+         take over, first stop the voters {voters}"
+    )]
+    QuorumIsRunning { voters: String },
+    #[error(
         "unknown member {leader} leads the cluster that this member {member} bootstrapped: either \
          this member lost its data after others joined, and must start with an empty data \
          directory and --join, or be removed and added again; or it was restored while the old members are still running"

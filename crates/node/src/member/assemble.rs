@@ -13,7 +13,9 @@ use types::{ClusterId, Index, MemberId};
 
 use crate::agreement::{Provenance, RecoveredLog};
 use crate::bootstrap::recovered::auth_index;
-use crate::bootstrap::{BootContext, Booted, check_cluster, check_not_lost, discard_leftovers};
+use crate::bootstrap::{
+    BootContext, Booted, check_cluster, check_no_running_quorum, check_not_lost, discard_leftovers,
+};
 use crate::database::{self, Loaded};
 use crate::environment::Env;
 use crate::error::Error;
@@ -49,6 +51,7 @@ pub(crate) async fn assemble(
     registry: &Registry,
     options: &Options,
 ) -> Result<Assembled, Error> {
+    Box::pin(check_no_running_quorum(env, options)).await?;
     discard_leftovers(&*env.disk, &options.paths)?;
     let resynced = Box::pin(resync_if_requested(env, options)).await?;
     // The peers that are next to be resynced still differ, and after a failure this member does.

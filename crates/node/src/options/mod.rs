@@ -37,6 +37,8 @@ pub struct Options {
     pub initial_cluster: String,
     /// `--initial-advertise-peer-urls`.
     pub peer_urls: Vec<Url>,
+    /// `--listen-peer-urls`.
+    pub listen_peer_urls: Vec<Url>,
     /// `--initial-cluster-token`.
     pub initial_cluster_token: String,
     /// `--initial-cluster-state`.
@@ -119,6 +121,7 @@ impl Default for Options {
             paths: Paths::new(Path::new("default.etcd"), None),
             initial_cluster: "default=http://localhost:2380".to_owned(),
             peer_urls: vec!["http://localhost:2380".parse().expect("a valid URL")],
+            listen_peer_urls: vec!["http://localhost:2380".parse().expect("a valid URL")],
             initial_cluster_token: "etcd-cluster".to_owned(),
             admission: None,
             cluster_state: ClusterState::New,

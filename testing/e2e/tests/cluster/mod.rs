@@ -19,4 +19,5 @@ mod mixed;
 mod network_faults;
 mod peer_wire;
 mod swap;
+mod takeover;
 mod two_sites;

@@ -1,0 +1,106 @@
+//! A forced start with a revision bump, while other members still run.
+
+use std::path::Path;
+use std::process::Command;
+
+use e2e::clusters::{self, Membership};
+use e2e::{Member, runtime, server_under_test};
+use harness::poll::{self, DEADLINE};
+use harness::{Cluster, LogLine, reference};
+
+const TAKEOVER: [&str; 2] = ["--force-new-cluster", "--force-new-cluster-bump-amount=1000000"];
+
+fn put(endpoint: &str, key: &str) {
+    runtime().block_on(poll::until_async("a put", async || {
+        e2e::Api::connect(endpoint, None).await.put(key.as_bytes(), b"value").await
+    }));
+}
+
+fn member_count(endpoint: &str) -> usize {
+    runtime().block_on(Membership::through(endpoint).list()).len()
+}
+
+/// The name, the size and the modification time of everything in `dir`.
+fn listing(dir: &Path) -> String {
+    let output = Command::new("find").arg(dir).args(["-printf", "%p %s %T@\n"]).output().unwrap();
+    assert!(output.status.success());
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Tries a takeover on the stopped member `m1`, which must change no file. Returns the error.
+fn refused_takeover(cluster: &mut Cluster) -> String {
+    let member = cluster.member(0);
+    let usual_arguments = member.options.arguments.clone();
+    let files = listing(&member.options.data_dir);
+
+    member.options.arguments.extend(TAKEOVER.map(str::to_owned));
+    member.spawn().unwrap();
+    assert_eq!(member.wait_exit(DEADLINE).unwrap().code, 1);
+    assert_eq!(listing(&member.options.data_dir), files);
+    member.options.arguments = usual_arguments;
+
+    let LogLine { message, fields, .. } = member.log().pop().unwrap();
+    assert_eq!(message, "cannot take over from a running quorum");
+    fields["error"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn voter_takes_over_only_once_the_others_have_no_quorum() {
+    let programs =
+        vec![server_under_test(), server_under_test(), reference().unwrap().program("etcd")];
+    let mut cluster = clusters::started(programs, &[]);
+    let endpoints = cluster.endpoints();
+    put(&endpoints[0], "early");
+    cluster.member(0).terminate().unwrap();
+    put(&endpoints[1], "late");
+
+    let error = refused_takeover(&mut cluster);
+    let (_, to_stop) = error.split_once("first stop the voters").unwrap();
+    for (position, voter) in cluster.members().iter().enumerate() {
+        assert_eq!(to_stop.contains(&voter.peer_url()), position > 0, "{error}");
+    }
+
+    // A drill's copy has another peer address.
+    let mut drill = Member::new("m1", server_under_test(), &TAKEOVER);
+    let original = &cluster.members()[0].options.data_dir;
+    let copied = Command::new("cp").arg("-r").arg(original).arg(&drill.options.data_dir).status();
+    assert!(copied.unwrap().success());
+    drill.start();
+    assert_eq!(member_count(&drill.endpoint()), 1);
+    assert_eq!(member_count(&endpoints[1]), 3);
+
+    // The voter that is left responds, but has no leader.
+    cluster.member(1).kill().unwrap();
+    cluster.member(0).options.arguments.extend(TAKEOVER.map(str::to_owned));
+    cluster.member(0).start().unwrap();
+    assert_eq!(member_count(&endpoints[0]), 1);
+}
+
+#[test]
+fn learner_takes_over_beside_a_running_leader() {
+    let mut cluster = clusters::started(vec![server_under_test()], &[]);
+    clusters::wait_for_any_version(cluster.members()[0].address.client.port());
+    cluster.add(server_under_test()).unwrap();
+    let membership = Membership::through(&cluster.endpoints()[0]);
+    runtime().block_on(membership.add_learner(&cluster.members()[1].peer_url()));
+    cluster.member(1).start().unwrap();
+
+    let learner = cluster.member(1);
+    learner.terminate().unwrap();
+    learner.options.arguments.extend(TAKEOVER.map(str::to_owned));
+    learner.start().unwrap();
+    assert_eq!(member_count(&learner.endpoint()), 1);
+}
+
+/// One of two voters is no quorum, so only its leader shows that it serves.
+#[test]
+fn second_site_does_not_take_over_too() {
+    let mut cluster = clusters::started(vec![server_under_test(); 2], &[]);
+    cluster.member(0).kill().unwrap();
+    let survivor = cluster.member(1);
+    survivor.kill().unwrap();
+    survivor.options.arguments.extend(TAKEOVER.map(str::to_owned));
+    survivor.start().unwrap();
+
+    assert!(refused_takeover(&mut cluster).contains(&cluster.members()[1].peer_url()));
+}
