@@ -79,7 +79,7 @@ pub(crate) fn check(flags: &Flags) -> Result<(), Error> {
             Some(cluster) if cluster.urls.len() == 1 => Some(
                 "--join cannot be combined with an --initial-cluster of only this member, since no \
                  peer could confirm that the cluster is new: drop --initial-cluster to join, or \
-                 --join to bootstrap",
+                 --join to bootstrap. If it lists several members, give each its own name",
             ),
             Some(_) if flags.join_as_learner => {
                 Some("a member of --initial-cluster is a voter, and cannot --join-as-learner")

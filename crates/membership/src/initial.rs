@@ -39,7 +39,7 @@ pub enum InitialError {
     /// A URL is listed twice.
     #[error("initial cluster {0} has duplicate url")]
     DuplicateUrl(InitialCluster),
-    /// The local member advertises other URLs than are listed for it. The text is Go etcd's.
+    /// The local member advertises other URLs than are listed for it. The text starts with Go etcd's.
     #[error("{0}")]
     Advertised(String),
     /// The existing cluster has more or fewer members than are listed.
@@ -127,7 +127,17 @@ impl InitialCluster {
         let listed = self.urls.get(name);
         let listed = listed.ok_or_else(|| InitialError::NotNamed(name.to_owned()))?;
         if let Err(reason) = check_equivalent_urls(&sorted(advertised), listed, resolve) {
-            return Err(InitialError::Advertised(mismatch(name, advertised, listed, &reason)));
+            let mut text = mismatch(name, advertised, listed, &reason);
+            // Cloned hosts may share a name, which Go's text does not point to.
+            if listed.len() > advertised.len() {
+                text.push_str(&format!(
+                    "; the name {} appears {} times in --initial-cluster, which means one member \
+                     with several peer URLs: if they are different members, give each its own name",
+                    quote(name),
+                    listed.len()
+                ));
+            }
+            return Err(InitialError::Advertised(text));
         }
         self.verify_join(name)
     }

@@ -80,6 +80,16 @@ fn initial_cluster_may_have_spaces() {
 }
 
 #[test]
+fn members_with_one_name_are_told_to_change_it() {
+    let mut cluster = clusters::stopped(vec![server_under_test(); 3], &[]);
+    let cloned = cluster.initial_cluster().replace("m2=", "m1=").replace("m3=", "m1=");
+    cluster.member(0).address.initial_cluster = cloned;
+    let error = fails(cluster.member(0));
+    assert!(error.contains("but missing from --initial-advertise-peer-urls="), "{error}");
+    assert!(error.contains(r#"the name \"m1\" appears 3 times in --initial-cluster"#), "{error}");
+}
+
+#[test]
 fn other_lists_may_have_spaces() {
     let suites = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384";
     let flags = ["--host-whitelist=127.0.0.1, second", "--cipher-suites", suites];
