@@ -284,7 +284,7 @@ declare_config! {
         downgrade_check_time: Option<Duration> = flag(Tuning, "downgrade-check-time", "5s", "Interval between downgrade status checks"),
         feature_gates: Vec<(String, bool)> = flag(Tuning, "feature-gates", "", "Feature gates, as Name=bool pairs"),
         version: bool = flag(Tuning, "version", "false", "Print the version and exit"),
-        watch_progress_notify_interval: Option<Duration> = flag(Tuning, "watch-progress-notify-interval", "0s", "Interval between watch progress notifications (0 = 10m)"),
+        watch_progress_notify_interval: Duration = flag(Tuning, "watch-progress-notify-interval", "0s", "Interval between watch progress notifications (0 = 10m)"),
 
         debug: bool = flag(Legacy, "debug", "false", "Deprecated form of --log-level=debug, which overrides that flag"),
         discovery: String = flag(Legacy, "discovery", "", "V2 discovery URL"),
@@ -346,8 +346,7 @@ declare_config! {
         /// The automatic compaction policy; `None` disables it.
         auto_compaction: Option<AutoCompaction> = auto_compaction,
         /// The interval between progress notifications, for watches that request them.
-        watch_progress_notify_interval: Duration =
-            flags.watch_progress_notify_interval.unwrap_or(Duration::from_mins(10)),
+        watch_progress_notify_interval: Duration = watch_progress_interval(flags),
         /// TLS for the client and metrics listeners.
         client_tls: Tls = Tls::for_clients(flags),
         /// TLS for the peer listeners and for dialling peers.
@@ -467,6 +466,12 @@ impl SocketOptions {
 fn ping_min_time(flags: &Flags) -> Duration {
     let given = flags.grpc_keepalive_min_time;
     if given.is_zero() { Duration::from_mins(5) } else { given }
+}
+
+/// As in Go, a value that is not positive means the default.
+fn watch_progress_interval(flags: &Flags) -> Duration {
+    let given = flags.watch_progress_notify_interval;
+    if given.is_zero() { Duration::from_mins(10) } else { given }
 }
 
 /// The keep-alive pings of an HTTP/2 connection.

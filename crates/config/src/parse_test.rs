@@ -377,6 +377,14 @@ fn a_ping_min_time_that_is_not_positive_means_five_minutes() {
 }
 
 #[test]
+fn a_progress_interval_that_is_not_positive_means_ten_minutes() {
+    for (given, seconds) in [("1s", 1), ("0s", 600), ("-1s", 600)] {
+        let config = config(&[&format!("--watch-progress-notify-interval={given}")]);
+        assert_eq!(config.watch_progress_notify_interval, Duration::from_secs(seconds));
+    }
+}
+
+#[test]
 fn a_negative_number_of_learners_is_refused() {
     let fault = "membership: too many learner members in cluster";
     assert_eq!(refused(&["--max-learners=-1"], &[]), fault);

@@ -63,7 +63,11 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
     if let Some(outcome) = cli::handle_help(&root, &parsed) {
         return outcome;
     }
-    let Parsed { path, spec, arguments, .. } = parsed;
+    let Parsed { path, spec, mut arguments, .. } = parsed;
+    // As in Go, a negative timeout has passed already. It would be read as 0, which waits for ever.
+    if go_format::parse_duration(&arguments.display(TIMEOUT)).is_ok_and(|timeout| timeout.0 < 0) {
+        arguments.set_if_valid(TIMEOUT.spec(), "1ns".into());
+    }
     check(&path, &arguments)
         .map_err(|message| Failure::new(ERROR, message).with_usage(cli::usage(&root, &path)))?;
     // oxetcd's own commands refuse them.

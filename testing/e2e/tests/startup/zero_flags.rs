@@ -1,4 +1,4 @@
-//! A member whose numeric flag is 0 serves whatever Go etcd's serves.
+//! A member whose numeric flag is 0 or negative serves whatever Go etcd's serves.
 
 use std::path::PathBuf;
 
@@ -63,4 +63,32 @@ fn each_numeric_flag_may_be_zero_if_go_etcd_allows_it() {
         let flag = flag.replace("--compact-hash", "--experimental-compact-hash");
         assert_eq!(steps, served(harness::reference().unwrap().program("etcd"), &flag), "{flag}");
     }
+}
+
+#[test]
+fn etcdutl_does_not_wait_with_a_negative_timeout() {
+    let member = Member::started("locked", server_under_test(), &[]);
+    let line = format!("etcdutl defrag --timeout=-1s --data-dir={:?}", member.options.data_dir);
+    let error = e2e::operator::Shell::default().run(&line).err();
+    assert!(error.contains("locked by another process"), "{error}");
+}
+
+/// The parser refuses a sign in the other integer flags, and `flags.rs` compares that with Go etcd.
+#[test]
+#[ignore = "starts a member for each flag"]
+fn each_signed_flag_may_be_negative_if_go_etcd_allows_it() {
+    let page = std::fs::read_to_string(harness::workspace_folder().join("docs/flags.md")).unwrap();
+    let durations = page.lines().filter(|row| row.contains("` | duration |"));
+    let mut flags: Vec<String> =
+        durations.map(|row| format!("{}=-1s", row.split('`').nth(1).unwrap())).collect();
+    for name in ["backend-batch-limit", "compaction-batch-limit", "quota-backend-bytes"] {
+        flags.push(format!("--{name}=-1"));
+    }
+    assert!(flags.len() >= 20, "{flags:?}");
+
+    let limited = in_parallel(&flags, 3, |flag| {
+        (!served(server_under_test(), flag).contains(&"login")).then(|| flag.clone())
+    });
+    let limited: Vec<String> = limited.into_iter().flatten().collect();
+    assert_eq!(limited, ["--compact-hash-check-time=-1s"]);
 }
