@@ -32,6 +32,8 @@ pub struct FlagSpec {
     pub short: Option<char>,
     /// The type of the value.
     pub kind: Kind,
+    /// Whether the value is read as a string, so that other bytes must be refused.
+    pub needs_utf8: bool,
     /// The default in command-line syntax; empty for the zero value (false, 0).
     pub default: &'static str,
     /// The description in the help.
@@ -68,7 +70,15 @@ impl<T> Copy for Flag<T> {}
 impl<T: Value> Flag<T> {
     /// Declares `--name`, which defaults to false, zero or empty.
     pub const fn new(name: &'static str, help: &'static str) -> Self {
-        let spec = FlagSpec { name, short: None, kind: T::KIND, default: "", help, choices: &[] };
+        let spec = FlagSpec {
+            name,
+            short: None,
+            kind: T::KIND,
+            needs_utf8: T::NEEDS_UTF8,
+            default: "",
+            help,
+            choices: &[],
+        };
         Self { spec, value: PhantomData }
     }
 
@@ -120,6 +130,8 @@ pub(crate) const HELP: FlagSpec = Flag::<bool>::new("help", "show this help").sh
 pub trait Value {
     /// The syntax that the parser accepts.
     const KIND: Kind;
+    /// Whether [`read`](Self::read) would change bytes that are not UTF-8.
+    const NEEDS_UTF8: bool = false;
 
     /// Converts a flag's validated occurrences. The last one wins, except in a list. An empty
     /// default is the zero value.
@@ -136,6 +148,7 @@ impl Value for Bytes {
 
 impl Value for String {
     const KIND: Kind = Kind::Text;
+    const NEEDS_UTF8: bool = true;
 
     fn read(values: &[Bytes]) -> Self {
         Self::from_utf8_lossy(&Bytes::read(values)).into_owned()
@@ -178,6 +191,7 @@ impl Value for Duration {
 
 impl Value for Vec<String> {
     const KIND: Kind = Kind::Texts;
+    const NEEDS_UTF8: bool = true;
 
     fn read(values: &[Bytes]) -> Self {
         // As in Go, an empty string is an empty list.

@@ -25,7 +25,7 @@ pub use flag::{Flag, FlagSpec, Kind, Value};
 pub use format::Format;
 pub use help::{handle_help, help, options, usage};
 pub use output::write_out;
-pub use parse::{Parsed, parse};
+pub use parse::{Parsed, parse, utf8};
 pub use progress::Progress;
 pub use spec::{Arguments, Spec};
 pub use suggest::unknown_command;

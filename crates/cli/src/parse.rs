@@ -154,6 +154,9 @@ fn collect(flags: &[FlagSpec], matches: &ArgMatches) -> Result<Arguments, Failur
             None => Vec::new(),
         };
         for value in &values {
+            if flag.needs_utf8 {
+                utf8(value, &format!("the value of --{}", flag.name))?;
+            }
             check(flag, &String::from_utf8_lossy(value))
                 .map_err(|message| Failure::new(ERROR, message))?;
         }
@@ -165,6 +168,19 @@ fn collect(flags: &[FlagSpec], matches: &ArgMatches) -> Result<Arguments, Failur
     let positional = matches.get_many::<OsString>(POSITIONAL);
     let positional = positional.map(|values| values.map(bytes).collect()).unwrap_or_default();
     Ok(Arguments { flags: given, positional })
+}
+
+/// Converts input that must be text. The message names `subject`, and omits the bytes, which may be
+/// a password.
+///
+/// # Errors
+/// If `bytes` are not UTF-8.
+pub fn utf8(bytes: &[u8], subject: &str) -> Result<String, Failure> {
+    String::from_utf8(bytes.to_vec()).map_err(|_| {
+        let hint =
+            "Convert it to UTF-8. oxetcd 0.3.0 and earlier read each invalid sequence as U+FFFD.";
+        Failure::arguments(format!("{subject} is not valid UTF-8")).with_hint(Some(hint))
+    })
 }
 
 /// Validates a value against the flag's kind. The error text is pflag's.

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 use super::flag::{Flag, FlagSpec, Kind, Value};
-use super::parse::check;
+use super::parse::{check, utf8};
+use crate::failure::Failure;
 
 /// A command or a group of commands.
 #[derive(Clone, Debug, Default)]
@@ -124,7 +125,15 @@ impl Arguments {
         }
     }
 
-    /// The positional argument at `position`, as a string.
+    /// The positional argument at `position`, as a name that is stored or looked up.
+    ///
+    /// # Errors
+    /// If it is not UTF-8.
+    pub fn name(&self, position: usize) -> Result<String, Failure> {
+        utf8(&self.positional[position], &format!("argument {}", position + 1))
+    }
+
+    /// The positional argument at `position`, to parse or to show. Invalid bytes are replaced.
     pub fn argument(&self, position: usize) -> String {
         String::from_utf8_lossy(&self.positional[position]).into_owned()
     }

@@ -15,6 +15,7 @@ mod build;
 mod config;
 mod declare;
 mod discovery;
+mod encoding;
 mod environment;
 mod file;
 mod flag;
@@ -41,6 +42,7 @@ pub use config::{
     QUOTA_DEFAULT_BYTES, Quota, RestoreFromBackup, SocketOptions,
 };
 pub use discovery::{Discovery, Password, V3Discovery, redact_arguments, redact_url};
+pub use encoding::check_encoding;
 pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
 pub use join::Join;

@@ -14,11 +14,12 @@ mod start_progress;
 mod subcommand;
 mod terminal;
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use config::{Build, Logging, Notice, Outcome, ParseContext};
+use config::{Build, Logging, Notice, Outcome, ParseContext, check_encoding};
 use env::Disk;
 use server::{Environment, read_config_file};
 
@@ -38,14 +39,32 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     if let Some(code) = subcommand::dispatch(std::env::args_os().skip(1).collect()) {
         return code;
     }
+    let raw_arguments: Vec<OsString> = std::env::args_os().collect();
+    let raw_variables: Vec<(OsString, OsString)> = std::env::vars_os().collect();
     let arguments: Vec<String> =
-        std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        raw_arguments.iter().map(|argument| argument.to_string_lossy().into_owned()).collect();
+    let variables = raw_variables
+        .iter()
+        .filter_map(|(name, value)| Some((name.to_str()?.to_owned(), value.to_str()?.to_owned())))
         .collect();
     let read_file = &|path: &str| read_config_file(&*disk, path);
     let context = ParseContext { variables, default_host: env::os::default_host(), read_file };
-    match config::parse(&arguments, &context) {
+    let outcome = config::parse(&arguments, &context);
+
+    let encoding = match &outcome {
+        Outcome::Exit { .. } => Ok(()),
+        Outcome::Refused { .. } => check_encoding(&raw_arguments, &raw_variables, None),
+        Outcome::Start { config, .. } => {
+            check_encoding(&raw_arguments, &raw_variables, Some(config))
+        }
+    };
+    if let Err(reason) = encoding {
+        // The name of a configured log file may be among the misread values.
+        let _ = logs::install(&Logging::default());
+        return refuse(&[], &reason);
+    }
+
+    match outcome {
         Outcome::Exit { code, stdout, stderr } => {
             // There is nowhere to report a closed output.
             let _ = stdio::Stdout.write_all(stdout.as_bytes());

@@ -123,7 +123,7 @@ impl Globals {
     /// Fills unset flags from environment variables, then reads the values.
     ///
     /// # Errors
-    /// If both a flag and its variable are set, or a file name is empty.
+    /// If both a flag and its variable are set, a variable is not UTF-8, or a file name is empty.
     pub fn read(arguments: &mut Arguments, inherited: &[FlagSpec]) -> Result<Self, Failure> {
         apply_variables(arguments, inherited)?;
         if arguments.get(DEBUG) {
@@ -181,10 +181,15 @@ fn apply_variables(arguments: &mut Arguments, flags: &[FlagSpec]) -> Result<(), 
                 log("fatal", message, &name);
                 return Err(Failure::silent(ERROR));
             }
-        } else if let Some(value) = value
-            && !arguments.set_if_valid(*flag, Bytes::from(OsString::into_vec(value)))
-        {
-            log("warn", "ignored an environment variable with an invalid value", &name);
+        } else if let Some(value) = value {
+            let value = Bytes::from(value.into_vec());
+            // If it were ignored, the command could go to another cluster.
+            if flag.needs_utf8 {
+                cli::utf8(&value, &format!("the value of {name}"))?;
+            }
+            if !arguments.set_if_valid(*flag, value) {
+                log("warn", "ignored an environment variable with an invalid value", &name);
+            }
         }
         known.insert(name);
     }

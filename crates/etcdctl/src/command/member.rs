@@ -92,13 +92,14 @@ async fn add(context: &Context) -> Result<(), Failure> {
         }
         return Err(Failure::arguments(message));
     }
+    let name = arguments.name(0)?;
     let peer_urls = peer_urls(context)?;
     let request = MemberAddRequest { peer_urls, is_learner: arguments.get(LEARNER) };
     let client = context.client().await?;
     let response = context.timed(client.send(Safety::Write, &request)).await?;
     context.print(&Added(&response))?;
     if context.globals.format == Some(Format::Simple) {
-        let (name, urls) = (arguments.argument(0), arguments.get(PEER_URLS));
+        let urls = arguments.get(PEER_URLS);
         write_out(instructions(&response, &name, &urls).as_bytes())?;
     }
     Ok(())

@@ -75,9 +75,13 @@ pub fn prompt_new(user: &str) -> Result<String, Failure> {
 }
 
 /// Reads the first word of the next line without disabling echo, for `--interactive=false`.
-pub fn read_word() -> String {
-    let line = read_line(stdio::stdin()).unwrap_or_default();
-    line.split_whitespace().next().unwrap_or_default().to_owned()
+///
+/// # Errors
+/// If the line cannot be read, or is not UTF-8.
+pub fn read_word() -> Result<String, Failure> {
+    let failed = |error| Failure::arguments(format_args!("failed to read the password: {error}"));
+    let line = read_line(stdio::stdin()).map_err(failed)?;
+    Ok(line.split_whitespace().next().unwrap_or_default().to_owned())
 }
 
 /// The process's controlling terminal.

@@ -68,7 +68,7 @@ fn name_of(context: &Context, which: &str) -> Result<String, Failure> {
         let message = format!("role {which} command requires role name as its argument");
         return Err(Failure::arguments(message));
     }
-    Ok(context.arguments.argument(0))
+    context.arguments.name(0)
 }
 
 async fn add(context: &Context) -> Result<(), Failure> {
@@ -124,7 +124,7 @@ async fn grant(context: &Context) -> Result<(), Failure> {
         }
     };
     let (key, range_end) = key_range(context, &context.arguments.positional[2..])?;
-    let name = context.arguments.argument(0);
+    let name = context.arguments.name(0)?;
     let perm = Permission { perm_type: perm_type.into(), key, range_end };
     let client = context.client().await?;
     let perm = Some(perm);
@@ -141,7 +141,7 @@ async fn revoke(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments(message));
     }
     let (key, range_end) = key_range(context, &context.arguments.positional[1..])?;
-    let role = context.arguments.argument(0);
+    let role = context.arguments.name(0)?;
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
     let client = context.client().await?;
     let response = client.send(Safety::Write, &request);

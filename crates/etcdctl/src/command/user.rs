@@ -71,7 +71,7 @@ fn name_of(context: &Context, usage_error: &str) -> Result<String, Failure> {
     if context.count() != 1 {
         return Err(Failure::arguments(usage_error));
     }
-    Ok(context.arguments.argument(0))
+    context.arguments.name(0)
 }
 
 async fn add(context: &Context) -> Result<(), Failure> {
@@ -88,7 +88,7 @@ async fn add(context: &Context) -> Result<(), Failure> {
             let password = password::prompt_new(&given)?;
             (given, password)
         }
-        None => (given, password::read_word()),
+        None => (given, password::read_word()?),
     };
     let request = AuthUserAddRequest {
         name: name.clone(),
@@ -146,7 +146,7 @@ async fn change_password(context: &Context) -> Result<(), Failure> {
     let password = if context.arguments.get(INTERACTIVE) {
         password::prompt_new(&name)?
     } else {
-        password::read_word()
+        password::read_word()?
     };
     let request = AuthUserChangePasswordRequest {
         name,
@@ -164,7 +164,8 @@ async fn grant_role(context: &Context) -> Result<(), Failure> {
         let message = "user grant command requires user name and role name as its argument";
         return Err(Failure::arguments(message));
     }
-    let (user, role) = (context.arguments.argument(0), context.arguments.argument(1));
+    let user = context.arguments.name(0)?;
+    let role = context.arguments.name(1)?;
     let client = context.client().await?;
     let request = AuthUserGrantRoleRequest { user: user.clone(), role: role.clone() };
     let response = client.send(Safety::Write, &request);
@@ -177,7 +178,8 @@ async fn revoke_role(context: &Context) -> Result<(), Failure> {
         let message = "user revoke-role requires user name and role name as its argument";
         return Err(Failure::arguments(message));
     }
-    let (user, role) = (context.arguments.argument(0), context.arguments.argument(1));
+    let user = context.arguments.name(0)?;
+    let role = context.arguments.name(1)?;
     let client = context.client().await?;
     let request = AuthUserRevokeRoleRequest { name: user.clone(), role: role.clone() };
     let response = client.send(Safety::Write, &request);

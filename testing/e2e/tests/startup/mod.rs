@@ -3,6 +3,7 @@
 mod bootstrap;
 mod config_files;
 mod diagnostics;
+mod encoding;
 mod flags;
 mod listeners;
 mod looks_dead;
