@@ -1,13 +1,10 @@
-//! The discovery flags: how a member without a WAL finds its cluster, and which values are secret.
+//! The discovery flags: how a member without a WAL finds its cluster.
 
 use std::time::Duration;
 
 use crate::Error;
 use crate::config::Flags;
 use crate::notice::Notice;
-
-/// Logged in place of a password.
-const REDACTED: &str = "[redacted]";
 
 /// The source of the initial cluster, if that is not `--initial-cluster`.
 #[derive(Clone, PartialEq, Eq)]
@@ -86,7 +83,7 @@ pub struct Password(pub String);
 
 impl std::fmt::Debug for Password {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(REDACTED)
+        formatter.write_str(display::REDACTED)
     }
 }
 
@@ -196,47 +193,13 @@ pub(crate) fn check(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Erro
 /// A URL, or `host:port`, without the password in it.
 #[must_use]
 pub fn redact_url(url: &str) -> String {
-    let start = url.find("://").map_or(0, |at| at + 3);
-    let (scheme, rest) = url.split_at(start);
-    match rest.rsplit_once('@').and_then(|(user, host)| Some((user.split_once(':')?.0, host))) {
-        Some((name, host)) => format!("{scheme}{name}:{REDACTED}@{host}"),
-        None => url.to_owned(),
-    }
-}
-
-/// The value of the flag `name` without the password in it.
-pub(crate) fn redact_value(name: &str, value: &str) -> String {
-    match (name, value.split_once(':')) {
-        ("discovery-password", _) => REDACTED.to_owned(),
-        ("discovery-user", Some((user, _))) => format!("{user}:{REDACTED}"),
-        ("discovery" | "discovery-proxy", _) => redact_url(value),
-        // Credentials or a private key, given by mistake, are logged before they are refused.
-        ("backup-url", _) if value.contains(['@', '?']) => REDACTED.to_owned(),
-        ("backup-recipient", _) => REDACTED.to_owned(),
-        _ => value.to_owned(),
-    }
-}
-
-/// A command line without the passwords in it, whether they follow `=` or are the next argument.
-#[must_use]
-pub fn redact_arguments(arguments: &[String]) -> Vec<String> {
-    let mut previous = "";
-    let mut redacted = Vec::new();
-    for argument in arguments {
-        let as_value = redact_value(previous.trim_start_matches('-'), argument);
-        redacted.push(match argument.split_once('=') {
-            Some((flag, value)) if as_value == *argument => {
-                format!("{flag}={}", redact_value(flag.trim_start_matches('-'), value))
-            }
-            _ => as_value,
-        });
-        previous = if argument.starts_with('-') { argument } else { "" };
-    }
-    redacted
+    display::redact_setting("", url)
 }
 
 #[cfg(test)]
 mod tests {
+    use display::{REDACTED, redact_setting};
+
     use super::*;
     use crate::from_flags;
 
@@ -304,10 +267,9 @@ mod tests {
         let expected = "etcd --discovery-password=# -discovery-password # --discovery-user u:# \
                         --discovery-user=u --discovery-proxy=http://u:#@h:1 --name discovery-password x";
         let words: Vec<String> = given.split(' ').map(str::to_owned).collect();
-        assert_eq!(redact_arguments(&words).join(" "), expected.replace('#', REDACTED));
+        assert_eq!(crate::redact_arguments(&words).join(" "), expected.replace('#', REDACTED));
         assert_eq!(redact_url("http://h:1/t"), "http://h:1/t");
-        assert_eq!(redact_value("backup-url", "s3://id:key@bucket"), REDACTED);
-        assert_eq!(redact_value("backup-url", "s3://bucket"), "s3://bucket");
-        assert_eq!(redact_value("backup-recipient", "AGE-SECRET-KEY-1"), REDACTED);
+        assert_eq!(redact_setting("backup-url", "s3://id:key@bucket"), REDACTED);
+        assert_eq!(redact_setting("backup-recipient", "AGE-SECRET-KEY-1"), REDACTED);
     }
 }

@@ -4,14 +4,11 @@ use crate::Error;
 use crate::config::Flags;
 use crate::notice::Notice;
 use crate::refusal::explain;
+use display::redact_setting;
 use go_format::quote;
 use std::collections::BTreeSet;
 
 const PREFIX: &str = "ETCD_";
-
-/// The value of an unknown variable is not logged if its name contains one of these. Container
-/// images pass their own settings with etcd's prefix, such as `ETCD_ROOT_PASSWORD`.
-const SECRET_WORDS: [&str; 7] = ["PAS", "PWD", "SECRET", "TOKEN", "KEY", "CRED", "USER"];
 
 /// Sets flags from variables, in the order of the flags' names. Returns the notices to log.
 ///
@@ -35,18 +32,16 @@ pub fn apply(
             continue;
         };
         if flag.name == "version" {
-            notices.push(Notice::SpecialVariable { value: value.to_owned() });
+            notices.push(Notice::SpecialVariable { value: redact_setting(flag.name, value) });
             used.insert(name);
             continue;
         }
+        let shown = redact_setting(flag.name, value);
         match flags.set(flag, value) {
-            Ok(()) => {
-                let value = crate::discovery::redact_value(flag.name, value);
-                notices.push(Notice::VariableUsed { name: name.clone(), value });
-            }
+            Ok(()) => notices.push(Notice::VariableUsed { name: name.clone(), value: shown }),
             Err(error) => {
-                let text = format!("invalid value {} for {name}: {error}", quote(value));
-                fault = Some(Error::Invalid(explain(text, value, &flag.kind.expected())));
+                let text = format!("invalid value {} for {name}: {error}", quote(&shown));
+                fault = Some(Error::Invalid(explain(text, &shown, &flag.kind.expected())));
             }
         }
         used.insert(name);
@@ -56,8 +51,7 @@ pub fn apply(
             return Err((notices, Error::ConflictingVariable { name: name.clone() }));
         }
         if name.starts_with(PREFIX) {
-            let is_secret = SECRET_WORDS.iter().any(|word| name.contains(word));
-            let value = if is_secret { "[redacted]" } else { value };
+            let value = redact_setting(name, value);
             notices.push(Notice::VariableUnknown { variable: format!("{name}={value}") });
         }
     }

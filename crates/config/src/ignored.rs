@@ -4,7 +4,7 @@
 
 use crate::config::{Config, Flags};
 use crate::flag::{self, Flag, Status};
-use crate::{environment, file};
+use crate::{environment, file, join};
 
 /// The settings that decide where a member looks for its data.
 const LOCATING: [&str; 3] = [Flag::name.name, Flag::data_dir.name, Flag::wal_dir.name];
@@ -84,6 +84,10 @@ pub fn among(flags: &Flags) -> impl Iterator<Item = String> {
             !is_jwt && flags.auth_token.contains(','),
             "the options of --auth-token apply only to jwt",
         ),
+        (
+            flags.join.iter().any(join::has_credentials),
+            "credentials in a URL of --join are ignored; use --join-user and --join-password-file",
+        ),
     ];
     let others =
         others.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned());
@@ -114,6 +118,7 @@ mod tests {
             ("--trusted-ca-file=a --cert-file=b", 0),
             ("--trusted-ca-file=a --enable-ui", 0),
             ("--trusted-ca-file=", 0),
+            ("--join=http://root:secret@a:1", 1),
         ] {
             assert_eq!(among(&parsed(line)).count(), count, "{line}");
         }

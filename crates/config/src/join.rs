@@ -27,7 +27,7 @@ pub struct Join {
 
 impl Join {
     pub(crate) fn from_flags(flags: &Flags) -> Option<Self> {
-        let urls = flags.join.clone();
+        let urls: Vec<Url> = flags.join.iter().map(without_credentials).collect();
         (!urls.is_empty()).then(|| Self {
             urls,
             as_learner: flags.join_as_learner,
@@ -41,6 +41,17 @@ impl Join {
             initial_cluster: initial_cluster(flags).ok().flatten(),
         })
     }
+}
+
+/// Whether `url` has a user, or a user and a password.
+pub(crate) fn has_credentials(url: &Url) -> bool {
+    !url.is_unix() && url.to_string().contains('@')
+}
+
+/// No login uses the credentials in a URL, but the member's reports would repeat them.
+fn without_credentials(url: &Url) -> Url {
+    let bare = has_credentials(url).then(|| url.with_host(url.host()).ok()).flatten();
+    bare.unwrap_or_else(|| url.clone())
 }
 
 /// `--initial-cluster`, if it is given for a new cluster and lists this member.
@@ -124,6 +135,12 @@ mod tests {
         assert!(!may_bootstrap(&["--name=a", INITIAL, "--initial-cluster-state=existing"]));
         assert!(!may_bootstrap(&["--name=c", INITIAL]));
         assert!(!may_bootstrap(&["--name=a"]) && !may_bootstrap(&[]));
+    }
+
+    #[test]
+    fn credentials_in_a_url_are_dropped() {
+        let join = from_flags(["--join=http://root:secret@a:2379"]).unwrap().join.unwrap();
+        assert_eq!(join.urls[0].to_string(), "http://a:2379");
     }
 
     #[test]

@@ -41,7 +41,8 @@ pub use config::{
     AutoCompaction, ClusterState, Config, DEFAULT_NAME, MaxClusterVersion, Pings,
     QUOTA_DEFAULT_BYTES, Quota, RestoreFromBackup, SocketOptions,
 };
-pub use discovery::{Discovery, Password, V3Discovery, redact_arguments, redact_url};
+pub use discovery::{Discovery, Password, V3Discovery, redact_url};
+pub use display::redact_arguments;
 pub use encoding::check_encoding;
 pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};

@@ -4,9 +4,10 @@
 use crate::Error;
 use go_format::quote;
 
-/// Appends `; got "<read>", expected <expected>` to a message.
+/// Appends `; got "<read>", expected <expected>` to a message, and hides their secrets.
 pub fn explain(message: impl std::fmt::Display, read: &str, expected: &str) -> String {
-    format!("{message}; got {}, expected {expected}", quote(read))
+    let read = quote(display::redact_setting("", read));
+    display::redact_text(&format!("{message}; got {read}, expected {expected}")).into_owned()
 }
 
 /// [`explain`] as an error.

@@ -1,10 +1,10 @@
 //! Formats data for people, for `etcdctl` and the console: untrusted bytes, quantities, diffs and
-//! Kubernetes objects. It also reads the quantities that people type.
+//! Kubernetes objects. It also reads the quantities that people type, and hides secrets.
 //!
 //! Invariants: no result has a control, bidirectional or invisible character, except the line
 //! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`].
-//! [`indented_json`] and [`kubernetes`] only prepare the input of the others. Results are plain
-//! text, so HTML still needs its own escaping.
+//! [`indented_json`], [`kubernetes`] and the `redact_*` functions only prepare the input of the
+//! others. Results are plain text, so HTML still needs its own escaping.
 
 pub mod kubernetes;
 
@@ -12,10 +12,12 @@ mod diff;
 mod json;
 mod parse;
 mod quantity;
+mod secrets;
 mod text;
 
 pub use diff::{Change, Diff, DiffLine, diff};
 pub use json::indented_json;
 pub use parse::{parse_duration, parse_size};
 pub use quantity::{count, duration, human_size, size};
+pub use secrets::{REDACTED, has_age_key, redact_arguments, redact_setting, redact_text};
 pub use text::{Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, name};

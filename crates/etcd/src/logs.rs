@@ -106,6 +106,10 @@ fn print_panic(panic: &PanicHookInfo<'_>) -> io::Result<()> {
 }
 
 fn sink(output: &LogOutput) -> Result<Box<dyn Sink>, Error> {
+    Ok(Box::new(cli::RedactingSink(open(output)?)))
+}
+
+fn open(output: &LogOutput) -> Result<Box<dyn Sink>, Error> {
     Ok(match output {
         LogOutput::Stderr => Box::new(stdio::Stderr),
         LogOutput::Stdout => Box::new(stdio::Stdout),

@@ -38,6 +38,7 @@ pub fn print_failure(error: &dyn Display, hint: Option<&str>) {
 
 fn print(text: &str) {
     logs::flush();
+    let text = cli::redact_text(text);
     // There is nowhere to report a closed terminal.
     let _ = stdio::Stderr.write_all(text.as_bytes());
 }

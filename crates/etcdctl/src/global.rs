@@ -11,6 +11,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use display::{REDACTED, redact_setting};
 use go_format::quote;
 
 const ENDPOINTS: Flag<Vec<String>> =
@@ -53,8 +54,6 @@ pub const DISCOVERY_SRV_NAME: Flag<String> =
 
 /// The prefix of the environment variables.
 const PREFIX: &str = "ETCDCTL_";
-/// Printed in place of a secret.
-const REDACTED: &str = "[redacted]";
 
 /// Recognized environment variables that have no corresponding flag.
 const OTHER_VARIABLES: [&str; 3] = ["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END", "ETCDCTL_API"];
@@ -217,13 +216,7 @@ fn show(arguments: &Arguments, flags: &[FlagSpec]) {
     let mut flags = flags.to_vec();
     flags.sort_by_key(|flag| flag.name);
     for flag in flags {
-        let value = arguments.display(flag);
-        let is_secret = [PASSWORD.name(), AUTH_JWT_TOKEN.name()].contains(&flag.name);
-        let value = match value.split_once(':') {
-            _ if is_secret && !value.is_empty() => REDACTED.to_owned(),
-            Some((name, _)) if flag.name == USER.name() => format!("{name}:{REDACTED}"),
-            _ => value,
-        };
+        let value = redact_setting(flag.name, &arguments.display(flag));
         errln!("{}={value}", variable_of(flag.name));
     }
 }

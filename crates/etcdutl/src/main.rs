@@ -33,14 +33,16 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let clock = RealClock::new();
-    Logger::new(LoggerOptions {
+    let mut logger = Logger::new(LoggerOptions {
         format: Format::Console,
         level: Level::Info,
         time: Box::new(move || Timestamp { unix_nanos: clock.wall().0, offset_seconds: 0 }),
-        sinks: vec![Box::new(stdio::Stderr)],
+        sinks: Vec::new(),
         quiet: Vec::new(),
-    })
-    .install();
+    });
+    logger.add_sink(Box::new(cli::RedactingSink(Box::new(stdio::Stderr))));
+    logger.install();
+
     match command::run(std::env::args_os().skip(1).collect()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

@@ -40,7 +40,8 @@ pub fn main(arguments: Vec<OsString>, on_ready: impl FnOnce()) -> ExitCode {
 fn run(words: Vec<OsString>, on_ready: impl FnOnce()) -> Result<(), Failure> {
     let root = root();
     let logged = words.iter().map(|word| word.to_string_lossy().into_owned());
-    let logged = telemetry::json_strings(std::iter::once(root.name.to_owned()).chain(logged));
+    let logged: Vec<String> = std::iter::once(root.name.to_owned()).chain(logged).collect();
+    let logged = telemetry::json_strings(cli::redact_arguments(&logged));
     let parsed = cli::parse(&root, words)?;
     if let Some(outcome) = cli::handle_help(&root, &parsed) {
         return outcome;

@@ -75,6 +75,10 @@ impl Identities {
     /// # Errors
     /// If the file cannot be read, or holds anything but private keys and comments.
     pub fn read(path: &Path) -> io::Result<Self> {
+        if display::has_age_key(&path.to_string_lossy()) {
+            let reason = "this is a private key, not the path of a file that holds it";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
+        }
         let file = IdentityFile::from_buffer(BufReader::new(std::fs::File::open(path)?))?;
         let identities = file.into_identities().map_err(|error| corrupt(error.to_string()))?;
         if identities.is_empty() {

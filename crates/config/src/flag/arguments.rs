@@ -3,6 +3,7 @@
 use super::{Flag, FlagType, Kind, Status};
 use crate::config::{FIELD_FLAGS, Flags};
 use crate::refusal::explain;
+use display::redact_setting;
 use go_format::quote;
 
 /// Why a command line cannot be parsed.
@@ -84,8 +85,9 @@ impl Flags {
         });
         let between = if kind.is_switch() { "for" } else { "for flag" };
         self.set(flag, text).map_err(|error| {
-            let message = format!("invalid {label} {} {between} -{name}: {error}", quote(text));
-            FlagError::Usage(explain(message, text, &kind.expected()))
+            let shown = redact_setting(flag.name, text);
+            let message = format!("invalid {label} {} {between} -{name}: {error}", quote(&shown));
+            FlagError::Usage(explain(message, &shown, &kind.expected()))
         })?;
         // As in Go, a further `--feature-gates` adds to the earlier ones.
         self.feature_gates.splice(..0, earlier_gates.unwrap_or_default());
@@ -95,8 +97,16 @@ impl Flags {
     /// Sets a flag.
     ///
     /// # Errors
-    /// If the value is invalid. The text does not include the flag's name.
+    /// If the value is invalid. The text includes neither the flag's name nor a secret.
     pub fn set(&mut self, flag: &Flag, text: &str) -> Result<(), String> {
+        self.store(flag, text).map_err(|error| {
+            // A parser's error may quote any part of the value, such as half of a password.
+            let has_secret = redact_setting(flag.name, text) != text;
+            if has_secret { "parse error".to_owned() } else { error }
+        })
+    }
+
+    fn store(&mut self, flag: &Flag, text: &str) -> Result<(), String> {
         if let Status::Gate(gate) = flag.status {
             self.legacy_gates.insert(flag.name, (gate, bool::parse(text)?));
         } else if flag.kind != Kind::Urls || !text.is_empty() {

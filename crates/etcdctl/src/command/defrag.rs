@@ -34,7 +34,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let took = took(start.elapsed());
         match outcome {
             Ok(_) => {
-                let line = format!("Finished defragmenting etcd member[{endpoint}]. took {took}\n");
+                let shown = display::redact_setting("endpoints", &endpoint);
+                let line = format!("Finished defragmenting etcd member[{shown}]. took {took}\n");
                 write_out(line.as_bytes())?;
             }
             Err(error) => {

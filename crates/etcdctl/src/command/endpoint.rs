@@ -3,6 +3,7 @@
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, Spec, errln, flags};
 use client::{Client, Safety};
+use display::redact_setting;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use go_format::GoDuration;
@@ -110,7 +111,8 @@ async fn health_of(context: &Context, dialer: Dialer) -> Health {
         context.note_failure(&endpoint, &error);
         error.to_string()
     };
-    let unhealthy = Health { endpoint: endpoint.clone(), ..Health::default() };
+    let unhealthy =
+        Health { endpoint: redact_setting("endpoints", &endpoint), ..Health::default() };
     let client = match dialer.client().await {
         Ok(client) => Arc::new(client),
         Err(error) => return Health { error: failed(error), ..unhealthy },
@@ -152,7 +154,7 @@ async fn status(context: &Context) -> Result<(), Failure> {
         let client = context.client_of(vec![endpoint.clone()]).await?;
         let request = StatusRequest {};
         match context.timed(client.send(Safety::Read, &request)).await {
-            Ok(status) => list.push((endpoint, status)),
+            Ok(status) => list.push((redact_setting("endpoints", &endpoint), status)),
             Err(error) => {
                 failed = true;
                 context.note_failure(&endpoint, &error);
@@ -172,7 +174,7 @@ async fn hash_kv(context: &Context) -> Result<(), Failure> {
         let client = context.client_of(vec![endpoint.clone()]).await?;
         let request = HashKvRequest { revision };
         match context.timed(client.send(Safety::Read, &request)).await {
-            Ok(hash) => list.push((endpoint, hash)),
+            Ok(hash) => list.push((redact_setting("endpoints", &endpoint), hash)),
             Err(error) => {
                 context.note_failure(&endpoint, &error);
                 errln!("Failed to get the hash of endpoint {endpoint} ({error})");

@@ -29,6 +29,7 @@ fn run(words: Vec<OsString>, host: Host) -> Result<(), Failure> {
     let root = flags::root();
     let command_line = words.iter().map(|word| word.to_string_lossy().into_owned());
     let command_line: Vec<_> = std::iter::once(root.name.to_owned()).chain(command_line).collect();
+    let command_line = cli::redact_arguments(&command_line);
     let parsed = cli::parse(&root, words)?;
     if let Some(outcome) = cli::handle_help(&root, &parsed) {
         return outcome;

@@ -12,6 +12,7 @@ mod not_ready;
 mod process_limits;
 mod proxies;
 mod reference;
+mod secrets;
 mod startup_log;
 mod system_flags;
 mod zero_flags;
