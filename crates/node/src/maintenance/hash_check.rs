@@ -9,12 +9,13 @@ use std::time::Duration;
 use env::Tasks;
 use membership::Member;
 use mvcc::{KvHash, ReadView};
+use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use types::{ClusterId, MemberId};
 
 use super::MaintenanceService;
 use crate::peer_api::{HashRequest, Network, PeerClient, PeerHash, routes};
+use crate::pipeline::own_proposals::AlarmChange;
 use crate::runtime::blocking;
 
 /// The members to raise a CORRUPT alarm for. `MemberId(0)` stands for the whole cluster.
@@ -188,14 +189,9 @@ impl MaintenanceService {
 
     async fn raise_alarms(&self, corrupt: Corrupt) {
         for member in corrupt {
-            let alarm = AlarmRequest {
-                action: AlarmAction::Activate.into(),
-                member_id: member.get(),
-                alarm: AlarmType::Corrupt.into(),
-            };
-            let request =
-                InternalRaftRequest { alarm: Some(alarm), ..InternalRaftRequest::default() };
-            if let Err(error) = self.raft.propose_as_root(request).await {
+            let change =
+                AlarmChange { action: AlarmAction::Activate, alarm: AlarmType::Corrupt, member };
+            if let Err(error) = self.raft.propose_alarm(change).await {
                 tracing::warn!(%error, "failed to raise the alarm CORRUPT");
             }
         }

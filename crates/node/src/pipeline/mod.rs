@@ -15,6 +15,7 @@ pub(crate) mod apply;
 pub(crate) mod commit;
 mod inline;
 mod lifecycle;
+pub(crate) mod own_proposals;
 mod owners;
 mod pending;
 mod queues;

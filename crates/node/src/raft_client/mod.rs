@@ -4,7 +4,6 @@
 //! [`RaftClient`].
 
 mod admission;
-mod auditing;
 mod control;
 mod inbound;
 mod propose;

@@ -11,10 +11,11 @@ use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use service::Caller;
 use telemetry::OnAbandon;
-use types::{MemberId, Term};
+use types::{Index, MemberId, Term};
 
 use super::RaftClient;
 use super::admission::{Proposal, has_priority};
+use crate::pipeline::own_proposals::{self, AlarmChange};
 use crate::pipeline::raft::RaftEvent;
 use crate::pipeline::{ApplyResult, ProposalOutcome, ReadWaiter};
 use crate::state::Leadership;
@@ -45,7 +46,11 @@ impl RaftClient {
         // The member must be able to start, however low `--max-request-bytes` is.
         let is_limited =
             request.cluster_member_attr_set.is_none() && request.cluster_version_set.is_none();
-        let own_call = self.audit(caller, &request).map(Box::new);
+        // A proposal without a call is the member's own.
+        let own_call = match caller.audit {
+            Some(_) => None,
+            None => own_proposals::audit(&self.context, &request).map(Box::new),
+        };
         let audit = own_call.as_ref().map(|it| it.call()).or(caller.audit.as_ref()).cloned();
         // The request struct is large and mostly empty, so the future keeps only its encoding.
         let proposal = Proposal { id, data: request.encode_to_vec().into(), has_priority, audit };
@@ -98,12 +103,13 @@ impl RaftClient {
         self.propose(&MEMBER, self.root(), request)
     }
 
-    /// Proposes a request that needs no permission, without admission and without a result.
-    pub(crate) fn propose_and_forget(&self, mut request: InternalRaftRequest) {
-        let id = self.context.next_id();
-        request.header = Some(RequestHeader { id, ..RequestHeader::default() });
-        self.audit_unadmitted(id, &request);
-        self.queues.raft().push(RaftEvent::Propose { id, data: request.encode_to_vec().into() });
+    /// Raises or disarms an alarm on behalf of the member, and returns the entry's index once it is
+    /// applied.
+    ///
+    /// # Errors
+    /// See [`propose`](Self::propose).
+    pub(crate) async fn propose_alarm(&self, change: AlarmChange) -> Result<Index, Status> {
+        Ok(self.propose_as_root(change.request()).await?.index)
     }
 
     /// The identity under which the member makes its own proposals.
@@ -227,7 +233,7 @@ impl RaftClient {
             Some(RequestHeader { id, username: identity.user, auth_revision: identity.revision });
         let data = request.encode_to_vec().into();
         let waiter = self.pending.proposals().register(id);
-        self.audit_unadmitted(id, &request);
+        own_proposals::audit_unadmitted(&self.context, id, &request);
         self.queues.raft().push(RaftEvent::ProposeIfLeader { term, data });
         waiter
     }

@@ -8,12 +8,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use backend::state_file::{self, StateFile, StateFiles};
+use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest};
 use tokio::sync::Mutex;
 use types::{Index, MemberId, locked};
 
 use crate::maintenance::MaintenanceService;
+use crate::pipeline::own_proposals::AlarmChange;
 use crate::state::Standing;
 
 /// The free space that storing the alarm needs.
@@ -30,12 +31,6 @@ pub(super) struct Claim {
     index: AtomicU64,
     /// The value in the file, once it is read. Locked while the guard raises or disarms the alarm.
     stored: Mutex<Option<u64>>,
-}
-
-fn alarm_request(member: MemberId, action: AlarmAction) -> InternalRaftRequest {
-    let (member_id, alarm) = (member.get(), AlarmType::Nospace.into());
-    let alarm = Some(AlarmRequest { action: action.into(), member_id, alarm });
-    InternalRaftRequest { alarm, ..InternalRaftRequest::default() }
 }
 
 impl MaintenanceService {
@@ -120,8 +115,9 @@ impl MaintenanceService {
         {
             tracing::warn!("alarm-member-id" = %owner,
                 "disarming the NOSPACE alarm of a member that lacked disk space and is down or removed");
-            // The core tries again.
-            let _ = self.raft.propose_as_root(alarm_request(owner, AlarmAction::Deactivate)).await;
+            let change = AlarmChange::no_space(AlarmAction::Deactivate, owner);
+            // After a failure, the core tries again.
+            let _ = self.raft.propose_alarm(change).await;
         }
     }
 
@@ -130,8 +126,8 @@ impl MaintenanceService {
         let _stored = self.disk.claim.stored.lock().await;
         if self.space().standing() == Standing::Paused && self.check_claim() {
             tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");
-            let request = alarm_request(self.context.member_id(), AlarmAction::Deactivate);
-            return self.raft.propose_and_forget(request);
+            let change = AlarmChange::no_space(AlarmAction::Deactivate, self.context.member_id());
+            return change.propose_and_forget(&self.context, &self.queues);
         }
         if self.raft.linearize().await.is_err() || !self.check_claim() {
             return;
@@ -148,11 +144,11 @@ impl MaintenanceService {
     /// Returns the entry's index once it is applied.
     async fn propose_alarm(&self, action: AlarmAction) -> Option<Index> {
         let verb = if action == AlarmAction::Activate { "raise" } else { "disarm" };
-        let applied =
-            self.raft.propose_as_root(alarm_request(self.context.member_id(), action)).await;
-        let applied = applied
-            .inspect_err(|error| tracing::warn!(%error, "failed to {verb} the NOSPACE alarm"));
-        Some(applied.ok()?.index)
+        let change = AlarmChange::no_space(action, self.context.member_id());
+        let applied = self.raft.propose_alarm(change).await;
+        applied
+            .inspect_err(|error| tracing::warn!(%error, "failed to {verb} the NOSPACE alarm"))
+            .ok()
     }
 
     fn state_files(&self) -> StateFiles<'_> {

@@ -6,9 +6,8 @@ use apply::Effect;
 use backend::{CommittedSnapshot, Image};
 use bytes::Bytes;
 use membership::Change;
-use prost::Message as _;
+use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, RequestHeader};
 use proto::raftpb::Message;
 use raft::SnapshotStatus;
 use raft::confchange::ConfChangeEntry;
@@ -18,6 +17,7 @@ use super::ApplyContext;
 use super::events::ApplyEvent;
 use crate::peer_api::Database;
 use crate::pipeline::commit::save_snapshot_task;
+use crate::pipeline::own_proposals::AlarmChange;
 use crate::pipeline::raft::RaftEvent;
 use crate::snapshot;
 
@@ -175,19 +175,8 @@ impl ApplyContext {
 
     /// Proposes a NOSPACE alarm for this member, without waiting for the result.
     fn raise_no_space(&self) {
-        let alarm = AlarmRequest {
-            action: AlarmAction::Activate.into(),
-            member_id: self.context.member_id().get(),
-            alarm: AlarmType::Nospace.into(),
-        };
-        let id = self.context.next_id();
-        let request = InternalRaftRequest {
-            header: Some(RequestHeader { id, ..RequestHeader::default() }),
-            alarm: Some(alarm),
-            ..InternalRaftRequest::default()
-        };
-        let data = request.encode_to_vec().into();
-        self.queues.raft().push(RaftEvent::Propose { id, data });
+        let change = AlarmChange::no_space(AlarmAction::Activate, self.context.member_id());
+        change.propose_and_forget(&self.context, &self.queues);
     }
 }
 

@@ -123,6 +123,23 @@ async fn every_revision_is_attributed_once_across_leader_changes() {
 }
 
 #[tokio::test]
+async fn alarm_for_a_write_that_another_member_received_has_a_line() {
+    let mut cluster = e2e::clusters::stopped(vec![oxetcd(); 2], &[]);
+    let file = cluster.folder().join("audit");
+    let flags = [format!("--audit-log={}", file.display()), "--quota-backend-bytes=500000".into()];
+    cluster.member(1).options.arguments.extend(flags);
+    cluster.start().unwrap();
+
+    let client = connect(&cluster.endpoints()[0]).await;
+    let is_refused = async || client.put("k", vec![0; 200_000]).await.is_err();
+    poll::until_async("the alarm refuses a put", is_refused).await;
+
+    let alarm =
+        json!({"method": "Alarm", "action": "ACTIVATE", "alarm": "NOSPACE", "result": "ok"});
+    assert!(line_with(&file, &alarm)["address"].is_null());
+}
+
+#[tokio::test]
 async fn write_whose_client_left_is_attributed_and_one_without_a_line_is_unknown() {
     let (mut cluster, files) = cluster(2);
     let endpoints = cluster.endpoints();
