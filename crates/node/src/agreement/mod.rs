@@ -36,6 +36,7 @@ use membership::history::Record;
 use mvcc::ReadView;
 use proto::outage::Outage;
 use telemetry::{Kind, Registry};
+use tokio::sync::Notify;
 use types::{Index, MemberId, Term, locked};
 
 use crate::data_dir::Paths;
@@ -93,14 +94,17 @@ struct Findings {
     admission: Admission,
     /// A recomputation has contradicted the digest, so the member acts as if it had none.
     is_digest_faulty: bool,
-    /// The peers that differed in the last round, and in their last `HashKV`.
+    /// The peers that differed when they were last compared, by digest or by `HashKV`. A peer that
+    /// cannot be compared stays here.
     differing: BTreeSet<MemberId>,
-    differing_by_hash_kv: BTreeSet<MemberId>,
+    /// Whether a peer differed in the last round. Only this withholds the database, because a
+    /// differing peer that stays down must not keep the other members from catching up.
+    is_contested: bool,
     /// The peers that responded to the last round without a comparable digest.
     without_digest: Vec<MemberId>,
     /// The mod revisions of the values that differed most recently.
     suspect: Option<Range<i64>>,
-    /// A peer's request has set `suspect`, and this member has yet to compare it with all peers.
+    /// This member has yet to compare `suspect` with all peers, after a peer's request or return.
     is_suspect_new: bool,
     /// When a quorum last agreed, or else when the member started.
     agreed_at: Monotonic,
@@ -109,12 +113,6 @@ struct Findings {
     relayed_resyncs: BTreeSet<(u64, u64)>,
     /// When each member of another cluster last sent a raft request, by cluster and member ID.
     foreign: BTreeMap<(u64, u64), Monotonic>,
-}
-
-impl Findings {
-    fn mismatches(&self) -> usize {
-        self.differing.union(&self.differing_by_hash_kv).count()
-    }
 }
 
 /// Compares this member's data with its peers'.
@@ -127,6 +125,8 @@ pub struct AgreementService {
     peers: Arc<KnownPeers>,
     digests: DigestLog,
     findings: Arc<Mutex<Findings>>,
+    /// Notified when [`Findings::without_digest`] gains a peer.
+    found_peer_without_digest: Arc<Notify>,
     paths: Arc<Paths>,
     started: WallTime,
     log: RecoveredLog,
@@ -158,6 +158,7 @@ impl AgreementService {
             peers: Arc::clone(&owners.peers),
             digests,
             findings: Arc::new(Mutex::new(findings)),
+            found_peer_without_digest: Arc::default(),
             paths: Arc::new(options.paths.clone()),
             started: owners.context.clock().wall(),
             resynced_at,
@@ -174,7 +175,7 @@ impl AgreementService {
         let findings = Arc::clone(&self.findings);
         let help = "Peers whose data differed from this member's at the last comparison.";
         registry.collect("oxetcd_data_mismatch_peers", help, Kind::Gauge, move |samples| {
-            samples.add("", &[], locked(&findings).mismatches() as f64);
+            samples.add("", &[], locked(&findings).differing.len() as f64);
         });
         let (findings, context) = (Arc::clone(&self.findings), Arc::downgrade(&self.context));
         let help = "Seconds since a quorum last had this member's data, or since its start.";
@@ -185,10 +186,10 @@ impl AgreementService {
         });
     }
 
-    /// Whether any peer's data differed at the last comparison.
+    /// Whether any peer's data differed when it was last compared.
     #[must_use]
     pub fn has_mismatch(&self) -> bool {
-        self.findings().mismatches() > 0
+        !self.findings().differing.is_empty()
     }
 
     /// Whether the database must reach no peer and no backup without an operator's choice.
@@ -213,7 +214,7 @@ impl AgreementService {
         let mut findings = self.findings();
         let before = findings.admission.clone();
         let result = change(&mut findings.admission);
-        self.peers.set_disputed(findings.admission.is_disputed(findings.mismatches() > 0));
+        self.peers.set_disputed(findings.admission.is_disputed(findings.is_contested));
         if findings.admission != before {
             self.context.signals().wake();
         }

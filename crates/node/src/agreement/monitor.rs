@@ -200,11 +200,29 @@ impl Monitor {
 
     fn record(&self, round: &Round) {
         let mut findings = self.service.findings();
-        findings.differing = round.differing().map(|peer| peer.id).collect();
+
+        let was_contested = findings.is_contested;
+        findings.is_contested = round.differing().next().is_some();
+        findings.differing.retain(|id| round.peers().any(|peer| peer.id == *id));
+        for peer in round.peers() {
+            let Vote::Holds(contents) = peer.vote else { continue };
+            if contents != round.own {
+                findings.differing.insert(peer.id);
+            } else if findings.differing.remove(&peer.id) && !was_contested {
+                // The peer has been away, and this round may not cover the values that differed.
+                findings.is_suspect_new |= findings.suspect.is_some();
+            }
+        }
+
         let without =
             round.peers().filter(|it| matches!(it.vote, Vote::Unsupported | Vote::Refused));
-        findings.without_digest = without.map(|peer| peer.id).collect();
-        if let Some(chunk) = round.chunk.filter(|_| !findings.differing.is_empty()) {
+        let without: Vec<_> = without.map(|peer| peer.id).collect();
+        if without.iter().any(|id| !findings.without_digest.contains(id)) {
+            self.service.found_peer_without_digest.notify_one();
+        }
+        findings.without_digest = without;
+
+        if let Some(chunk) = round.chunk.filter(|_| findings.is_contested) {
             findings.suspect = Some(chunk.from..chunk.to);
         }
         if round.is_confirmed(&[Vote::Refused]) {

@@ -153,6 +153,7 @@ impl ClusterService {
             .map(|member| {
                 let context = Arc::clone(&self.context);
                 let (sender, receiver) = oneshot::channel();
+                let id = member.id;
                 self.context.tasks().spawn(Box::pin(async move {
                     let reported = context.peer_client(timeout).versions(&member).await;
                     if reported.is_none() {
@@ -160,16 +161,15 @@ impl ClusterService {
                     }
                     let version = reported.and_then(|versions| versions.server.parse().ok());
                     // The receiver is gone if the member is stopping.
-                    let _ = sender.send((member.id, version));
+                    let _ = sender.send(version);
                 }));
-                receiver
+                (id, receiver)
             })
             .collect();
-        for receiver in pending {
-            // The sender is dropped only when the runtime shuts down.
-            if let Ok((id, version)) = receiver.await {
-                found.insert(id, version);
-            }
+        for (id, receiver) in pending {
+            // A member whose query has panicked must count as unknown. If it were left out, the
+            // others would decide the version alone.
+            found.insert(id, receiver.await.ok().flatten());
         }
         found
     }

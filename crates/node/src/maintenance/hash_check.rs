@@ -82,6 +82,12 @@ impl HashClient<'_> {
         if different.count() > 0 {
             return Err(InitialError::Different);
         }
+        for (id, hash) in &reported {
+            if !is_comparable(*hash, mine) {
+                tracing::warn!("remote-peer-id" = %id,
+                    "the initial corruption check could not compare the data with a peer");
+            }
+        }
         tracing::info!("initial corruption checking passed; no corruption");
         Ok(())
     }
@@ -123,11 +129,8 @@ impl MaintenanceService {
         let Some(second) = self.hash_of(now).await else { return };
         let corrupt = compare_all(self.context.member_id(), (first, second), newest, &reported);
         self.raise_alarms(corrupt).await;
-        tracing::info!(
-            "number-of-peers-checked" =
-                reported.iter().filter(|reported| reported.1.is_some()).count(),
-            "finished peer corruption check"
-        );
+        let checked = reported.iter().filter(|(_, hash)| is_comparable(*hash, first)).count();
+        tracing::info!("number-of-peers-checked" = checked, "finished peer corruption check");
     }
 
     /// Compares compaction hashes periodically while this member leads.
@@ -205,6 +208,11 @@ impl MaintenanceService {
             timeout: self.context.settings().request_timeout,
         }
     }
+}
+
+/// Whether a peer has responded with a hash that says anything about `mine`.
+fn is_comparable(hash: Option<PeerHash>, mine: KvHash) -> bool {
+    hash.is_some_and(|hash| hash.compact_revision == mine.compact_revision)
 }
 
 /// Compares the peers' hashes with the leader's, taken before and after fetching them. Only the

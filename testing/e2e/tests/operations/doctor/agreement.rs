@@ -1,6 +1,7 @@
 //! Slips in a restore: no two members serve different data, and the printed commands repair it.
 
 use e2e::clusters::{assert_no_mismatch, started, stopped, wait_for_leader};
+use e2e::gateway_client::metric;
 use e2e::{Member, runtime};
 use harness::{Cluster, Folder, poll};
 use serde_json::Value;
@@ -273,6 +274,50 @@ fn go_members_admit_a_member_and_a_mismatch_is_only_reported() {
     let endpoint = &cluster.endpoints()[0];
     page_with(endpoint, "/metrics", &["oxetcd_data_mismatch_peers 1"]);
     assert_eq!(succeed(endpoint, "get k"), "k\n1\n");
+}
+
+#[test]
+fn go_member_that_starts_late_is_compared() {
+    let mut cluster = stopped(vec![oxetcd(), go(), go()], &[]);
+    let [one] = snapshots(&cluster, ["put k 1"]);
+    let [other] = snapshots(&cluster, ["put k 2"]);
+    for (position, snapshot) in [&one, &one, &other].into_iter().enumerate() {
+        restore(&cluster, position, snapshot);
+    }
+
+    cluster.member(0).spawn().unwrap();
+    cluster.member(1).spawn().unwrap();
+    cluster.member(0).wait_ready().unwrap();
+    poll::until("m1 has requested the hash of m2", || {
+        metric(&cluster.endpoints()[1], "etcd_mvcc_hash_rev_duration_seconds_count") > 0.0
+    });
+
+    cluster.member(2).spawn().unwrap();
+    page_with(&cluster.endpoints()[0], "/metrics", &["oxetcd_data_mismatch_peers 1"]);
+}
+
+#[test]
+fn mismatch_stays_reported_while_the_peer_is_down_and_until_its_removal() {
+    let mut cluster = stopped(vec![oxetcd(); 3], &[]);
+    let [old, new] = snapshots(&cluster, ["put k 1", "put k 2"]);
+    start_from(&mut cluster, [&new, &new, &old]);
+    cluster.member(0).wait_ready().unwrap();
+    let endpoint = &cluster.endpoints()[0];
+    page_with(endpoint, "/metrics", &["oxetcd_data_mismatch_peers 1"]);
+
+    cluster.member(2).terminate().unwrap();
+    // A round that began before the stop may finish after it, so wait for a second one.
+    for _ in 0..2 {
+        let start = std::time::Instant::now();
+        poll::until("m1 completes a round", || {
+            let elapsed = start.elapsed().as_secs_f64();
+            metric(endpoint, "oxetcd_agreement_age_seconds") < elapsed
+        });
+    }
+    assert_eq!(metric(endpoint, "oxetcd_data_mismatch_peers"), 1.0);
+
+    poll::until("m3 is removed", || etcdctl(endpoint, "member remove m3").code == 0);
+    page_with(endpoint, "/metrics", &["oxetcd_data_mismatch_peers 0"]);
 }
 
 #[test]
