@@ -21,10 +21,11 @@ use crate::peer_api::Network;
 use crate::pipeline::Threads;
 use crate::state::{Context, KnownPeers};
 
-/// A running member and its threads.
+/// A running member and its threads. Dropping it [stops](Self::stop) it.
 pub struct Member {
     node: Node,
-    threads: Threads,
+    /// `None` only during the drop.
+    threads: Option<Threads>,
     peers: Arc<KnownPeers>,
     context: Arc<Context>,
 }
@@ -39,8 +40,19 @@ impl Member {
     /// Shuts down gracefully: commits what was applied to the database, then closes the WAL.
     /// Blocks.
     pub fn stop(self) {
+        drop(self);
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let Some(threads) = self.threads.take() else { return };
         self.peers.stop();
-        self.threads.stop();
+        if std::thread::panicking() {
+            // A thread may hang on its disk, and waiting for it would hide the panic.
+            return threads.abort();
+        }
+        threads.stop();
         self.context.write_gate().close();
     }
 }
@@ -78,10 +90,13 @@ pub async fn open(
         assembled.inspect_err(|error| copied::log_way_out(&*env.disk, options, error))?;
     crate::data_dir::record_format(&*env.disk, &options.paths);
     copied::stamp(&*env.disk, &options.paths);
-    let threads = Threads::start(drivers, &owners)
-        .map_err(|source| Error::io("start the threads of", &options.paths.data, source))?;
+    let threads = Threads::start(drivers, &owners).map_err(|source| {
+        // Stops the threads that have started.
+        owners.lifecycle.abort();
+        Error::io("start the threads of", &options.paths.data, source)
+    })?;
     start_background_tasks(&node, &owners, options);
     // Only operators read the samples, so a stepped member takes none.
     background::spawn(&owners, node.inspection().clone().take_samples());
-    Ok(Member { node, threads, peers: owners.peers, context: owners.context })
+    Ok(Member { node, threads: Some(threads), peers: owners.peers, context: owners.context })
 }

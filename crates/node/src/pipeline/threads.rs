@@ -58,6 +58,11 @@ impl Threads {
         })
     }
 
+    /// Makes the threads exit without another write, and does not wait for them.
+    pub(crate) fn abort(self) {
+        self.lifecycle.abort();
+    }
+
     /// Stops the threads, each once it has no more input: applied entries are committed to the
     /// database, and the WAL is closed last.
     pub(crate) fn stop(self) {

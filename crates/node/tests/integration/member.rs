@@ -640,3 +640,22 @@ async fn a_second_process_leaves_the_unfinished_files_of_the_first_alone() {
     support::stop(second.await.unwrap().unwrap());
     assert_eq!((was_left, unfinished.exists()), (true, false));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_member_stops_and_releases_its_files() {
+    let folder = Folder::new("dropped");
+    let options = options(&folder.0);
+    let network = Arc::<Wire>::default().endpoint("http://127.0.0.1:2380");
+    let member = support::start(&options, &network).unwrap();
+    let node = member.node().clone();
+    put(&member, "k", "v").await;
+
+    tokio::task::block_in_place(|| drop(member));
+    assert!(node.is_stopping());
+    assert_eq!(node.failure(), None);
+    drop(node);
+
+    let member = support::start(&options, &network).unwrap();
+    assert_eq!(get(&member, "k").await.as_deref(), Some("v"));
+    support::stop(member);
+}
