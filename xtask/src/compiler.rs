@@ -22,6 +22,7 @@ const OPTIMIZED: &[&str] = &[
     "env",
     "flow",
     "go-format",
+    "jobs",
     "lease",
     "membership",
     "mvcc",

@@ -22,6 +22,7 @@ const LAYERS: [&[&str]; 10] = [
         "flow",
         "fitness",
         "audit",
+        "jobs",
     ],
     &["backend", "snap", "service", "kv-cli"],
     &["mvcc", "lease", "auth", "membership"],

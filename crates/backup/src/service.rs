@@ -1,4 +1,6 @@
 //! Runs a member's backup: the sampler as a task, and the rounds and the jobs on a thread each.
+//!
+//! A round or a job that panics counts as failed, and its thread goes on after a growing pause.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,15 +8,15 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender, TrySendError
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use node::{JobSpec, OnPanic};
 use proto::oxetcd::v1;
 use telemetry::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use types::locked;
 
 use crate::store::{Location, Remote};
-use crate::upload::{Context, Done, Job, Reply, Source, Uploader};
+use crate::upload::{Context, Done, Job, Next, Reply, Source, Uploader};
 
 /// How long a stopping member may take to upload its last entries.
 const LAST_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
@@ -50,7 +52,6 @@ struct Shared {
 /// A member's running backup.
 pub struct Service {
     monitor: Monitor,
-    sampler: JoinHandle<()>,
     /// Disconnects when both threads have exited.
     running: Mutex<Receiver<()>>,
 }
@@ -75,18 +76,25 @@ impl Service {
             (mpsc::sync_channel(EVENTS_MAX), mpsc::sync_channel::<Job>(1));
         let (alive, running) = mpsc::sync_channel(0);
         let finished = events.clone();
-        shared.spawn("backup-job", true, alive.clone(), move |mut context, _| {
+        let node = shared.source.node.clone();
+
+        let supervised = node.jobs().get(JobSpec::on_demand("backup-job"));
+        shared.spawn("backup-job", true, alive.clone(), move |context, shared| {
             env::os::lower_thread_priority(JOB_NICENESS);
-            for job in queue {
-                let _ = finished.send(Event::Finished(Box::new(job.run(&mut context))));
-            }
+            shared.run_jobs(context, &queue, &finished, &supervised);
         })?;
+
+        let supervised = node.jobs().get(JobSpec::periodic("backup-round"));
         shared.spawn("backup", false, alive, move |context, shared| {
-            shared.run_rounds(Uploader::new(context), &inbox, &jobs);
+            shared.run_rounds(Uploader::new(context), &inbox, &jobs, &supervised);
         })?;
+
         let monitor = Monitor { shared, events };
-        let sampler = tokio::spawn(monitor.clone().sample());
-        Ok(Self { monitor, sampler, running: Mutex::new(running) })
+        let sampler = monitor.clone();
+        node.spawn_job(JobSpec::periodic("backup-samples"), OnPanic::Restart, move |_, job| {
+            sampler.clone().sample(job)
+        });
+        Ok(Self { monitor, running: Mutex::new(running) })
     }
 
     /// The handle for the API.
@@ -108,7 +116,6 @@ impl Service {
     fn stop_within(&self, last_round: Duration, join: Duration) {
         self.monitor.shared.deadline.get_or_init(|| Instant::now() + last_round);
         let _ = self.monitor.events.try_send(Event::Wake);
-        self.sampler.abort();
         let _ = locked(&self.running).recv_timeout(last_round + join);
     }
 }
@@ -161,7 +168,34 @@ impl Shared {
         }
     }
 
-    fn run_rounds(&self, mut uploader: Uploader, inbox: &Receiver<Event>, jobs: &SyncSender<Job>) {
+    fn run_jobs(
+        &self,
+        mut context: Context,
+        queue: &Receiver<Job>,
+        finished: &SyncSender<Event>,
+        supervised: &node::Job,
+    ) {
+        for job in queue {
+            let failed = job.without_result();
+            let done = supervised.attempt_blocking(|| job.run(&mut context));
+            let pause = done.as_ref().err().map(|panic| panic.pause);
+            let done =
+                done.unwrap_or_else(|panic| failed.after_panic(&self.source, &panic.message));
+            let _ = finished.send(Event::Finished(Box::new(done)));
+
+            if let Some(pause) = pause {
+                self.wait(Box::pin(std::future::pending()), pause, true);
+            }
+        }
+    }
+
+    fn run_rounds(
+        &self,
+        mut uploader: Uploader,
+        inbox: &Receiver<Event>,
+        jobs: &SyncSender<Job>,
+        supervised: &node::Job,
+    ) {
         let mut wait = Duration::MAX;
         loop {
             for event in inbox.recv_timeout(wait).into_iter().chain(inbox.try_iter()) {
@@ -169,7 +203,8 @@ impl Shared {
                     Event::Requested(reply) => uploader.request_full(reply),
                     // A job that the stop interrupted has not failed.
                     Event::Finished(done) if self.deadline.get().is_none() => {
-                        uploader.finish(*done)
+                        // After a panic, the next round finds the job's work still due.
+                        let _ = supervised.attempt_blocking(|| uploader.finish(*done));
                     }
                     Event::Finished(_) | Event::Wake => {}
                 }
@@ -183,8 +218,17 @@ impl Shared {
             }
             if is_ready {
                 self.is_woken.store(false, Ordering::SeqCst);
-                let next = uploader.round();
-                next.job.into_iter().for_each(|job| _ = jobs.send(job));
+                let next =
+                    supervised.attempt_blocking(|| uploader.round()).unwrap_or_else(|panic| {
+                        uploader.fail_round(format!("a round panicked: {}", panic.message));
+                        Next { wait: panic.pause, job: None }
+                    });
+                if !uploader.has_last_round_failed() {
+                    supervised.succeeded();
+                }
+                if let Some(job) = next.job {
+                    let _ = jobs.send(job);
+                }
                 wait = next.wait;
             }
         }
@@ -192,12 +236,14 @@ impl Shared {
 }
 
 impl Monitor {
-    async fn sample(self) {
+    async fn sample(self, job: node::Job) {
         self.shared.source.node.ready().await;
         self.shared.is_ready.store(true, Ordering::SeqCst);
         let _ = self.events.try_send(Event::Wake);
         loop {
-            tokio::time::sleep(self.shared.source.sample().await).await;
+            let pause = self.shared.source.sample().await;
+            job.succeeded();
+            tokio::time::sleep(pause).await;
             let is_awaited = self.shared.source.node.maintenance().awaits_backup();
             if is_awaited && !self.shared.is_woken.swap(true, Ordering::SeqCst) {
                 let _ = self.events.try_send(Event::Wake);

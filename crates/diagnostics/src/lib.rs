@@ -9,6 +9,7 @@
 
 mod audit_files;
 mod journal;
+mod log_jobs;
 mod log_queue;
 mod profiles;
 mod rotation;
@@ -16,6 +17,7 @@ mod traces;
 
 pub use audit_files::{AuditSearch, AuditWriter};
 pub use journal::{JOURNAL_SOCKET, Journal};
+pub use log_jobs::log_jobs;
 pub use log_queue::LogQueue;
 pub use profiles::{PPROF_PATH, Profiles};
 pub use rotation::RotatingFile;

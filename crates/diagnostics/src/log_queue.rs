@@ -8,7 +8,10 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use jobs::Job;
 use telemetry::{Level, Record, Sink};
+
+use crate::log_jobs::{OUTPUT_JOB, log_jobs};
 
 /// The queue is full at this size, which its last line may exceed.
 const QUEUE_BYTES: usize = 1 << 20;
@@ -56,9 +59,10 @@ impl LogQueue {
         let (queued, written) = (Condvar::new(), Condvar::new());
         let queue = Self(Arc::new(Shared { state: Mutex::new(state), queued, written }));
         let writer = queue.clone();
+        let job = log_jobs().get(OUTPUT_JOB);
         std::thread::Builder::new().name("logger".to_owned()).spawn(move || {
             loop {
-                writer.write_next(&mut *output);
+                writer.write_next(&mut *output, &job);
             }
         })?;
         Ok(queue)
@@ -69,11 +73,15 @@ impl LogQueue {
         drop(self.0.written.wait_timeout_while(self.lock(), timeout, |state| state.bytes > 0));
     }
 
-    fn write_next(&self, output: &mut dyn Sink) {
+    fn write_next(&self, output: &mut dyn Sink, job: &Job) {
         let state = self.0.queued.wait_while(self.lock(), |state| state.lines.is_empty());
         let next = state.unwrap_or_else(PoisonError::into_inner).lines.pop_front();
         let Some(Line { level, caller, text }) = next else { return };
-        output.write_record(Record { level, caller: &caller, line: &text });
+        let record = Record { level, caller: &caller, line: &text };
+        if let Err(panic) = job.attempt_blocking(|| output.write_record(record)) {
+            // The line is lost, and the output counts as stalled meanwhile.
+            std::thread::sleep(panic.pause);
+        }
         let mut state = self.lock();
         state.bytes -= text.len();
         state.progress = Instant::now();
@@ -127,6 +135,27 @@ mod tests {
         fn write_record(&mut self, record: Record<'_>) {
             self.0.send(record.level).unwrap();
         }
+    }
+
+    /// Panics at each warning.
+    struct Fragile(Levels);
+
+    impl Sink for Fragile {
+        fn write_record(&mut self, record: Record<'_>) {
+            assert_ne!(record.level, Level::Warn);
+            self.0.write_record(record);
+        }
+    }
+
+    #[test]
+    fn output_that_panics_gets_the_later_lines() {
+        let (sender, written) = sync_channel(1);
+        let mut queue = LogQueue::start(Box::new(Fragile(Levels(sender)))).unwrap();
+        for level in [Level::Warn, Level::Info] {
+            queue.write_record(Record { level, caller: "", line: "text" });
+        }
+        assert_eq!(written.recv_timeout(harness::poll::DEADLINE), Ok(Level::Info));
+        assert_eq!(log_jobs().get(OUTPUT_JOB).status().panics, 1);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! [`Tasks`] on the tokio runtime, and small helpers for futures.
 
 use std::collections::VecDeque;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
@@ -77,20 +77,23 @@ fn run(mut work: Work, handover: &Mutex<Handover>) {
     }
 }
 
-/// Runs `work` on a blocking thread. Returns `None` if it panicked or the runtime has shut down.
+/// Runs `work` on a blocking thread. Returns `None` if the runtime has shut down.
+///
+/// # Panics
+/// If `work` panics, so that the caller's job or request does not take that for a stop.
 pub(crate) async fn blocking<T: Send + 'static>(
     tasks: &dyn Tasks,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
     let (sender, receiver) = oneshot::channel();
     tasks.spawn_blocking(Box::new(move || {
-        let result = work();
+        let result = catch_unwind(AssertUnwindSafe(work));
         Box::new(move || {
             // The caller may have left.
             let _ = sender.send(result);
         })
     }));
-    receiver.await.ok()
+    Some(receiver.await.ok()?.unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
 /// Runs the futures concurrently and returns the first `Some`, or `None` once all have finished.

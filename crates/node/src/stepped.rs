@@ -81,7 +81,7 @@ pub struct SteppedNode {
 
 impl SteppedNode {
     /// Opens or creates a member's files, like [`start`](crate::start). Background tasks run on
-    /// `env.tasks`.
+    /// `env.tasks`, and their panics are not caught.
     ///
     /// # Errors
     /// If the member cannot start. No data is lost.
@@ -89,6 +89,7 @@ impl SteppedNode {
         // Boxed because the future is large and short-lived.
         let assembled = Box::pin(assemble(env, registry, options)).await?;
         let Assembled { node, owners, mut drivers } = assembled;
+        node.jobs().propagate_panics();
         drivers.wal.prepare_segment();
         start_background_tasks(&node, &owners, options);
         let last_commit_task = Some(owners.last_commit_task());

@@ -6,6 +6,7 @@ use std::time::Duration;
 use apply::View;
 use auth::jwt::Jwt;
 use auth::{Identity, Login, Lookup, Simple, TokenProvider};
+use jobs::Job;
 use proto::error::{Code, Error as EtcdError, Status};
 use types::Index;
 
@@ -41,7 +42,7 @@ impl TokenService {
     }
 
     /// Removes expired simple tokens periodically, and follows the files of the JWT keys.
-    pub(crate) async fn expire_tokens(self) {
+    pub(crate) async fn expire_tokens(self, job: Job) {
         loop {
             self.context.tick(TOKEN_INTERVAL).await;
             let now = self.context.now();
@@ -50,6 +51,7 @@ impl TokenService {
                 let service = self.clone();
                 self.context.blocking(move || service.reload_keys()).await;
             }
+            job.succeeded();
         }
     }
 

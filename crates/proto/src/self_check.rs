@@ -50,6 +50,8 @@ pub enum Subject {
     Alarm,
     /// The member holds an action back.
     Waiting,
+    /// A background job has panicked, and the member has restarted it.
+    Job,
 }
 
 impl Subject {
@@ -60,13 +62,16 @@ impl Subject {
             Self::Outage => "outage",
             Self::Alarm => "alarm",
             Self::Waiting => "waiting",
+            Self::Job => "job",
         }
     }
 
     /// `None` for a subject of a later release.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::Outage, Self::Alarm, Self::Waiting].into_iter().find(|it| it.name() == name)
+        [Self::Outage, Self::Alarm, Self::Waiting, Self::Job]
+            .into_iter()
+            .find(|it| it.name() == name)
     }
 }
 
@@ -155,8 +160,10 @@ mod tests {
 
     #[test]
     fn released_texts_round_trip() {
-        use Subject::{Alarm, Outage, Waiting};
-        for (subject, name) in [(Outage, "outage"), (Alarm, "alarm"), (Waiting, "waiting")] {
+        use Subject::{Alarm, Job, Outage, Waiting};
+        for (subject, name) in
+            [(Outage, "outage"), (Alarm, "alarm"), (Waiting, "waiting"), (Job, "job")]
+        {
             assert_eq!((subject.name(), Subject::parse(name)), (name, Some(subject)));
         }
         let (cluster, text) = (OtherCluster(0xab), "another cluster responds, ab");

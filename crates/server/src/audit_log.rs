@@ -9,6 +9,7 @@ use audit::{Call, Log, Outcome};
 use config::Config;
 use diagnostics::{AuditSearch, AuditWriter};
 use env::{Disk, RealDisk};
+use node::{JobSpec, Jobs};
 use proto::oxetcd::v1;
 use telemetry::Registry;
 use tokio::sync::Mutex;
@@ -36,6 +37,7 @@ impl AuditLog {
         config: &Config,
         registry: &Registry,
         security: &mut TransportSecurity,
+        jobs: &Jobs,
     ) -> Result<Option<Arc<Self>>, StartError> {
         let Some(audit) = &config.audit else { return Ok(None) };
         let file = audit.file.as_deref();
@@ -43,8 +45,9 @@ impl AuditLog {
         let log = Log::new(Arc::new(env::RealClock::new()), &config.name, &audit.reads);
         let data = [config.member_dir(), config.wal_path()];
         let check = Box::new(move |file: &Path| check_room(file, &data));
-        let writer =
-            AuditWriter::start(Arc::clone(&log), file, audit.rotation, check).map_err(|error| {
+        let job = jobs.get(JobSpec::periodic("audit-log"));
+        let writer = AuditWriter::start(Arc::clone(&log), file, audit.rotation, check, job)
+            .map_err(|error| {
                 let reason = format!("--audit-log: {destination}: {}", go_error_text(&error));
                 StartCause::AuditLog.of(Error::Start(reason))
             })?;

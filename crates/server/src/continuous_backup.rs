@@ -67,13 +67,19 @@ pub fn log_interval(config: &Config) -> Duration {
     or_seconds(config.backup_log_interval, 5)
 }
 
+/// A store's guard, which fails once the first value is dropped.
+pub fn guard_until_dropped() -> (Arc<()>, Guard) {
+    let awaited = Arc::new(());
+    let weak = Arc::downgrade(&awaited);
+    let guard = Box::new(move || weak.upgrade().is_none().then(|| "the server stops".to_owned()));
+    (awaited, guard)
+}
+
 /// Runs blocking `work` on a store. Its guard fails once this future is dropped.
 pub async fn on_store_thread<T: Send + 'static>(
     work: impl FnOnce(Guard) -> offline::error::Result<T> + Send + 'static,
 ) -> Result<T, String> {
-    let awaited = Arc::new(());
-    let weak = Arc::downgrade(&awaited);
-    let guard = Box::new(move || weak.upgrade().is_none().then(|| "the server stops".to_owned()));
+    let (_awaited, guard) = guard_until_dropped();
     let done = tokio::task::spawn_blocking(|| work(guard)).await;
     done.map_err(|error| error.to_string())?.map_err(|error| error.message().to_owned())
 }

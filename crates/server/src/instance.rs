@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use config::Config;
 use diagnostics::Tracer;
-use env::Disk;
+use env::{Disk, RealClock};
 use futures_util::FutureExt as _;
 use httpd::{Availability, Limits};
-use node::{Member, Node};
+use node::{JobSpec, Jobs, Member, Node};
 use service::Outage;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
@@ -82,6 +82,8 @@ impl Instance {
         repair_began: &Arc<SetOnce<()>>,
     ) -> Result<Self, StartError> {
         let (disk, registry) = (&environment.disk, metrics::registry(config));
+        // The jobs that start before the member.
+        let jobs = Jobs::new(Arc::new(RealClock::new()));
 
         // Validate.
         check_data_dir(config, &**disk)?;
@@ -89,9 +91,9 @@ impl Instance {
         let quotas = QuotaFile::load(config, &**disk)?;
         let mut security =
             TransportSecurity::load(config, disk).map_err(|it| StartCause::Tls.of(it))?;
-        security.monitor(&registry);
+        security.monitor(&registry, &jobs);
         let tracer = start_tracer(config)?;
-        let audit = AuditLog::open(config, &registry, &mut security)?;
+        let audit = AuditLog::open(config, &registry, &mut security, &jobs)?;
 
         // Bind before the data directory is opened: a port conflict must leave it untouched.
         let (peers, clients, metrics) = bind(config, &security, peer_runtime).await?;
@@ -102,8 +104,14 @@ impl Instance {
         let is_first_start = member::is_first_start(config, &**disk);
         let deployment = Deployment::new(config, disk, &clients, &peers, &metrics, &security);
         let (close_others, others_closed) = watch::channel(false);
-        let mut peers =
-            StartingPeers::new(config, peers, joiner.clone(), others_closed.clone(), peer_runtime);
+        let mut peers = StartingPeers::new(
+            config,
+            peers,
+            joiner.clone(),
+            others_closed.clone(),
+            peer_runtime,
+            &jobs,
+        );
         let joins = joiner.as_deref();
         let start =
             member::start(config, disk, connector, &registry, peer_runtime, joins, repair_began);
@@ -112,6 +120,8 @@ impl Instance {
             peers.during(Box::pin(start), is_first_start, &clients, &metrics).await?;
         let (member, backup) = continuous_backup::start(backup, config, member, disk, &registry)?;
         let node = member.node().clone();
+        node.jobs().adopt(&jobs);
+        node.jobs().adopt(diagnostics::log_jobs());
         audit.iter().for_each(|audit| node.audit_to(&audit.log));
         node.outages().set(Outage::NotReady, true);
         let unrestored = Unrestored::new(config, disk, backup.as_ref(), is_first_start, joins);
@@ -133,16 +143,26 @@ impl Instance {
         let mut other_tasks = peers.serve(node.clone(), transport);
         let mut client_tasks = JoinSet::new();
         let (close_clients, closed) = watch::channel(false);
-        let serve = clients.serve(routes.clone(), client_limits(config, &node), closed.clone());
+        let client_job = node.jobs().get(JobSpec::on_demand("client-listener"));
+        let metrics_job = node.jobs().get(JobSpec::on_demand("metrics-listener"));
+        let serve =
+            clients.serve(routes.clone(), client_limits(config, &node), closed.clone(), client_job);
         let promoted = promote(config, joiner, &node, &closed, &mut client_tasks);
-        client_tasks.spawn(crate::unrestored::watch(unrestored, closed.clone()));
+        if let Some(unrestored) = unrestored {
+            unrestored.spawn(&node);
+        }
         let disarmed = disarm_when_ready(node.clone(), Arc::clone(disk), config.member_dir());
         let variable = config.root_password_variable;
         let ready_node = node.clone();
         let started =
             disarmed.then(|()| promoted).map(move |()| warn_if_auth_is_off(variable, &ready_node));
         client_tasks.spawn(serve_clients(node, started, serve, Arc::clone(&ready), closed));
-        other_tasks.spawn(metrics.serve_metrics(routes, listeners::limits(config), others_closed));
+        other_tasks.spawn(metrics.serve_metrics(
+            routes,
+            listeners::limits(config),
+            others_closed,
+            metrics_job,
+        ));
 
         let clients = Tasks { close: close_clients, running: client_tasks };
         let others = Tasks { close: close_others, running: other_tasks };
@@ -302,3 +322,8 @@ async fn serve_clients(
 #[cfg(test)]
 #[path = "instance_test.rs"]
 mod tests;
+
+#[cfg(test)]
+#[cfg(debug_assertions)]
+#[path = "jobs_test.rs"]
+mod jobs_tests;

@@ -11,6 +11,7 @@ use config::{Config, SocketOptions};
 use futures_util::future::join_all;
 use httpd::{Address, Descriptors, Limits, Listener, PingPolicy, Security};
 use membership::Url;
+use node::Job;
 use tls::ListenerKind;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -114,6 +115,7 @@ impl Listeners {
         service: PeerService,
         limits: Limits,
         stop: watch::Receiver<bool>,
+        job: Job,
     ) {
         let limits = Limits { descriptors: Some(self.descriptors(ListenerKind::Peer)), ..limits };
         let mut tasks = JoinSet::new();
@@ -121,16 +123,31 @@ impl Listeners {
             tracing::info!(address = %urls[0], "serving peer traffic");
             let service = service.clone();
             let service = move |connection| service.for_connection(connection);
-            tasks.spawn(httpd::serve(listener, security, service, limits.clone(), stop.clone()));
+            let limits = limits.clone();
+            tasks.spawn(keep_serving(job.clone(), stop.clone(), move |stop| {
+                httpd::serve(
+                    Arc::clone(&listener),
+                    security.clone(),
+                    service.clone(),
+                    limits.clone(),
+                    stop,
+                )
+            }));
         }
         while tasks.join_next().await.is_some() {}
     }
 
     /// Serves metrics and health until `stop` turns true.
-    pub async fn serve_metrics(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
+    pub async fn serve_metrics(
+        self,
+        routes: Routes,
+        limits: Limits,
+        stop: watch::Receiver<bool>,
+        job: Job,
+    ) {
         let limits =
             Limits { descriptors: Some(self.descriptors(ListenerKind::Metrics)), ..limits };
-        self.serve(Traffic::Metrics, routes, limits, stop).await;
+        self.serve(Traffic::Metrics, routes, limits, stop, job).await;
     }
 
     pub fn descriptors(&self, kind: ListenerKind) -> Descriptors {
@@ -143,14 +160,23 @@ impl Listeners {
         routes: Routes,
         limits: Limits,
         stop: watch::Receiver<bool>,
+        job: Job,
     ) {
         let (mut tasks, mut all_urls) = (JoinSet::new(), Vec::new());
         for Bound { urls, listener, security } in self.0 {
             all_urls.extend(urls);
             let routes = routes.clone();
             let handlers = move |connection| routes.handlers(traffic, connection);
-            let (limits, stop) = (limits.clone(), stop.clone());
-            tasks.spawn(httpd::serve_with_exchanges(listener, security, handlers, limits, stop));
+            let limits = limits.clone();
+            tasks.spawn(keep_serving(job.clone(), stop.clone(), move |stop| {
+                httpd::serve_with_exchanges(
+                    Arc::clone(&listener),
+                    security.clone(),
+                    handlers.clone(),
+                    limits.clone(),
+                    stop,
+                )
+            }));
         }
         // Tools take these lines for a sign of readiness.
         let is_ready = unless_stopped(stop, limits.availability.in_service()).await;
@@ -195,7 +221,13 @@ impl ClientListeners {
     }
 
     /// Serves clients until `stop` turns true.
-    pub async fn serve(self, routes: Routes, limits: Limits, stop: watch::Receiver<bool>) {
+    pub async fn serve(
+        self,
+        routes: Routes,
+        limits: Limits,
+        stop: watch::Receiver<bool>,
+        job: Job,
+    ) {
         let permits = u32::try_from(self.connections_max).unwrap_or(u32::MAX);
         let connections = Arc::new(Semaphore::new(permits as usize));
         let stream_window = routes.stream_window();
@@ -217,10 +249,24 @@ impl ClientListeners {
         let ping_policy = Some(PingPolicy { min_time: self.ping_min_time, includes_tls });
         let grpc_limits = Limits { ping_policy, ..limits.clone() };
         tokio::join!(
-            self.grpc.serve(traffic, routes.clone(), grpc_limits, stop.clone()),
-            self.http.serve(Traffic::Http, routes, limits, stop),
+            self.grpc.serve(traffic, routes.clone(), grpc_limits, stop.clone(), job.clone()),
+            self.http.serve(Traffic::Http, routes, limits, stop, job),
             websockets_closed,
         );
+    }
+}
+
+/// Runs a socket's accept loop until `stop` turns true. A panic in that loop closes the socket's
+/// connections, and new ones wait in the backlog for its restart.
+async fn keep_serving<F: Future<Output = ()>>(
+    job: Job,
+    stop: watch::Receiver<bool>,
+    serve: impl Fn(watch::Receiver<bool>) -> F,
+) {
+    while let Err(panic) = job.attempt(serve(stop.clone())).await {
+        if !unless_stopped(stop.clone(), tokio::time::sleep(panic.pause)).await {
+            return;
+        }
     }
 }
 

@@ -1,13 +1,14 @@
 //! Reads `--quota-file` at the start, and again when its content changes.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use config::Config;
 use env::Disk;
 use flow::quota::Quota;
-use node::Node;
+use node::{Job, JobSpec, Node, OnPanic};
 use telemetry::Registry;
+use types::locked;
 
 use crate::config_file::read_config_file;
 use crate::{Error, StartCause, StartError};
@@ -45,16 +46,19 @@ impl QuotaFile {
             path: self.path,
             previous: self.content.clone(),
             loaded: self.content,
+            is_valid: true,
             quotas: Arc::clone(&quotas),
         };
-        let (node, count) = (node.clone(), Arc::clone(&quotas).count());
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                () = node.stopped() => {}
-                () = count => {}
-                () = watcher.run() => {}
-            }
+
+        let counted = Arc::clone(&quotas);
+        node.spawn_job(api::Quotas::COUNT_JOB, OnPanic::Restart, move |_, _| {
+            Arc::clone(&counted).count()
+        });
+
+        // A restart must know which content is in use.
+        let watcher = Arc::new(Mutex::new(watcher));
+        node.spawn_job(JobSpec::periodic("quota-file"), OnPanic::Restart, move |node, job| {
+            watch(node.clone(), Arc::clone(&watcher), job)
         });
         quotas
     }
@@ -71,18 +75,29 @@ struct Watcher {
     /// The results of the last read, and of the last one that was parsed.
     previous: Content,
     loaded: Content,
+    /// Whether `loaded` could be parsed.
+    is_valid: bool,
     quotas: Arc<api::Quotas>,
 }
 
-impl Watcher {
-    async fn run(mut self) {
-        while let Ok(watcher) = tokio::task::spawn_blocking(move || self.poll()).await {
-            self = watcher;
-            tokio::time::sleep(POLL_INTERVAL).await;
+/// Polls the file. Only a valid one counts as a success.
+async fn watch(node: Node, watcher: Arc<Mutex<Watcher>>, job: Job) {
+    loop {
+        let watcher = Arc::clone(&watcher);
+        let poll = move || {
+            let mut watcher = locked(&watcher);
+            watcher.poll();
+            watcher.is_valid
+        };
+        if node.blocking(poll).await == Some(true) {
+            job.succeeded();
         }
+        node.sleep(POLL_INTERVAL).await;
     }
+}
 
-    fn poll(mut self) -> Self {
+impl Watcher {
+    fn poll(&mut self) {
         let content = read_config_file(&*self.disk, &self.path);
         if content != self.loaded && content == self.previous {
             let quotas = parse(&self.path, &content);
@@ -90,9 +105,10 @@ impl Watcher {
                 Ok(quotas) => tracing::info!(path = self.path, quotas, "reloaded the quota file"),
                 Err(error) => tracing::warn!(%error, "invalid quota file; the last quotas stay"),
             }
+            self.is_valid = quotas.is_ok();
             self.quotas.reload(quotas);
             self.loaded.clone_from(&content);
         }
-        Self { previous: content, ..self }
+        self.previous = content;
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use config::{Config, Tls};
 use env::{Disk, RealClock};
 use membership::Url;
+use node::{JobSpec, Jobs};
 use telemetry::{Registry, json_strings};
 use tls::{Acceptor, Context, Denials, ListenerKind, Options};
 
@@ -102,16 +103,22 @@ impl TransportSecurity {
     }
 
     /// Exports the expiry metrics, and refreshes the files until the runtime shuts down.
-    pub fn monitor(&self, registry: &Registry) {
+    pub fn monitor(&self, registry: &Registry, jobs: &Jobs) {
         let contexts = self.contexts();
         tls::register_metrics(registry, &contexts);
+        let job = jobs.get(JobSpec::periodic("tls-reload"));
+        // Returns the pause before the next refresh. After a panic, the last good files stay in use.
+        let refresh =
+            move || match job.attempt_blocking(|| contexts.iter().for_each(|it| it.refresh())) {
+                Ok(()) => {
+                    job.succeeded();
+                    REFRESH_INTERVAL
+                }
+                Err(panic) => panic.pause.max(REFRESH_INTERVAL),
+            };
         tokio::spawn(async move {
-            loop {
-                let contexts = Arc::clone(&contexts);
-                let refresh = move || contexts.iter().for_each(|context| context.refresh());
-                // A panic has been reported, and the last good files stay in use.
-                let _ = tokio::task::spawn_blocking(refresh).await;
-                tokio::time::sleep(REFRESH_INTERVAL).await;
+            while let Ok(pause) = tokio::task::spawn_blocking(refresh.clone()).await {
+                tokio::time::sleep(pause).await;
             }
         });
     }

@@ -14,11 +14,10 @@ use backup::{Monitor, newest};
 use config::{ClusterState, Config, RestoreFromBackup};
 use env::{Clock as _, Disk, RealClock};
 use join::Joiner;
+use node::{JobSpec, Node, OnPanic};
 use offline::origin::Origin;
-use tokio::sync::watch;
 
-use crate::continuous_backup::on_store_thread;
-use crate::listeners::unless_stopped;
+use crate::continuous_backup::guard_until_dropped;
 
 /// The wait between two looks at the store doubles from the first to the second.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -69,8 +68,16 @@ impl Unrestored {
         self.timelines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns once the store has no older backup.
-    async fn run(&self) {
+    /// Looks at the store in the background, until it has no older backup.
+    pub fn spawn(self: Arc<Self>, node: &Node) {
+        node.spawn_job(
+            JobSpec::on_demand("unrestored-backup"),
+            OnPanic::Restart,
+            move |node, _| Arc::clone(&self).run(node.clone()),
+        );
+    }
+
+    async fn run(self: Arc<Self>, node: Node) {
         let mut interval = INTERVAL_MIN;
         loop {
             tokio::time::sleep(interval).await;
@@ -78,10 +85,10 @@ impl Unrestored {
             let Some(own) = Timeline::parse(&self.monitor.status().timeline) else { continue };
             interval = INTERVAL_MAX.min(2 * interval);
             let (location, start_ms) = (self.location.clone(), self.start_ms);
-            let look =
-                move |guard| Ok(newest::unrestored(&Remote::new(location, guard)?, own, start_ms)?);
+            let (_awaited, guard) = guard_until_dropped();
+            let look = move || newest::unrestored(&Remote::new(location, guard)?, own, start_ms);
             // The uploader reports a store that fails.
-            let Ok(found) = on_store_thread(look).await else { continue };
+            let Some(Ok(found)) = node.blocking(look).await else { continue };
             let before = std::mem::replace(&mut *self.timelines(), found.clone());
             if found.is_empty() {
                 return self.finish();
@@ -97,12 +104,5 @@ impl Unrestored {
     fn finish(&self) {
         // After a failure, the next start comes to the same result.
         let _ = Origin::remove(&*self.disk, &self.member_dir);
-    }
-}
-
-/// Runs the watch, if there is one, until `stop` turns true.
-pub async fn watch(unrestored: Option<Arc<Unrestored>>, stop: watch::Receiver<bool>) {
-    if let Some(unrestored) = unrestored {
-        unless_stopped(stop, unrestored.run()).await;
     }
 }

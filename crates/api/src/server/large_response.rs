@@ -124,12 +124,15 @@ impl Server {
             (response.count, response.succeeded, response.encoded_len());
         let (slots, chunks) = stream::replies_of(1);
         let server = self.clone();
-        tokio::spawn(async move {
-            if let Err(error) = server.send(response, &slots, origin).await {
-                // The view is already released, so it is harmless if the caller never reads this.
-                let _ = slots.send(Err(error)).await;
-            }
-        });
+        self.spawn_producer(
+            slots.clone(),
+            Box::pin(async move {
+                if let Err(error) = server.send(response, &slots, origin).await {
+                    // The view is already released, so it is harmless if the caller never reads this.
+                    let _ = slots.send(Err(error)).await;
+                }
+            }),
+        );
         Chunked { count, succeeded, bytes, chunks, share }
     }
 

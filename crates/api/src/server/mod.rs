@@ -18,6 +18,7 @@ mod lease;
 mod lease_use;
 mod maintenance;
 mod prefix_quota;
+mod producer;
 mod read;
 mod recipes;
 mod response_budget;
@@ -96,6 +97,8 @@ impl Server {
     /// Creates the API of a member.
     #[must_use]
     pub fn new(node: Node, settings: Settings) -> Self {
+        // Its metric must exist before the first stream.
+        node.jobs().get(producer::PRODUCER_JOB);
         let plan = node.memory();
         Self {
             settings,

@@ -46,21 +46,28 @@ pub(crate) async fn open(
     let stored = stored.map_err(|error| unreadable(&server.node, &error))?;
     let version = stored.and_then(|stored| row::decode(&stored));
     let version = version.map_or_else(String::new, |version| version.to_string());
-    let server = server.clone();
     let mut identity = principal.identity.clone();
     if identity.user.is_empty() {
         certificate_name(&principal.caller).clone_into(&mut identity.user);
     }
-    let transfer =
-        Transfer { server, identity, image: state.image(), digest: Sha256::new(), version };
+    let transfer = Transfer {
+        server: server.clone(),
+        identity,
+        image: state.image(),
+        digest: Sha256::new(),
+        version,
+    };
     let (sender, replies) = stream::replies_of(MESSAGES_MAX);
-    tokio::spawn(async move {
-        if let Err(error) = transfer.send(&sender).await {
-            tracing::warn!(%error, "failed to send database snapshot to client");
-            // The file is already released, so it is harmless if the caller never reads this.
-            let _ = sender.send(Err(error)).await;
-        }
-    });
+    server.spawn_producer(
+        sender.clone(),
+        Box::pin(async move {
+            if let Err(error) = transfer.send(&sender).await {
+                tracing::warn!(%error, "failed to send database snapshot to client");
+                // The file is already released, so it is harmless if the caller never reads this.
+                let _ = sender.send(Err(error)).await;
+            }
+        }),
+    );
     Ok(replies)
 }
 

@@ -50,20 +50,33 @@ pub struct Done {
     pub(super) error: Option<String>,
 }
 
+impl Done {
+    /// Marks the job as failed by a panic, which may have left the pages marked as pinned.
+    pub(crate) fn after_panic(self, source: &Source, message: &str) -> Self {
+        source.set_pinned(false);
+        Self { error: Some(format!("a job panicked: {message}")), ..self }
+    }
+}
+
 impl Job {
-    /// Blocks until the job has finished or failed.
-    pub fn run(self, context: &mut Context) -> Done {
-        let Self { kind, timeline, cause, .. } = self;
-        let mut done = Done {
-            kind,
-            timeline,
+    /// The result of this job if it produces nothing.
+    pub(crate) const fn without_result(&self) -> Done {
+        Done {
+            kind: self.kind,
+            timeline: self.timeline,
             full: None,
             hash: None,
-            cause,
+            cause: self.cause,
             checked: None,
             expired: None,
             error: None,
-        };
+        }
+    }
+
+    /// Blocks until the job has finished or failed.
+    pub fn run(self, context: &mut Context) -> Done {
+        let Self { kind, timeline, .. } = self;
+        let mut done = self.without_result();
         let hash = |context: &Context, done: &mut Done| {
             done.hash = Some(StateHash::of(&context.source.node.view()).map_err(io::Error::other)?);
             Ok(())

@@ -149,15 +149,9 @@ impl Uploader {
     pub fn round(&mut self) -> Next {
         let start = self.now();
         let result = self.try_round();
-        let error = result.as_ref().err().map(ToString::to_string);
-        self.report(None, error.clone());
-        if let Some(error) = &error {
-            // Other members had no chance to change the head either.
-            self.seen = None;
-            respond(&mut self.requested, &Err(error.clone()));
-            if !self.is_job_running {
-                respond(&mut self.started, &Err(error.clone()));
-            }
+        match &result {
+            Ok(_) => self.report(None, None),
+            Err(error) => self.fail_round(error.to_string()),
         }
         let attempted = self.attempted.take();
         let Next { wait, job } = result.unwrap_or_else(|_| Next {
@@ -166,6 +160,23 @@ impl Uploader {
         });
         self.is_job_running |= job.is_some();
         Next { wait: wait.min((start + self.interval()).since(self.now())), job }
+    }
+
+    /// Records why a round has failed, and tells the callers that wait for it.
+    pub(crate) fn fail_round(&mut self, error: String) {
+        self.report(None, Some(error.clone()));
+        // Other members had no chance to change the head either.
+        self.seen = None;
+
+        let outcome = Err(error);
+        respond(&mut self.requested, &outcome);
+        if !self.is_job_running {
+            respond(&mut self.started, &outcome);
+        }
+    }
+
+    pub(crate) fn has_last_round_failed(&self) -> bool {
+        self.errors.contains_key(&None)
     }
 
     /// Uploads what no member has uploaded yet, before this member stops. Blocks on the store.

@@ -12,6 +12,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use audit::{LINE_BYTES_MAX, Log};
+use jobs::Job;
 use telemetry::Rotation;
 
 use crate::RotatingFile;
@@ -44,6 +45,7 @@ impl AuditWriter {
         file: Option<&Path>,
         rotation: Rotation,
         check_room: CheckRoom,
+        job: Job,
     ) -> io::Result<Self> {
         let append: Append = match file {
             None => Box::new(|lines| stdio::Stdout.write_all(lines)),
@@ -62,10 +64,11 @@ impl AuditWriter {
             }
         };
         let (flushes, requests) = sync_channel(FLUSHES_MAX);
-        let output = Output { log, append, marked: 0, is_losing: false };
+        let output =
+            Output { log, append, lines: String::new(), written: 0, marked: 0, is_losing: false };
         std::thread::Builder::new()
             .name("audit".to_owned())
-            .spawn(move || output.run(&requests))?;
+            .spawn(move || output.run(&requests, &job))?;
         Ok(Self { flushes })
     }
 
@@ -87,6 +90,9 @@ fn last_byte(path: &Path) -> Option<u8> {
 struct Output {
     log: Arc<Log>,
     append: Append,
+    /// The lines of the current round, and how many of their bytes are written or counted as lost.
+    lines: String,
+    written: usize,
     /// The lost lines that the written markers stand for.
     marked: u64,
     /// The last round had a loss to mark, which was logged.
@@ -94,31 +100,49 @@ struct Output {
 }
 
 impl Output {
-    fn run(mut self, flushes: &Receiver<SyncSender<()>>) {
-        let mut lines = String::new();
+    fn run(mut self, flushes: &Receiver<SyncSender<()>>, job: &Job) {
         loop {
             let flush = flushes.recv_timeout(WRITE_INTERVAL);
-            self.log.report_unapplied(APPLY_TIMEOUT);
-            self.log.take_lines(&mut lines);
-            self.write(lines.as_bytes());
-            self.mark_loss();
+            match job.attempt_blocking(|| self.round()) {
+                Ok(()) if self.is_losing => {}
+                Ok(()) => job.succeeded(),
+                Err(panic) => {
+                    self.lose(&self.lines.as_bytes()[self.written..], "the writer panicked");
+                    self.written = self.lines.len();
+                    std::thread::sleep(panic.pause);
+                }
+            }
             if matches!(flush, Err(RecvTimeoutError::Disconnected)) {
                 return;
             }
         }
     }
 
+    fn round(&mut self) {
+        self.log.report_unapplied(APPLY_TIMEOUT);
+        self.written = 0;
+        self.log.take_lines(&mut self.lines);
+        self.write();
+        self.mark_loss();
+    }
+
     /// Writes in pieces, so that no file exceeds its size.
-    fn write(&mut self, mut lines: &[u8]) {
-        while !lines.is_empty() {
-            let head = &lines[..lines.len().min(LINE_BYTES_MAX)];
-            let end = head.iter().rposition(|byte| *byte == b'\n').map_or(lines.len(), |at| at + 1);
-            let (piece, rest) = lines.split_at(end);
-            if let Err(error) = (self.append)(piece) {
-                let count = piece.iter().filter(|byte| **byte == b'\n').count();
-                self.log.lose(count as u64, &error.to_string());
+    fn write(&mut self) {
+        while self.written < self.lines.len() {
+            let rest = &self.lines.as_bytes()[self.written..];
+            let head = &rest[..rest.len().min(LINE_BYTES_MAX)];
+            let end = head.iter().rposition(|byte| *byte == b'\n').map_or(rest.len(), |at| at + 1);
+            if let Err(error) = (self.append)(&rest[..end]) {
+                self.lose(&rest[..end], &error.to_string());
             }
-            lines = rest;
+            self.written += end;
+        }
+    }
+
+    fn lose(&self, lines: &[u8], cause: &str) {
+        let count = lines.iter().filter(|byte| **byte == b'\n').count();
+        if count > 0 {
+            self.log.lose(count as u64, cause);
         }
     }
 
@@ -135,5 +159,47 @@ impl Output {
             }
         }
         self.is_losing = unmarked > 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use harness::{Folder, poll};
+    use jobs::{JobSpec, Jobs};
+
+    use super::*;
+
+    #[test]
+    fn lines_of_a_write_that_panics_are_marked_as_lost_and_later_ones_are_written() {
+        let folder = Folder::new("audit-panic").unwrap();
+        let file = folder.path().join("audit");
+        let clock = Arc::new(env::RealClock::new());
+        let log = Log::new(clock.clone(), "m1", &[]);
+        let job = Jobs::new(clock).get(JobSpec::periodic("audit-log"));
+        let rotation = Rotation {
+            bytes_max: 1 << 20,
+            age_max: None,
+            backups_max: None,
+            local_time: false,
+            compress: false,
+        };
+        let has_panicked = AtomicBool::new(false);
+        let check_room = Box::new(move |_: &Path| {
+            assert!(has_panicked.swap(true, Ordering::Relaxed));
+            Ok(())
+        });
+        let _writer =
+            AuditWriter::start(Arc::clone(&log), Some(&file), rotation, check_room, job).unwrap();
+
+        log.start(1);
+        poll::until("the line counts as lost", || log.report().lost_lines == 1);
+
+        log.stop();
+        poll::until("the next line and the marker are written", || {
+            let text = std::fs::read_to_string(&file).unwrap();
+            text.contains("Stop") && text.contains("the writer panicked")
+        });
     }
 }

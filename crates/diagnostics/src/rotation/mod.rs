@@ -10,9 +10,12 @@ use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use jobs::Job;
 use telemetry::Rotation;
+
+use crate::log_jobs::{CLEANUP_JOB, log_jobs};
 
 pub(crate) use backups::Backups;
 
@@ -28,6 +31,15 @@ pub struct RotatingFile {
     is_failing: bool,
 }
 
+/// Cleans up now, and after each rotation.
+fn run_cleanups(backups: &Backups, wakeups: Receiver<()>, job: &Job) {
+    for () in std::iter::once(()).chain(wakeups) {
+        if let Err(panic) = job.attempt_blocking(|| backups.clean_up()) {
+            std::thread::sleep(panic.pause);
+        }
+    }
+}
+
 impl RotatingFile {
     /// Opens the file for appending, and creates it and its directory if necessary.
     ///
@@ -38,11 +50,10 @@ impl RotatingFile {
         let backups = Backups::new(path, settings);
         let (cleanup, wakeups) = sync_channel(1);
         let cleaned = backups.clone();
-        std::thread::Builder::new().name("log-cleanup".to_owned()).spawn(move || {
-            for () in std::iter::once(()).chain(wakeups) {
-                cleaned.clean_up();
-            }
-        })?;
+        let job = log_jobs().get(CLEANUP_JOB);
+        std::thread::Builder::new()
+            .name("log-cleanup".to_owned())
+            .spawn(move || run_cleanups(&cleaned, wakeups, &job))?;
         Ok(Self { bytes: file.metadata()?.len(), file, backups, cleanup, is_failing: false })
     }
 

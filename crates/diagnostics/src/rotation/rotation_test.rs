@@ -106,3 +106,23 @@ fn cleanup_applies_the_limits_to_backups_only() {
     assert_eq!(backups(), [recent]);
     assert!(others.iter().all(|name| at(name).exists()));
 }
+
+#[test]
+#[cfg(debug_assertions)]
+fn cleanup_runs_again_after_a_panic() {
+    let folder = Folder::new("cleanup-panic").unwrap();
+    for name in ["etcd-2026-01-01T00-00-00.000.log", "etcd-2026-01-02T00-00-00.000.log"] {
+        fs::write(folder.path().join(name), "line\n").unwrap();
+    }
+    let settings = Rotation { backups_max: Some(1), ..KEEP_ALL };
+    let backups = Backups::new(&folder.path().join("etcd.log"), settings);
+    let job = jobs::Jobs::new(std::sync::Arc::new(env::RealClock::new())).get(CLEANUP_JOB);
+    let (rotated, wakeups) = sync_channel(1);
+    rotated.send(()).unwrap();
+    drop(rotated);
+
+    job.inject_panic();
+    run_cleanups(&backups, wakeups, &job);
+    assert_eq!(job.status().panics, 1);
+    assert_eq!(names(folder.path()), ["etcd-2026-01-02T00-00-00.000.log"]);
+}

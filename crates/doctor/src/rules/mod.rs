@@ -78,6 +78,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     serving::read_failing,
     availability::no_failure_tolerated,
     decisions::action_waiting,
+    decisions::job_restarted,
     availability::member_error,
     client_urls::client_url_wrong,
     availability::member_unreachable,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Monotonic;
+use jobs::Job;
 use membership::Member;
 use mvcc::KvHash;
 use proto::outage::Outage;
@@ -65,7 +66,7 @@ impl Schedule {
 impl AgreementService {
     /// Compares after a restore, and then periodically. A peer that is down at its turn is compared
     /// when it returns.
-    pub(crate) async fn monitor_hash_kv(self) {
+    pub(crate) async fn monitor_hash_kv(self, job: Job) {
         let is_restored = self.admission().is_restored();
         self.lifecycle.ready().await;
         self.context.outages().wait_for(|_| !self.has_outage(Outage::Unconfirmed)).await;
@@ -75,6 +76,9 @@ impl AgreementService {
         let mut schedule = Schedule { scrub_interval: self.scrub_interval, peers: BTreeMap::new() };
         loop {
             self.compare_due_peers(&mut schedule).await;
+            if schedule.peers.values().all(|turn| turn.retry_pause.is_none()) {
+                job.succeeded();
+            }
 
             let next = self.peers_without_digest().iter().map(|peer| schedule.due(peer.id)).min();
             let pause = match next {
@@ -93,8 +97,9 @@ impl AgreementService {
 
     async fn compare_due_peers(&self, schedule: &mut Schedule) {
         let start = self.context.now();
-        schedule.peers.retain(|id, _| self.state.view().cluster.is_member(*id));
         let mut peers = self.peers_without_digest();
+        // The entry of a peer that was removed or has a digest now would otherwise stay for ever.
+        schedule.peers.retain(|id, turn| turn.due > start || peers.iter().any(|it| it.id == *id));
         peers.retain(|peer| schedule.due(peer.id) <= start);
         if peers.is_empty() {
             return;

@@ -8,6 +8,7 @@ use backend::state_file::{StateFile, StateFiles};
 use env::Monotonic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use jobs::Job;
 use membership::history::{Fence, History, Local, Record, Response, Start};
 use proto::outage::Outage;
 use proto::oxetcd::v1::{ForeignRequest, ResyncRequest};
@@ -105,7 +106,7 @@ impl AgreementService {
     }
 
     /// Queries the peers that the fence names, for as long as the member runs.
-    pub(crate) async fn check_histories(self) {
+    pub(crate) async fn check_histories(self, job: Job) {
         let (mut pending, mut logged) = (FuturesUnordered::new(), None::<(Monotonic, bool)>);
         loop {
             let was_ready = self.lifecycle.is_ready();
@@ -126,6 +127,7 @@ impl AgreementService {
             if logged.is_none() && log_mismatch(&own, shut_out) {
                 logged = Some((now, own.is_superseded));
             }
+            job.succeeded();
             let is_settled = was_ready && self.context.fence().is_settled();
             let pause = if is_settled { INTERVAL } else { self.context.settings().tick };
             let step = async {

@@ -32,6 +32,7 @@ use apply::{DigestLog, View};
 use backend::state_file::{self, StateFile, StateFiles};
 use env::{Monotonic, WallTime};
 use fitness::Admission;
+use jobs::{Job, JobSpec};
 use membership::history::Record;
 use mvcc::ReadView;
 use proto::outage::Outage;
@@ -127,6 +128,7 @@ pub struct AgreementService {
     findings: Arc<Mutex<Findings>>,
     /// Notified when [`Findings::without_digest`] gains a peer.
     found_peer_without_digest: Arc<Notify>,
+    resync_job: Job,
     paths: Arc<Paths>,
     started: WallTime,
     log: RecoveredLog,
@@ -159,6 +161,7 @@ impl AgreementService {
             digests,
             findings: Arc::new(Mutex::new(findings)),
             found_peer_without_digest: Arc::default(),
+            resync_job: owners.context.jobs().get(JobSpec::on_demand("resync-request")),
             paths: Arc::new(options.paths.clone()),
             started: owners.context.clock().wall(),
             resynced_at,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use backend::state_file::StateFile;
 use env::Monotonic;
 use fitness::Admission;
+use jobs::Job;
 use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
 use types::Index;
@@ -30,6 +31,7 @@ const ALL_VALUES: Range<i64> = 0..i64::MAX;
 
 struct Monitor {
     service: AgreementService,
+    job: Job,
     /// The index of the last round.
     index: Index,
     /// The mod revisions that the current pass has yet to compare.
@@ -42,7 +44,7 @@ struct Monitor {
 
 impl AgreementService {
     /// Compares for as long as the member runs, once it has caught up with its cluster.
-    pub(crate) async fn monitor(self) {
+    pub(crate) async fn monitor(self, job: Job) {
         self.lifecycle.ready().await;
         let began = self.context.now();
         self.update(|it| it.begin(began));
@@ -53,6 +55,7 @@ impl AgreementService {
             chunk_bytes: CHUNK_BYTES,
             next_logs: [began, began, began + Admission::GRACE],
             service: self.clone(),
+            job,
         };
         while !self.findings().is_digest_faulty {
             let pause = monitor.step().await;
@@ -117,6 +120,7 @@ impl Monitor {
     async fn step(&mut self) -> Duration {
         self.begin_pass_if_due();
         let Some(round) = self.compare().await else { return self.pause() };
+        self.job.succeeded();
         self.index = round.index;
         self.record(&round);
         self.service.update(|_| ());

@@ -89,7 +89,10 @@ impl AgreementService {
                 let written = markers.write(StateFile::Resync, &urls.join("\n"));
                 written.inspect_err(|_| _ = markers.remove(StateFile::Resync))
             });
-            let written = written.await.map_err(|error| error.to_string());
+            let written = match service.resync_job.attempt(written).await {
+                Ok(written) => written.map_err(|error| error.to_string()),
+                Err(panic) => Err(format!("recording the request panicked: {}", panic.message)),
+            };
             let _ = sender.send(written.clone());
             if written.is_ok() {
                 service.context.signals().request(|it| it.resync = Some(successors));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use apply::V2;
+use jobs::Job;
 use membership::{Member, versions};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
@@ -37,7 +38,7 @@ struct Logged {
 impl ClusterService {
     /// Keeps the cluster version, while this member leads, at the highest that all members support.
     /// Keeps the local storage version at the cluster version.
-    pub(crate) async fn monitor_versions(self) {
+    pub(crate) async fn monitor_versions(self, job: Job) {
         let mut leadership = self.state.watch_leadership();
         let mut logged = Logged::default();
         loop {
@@ -51,6 +52,7 @@ impl ClusterService {
             if let Some(cluster) = cluster.filter(|cluster| *cluster > version::MIN_CLUSTER) {
                 self.queues.apply().push(ApplyEvent::StorageVersion(cluster));
             }
+            job.succeeded();
             tokio::select! {
                 biased;
                 () = self.context.sleep(VERSION_INTERVAL) => {}
@@ -111,8 +113,9 @@ impl ClusterService {
     }
 
     /// Finishes a downgrade, while this member leads, once all servers run the target version.
-    pub(crate) async fn monitor_downgrade(self, interval: Duration) {
+    pub(crate) async fn monitor_downgrade(self, interval: Duration, job: Job) {
         loop {
+            job.succeeded();
             self.context.sleep(interval).await;
             let target = self.state.view().cluster.downgrade().target_version();
             let Some(target) = target.filter(|_| self.state.raft_status().is_leader) else {

@@ -84,7 +84,7 @@ impl Decisions {
     }
 
     /// Sets the outages that the member starts with, and returns the task.
-    pub(crate) fn start(self: Arc<Self>) -> impl Future<Output = ()> + Send {
+    pub(crate) fn start(self: Arc<Self>, task: jobs::Job) -> impl Future<Output = ()> + Send {
         let (context, mut leadership) = (Arc::clone(&self.context), self.state.watch_leadership());
         let (mut outages, (core, peers, jobs)) =
             (context.outages().subscribe(), Default::default());
@@ -101,6 +101,7 @@ impl Decisions {
                     () = context.tick(driver.core.interval()) => {}
                 }
                 driver.step();
+                task.succeeded();
             }
         }
     }

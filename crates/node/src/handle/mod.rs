@@ -2,6 +2,9 @@
 
 mod activity;
 mod peer_handler;
+mod supervision;
+
+pub use self::supervision::OnPanic;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,7 +10,7 @@ use env::Monotonic;
 use futures_util::future::join_all;
 use membership::{InitialCluster, Member};
 use proto::oxetcd::v1::{Peer, ReportResponse, SelfCheckResponse};
-use proto::self_check::Timeouts;
+use proto::self_check::{Subject, Timeouts};
 use types::locked;
 
 use self::samples::Samples;
@@ -118,6 +118,10 @@ impl InspectionService {
                 text: it.text(&name),
             }
         }));
+        for text in self.context.jobs().problems() {
+            let subject = Subject::Job.name().to_owned();
+            check.reasons.push(proto::oxetcd::v1::Reason { subject, text });
+        }
         // A member that is joining has not applied the whole membership yet.
         let has_joined = view.cluster.members().any(|it| it.id == self.context.member_id());
         if has_joined && listed.len() > view.cluster.members_ever() {

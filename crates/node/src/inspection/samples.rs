@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use env::Monotonic;
+use jobs::Job;
 use proto::inspection::Sample;
 use proto::oxetcd::v1::Latency;
 use types::locked;
@@ -91,7 +92,7 @@ impl InspectionService {
     }
 
     /// Takes a sample in every interval.
-    pub(crate) async fn take_samples(self) {
+    pub(crate) async fn take_samples(self, job: Job) {
         loop {
             self.context.sleep(INTERVAL).await;
             let sample = Sample {
@@ -102,6 +103,7 @@ impl InspectionService {
             };
             let reading = Reading::take(&self.context);
             locked(&self.samples).add(reading, sample);
+            job.succeeded();
         }
     }
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use go_format::GoDuration;
+use jobs::Job;
 use proto::error::Status;
 use telemetry::OnAbandon;
 
@@ -46,13 +47,14 @@ impl Confirmations {
 
 impl LeaseService {
     /// Keeps the lease clock running for as long as this task runs and the member makes progress.
-    pub(crate) async fn drive_clock(self) {
+    pub(crate) async fn drive_clock(self, job: Job) {
         env::planted!("lease-clock-never-stops", { return });
         let (mut stopped, mut unconfirmed) = (Duration::ZERO, Duration::ZERO);
         loop {
             let (committed, applied) = (self.state.raft_status().committed, self.state.applied());
             let progress = self.confirmations.progress();
             self.context.tick(POLL_INTERVAL).await;
+            job.succeeded();
             let is_waiting = progress.is_some() && self.confirmations.progress() == progress;
             unconfirmed = if is_waiting { unconfirmed + POLL_INTERVAL } else { Duration::ZERO };
             let is_stalled = applied < committed && self.state.applied() == applied

@@ -3,6 +3,7 @@
 //! A backlog is proposed in batches, each once the members have applied the last. So it shrinks as
 //! fast as the cluster allows, and a client's write waits for about one batch.
 
+use jobs::Job;
 use lease::{CHECKPOINT_BATCH_MAX, Deadlines, LOOP_INTERVAL, REVOKE_INTERVAL};
 use proto::etcdserverpb::{
     InternalRaftRequest, LeaseCheckpointRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -18,7 +19,7 @@ const BATCH_KEYS_MAX: usize = 10_000;
 
 impl LeaseService {
     /// Proposes the revocation of expired leases, and checkpoints the remaining TTL of long ones.
-    pub(crate) async fn revoke_expired_leases(self) {
+    pub(crate) async fn revoke_expired_leases(self, job: Job) {
         loop {
             self.context.tick(LOOP_INTERVAL).await;
             while let Some(mut last) = self.propose_batch() {
@@ -28,6 +29,7 @@ impl LeaseService {
                 // One slow follower must not keep expired leases alive.
                 let _ = self.context.timeout(LOOP_INTERVAL, self.followers_applied()).await;
             }
+            job.succeeded();
         }
     }
 

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use apply::Quota;
+use jobs::Job;
 
 use super::MaintenanceService;
 
@@ -48,7 +49,7 @@ fn need(size: u64, free: u64, quota: Quota) -> Need {
 
 impl MaintenanceService {
     /// Defragments whenever enough of the file is free.
-    pub(crate) async fn auto_defrag(self) {
+    pub(crate) async fn auto_defrag(self, job: Job) {
         let (mut free_before, mut needed_since) = (0, None);
         loop {
             self.context.sleep(CHECK_INTERVAL).await;
@@ -58,6 +59,9 @@ impl MaintenanceService {
             // A running compaction frees more, and would make the copy stale.
             let is_compacting = free > std::mem::replace(&mut free_before, free);
             let need = need(size, free, self.quota());
+            if need == Need::None {
+                job.succeeded();
+            }
             needed_since = needed_since.or(Some(now)).filter(|_| need != Need::None);
             let Some(since) = needed_since.filter(|_| !is_compacting) else { continue };
             let turn = CHECK_INTERVAL * (2 + (in_use / BYTES_PER_SECOND) as u32);
@@ -69,6 +73,7 @@ impl MaintenanceService {
             // Not reported: all members may be here at once, and clients would find none healthy.
             let pause = match self.run_defrag(false).await {
                 Ok(()) => {
+                    job.succeeded();
                     let after = self.sizes().size();
                     tracing::info!("db-size-bytes" = after, "finished auto defragment");
                     let pause = self.context.now().since(now) * PAUSE_FACTOR;

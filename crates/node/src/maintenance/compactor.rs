@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use apply::Response;
 use env::Monotonic;
+use jobs::Job;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest};
 
@@ -120,7 +121,7 @@ impl MaintenanceService {
     }
 
     /// Proposes a compaction whenever one is due and this member leads.
-    pub(crate) async fn auto_compact(self, retention: Retention) {
+    pub(crate) async fn auto_compact(self, retention: Retention, job: Job) {
         let mut compactor = Compactor::new(retention, self.context.now());
         while let Some(next) = compactor.next_poll() {
             self.context.sleep(next.since(self.context.now())).await;
@@ -128,6 +129,7 @@ impl MaintenanceService {
             let revision = self.state.view().read.revision();
             let Some(target) = compactor.poll(now, revision, self.state.raft_status().is_leader)
             else {
+                job.succeeded();
                 continue;
             };
             tracing::info!(revision = target, "starting auto compaction");
@@ -140,10 +142,12 @@ impl MaintenanceService {
                 Ok(result) => {
                     debug_assert!(matches!(result.response, Response::Empty));
                     compactor.done(self.context.now(), target);
+                    job.succeeded();
                     tracing::info!(revision = target, "completed auto compaction");
                 }
                 Err(error) if error == EtcdError::Compacted.into() => {
                     compactor.done(self.context.now(), target);
+                    job.succeeded();
                 }
                 Err(error) => tracing::warn!(revision = target, %error, "failed auto compaction"),
             }

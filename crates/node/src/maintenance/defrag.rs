@@ -11,7 +11,6 @@ use tokio::sync::{oneshot, watch};
 
 use super::MaintenanceService;
 use crate::pipeline::commit::{CommitTask, Finished};
-use crate::runtime::blocking;
 
 /// How many copies are attempted when compactions keep making them stale.
 const ATTEMPTS: usize = 5;
@@ -45,7 +44,13 @@ impl MaintenanceService {
             let (start, size) = (service.context.now(), service.sizes().reported());
             let in_flight = service.context.metrics().storage.defragmentation();
             service.reported_defrag.send_replace(is_reported);
-            let done = service.rewrite().await;
+            let done =
+                service.defrag_job.attempt(Box::pin(service.rewrite())).await.unwrap_or_else(
+                    |panic| {
+                        let message = format!("the defragmentation panicked: {}", panic.message);
+                        Err(Status::new(Code::Internal, message))
+                    },
+                );
             service.reported_defrag.send_replace(false);
             match &done {
                 Ok(()) => in_flight.done(service.context.now().since(start)),
@@ -138,7 +143,7 @@ impl MaintenanceService {
         &self,
         work: impl FnOnce() -> Result<T, BackendError> + Send + 'static,
     ) -> Result<Result<T, BackendError>, Status> {
-        blocking(self.context.tasks(), work).await.ok_or_else(|| EtcdError::Stopped.into())
+        self.context.blocking(work).await.ok_or_else(|| EtcdError::Stopped.into())
     }
 
     /// Waits for a result from the commit thread. If that thread has failed, the failure is

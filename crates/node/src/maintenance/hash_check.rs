@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Tasks;
+use jobs::Job;
 use membership::Member;
 use mvcc::{KvHash, ReadView};
 use proto::etcdserverpb::AlarmType;
@@ -106,40 +107,42 @@ pub(crate) enum InitialError {
 
 impl MaintenanceService {
     /// Compares the whole store periodically while this member leads.
-    pub(crate) async fn check_periodically(self, period: Duration) {
+    pub(crate) async fn check_periodically(self, period: Duration, job: Job) {
         tracing::info!(interval = ?period, "enabled corruption checking");
         loop {
             self.context.sleep(period).await;
-            if self.state.raft_status().is_leader {
-                self.check_all().await;
+            if !self.state.raft_status().is_leader || self.check_all().await {
+                job.succeeded();
             }
         }
     }
 
-    async fn check_all(&self) {
+    /// Returns whether every peer could be compared.
+    async fn check_all(&self) -> bool {
         let others = self.state.other_members();
-        let Some(first) = self.hash_of(self.state.view().read.clone()).await else { return };
+        let Some(first) = self.hash_of(self.state.view().read.clone()).await else { return false };
         let reported = self.hash_client().fetch(&others, first.revision).await;
         if let Err(error) = self.raft.linearize().await {
             tracing::warn!(%error, "failed to check hash KV");
-            return;
+            return false;
         }
         let now = self.state.view().read.clone();
         let newest = now.revision();
-        let Some(second) = self.hash_of(now).await else { return };
+        let Some(second) = self.hash_of(now).await else { return false };
         let corrupt = compare_all(self.context.member_id(), (first, second), newest, &reported);
         self.raise_alarms(corrupt).await;
         let checked = reported.iter().filter(|(_, hash)| is_comparable(*hash, first)).count();
         tracing::info!("number-of-peers-checked" = checked, "finished peer corruption check");
+        checked == others.len()
     }
 
     /// Compares compaction hashes periodically while this member leads.
-    pub(crate) async fn check_compactions(self, interval: Duration) {
+    pub(crate) async fn check_compactions(self, interval: Duration, job: Job) {
         let mut checked = i64::MIN;
         loop {
             self.context.sleep(interval).await;
-            if self.state.raft_status().is_leader {
-                self.check_newest(&mut checked).await;
+            if !self.state.raft_status().is_leader || self.check_newest(&mut checked).await {
+                job.succeeded();
             }
         }
     }
@@ -157,8 +160,9 @@ impl MaintenanceService {
         }
     }
 
-    /// Checks the newest compaction that all members have finished.
-    async fn check_newest(&self, checked: &mut i64) {
+    /// Checks the newest compaction that all members have finished. Returns `false` if there are
+    /// unchecked compactions, and none could be compared.
+    async fn check_newest(&self, checked: &mut i64) -> bool {
         let mut open = self.state.view().read.hashed_compactions();
         open.retain(|revision| revision > checked);
         let others = self.state.other_members();
@@ -179,14 +183,15 @@ impl MaintenanceService {
                 "number-of-hashes-checked" = count + 1,
                 "finished compaction hash check"
             );
-            return;
+            return true;
         }
         tracing::info!("number-of-hashes-checked" = open.len(), "finished compaction hash check");
+        open.is_empty() || others.is_empty()
     }
 
     /// Hashes the whole store. Returns `None` on failure; a read error also fails the member.
     async fn hash_of(&self, view: ReadView) -> Option<KvHash> {
-        let hashed = blocking(self.context.tasks(), move || view.hash(0)).await?;
+        let hashed = self.context.blocking(move || view.hash(0)).await?;
         hashed.map_err(|error| self.read_failed(&error)).ok()
     }
 

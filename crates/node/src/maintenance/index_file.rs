@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backend::index_file::Error;
+use jobs::Job;
 
 use super::MaintenanceService;
 use crate::index_saver::IndexSaver;
-use crate::runtime::blocking;
 
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 impl MaintenanceService {
     /// Keeps an index file while the database is large.
-    pub(crate) async fn save_index(self, saver: Arc<IndexSaver>) {
+    pub(crate) async fn save_index(self, saver: Arc<IndexSaver>, job: Job) {
         loop {
             self.context.tick(INTERVAL).await;
             if let Some(error) = saver.file().take_error() {
@@ -28,6 +28,7 @@ impl MaintenanceService {
                 self.context.sleep(RETRY_INTERVAL).await;
             }
             if !saver.is_due() {
+                job.succeeded();
                 continue;
             }
             if !saver.is_store_large() {
@@ -45,6 +46,9 @@ impl MaintenanceService {
                 return;
             }
             saver.conclude(&result);
+            if result.is_ok() {
+                job.succeeded();
+            }
             let pause = match result {
                 Ok(()) | Err(Error::Interrupted) => took * PAUSE_FACTOR,
                 Err(_) => RETRY_INTERVAL,
@@ -54,14 +58,14 @@ impl MaintenanceService {
     }
 
     async fn replace_index(&self, saver: &Arc<IndexSaver>) -> Result<(), Error> {
-        let (tasks, view, reserve) =
-            (self.context.tasks(), self.state.view(), self.defrag_reserve());
+        let view = self.state.view();
+        let reserve = self.defrag_reserve();
         let (saver, lifecycle) = (Arc::clone(saver), Arc::clone(&self.lifecycle));
         let write = move || saver.write(view, reserve, &|| lifecycle.is_stopping());
-        let mut draft = blocking(tasks, write).await.ok_or(Error::Cancelled)??;
+        let mut draft = self.context.blocking(write).await.ok_or(Error::Cancelled)??;
         let state = self.committed_snapshot().await.map_err(|_| Error::Cancelled)?.state;
         let catch_up = move || draft.catch_up(&state).map(|()| draft);
-        let draft = blocking(tasks, catch_up).await.ok_or(Error::Cancelled)??;
+        let draft = self.context.blocking(catch_up).await.ok_or(Error::Cancelled)??;
         // The lifecycle owns the queue in which the task waits.
         let lifecycle = Arc::downgrade(&self.lifecycle);
         let attached = self.on_committer(move |committer| {

@@ -9,12 +9,14 @@ mod hash_check;
 mod index_file;
 mod purge;
 
+pub(crate) use self::disk::MEASUREMENT_JOB;
 pub(crate) use self::hash_check::{HashClient, InitialError};
 
 use std::sync::Arc;
 
 use backend::{CommittedSnapshot, Sizes};
 use bytes::Bytes;
+use jobs::{Job, JobSpec};
 use mvcc::KvHash;
 use proto::error::{Code, Error as EtcdError, Status};
 use tokio::sync::{oneshot, watch};
@@ -24,7 +26,6 @@ use crate::options::Options;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::raft_client::RaftClient;
-use crate::runtime::blocking;
 use crate::state::{Context, KnownPeers, PublishedState, needs_held_pages};
 
 /// Inspects and maintains this member's database.
@@ -39,6 +40,7 @@ pub struct MaintenanceService {
     disk: Arc<DiskGuard>,
     /// Held by the running defragmentation.
     defragmenting: Arc<tokio::sync::Mutex<()>>,
+    defrag_job: Job,
     /// True during a defragmentation, if the gate `StopGRPCServiceOnDefrag` is on.
     reported_defrag: watch::Sender<bool>,
 }
@@ -54,6 +56,7 @@ impl MaintenanceService {
             peers: Arc::clone(&owners.peers),
             disk: Arc::new(DiskGuard::new(options)),
             defragmenting: Arc::default(),
+            defrag_job: owners.context.jobs().get(JobSpec::on_demand("defrag")),
             reported_defrag: watch::Sender::new(false),
         };
         // The limits must be in place before the first entry arrives.
@@ -122,7 +125,7 @@ impl MaintenanceService {
     /// The result of `HashKV` at `revision`.
     pub(crate) async fn hash_at(&self, revision: i64) -> Result<KvHash, Status> {
         let view = self.state.view();
-        let hashed = blocking(self.context.tasks(), move || view.read.hash_kv(revision)).await;
+        let hashed = self.context.blocking(move || view.read.hash_kv(revision)).await;
         let hashed = hashed.ok_or_else(|| Status::from(EtcdError::Stopped))?;
         hashed.map_err(|error| self.read_failed(&error))
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jobs::Job;
+
 use super::MaintenanceService;
 use crate::pipeline::wal::WalTask;
 
@@ -10,9 +12,10 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(30);
 
 impl MaintenanceService {
     /// Has the WAL thread purge old files periodically.
-    pub(crate) async fn purge(self) {
+    pub(crate) async fn purge(self, job: Job) {
         loop {
             self.queues.wal().push(WalTask::Purge { applied: self.state.view().index });
+            job.succeeded();
             self.context.sleep(PURGE_INTERVAL).await;
         }
     }

@@ -1,78 +1,166 @@
-//! Starts a member's background tasks, each as its own task on the runtime.
+//! Starts a member's background jobs, each as its own task on the runtime.
+//!
+//! The simulator's runs depend on the order of the spawns, so add a new job at the end.
 
-use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
+use jobs::JobSpec;
+
 use crate::handle::Node;
-use crate::options::Options;
+use crate::handle::OnPanic::{Restart, StopMember};
+use crate::maintenance::MEASUREMENT_JOB;
+use crate::options::{Options, Retention};
 use crate::pipeline::Owners;
 use crate::pipeline::watch::{notify_progress, tick_hub};
 use crate::repair::Scrubber;
 
-/// Spawns all background tasks. They stop with the member.
+/// Spawns all background jobs. They stop with the member.
 pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Options) {
-    let (cluster, maintenance) = (|| node.cluster().clone(), || node.maintenance().clone());
-    let (context, queues) = (|| Arc::clone(&owners.context), || Arc::clone(&owners.queues));
-    spawn(owners, Arc::clone(&owners.pending).expire_proposals(context()));
-    spawn(owners, cluster().publish(options.name.clone(), options.client_urls.clone()));
-    spawn(owners, cluster().exit_among_foreign_peers());
-    spawn(owners, cluster().monitor_versions());
-    spawn(owners, node.decisions().start());
-    if let Some(interval) = options.downgrade_check {
-        spawn(owners, cluster().monitor_downgrade(interval));
-    }
-    if let Some(period) = options.checks.period {
-        spawn(owners, maintenance().check_periodically(period));
-    }
-    if let Some(interval) = options.checks.compaction {
-        spawn(owners, maintenance().check_compactions(interval));
-        spawn(owners, maintenance().hash_compactions());
-    }
-    if node.maintenance().guards_disk() {
-        spawn(owners, maintenance().watch_disk());
-        spawn(owners, maintenance().trim_wal_when_due());
-    }
-    if owners.index_saver.is_enabled() {
-        spawn(owners, maintenance().save_index(Arc::clone(&owners.index_saver)));
-    }
-    if options.auto_defrag {
-        spawn(owners, maintenance().auto_defrag());
-    }
+    let pending = Arc::clone(&owners.pending);
+    let context = Arc::clone(&owners.context);
+    node.spawn_job(JobSpec::periodic("proposal-timeouts"), StopMember, move |_, job| {
+        Arc::clone(&pending).expire_proposals(Arc::clone(&context), job)
+    });
+
+    start_cluster_jobs(node, options);
+    start_storage_jobs(node, owners, options);
+
     if options.skip_first_ticks {
-        spawn(owners, cluster().skip_ticks(options.election_ticks.saturating_sub(2)));
+        let ticks = options.election_ticks.saturating_sub(2);
+        node.spawn_job(JobSpec::on_demand("first-election"), StopMember, move |node, _| {
+            node.cluster().clone().skip_ticks(ticks)
+        });
     }
-    spawn(owners, node.leases().clone().revoke_expired_leases());
-    spawn(owners, node.leases().clone().drive_clock());
-    spawn(owners, node.leases().clone().inherit_deadlines());
-    spawn(owners, maintenance().auto_compact(options.retention));
-    spawn(owners, maintenance().purge());
-    spawn(owners, Scrubber::new(owners).run(options.scrub_interval));
-    spawn(owners, node.agreement().clone().monitor());
-    spawn(owners, node.agreement().clone().check_histories());
-    spawn(owners, node.agreement().clone().monitor_hash_kv());
-    spawn(owners, node.tokens().clone().expire_tokens());
-    spawn(owners, notify_progress(context(), queues(), options.watch_progress_interval));
-    spawn(owners, tick_hub(context(), queues()));
-    spawn(owners, node.v2().clone().expire_keys());
+
+    start_lease_jobs(node);
+    start_cleanup_jobs(node, options);
+
+    let scrubber = Scrubber::new(owners);
+    let interval = options.scrub_interval;
+    node.spawn_job(JobSpec::periodic("database-scrub"), Restart, move |_, job| {
+        scrubber.clone().run(interval, job)
+    });
+
+    start_agreement_jobs(node);
+    node.spawn_job(JobSpec::periodic("token-expiry"), StopMember, |node, job| {
+        node.tokens().clone().expire_tokens(job)
+    });
+    start_watch_jobs(node, owners, options);
+    node.spawn_job(JobSpec::on_demand("v2-expiry"), StopMember, |node, _| {
+        node.v2().clone().expire_keys()
+    });
 }
 
-/// Spawns a task that stops with the member. A panic fails the member, which would otherwise look
-/// healthy while, for example, no lease expires.
-pub(super) fn spawn(owners: &Owners, task: impl Future<Output = ()> + Send + 'static) {
-    let lifecycle = Arc::clone(&owners.lifecycle);
-    let mut task: env::Task = Box::pin(task);
-    owners.context.tasks().spawn(Box::pin(async move {
-        let task = poll_fn(|context| {
-            catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context))).unwrap_or_else(|panic| {
-                lifecycle.fail("a background task panicked".to_owned());
-                resume_unwind(panic)
-            })
+/// Only operators read the samples, so a stepped member takes none.
+pub(super) fn start_sampling(node: &Node) {
+    node.spawn_job(JobSpec::periodic("samples"), StopMember, |node, job| {
+        node.inspection().clone().take_samples(job)
+    });
+}
+
+fn start_cluster_jobs(node: &Node, options: &Options) {
+    let name = options.name.clone();
+    let client_urls = options.client_urls.clone();
+    node.spawn_job(JobSpec::on_demand("publish"), StopMember, move |node, _| {
+        node.cluster().clone().publish(name.clone(), client_urls.clone())
+    });
+    node.spawn_job(JobSpec::on_demand("foreign-peers"), StopMember, |node, _| {
+        node.cluster().clone().exit_among_foreign_peers()
+    });
+    node.spawn_job(JobSpec::periodic("cluster-version"), StopMember, |node, job| {
+        node.cluster().clone().monitor_versions(job)
+    });
+    node.spawn_job(JobSpec::periodic("decisions"), StopMember, |node, job| {
+        node.decisions().start(job)
+    });
+    if let Some(interval) = options.downgrade_check {
+        node.spawn_job(JobSpec::periodic("downgrade-check"), StopMember, move |node, job| {
+            node.cluster().clone().monitor_downgrade(interval, job)
         });
-        tokio::select! {
-            biased;
-            () = lifecycle.stopped() => {}
-            () = task => {}
-        }
-    }));
+    }
+}
+
+fn start_storage_jobs(node: &Node, owners: &Owners, options: &Options) {
+    if let Some(period) = options.checks.period {
+        node.spawn_job(JobSpec::periodic("corruption-check"), Restart, move |node, job| {
+            node.maintenance().clone().check_periodically(period, job)
+        });
+    }
+    if let Some(interval) = options.checks.compaction {
+        node.spawn_job(JobSpec::periodic("compaction-check"), Restart, move |node, job| {
+            node.maintenance().clone().check_compactions(interval, job)
+        });
+        node.spawn_job(JobSpec::on_demand("compaction-hash"), Restart, |node, _| {
+            node.maintenance().clone().hash_compactions()
+        });
+    }
+    if node.maintenance().guards_disk() {
+        node.spawn_job(MEASUREMENT_JOB, Restart, |node, job| {
+            node.maintenance().clone().watch_disk(job)
+        });
+        node.spawn_job(JobSpec::on_demand("wal-trim"), StopMember, |node, _| {
+            node.maintenance().clone().trim_wal_when_due()
+        });
+    }
+    if owners.index_saver.is_enabled() {
+        let saver = Arc::clone(&owners.index_saver);
+        node.spawn_job(JobSpec::periodic("index-file"), Restart, move |node, job| {
+            node.maintenance().clone().save_index(Arc::clone(&saver), job)
+        });
+    }
+    if options.auto_defrag {
+        node.spawn_job(JobSpec::periodic("auto-defrag"), StopMember, |node, job| {
+            node.maintenance().clone().auto_defrag(job)
+        });
+    }
+}
+
+fn start_lease_jobs(node: &Node) {
+    node.spawn_job(JobSpec::periodic("lease-expiry"), StopMember, |node, job| {
+        node.leases().clone().revoke_expired_leases(job)
+    });
+    node.spawn_job(JobSpec::periodic("lease-clock"), StopMember, |node, job| {
+        node.leases().clone().drive_clock(job)
+    });
+    node.spawn_job(JobSpec::on_demand("lease-handover"), StopMember, |node, _| {
+        node.leases().clone().inherit_deadlines()
+    });
+}
+
+fn start_cleanup_jobs(node: &Node, options: &Options) {
+    let retention = options.retention;
+    let compaction = JobSpec { name: "auto-compaction", is_periodic: retention != Retention::Off };
+    node.spawn_job(compaction, StopMember, move |node, job| {
+        node.maintenance().clone().auto_compact(retention, job)
+    });
+    node.spawn_job(JobSpec::periodic("purge"), StopMember, |node, job| {
+        node.maintenance().clone().purge(job)
+    });
+}
+
+fn start_agreement_jobs(node: &Node) {
+    node.spawn_job(JobSpec::periodic("digest-comparison"), StopMember, |node, job| {
+        node.agreement().clone().monitor(job)
+    });
+    node.spawn_job(JobSpec::periodic("history-check"), StopMember, |node, job| {
+        node.agreement().clone().check_histories(job)
+    });
+    node.spawn_job(JobSpec::periodic("hash-comparison"), StopMember, |node, job| {
+        node.agreement().clone().monitor_hash_kv(job)
+    });
+}
+
+fn start_watch_jobs(node: &Node, owners: &Owners, options: &Options) {
+    let context = Arc::clone(&owners.context);
+    let queues = Arc::clone(&owners.queues);
+    let interval = options.watch_progress_interval;
+    node.spawn_job(JobSpec::periodic("watch-progress"), StopMember, move |_, job| {
+        notify_progress(Arc::clone(&context), Arc::clone(&queues), interval, job)
+    });
+
+    let context = Arc::clone(&owners.context);
+    let queues = Arc::clone(&owners.queues);
+    node.spawn_job(JobSpec::periodic("watch-expiry"), StopMember, move |_, job| {
+        tick_hub(Arc::clone(&context), Arc::clone(&queues), job)
+    });
 }

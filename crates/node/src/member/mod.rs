@@ -96,7 +96,6 @@ pub async fn open(
         Error::io("start the threads of", &options.paths.data, source)
     })?;
     start_background_tasks(&node, &owners, options);
-    // Only operators read the samples, so a stepped member takes none.
-    background::spawn(&owners, node.inspection().clone().take_samples());
+    background::start_sampling(&node);
     Ok(Member { node, threads: Some(threads), peers: owners.peers, context: owners.context })
 }

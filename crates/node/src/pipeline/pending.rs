@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use apply::Response;
+use jobs::Job;
 use proto::error::Error as EtcdError;
 use proto::raftpb::Entry;
 use types::{Index, MemberId};
@@ -47,11 +48,12 @@ pub(crate) struct PendingRequests {
 impl PendingRequests {
     /// Times proposals out, with one timer for all. They have the same timeout, so a new one is never
     /// due before the timer.
-    pub(crate) async fn expire_proposals(self: Arc<Self>, context: Arc<Context>) {
+    pub(crate) async fn expire_proposals(self: Arc<Self>, context: Arc<Context>, job: Job) {
         loop {
             let now = context.now();
             let next = self.proposals.expire(now, || ProposalOutcome::TimedOut);
             let next = next.unwrap_or(now + context.settings().request_timeout);
+            job.succeeded();
             context.sleep(next.since(context.now())).await;
         }
     }

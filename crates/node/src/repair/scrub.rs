@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backend::PageId;
+use jobs::Job;
 
 use crate::pipeline::wal::WalScrub;
 use crate::pipeline::{Lifecycle, Owners};
-use crate::runtime::blocking;
 use crate::state::{Context, PublishedState};
 
 /// The pause between two chunks of the database, which limits the scrub to 10 MiB/s.
@@ -19,6 +19,7 @@ const CHUNK_PAUSE: Duration = Duration::from_millis(25);
 const EARLY_DIVISOR: u32 = 20;
 
 /// The background task that scrubs.
+#[derive(Clone)]
 pub(crate) struct Scrubber {
     context: Arc<Context>,
     state: Arc<PublishedState>,
@@ -37,7 +38,7 @@ impl Scrubber {
     }
 
     /// Scrubs the database and the WAL periodically. Corruption fails the member.
-    pub(crate) async fn run(self, interval: Duration) {
+    pub(crate) async fn run(self, interval: Duration, job: Job) {
         // The start has checked a small database. A large one may have loaded its index file instead.
         let size = self.state.view().read.committed().size();
         let is_checked = size < self.context.limits().index_file_bytes_min;
@@ -49,7 +50,7 @@ impl Scrubber {
             while let Some(from) = next {
                 let view = self.state.view();
                 let checked =
-                    blocking(self.context.tasks(), move || view.read.committed().scrub(from)).await;
+                    self.context.blocking(move || view.read.committed().scrub(from)).await;
                 next = match checked {
                     Some(Ok(next)) => next,
                     Some(Err(error)) => {
@@ -59,6 +60,7 @@ impl Scrubber {
                 };
                 self.context.sleep(CHUNK_PAUSE).await;
             }
+            job.succeeded();
             self.context.sleep(interval).await;
         }
     }

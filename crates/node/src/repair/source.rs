@@ -25,7 +25,6 @@ use crate::peer_api::{CopyKind, DbCopy, RepairError};
 use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::pipeline::{Lifecycle, Owners};
 use crate::raft_client::RaftClient;
-use crate::runtime::blocking;
 use crate::snapshot;
 use crate::state::{Context, PublishedState};
 
@@ -158,7 +157,7 @@ impl RepairSource {
     /// Reads a chunk of a copy. A read error also fails the member.
     pub(crate) async fn read_chunk(&self, copy: u64, offset: u64) -> Result<Bytes, RepairError> {
         let state = self.state_for_chunk(copy, offset).ok_or(RepairError::NotFound)?;
-        let read = blocking(self.context.tasks(), move || {
+        let read = self.context.blocking(move || {
             let mut image = state.image();
             image.seek(offset);
             let mut bytes = vec![0; CHUNK_BYTES.min(image.remaining() as usize)];

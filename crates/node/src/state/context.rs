@@ -1,12 +1,12 @@
 //! What stays fixed while a member runs: its identity, settings, environment and metrics.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use activity::Activity;
 use env::{Clock, Disk, Monotonic, Rng, Task, Tasks, Timeout};
 use flow::{Controller, MemoryPlan};
+use jobs::Jobs;
 use membership::history::Fence;
 use telemetry::Registry;
 use types::{ClusterId, MemberId};
@@ -38,6 +38,7 @@ pub(crate) struct Context {
     fence: Mutex<Fence>,
     signals: Signals,
     metrics: Metrics,
+    jobs: Jobs,
     activity: Arc<Activity>,
     audit: OnceLock<Arc<audit::Log>>,
     wal_write_start: Mutex<Option<Monotonic>>,
@@ -55,6 +56,8 @@ impl Context {
         registry: &Registry,
     ) -> Self {
         let memory = MemoryPlan::new(options.settings.memory_bytes);
+        let jobs = Jobs::new(Arc::clone(&env.clock));
+        jobs.register_metrics(registry);
         Self {
             cluster_id,
             member_id,
@@ -72,6 +75,7 @@ impl Context {
             controller: Controller::new(&memory, options.limits.window_bytes),
             memory,
             metrics: Metrics::new(registry, &options.settings),
+            jobs,
             request_ids: RequestIds::new(member_id, env.clock.wall()),
         }
     }
@@ -94,6 +98,10 @@ impl Context {
 
     pub(crate) const fn metrics(&self) -> &Metrics {
         &self.metrics
+    }
+
+    pub(crate) const fn jobs(&self) -> &Jobs {
+        &self.jobs
     }
 
     pub(crate) const fn activity(&self) -> &Arc<Activity> {
@@ -212,10 +220,6 @@ impl Context {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        let caught = move || catch_unwind(AssertUnwindSafe(work));
-        match blocking(self.tasks(), caught).await? {
-            Ok(result) => Some(result),
-            Err(panic) => resume_unwind(panic),
-        }
+        blocking(self.tasks(), work).await
     }
 }

@@ -5,6 +5,8 @@ mod admission;
 mod bootstrap;
 mod cluster;
 mod expiry;
+#[cfg(debug_assertions)]
+mod jobs;
 mod member;
 mod renewals;
 mod repair;

@@ -440,3 +440,28 @@ async fn only_one_database_transfer_runs_at_a_time() {
     assert_eq!(chunk(node, again, fetched).await, Err(404));
     support::stop(member);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scrub_that_panics_is_reported_and_runs_again() {
+    let cluster = Cluster::bootstrap_with("scrub-panic", 1, |options| {
+        options.scrub_interval = Duration::from_millis(50);
+    });
+    cluster.put(1, "k", "v").await;
+    let node = cluster.node(1);
+
+    for (job, switch) in
+        [("database-scrub", &cluster.databases[0]), ("wal-scrub", &cluster.switches[0])]
+    {
+        switch.panic_in_job();
+        until_async("the panic is reported", async || {
+            let reasons = node.inspection().self_check().await.reasons;
+            reasons.iter().any(|it| it.text.contains(job) && it.text.ends_with("a bug in a read"))
+        })
+        .await;
+
+        let reads = switch.job_reads();
+        until_async("the scrub reads again", async || switch.job_reads() > reads).await;
+    }
+    assert_eq!(node.failure(), None);
+    cluster.stop_all();
+}

@@ -12,7 +12,7 @@ use join::{Joiner, Policy};
 use membership::{InitialCluster, Url};
 use node::data_dir::Paths;
 use node::peer_api::Network;
-use node::{ClusterState, Node, Options};
+use node::{ClusterState, JobSpec, Node, Options};
 use telemetry::Registry;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
@@ -111,8 +111,14 @@ pub fn promote(
     let (running, finished) = oneshot::channel::<()>();
     let (node, stop, timeout) = (node.clone(), stop.clone(), config.request_timeout());
     if let Some(joiner) = joiner {
+        let job = node.jobs().get(JobSpec::on_demand("promotion"));
         tasks.spawn(async move {
-            unless_stopped(stop, joiner.promote(&node)).await;
+            let promoted = async {
+                while let Err(panic) = job.attempt(joiner.promote(&node)).await {
+                    node.sleep(panic.pause).await;
+                }
+            };
+            unless_stopped(stop, promoted).await;
             drop(running);
         });
     }

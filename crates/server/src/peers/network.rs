@@ -7,11 +7,11 @@ use config::Config;
 use env::{Clock, Monotonic};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
-use node::Node;
 use node::peer_api::{
     Database, Identity, Incoming, Method, Network, PeerRequest, PeerResponse, Peers, ResolveFuture,
     ResponseFuture,
 };
+use node::{JobSpec, Node};
 use peer::client::{Client, Request};
 use peer::{Connector, Event, Inbound, SnapshotOutcome, Transport};
 use proto::raftpb::Message;
@@ -76,16 +76,33 @@ impl PeerNetwork {
     /// If the node has not started the transport yet, or on a second call.
     pub fn attach(&self, node: &Node) -> Transport {
         let entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let (transport, inbound) = entered.expect("the node starts the transport during startup");
-        self.runtime.spawn(deliver_inbound(node.clone(), inbound));
-        self.runtime.spawn(deliver_exits(node.clone(), transport.clone()));
+        let (transport, mut inbound) =
+            entered.expect("the node starts the transport during startup");
+
+        // This job runs beside the connections, and a panic loses only the events in progress.
+        let job = node.jobs().get(JobSpec::on_demand("peer-messages"));
+        let receiver = node.clone();
+        self.runtime.spawn(async move {
+            while let Err(panic) = job.attempt(deliver_inbound(&receiver, &mut inbound)).await {
+                tokio::time::sleep(panic.pause).await;
+            }
+        });
+
+        let job = node.jobs().get(JobSpec::on_demand("peer-exits"));
+        let receiver = node.clone();
+        let source = transport.clone();
+        self.runtime.spawn(async move {
+            while let Err(panic) = job.attempt(deliver_exits(&receiver, &source)).await {
+                tokio::time::sleep(panic.pause).await;
+            }
+        });
         transport
     }
 }
 
 /// Delivers inbound events to the node. Proposals stay queued while the node has no leader or no
 /// capacity for them.
-async fn deliver_inbound(node: Node, mut inbound: Inbound) {
+async fn deliver_inbound(node: &Node, inbound: &mut Inbound) {
     loop {
         let event = if node.takes_proposals() {
             inbound.next().await
@@ -102,7 +119,7 @@ async fn deliver_inbound(node: Node, mut inbound: Inbound) {
 }
 
 /// Reports the exits of peers to the node, until it stops.
-async fn deliver_exits(node: Node, transport: Transport) {
+async fn deliver_exits(node: &Node, transport: &Transport) {
     loop {
         tokio::select! {
             peer = transport.next_exit() => node.receive(Incoming::Exited(peer)),

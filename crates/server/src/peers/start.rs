@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::Config;
 use join::Joiner;
-use node::Node;
+use node::{Job, JobSpec, Jobs, Node};
 use peer::Transport;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -21,6 +21,7 @@ pub struct StartingPeers {
     limits: httpd::Limits,
     stop: watch::Receiver<bool>,
     runtime: Handle,
+    job: Job,
     tasks: JoinSet<()>,
 }
 
@@ -32,6 +33,7 @@ impl StartingPeers {
         joiner: Option<Arc<Joiner>>,
         stop: watch::Receiver<bool>,
         runtime: &Handle,
+        jobs: &Jobs,
     ) -> Self {
         Self {
             listeners: Some(listeners),
@@ -40,6 +42,7 @@ impl StartingPeers {
             limits: httpd::Limits { allows_plain_http2: false, ..listeners::limits(config) },
             stop,
             runtime: runtime.clone(),
+            job: jobs.get(JobSpec::on_demand("peer-listener")),
             tasks: JoinSet::new(),
         }
     }
@@ -80,7 +83,7 @@ impl StartingPeers {
     fn spawn(&mut self) {
         if let Some(listeners) = self.listeners.take() {
             let (service, limits) = (self.service.clone(), self.limits.clone());
-            let serve = listeners.serve_peers(service, limits, self.stop.clone());
+            let serve = listeners.serve_peers(service, limits, self.stop.clone(), self.job.clone());
             self.tasks.spawn_on(serve, &self.runtime);
         }
     }

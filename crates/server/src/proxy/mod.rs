@@ -70,7 +70,9 @@ async fn start(
     };
     let registry = metrics::registry(config);
     let security = TransportSecurity::load(config, disk)?;
-    security.monitor(&registry);
+    let jobs = node::Jobs::new(Arc::new(env::RealClock::new()));
+    jobs.register_metrics(&registry);
+    security.monitor(&registry, &jobs);
     let client_connector = client_connector(config, disk)?;
     let listeners = Listeners::for_proxy(config, &security).await.map_err(|it| it.error)?;
 

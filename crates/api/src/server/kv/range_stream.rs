@@ -52,7 +52,7 @@ pub(crate) async fn open(
     let places = Arc::default();
     let queue = Queue { replies, _places: Arc::clone(&places) };
     let producer = ChunkProducer { server: server.clone(), principal, keys, chunks, places };
-    tokio::spawn(producer.run(slots));
+    server.spawn_producer(slots.clone(), Box::pin(producer.run(slots)));
     Ok(Replies::new(queue))
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use flow::quota::Table;
 use mvcc::{Prefixes, ReadView, Urgency};
+use node::JobSpec;
 use service::Error;
 use types::locked;
 
@@ -32,7 +33,10 @@ pub(super) fn prefixes(table: &Arc<Table>) -> Prefixes {
 }
 
 impl Quotas {
-    /// Keeps the use up to date. Returns only if the member has failed or its runtime stops.
+    /// The job that runs [`count`](Self::count).
+    pub const COUNT_JOB: JobSpec = JobSpec::periodic("quota-count");
+
+    /// Keeps the use up to date. Returns only if the member is stopping.
     pub async fn count(self: Arc<Self>) {
         tokio::select! {
             biased;
@@ -42,7 +46,19 @@ impl Quotas {
     }
 
     async fn count_records(self: &Arc<Self>) {
-        while let Ok(is_urgent) = self.step().await {
+        let job = self.node.jobs().get(Self::COUNT_JOB);
+        loop {
+            let is_urgent = match self.step().await {
+                Ok(is_urgent) => {
+                    job.succeeded();
+                    is_urgent
+                }
+                Err(_) if self.node.is_stopping() => return,
+                Err(error) => {
+                    tracing::warn!(%error, "failed to count the use of the quotas; retrying");
+                    false
+                }
+            };
             self.scanned.notify();
             self.trim_gate();
             if !is_urgent {

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use env::Disk;
 use fitness::{Volume, allowance_of, tombstone_bytes};
+use jobs::{Job, JobSpec};
 use proto::outage::Outage;
 use proto::oxetcd::v1::event::Kind as EventKind;
 use proto::status_error::StatusError;
@@ -31,8 +32,9 @@ use super::MaintenanceService;
 use crate::data_dir::Paths;
 use crate::options::Options;
 use crate::pipeline::apply::ApplyEvent;
-use crate::runtime::blocking;
 use crate::state::{Allowance, DiskSpace, Standing};
+
+pub(crate) const MEASUREMENT_JOB: JobSpec = JobSpec::periodic("disk-measurement");
 
 /// The time between measurements, which notice other programs' files.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -147,9 +149,10 @@ impl MaintenanceService {
     }
 
     /// Measures the disks periodically, and whenever enough entries have been appended.
-    pub(crate) async fn watch_disk(self) {
+    pub(crate) async fn watch_disk(self, job: Job) {
         loop {
-            self.measure().await;
+            self.run_measurement().await;
+            job.succeeded();
             let is_near = self.disk.request_max.load(Ordering::Relaxed) < NEAR_BYTES;
             let interval = self.context.until_tick(if is_near { NEAR_INTERVAL } else { INTERVAL });
             if self.context.timeout(interval, self.space().measurement_due()).await.is_ok() {
@@ -158,11 +161,16 @@ impl MaintenanceService {
         }
     }
 
-    /// Updates the limits and the standing.
+    /// Updates the limits and the standing, for another job or a request. After a panic, which
+    /// counts for [`MEASUREMENT_JOB`], the caller goes on with the last measurement.
     pub(super) async fn measure(&self) {
+        let _ = self.context.jobs().get(MEASUREMENT_JOB).attempt(self.run_measurement()).await;
+    }
+
+    async fn run_measurement(&self) {
         let _measuring = self.disk.measuring.lock().await;
         let service = self.clone();
-        blocking(self.context.tasks(), move || service.measure_now()).await;
+        self.context.blocking(move || service.measure_now()).await;
     }
 
     /// Like [`measure`](Self::measure), but blocks.

@@ -1,10 +1,13 @@
 //! Drives the WAL writer: runs the queued tasks as one batch and delivers the results.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::Monotonic;
+use jobs::{Job, JobSpec};
 use types::{Index, locked};
+use wal::ReadJob;
 
 use super::scrub::WalScrub;
 use super::writer::{WalDone, WalRound, WalTask, WalWriter};
@@ -24,6 +27,8 @@ pub(crate) struct WalDriver {
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
     wal_scrub: Arc<WalScrub>,
+    preallocation_job: Job,
+    read_job: Job,
 }
 
 impl WalDriver {
@@ -37,18 +42,27 @@ impl WalDriver {
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
             wal_scrub: Arc::clone(&owners.wal_scrub),
+            preallocation_job: owners.context.jobs().get(JobSpec::on_demand("wal-preallocation")),
+            read_job: owners.context.jobs().get(JobSpec::on_demand("wal-read")),
         }
     }
 
     /// Preallocates the next segment in the background, if that is due.
     pub(crate) fn prepare_segment(&mut self) {
-        let Some(job) = self.writer.prepare() else { return };
+        let Some(prepare) = self.writer.prepare() else { return };
+        let job = self.preallocation_job.clone();
         let (context, queues) = (Arc::clone(&self.context), Arc::clone(&self.queues));
         self.context.tasks().spawn_blocking(Box::new(move || {
-            let Some(outcome) = context.write_gate().run(|| Box::new(job.run())) else {
+            let attempt = || job.attempt_blocking(|| prepare.run());
+            let Some(outcome) = context.write_gate().run(attempt) else {
                 return Box::new(|| ());
             };
-            Box::new(move || queues.wal().push(WalTask::Prepared(outcome)))
+            // Without an outcome, the WAL would never preallocate again.
+            let outcome = outcome.unwrap_or_else(|panic| {
+                let source = io::Error::other(panic.message);
+                Err(wal::Error::Io { action: "preallocate", path: "a segment".into(), source })
+            });
+            Box::new(move || queues.wal().push(WalTask::Prepared(Box::new(outcome))))
         }));
     }
 
@@ -112,18 +126,30 @@ impl WalDriver {
                 self.context.tasks().spawn(Box::pin(Arc::clone(&self.wal_scrub).check(jobs)));
             }
             WalDone::Corrupt(error) => self.lifecycle.fail_to_read_log(&error),
-            WalDone::Read(low, job) => {
-                let (queues, lifecycle) = (Arc::clone(&self.queues), Arc::clone(&self.lifecycle));
-                self.context.tasks().spawn_blocking(Box::new(move || {
-                    let read = job.run();
-                    Box::new(move || match read {
-                        Ok(entries) => {
-                            queues.raft().push(RaftEvent::Fetched(low, entries));
-                        }
-                        Err(error) => lifecycle.fail_to_read_log(&error),
-                    })
-                }));
-            }
+            WalDone::Read(low, read) => self.read_entries(low, read),
         }
+    }
+
+    /// Reads entries for raft in the background.
+    fn read_entries(&self, low: Index, read: ReadJob) {
+        let job = self.read_job.clone();
+        let context = Arc::clone(&self.context);
+        let queues = Arc::clone(&self.queues);
+        let lifecycle = Arc::clone(&self.lifecycle);
+        self.context.tasks().spawn_blocking(Box::new(move || {
+            let result = job.attempt_blocking(|| read.run());
+            Box::new(move || match result {
+                Ok(Ok(entries)) => queues.raft().push(RaftEvent::Fetched(low, entries)),
+                Ok(Err(error)) => lifecycle.fail_to_read_log(&error),
+                Err(panic) => {
+                    // Raft waits for a result, and repeats a read that returned no entries.
+                    let pause = context.sleep(panic.pause);
+                    context.tasks().spawn(Box::pin(async move {
+                        pause.await;
+                        queues.raft().push(RaftEvent::Fetched(low, Vec::new()));
+                    }));
+                }
+            })
+        }));
     }
 }

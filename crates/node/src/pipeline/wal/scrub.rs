@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jobs::{Job, JobSpec};
 use wal::CheckJob;
 
 use super::writer::WalTask;
 use crate::pipeline::{Lifecycle, Queues};
-use crate::runtime::blocking;
 use crate::state::Context;
 
 /// The pause between two segments.
@@ -20,6 +20,7 @@ pub(crate) struct WalScrub {
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
     is_running: AtomicBool,
+    job: Job,
 }
 
 impl WalScrub {
@@ -33,6 +34,7 @@ impl WalScrub {
             queues: Arc::clone(queues),
             lifecycle: Arc::clone(lifecycle),
             is_running: AtomicBool::new(false),
+            job: context.jobs().get(JobSpec::periodic("wal-scrub")),
         }
     }
 
@@ -45,18 +47,29 @@ impl WalScrub {
     }
 
     /// Runs the jobs that the WAL thread created, and reports corrupt segments back to it.
-    pub(super) async fn check(self: Arc<Self>, jobs: Vec<CheckJob>) {
-        for job in jobs {
-            let segment = job.name();
-            let checked = blocking(self.context.tasks(), move || job.run()).await;
-            if let Some(Err(error)) = checked {
-                self.queues.wal().push(WalTask::Corrupt(segment, error));
+    /// After a panic it checks the other segments, and the next pass tries that segment again.
+    pub(super) async fn check(self: Arc<Self>, checks: Vec<CheckJob>) {
+        let mut is_complete = true;
+        for check in checks {
+            let segment = check.name();
+            let mut pause = SEGMENT_PAUSE;
+            match self.job.attempt(self.context.blocking(move || check.run())).await {
+                Ok(Some(Ok(_))) => {}
+                Ok(Some(Err(error))) => self.queues.wal().push(WalTask::Corrupt(segment, error)),
+                Ok(None) => return,
+                Err(panic) => {
+                    is_complete = false;
+                    pause = pause.max(panic.pause);
+                }
             }
             tokio::select! {
                 biased;
                 () = self.lifecycle.stopped() => return,
-                () = self.context.sleep(SEGMENT_PAUSE) => {}
+                () = self.context.sleep(pause) => {}
             }
+        }
+        if is_complete {
+            self.job.succeeded();
         }
         self.is_running.store(false, Ordering::Relaxed);
     }

@@ -26,6 +26,10 @@ pub struct Switch {
     by_commits: AtomicUsize,
     /// Unreadable byte ranges, by inode number.
     lost: Mutex<Vec<(u64, Range<u64>)>>,
+    /// The next read by a background job panics.
+    must_panic: AtomicBool,
+    /// The number of reads by background jobs.
+    job_reads: AtomicUsize,
 }
 
 impl Switch {
@@ -54,7 +58,20 @@ impl Switch {
         self.lost.lock().unwrap().push((number, at / 4096 * 4096..at / 4096 * 4096 + 4096));
     }
 
+    /// Makes the next read by a background job panic.
+    pub fn panic_in_job(&self) {
+        self.must_panic.store(true, Ordering::Relaxed);
+    }
+
+    pub fn job_reads(&self) -> usize {
+        self.job_reads.load(Ordering::Relaxed)
+    }
+
     fn check_read(&self, number: u64, bytes: Range<u64>) -> io::Result<()> {
+        if std::thread::current().name().is_some_and(|name| name.starts_with("tokio")) {
+            assert!(!self.must_panic.swap(false, Ordering::Relaxed), "a bug in a read");
+            self.job_reads.fetch_add(1, Ordering::Relaxed);
+        }
         let lost = self.lost.lock().unwrap();
         let is_lost = lost.iter().any(|(file, lost)| {
             *file == number && bytes.start < lost.end && lost.start < bytes.end
