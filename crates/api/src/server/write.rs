@@ -11,7 +11,7 @@
 //! raft log that etcd's patch releases disagree on (`docs/formats/apply.md`).
 //!
 //! Invariants: a permission is denied only on a linearizable view; without auth, alarms and prefix
-//! quotas, a write that fits takes no lock and allocates nothing here.
+//! quotas, a put that fits takes no lock and allocates nothing here.
 
 use ::auth::Identity;
 use apply::{NestedCost, View};
