@@ -7,8 +7,9 @@
 //! Invariant: a request that times out or is cancelled does not cost a working connection. Lease
 //! renewals depend on the open connections while no new one can be dialed.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use http::header::HOST;
 use http::{HeaderMap, Method, StatusCode};
 use http1::{Connection, RequestBody, full_body};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use crate::address::PeerUrl;
 use crate::client_pool::{Origin, Pool};
@@ -76,19 +77,22 @@ impl Client {
     /// # Errors
     /// If no response arrives in time, or its body exceeds the size limit.
     pub async fn send(&self, request: Request<'_>) -> Result<Response, Error> {
-        let deadline = Instant::now() + request.timeout;
-        let attempts = async {
+        let has_timed_out = AtomicBool::new(false);
+        let mut attempts = pin!(async {
             let (connection, origin) = self.pool.take(request.url, request.timeout).await?;
-            let response = self.send_on(connection, &request, deadline).await;
+            let response = self.send_on(connection, &request, &has_timed_out).await;
 
             // The peer may have closed an idle connection. All of these endpoints are safe to retry.
             if origin == Origin::Pooled && matches!(response, Err(Error::Http(_))) {
                 let connection = self.pool.dial(request.url, request.timeout).await?;
-                return self.send_on(connection, &request, deadline).await;
+                return self.send_on(connection, &request, &has_timed_out).await;
             }
             response
-        };
-        let response = timeout_at(deadline, attempts).await;
+        });
+
+        // `attempts` is only borrowed, so that it is dropped after the flag is set.
+        let response = timeout(request.timeout, &mut attempts).await;
+        has_timed_out.store(response.is_err(), Relaxed);
         response.unwrap_or(Err(Error::Timeout { action: "send a request to a peer" }))
     }
 
@@ -96,11 +100,11 @@ impl Client {
         &self,
         connection: Connection,
         request: &Request<'_>,
-        deadline: Instant,
+        has_timed_out: &AtomicBool,
     ) -> Result<Response, Error> {
         let exchange = exchange(connection, build(request)?, request.response_bytes_max);
         let mut in_flight =
-            InFlight { pool: &self.pool, url: request.url, deadline, exchange: None };
+            InFlight { pool: &self.pool, url: request.url, has_timed_out, exchange: None };
         let result = in_flight.exchange.insert(Box::pin(exchange)).await;
         in_flight.exchange = None;
 
@@ -135,7 +139,8 @@ fn is_reusable(response: &Response) -> bool {
 struct InFlight<'a> {
     pool: &'a Arc<Pool>,
     url: &'a PeerUrl,
-    deadline: Instant,
+    /// False if the request was cancelled.
+    has_timed_out: &'a AtomicBool,
     /// `None` once it has finished.
     exchange: Option<Exchange>,
 }
@@ -145,7 +150,7 @@ impl Drop for InFlight<'_> {
         if let Some(exchange) = self.exchange.take()
             && let Ok(runtime) = Handle::try_current()
         {
-            let has_timed_out = Instant::now() >= self.deadline;
+            let has_timed_out = self.has_timed_out.load(Relaxed);
             runtime.spawn(recover(
                 Arc::clone(self.pool),
                 self.url.clone(),
