@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -263,7 +264,20 @@ async fn keep_serving<F: Future<Output = ()>>(
     stop: watch::Receiver<bool>,
     serve: impl Fn(watch::Receiver<bool>) -> F,
 ) {
-    while let Err(panic) = job.attempt(serve(stop.clone())).await {
+    loop {
+        let mut attempt = pin!(job.attempt(serve(stop.clone())));
+        let result = tokio::select! {
+            biased;
+            result = &mut attempt => result,
+            _ = unless_stopped(stop.clone(), std::future::pending::<()>()) => {
+                // `serve` holds the socket, which must close before the connections have drained.
+                drop(serve);
+                let _ = attempt.await;
+                return;
+            }
+        };
+
+        let Err(panic) = result else { return };
         if !unless_stopped(stop.clone(), tokio::time::sleep(panic.pause)).await {
             return;
         }
