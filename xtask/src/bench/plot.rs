@@ -1,6 +1,6 @@
-//! A table's ratios as an SVG bar chart, with a mark at each floor.
+//! A table's ratios as an SVG bar chart.
 
-use super::layout::{Floor, Line, Section};
+use super::layout::{Line, Section};
 use super::results::shown;
 
 // The geometry, in pixels.
@@ -13,15 +13,6 @@ const LINE_HEIGHT: f64 = 24.0;
 pub const BLUE: &str = "#2f6fb0";
 pub const ORANGE: &str = "#d9730d";
 
-/// The floor of a line as a ratio.
-fn floor_ratio(line: &Line) -> Option<f64> {
-    Some(match line.floor? {
-        Floor::FractionOfReference(ratio) | Floor::TimesReference(ratio) => ratio,
-        Floor::AtMost(most) => most / line.figures.reference,
-        Floor::ReferencePlus(margin) => 1.0 + margin / line.figures.reference,
-    })
-}
-
 /// The chart of the lines that have both results; `None` if the section has no plot or no such line.
 pub fn svg(section: &Section, version: &str) -> Option<String> {
     let lines: Vec<&Line> =
@@ -29,12 +20,11 @@ pub fn svg(section: &Section, version: &str) -> Option<String> {
     if !section.has_plot || lines.is_empty() {
         return None;
     }
-    let ratios =
-        lines.iter().flat_map(|line| floor_ratio(line).into_iter().chain([line.figures.ratio()]));
+    let ratios = lines.iter().map(|line| line.figures.ratio());
     let pixels_per_unit = BARS_WIDTH / ratios.fold(1.0, f64::max);
     let bottom = BARS_TOP + lines.len() as f64 * LINE_HEIGHT;
     let (height, one, title) = (bottom + 12.0, BARS_LEFT + pixels_per_unit, section.title);
-    let note = "A black mark is the floor. A bar that misses its floor is orange.";
+    let note = "Each bar is oxetcd's figure divided by Go's.";
     let mut svg = header(height, &format!("{title}: oxetcd relative to Go"), note);
     svg += &format!(
         r##"<path d="M{one:.1} 70V{bottom}" stroke="#888" stroke-dasharray="4 3"/>
@@ -61,19 +51,13 @@ pub fn header(height: f64, title: &str, note: &str) -> String {
 fn bar(line: &Line, top: f64, pixels_per_unit: f64) -> String {
     let (label, ratio) = (&line.label, line.figures.ratio());
     let (width, baseline, label_end) = (ratio * pixels_per_unit, top + 12.0, BARS_LEFT - 8.0);
-    let color = if line.is_met() == Some(false) { ORANGE } else { BLUE };
     let (value, value_end) = (shown(ratio), WIDTH - 12.0);
-    let mut bar = format!(
+    format!(
         r#"<text x="{label_end}" y="{baseline}" text-anchor="end">{label}</text>
-<rect x="{BARS_LEFT}" y="{top}" width="{width:.1}" height="16" fill="{color}"/>
+<rect x="{BARS_LEFT}" y="{top}" width="{width:.1}" height="16" fill="{BLUE}"/>
 <text x="{value_end}" y="{baseline}" text-anchor="end">{value}</text>
 "#
-    );
-    if let Some(floor) = floor_ratio(line) {
-        let (x, y) = (BARS_LEFT + floor * pixels_per_unit, top - 2.0);
-        bar += &format!("<path d=\"M{x:.1} {y}v20\" stroke=\"#000\" stroke-width=\"2\"/>\n");
-    }
-    bar
+    )
 }
 
 #[cfg(test)]
@@ -83,13 +67,13 @@ mod tests {
     use crate::bench::results::from_tsv;
 
     #[test]
-    fn bars_and_floors_share_a_scale() {
+    fn bars_share_a_scale() {
         let medians = from_tsv("put-1000.cpu\t10\t20\nput-100.cpu\t10\t1\nput-1.cpu\tNaN\t1");
         let sections = sections(&medians.unwrap());
         let plot = svg(&sections[0], "3.5.16").unwrap();
-        assert!(plot.contains(&format!(r#"width="440.0" height="16" fill="{ORANGE}""#)), "{plot}");
+        assert!(plot.contains(&format!(r#"width="440.0" height="16" fill="{BLUE}""#)), "{plot}");
         assert!(plot.contains(&format!(r#"width="22.0" height="16" fill="{BLUE}""#)), "{plot}");
-        assert!(plot.contains("M305.0 74v20") && !plot.contains("NaN"), "{plot}");
+        assert!(plot.contains("M470.0 70V") && !plot.contains("NaN"), "{plot}");
         assert_eq!(svg(&sections[1], "3.5.16"), None);
     }
 }
