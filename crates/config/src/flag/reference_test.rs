@@ -9,8 +9,8 @@ const UPDATE_COMMAND: &str = "OXETCD_UPDATE_PINS=1 cargo test -p config flag_ref
 const INTRODUCTION: &str = "\
 The flags of `etcd`. A variable can replace a flag: `ETCD_SNAPSHOT_COUNT` for `--snapshot-count`.
 A boolean takes its value only after `=`, a duration needs a unit (`500ms`, `1h30m`), and lists are
-comma-separated. See also the [configuration file](operations.md#configuration) and the
-[feature gates](operations.md#feature-gates).
+comma-separated. See also the [configuration file](configuration.md) and the
+[feature gates](configuration.md#feature-gates).
 
 Go etcd refuses the flags that are marked *oxetcd only*, so remove them before you
 [go back](migration.md#go-back-to-go-etcd).

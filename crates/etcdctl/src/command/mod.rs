@@ -28,6 +28,8 @@ mod process_table;
 mod put;
 mod queue;
 mod reconcile;
+#[cfg(test)]
+mod reference_test;
 mod resync;
 mod retry;
 mod revert;

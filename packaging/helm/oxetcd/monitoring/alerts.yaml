@@ -7,54 +7,76 @@ groups:
         expr: absent(up{job="etcd"}) or max by (job) (up{job="etcd"}) == 0
         for: 3m
         labels: {severity: critical}
-        annotations: {summary: "Prometheus finds no member, or can scrape none."}
+        annotations:
+          summary: "Prometheus finds no member, or can scrape none."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdclusterdown"
       # A pod without an address is no target, so it has no `up`. The chart also compares with `replicas`.
       - alert: EtcdMemberMissing
         expr: count by (job) (up{job="etcd"}) < max by (job) (sum without (Remote) (etcd_network_known_peers{job="etcd"}))
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "A member is not among Prometheus's targets, as with a Pending pod."}
+        annotations:
+          summary: "A member is not among Prometheus's targets, as with a Pending pod."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdmembermissing"
       - alert: EtcdMemberDown
         expr: up{job="etcd"} == 0
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "Prometheus cannot scrape the member."}
+        annotations:
+          summary: "Prometheus cannot scrape the member."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdmemberdown"
       - alert: EtcdMemberOutOfService
         expr: max without (reason) (oxetcd_out_of_service{job="etcd"}) == 1
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "The member runs, but serves no data requests."}
+        annotations:
+          summary: "The member runs, but serves no data requests."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdmemberoutofservice"
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job="etcd"} == 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The member has no leader."}
+        annotations:
+          summary: "The member has no leader."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdnoleader"
       - alert: EtcdAlarm
         expr: etcd_debugging_server_alarms{job="etcd"} == 1
         labels: {severity: critical}
-        annotations: {summary: "The cluster has an active alarm."}
+        annotations:
+          summary: "The cluster has an active alarm."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdalarm"
       - alert: EtcdDataMismatch
         expr: max_over_time(oxetcd_data_mismatch_peers{job="etcd"}[5m]) > 0
         labels: {severity: critical}
-        annotations: {summary: "The member's data differs from a peer's."}
+        annotations:
+          summary: "The member's data differs from a peer's."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcddatamismatch"
       - alert: EtcdNoAgreement
         expr: oxetcd_agreement_age_seconds{job="etcd"} > 300
         labels: {severity: warning}
-        annotations: {summary: "No quorum has confirmed the member's data for five minutes."}
+        annotations:
+          summary: "No quorum has confirmed the member's data for five minutes."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdnoagreement"
       - alert: EtcdFrequentElections
         expr: increase(etcd_server_leader_changes_seen_total{job="etcd"}[1h]) > 3
         labels: {severity: warning}
-        annotations: {summary: "The leader changed more than three times in an hour."}
+        annotations:
+          summary: "The leader changed more than three times in an hour."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdfrequentelections"
       - alert: EtcdMemberLagging
         expr: etcd_server_proposals_committed_total{job="etcd"} - etcd_server_proposals_applied_total{job="etcd"} > 1000
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "More than 1,000 committed entries wait to be applied."}
+        annotations:
+          summary: "More than 1,000 committed entries wait to be applied."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdmemberlagging"
       - alert: EtcdSlowFsync
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd"}[5m])) > 0.5
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "The 99th percentile of WAL syncs is above 500 ms."}
+        annotations:
+          summary: "The 99th percentile of WAL syncs is above 500 ms."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdslowfsync"
       # A raised heartbeat interval allows 1.5 times its length, which the histogram's buckets can double.
       - alert: EtcdSlowPeer
         expr: >-
@@ -63,30 +85,42 @@ groups:
           <= ignoring (To) group_left () 3 * (oxetcd_heartbeat_interval_seconds{job="etcd"} > 0.1)
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "The 99th percentile of round trips to a peer is above 150 ms, and too long for the heartbeat interval."}
+        annotations:
+          summary: "The 99th percentile of round trips to a peer is above 150 ms, and too long for the heartbeat interval."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdslowpeer"
       - alert: EtcdQuotaNearlyUsed
         expr: etcd_mvcc_db_total_size_in_bytes{job="etcd"} / (etcd_server_quota_backend_bytes{job="etcd"} > 0) > 0.8
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "The database uses more than 80% of its quota."}
+        annotations:
+          summary: "The database uses more than 80% of its quota."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdquotanearlyused"
       - alert: EtcdPrefixQuotaNearlyUsed
         expr: oxetcd_quota_used{job="etcd"} / (oxetcd_quota_limit{job="etcd"} > 0) > 0.8
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A key prefix uses more than 80% of its quota."}
+        annotations:
+          summary: "A key prefix uses more than 80% of its quota."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdprefixquotanearlyused"
       - alert: EtcdMemberRepaired
         expr: increase(oxetcd_repairs_total{job="etcd"}[1h]) > 0
         labels: {severity: warning}
-        annotations: {summary: "The member was repaired or resynced in the last hour."}
+        annotations:
+          summary: "The member was repaired or resynced in the last hour."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdmemberrepaired"
       - alert: EtcdFileDescriptorsNearlyUsed
         expr: process_open_fds{job="etcd"} / process_max_fds{job="etcd"} > 0.8
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "The member uses more than 80% of its file descriptors."}
+        annotations:
+          summary: "The member uses more than 80% of its file descriptors."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdfiledescriptorsnearlyused"
       - alert: EtcdHistoryReplaced
         expr: oxetcd_backup_replaced{job="etcd"} == 1
         labels: {severity: critical}
-        annotations: {summary: "The backup shows that the cluster's history was replaced."}
+        annotations:
+          summary: "The backup shows that the cluster's history was replaced."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdhistoryreplaced"
       # The fixed limits are for members up to 0.2.0, which lack the first metric.
       - alert: EtcdBackupStale
         expr: >-
@@ -95,22 +129,30 @@ groups:
           unless oxetcd_backup_stale{job="etcd"}
         for: 4m
         labels: {severity: warning}
-        annotations: {summary: "The backup's newest point or full snapshot is overdue."}
+        annotations:
+          summary: "The backup's newest point or full snapshot is overdue."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdbackupstale"
       - alert: EtcdCertificateExpiring
         expr: >-
           oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 30 * 86400
           unless oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time()
           > oxetcd_tls_certificate_lifetime_seconds{job="etcd"} / 4
         labels: {severity: warning}
-        annotations: {summary: "A certificate has less than 30 days and a quarter of its lifetime left."}
+        annotations:
+          summary: "A certificate has less than 30 days and a quarter of its lifetime left."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdcertificateexpiring"
       - alert: EtcdCertificateNearlyExpired
         expr: >-
           oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time()
           < clamp_max(oxetcd_tls_certificate_lifetime_seconds{job="etcd"} / 10, 7 * 86400)
         labels: {severity: critical}
-        annotations: {summary: "A certificate has less than 7 days and a tenth of its lifetime left."}
+        annotations:
+          summary: "A certificate has less than 7 days and a tenth of its lifetime left."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdcertificatenearlyexpired"
       - alert: EtcdTlsReloadFailed
         expr: oxetcd_tls_reload_failed{job="etcd"} == 1
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A replaced TLS file cannot be loaded."}
+        annotations:
+          summary: "A replaced TLS file cannot be loaded."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdtlsreloadfailed"

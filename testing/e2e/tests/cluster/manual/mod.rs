@@ -1,5 +1,5 @@
-//! Runs the manual's cluster commands verbatim: the three in `docs/operations.md` that start a
-//! cluster, and those in `docs/migration.md` that try a learner, and swap a Go member and back.
+//! Runs the commands of `docs/migration.md` verbatim: those that start three members, try a learner,
+//! and swap a Go member and back.
 //!
 //! The commands use fixed ports, so each test runs in a private network. Needs root.
 
@@ -58,6 +58,7 @@ impl Section {
 
 /// The commands that the tests take from the manual.
 struct Commands {
+    /// The commands that start three Go members.
     members: Vec<String>,
     /// The arguments of `etcdctl` that list the status of all members.
     status: String,
@@ -67,16 +68,14 @@ struct Commands {
 
 impl Commands {
     fn read() -> Self {
-        let cluster = Section::read("operations.md", "Run three members");
-        let status =
-            cluster.command("target/release/etcdctl --endpoints=", "endpoint status -w table");
         let migration = |heading| Section::read("migration.md", heading);
+        let cluster = migration("A practice cluster");
+        let status = cluster.command("etcdctl --endpoints=", "endpoint status -w table");
         Self {
             members: cluster.blocks[0].clone(),
-            status: status.replacen("target/release/etcdctl ", "", 1),
-            swap: migration("Swap a Go member for oxetcd")
-                .command("target/release/etcd ", "--data-dir"),
-            go_back: migration("Go back to Go etcd").command("etcd ", "--data-dir"),
+            status: status.replacen("etcdctl ", "", 1),
+            swap: migration("Swap a Go member for oxetcd").command("etcd ", "--data-dir"),
+            go_back: migration("Go back to Go etcd").command("go-etcd ", "--data-dir"),
         }
     }
 }
@@ -92,24 +91,26 @@ struct Fixture {
 impl Fixture {
     fn new() -> Self {
         // Both may need downloads, so resolve them before leaving the machine's network.
-        let (tested, _) = (server_under_test(), reference().unwrap());
+        let tested = server_under_test();
+        let go_etcd = reference().unwrap().folder.join("etcd");
         let network = Namespaces::new(1).unwrap();
         network.enter().unwrap();
         let folder = Folder::new("manual").unwrap();
-        let release = folder.path().join("target/release");
-        std::fs::create_dir_all(&release).unwrap();
-        for (program, name) in [(tested.with_file_name("etcdctl"), "etcdctl"), (tested, "etcd")] {
-            std::os::unix::fs::symlink(program, release.join(name)).unwrap();
+        let bin = folder.path().join("bin");
+        std::fs::create_dir_all(&bin).unwrap();
+        let etcdctl = tested.with_file_name("etcdctl");
+        for (program, name) in [(etcdctl, "etcdctl"), (tested, "etcd"), (go_etcd, "go-etcd")] {
+            std::os::unix::fs::symlink(program, bin.join(name)).unwrap();
         }
         Self { servers: Vec::new(), folder, _network: network }
     }
 
     fn shell(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
-        let real = reference().unwrap().folder.display().to_string();
+        let bin = self.folder.path().join("bin");
         let path = std::env::var("PATH").unwrap_or_default();
         command.args(["-c", line]).current_dir(self.folder.path());
-        command.env("PATH", format!("{real}:{path}"));
+        command.env("PATH", format!("{}:{path}", bin.display()));
         command
     }
 
@@ -148,7 +149,7 @@ impl Fixture {
     }
 
     fn etcdctl(&self, arguments: &str) -> String {
-        let finished = self.run(&format!("target/release/etcdctl {arguments}"));
+        let finished = self.run(&format!("etcdctl {arguments}"));
         assert_eq!(finished.code, 0, "{arguments}: {}", finished.err());
         finished.out()
     }
@@ -181,7 +182,7 @@ impl Drop for Fixture {
 fn the_manual_has_the_commands() {
     let commands = Commands::read();
     assert_eq!(commands.members.len(), 3);
-    assert!(commands.members.iter().all(|line| line.starts_with("target/release/etcd ")));
+    assert!(commands.members.iter().all(|line| line.starts_with("go-etcd ")));
 }
 
 #[test]
@@ -189,7 +190,7 @@ fn the_manual_has_the_commands() {
 fn three_commands_start_a_cluster() {
     let (commands, mut fixture) = (Commands::read(), Fixture::new());
     for line in &commands.members {
-        fixture.start(line);
+        fixture.start(&line.replace("go-etcd ", "etcd "));
     }
     fixture.wait_ready();
     fixture.check("1");
@@ -212,7 +213,7 @@ fn three_commands_start_a_cluster() {
 fn a_go_member_is_swapped_for_oxetcd_and_back() {
     let (commands, mut fixture) = (Commands::read(), Fixture::new());
     for line in &commands.members {
-        fixture.start(&line.replace("target/release/etcd ", "etcd "));
+        fixture.start(line);
     }
     fixture.wait_ready();
     fixture.check("1");
@@ -239,12 +240,12 @@ fn a_learner_is_tried_beside_go_members_and_removed() {
     }
     let trial = Section::read("migration.md", "Try a learner first");
     let [start, status, doctor, remove] = ["--join=", "endpoint status", "doctor", "member remove"]
-        .map(|part| trial.command("target/release/", part));
+        .map(|part| trial.command("etcd", part));
     let mut fixture = Fixture::new();
     for line in Commands::read().members {
-        fixture.start(&line.replace("target/release/etcd ", "etcd "));
+        fixture.start(&line);
     }
-    let put = "target/release/etcdctl --endpoints=127.0.0.1:12379 put key value";
+    let put = "etcdctl --endpoints=127.0.0.1:12379 put key value";
     poll::until("the cluster serves", || fixture.run(put).code == 0);
     let learner = fixture.start(&start);
     poll::until("the learner responds", || fixture.run(&status).out().contains(":42379"));
@@ -256,7 +257,7 @@ fn a_learner_is_tried_beside_go_members_and_removed() {
                 .all(|it| !report.contains(it));
         is_expected.then_some(()).ok_or(report)
     });
-    let health = "target/release/etcdctl --endpoints=127.0.0.1:12379 endpoint health --cluster";
+    let health = "etcdctl --endpoints=127.0.0.1:12379 endpoint health --cluster";
     poll::until("every URL in the member list serves", || fixture.run(health).code == 0);
     fixture.stop(learner);
     // A removal whose response is lost has still happened, so the list decides.
