@@ -20,7 +20,11 @@ pub fn build() -> Result<()> {
     }
     stage(&root.canonicalize()?, &folder.join("src"))?;
     copy(&root.join("docs/book.toml"), &folder.join("book.toml"))?;
+    copy(&root.join("docs/book.css"), &folder.join("book.css"))?;
+    copy(&root.join("crates/console/assets/icon.svg"), &folder.join("theme/favicon.svg"))?;
+
     let mut mdbook = linters::tool("mdbook", "0.5")?;
+    mdbook.env("MDBOOK_BOOK__TITLE", concat!("The oxetcd ", env!("CARGO_PKG_VERSION"), " manual"));
     let output = mdbook.arg("build").arg(&folder).env("MDBOOK_LOG", "warn").output()?;
     let log = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success() && log.is_empty(), "mdbook: {log}");
@@ -104,5 +108,24 @@ mod tests {
         write(&root.join("docs/b.md"), "# B\n").unwrap();
         let error = stage(&root, &staged).unwrap_err();
         assert_eq!(error.to_string(), "docs/README.md does not list docs/b.md");
+    }
+
+    #[test]
+    fn each_alert_links_to_its_section_of_the_manual() {
+        let root = workspace::root();
+        let rules = read(&root.join("packaging/helm/oxetcd/monitoring/alerts.yaml")).unwrap();
+        let page = read(&root.join("docs/alerts.md")).unwrap();
+
+        let mut alerts = BTreeSet::new();
+        for rule in rules.split("- alert: ").skip(1) {
+            let name = rule.lines().next().unwrap();
+            let link = format!("/docs/alerts.md#{}\"", name.to_lowercase());
+            assert!(rule.contains(&link), "{name} has no runbook_url that ends in {link}");
+            alerts.insert(name);
+        }
+
+        let sections = BTreeSet::from_iter(page.lines().filter_map(|it| it.strip_prefix("### ")));
+        assert!(alerts.contains("EtcdNoLeader"));
+        assert_eq!(sections, alerts);
     }
 }
