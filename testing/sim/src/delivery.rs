@@ -60,8 +60,10 @@ impl Sim {
     pub(crate) fn refuse_dial(&self, number: usize, peer: usize) {
         let Some(id) = self.machines[peer].id.filter(|_| number != peer) else { return };
         let owner = self.machines[number].owner();
+        // The end of the streams travels one way, and the refused dial both ways.
+        let travel = 2 * self.net.distance(number) + self.net.distance(peer);
         for redial in [Duration::ZERO, REDIAL_INTERVAL] {
-            let wait = redial + self.net.latency();
+            let wait = travel + redial + self.net.latency();
             self.kernel.after(wait, move |sim| sim.notify(owner, Incoming::Exited(id)));
         }
     }

@@ -78,16 +78,21 @@ impl Clients {
         }));
     }
 
+    /// Sends one write.
+    fn write(&self, sim: &mut Sim) {
+        self.observed().writes += 1;
+        let node = self.node.clone();
+        self.send(sim, |it| &mut it.failed_writes, async move {
+            let put = Some(pb::PutRequest { key: KEY.into(), ..Default::default() });
+            let request = InternalRaftRequest { put, ..Default::default() };
+            node.propose_as_root(request).await.map(drop)
+        });
+    }
+
     /// Sends requests for `time`.
     fn run(&self, sim: &mut Sim, time: Duration) {
         for _ in 0..time.as_millis().div_ceil(REQUEST_INTERVAL.as_millis()) {
-            self.observed().writes += 1;
-            let node = self.node.clone();
-            self.send(sim, |it| &mut it.failed_writes, async move {
-                let put = Some(pb::PutRequest { key: KEY.into(), ..Default::default() });
-                let request = InternalRaftRequest { put, ..Default::default() };
-                node.propose_as_root(request).await.map(drop)
-            });
+            self.write(sim);
             let node = self.node.clone();
             self.send(sim, |it| &mut it.other_errors, async move { node.linearize().await });
             let node = self.node.clone();

@@ -22,6 +22,54 @@ fn killed_leader_is_replaced_before_the_election_timeout() {
     }
 }
 
+/// Kills 20 leaders of three voters that are `round_trip` apart. Asserts that both survivors know a
+/// new leader within 300 ms and eight round trips, although the election timeout is 5 s.
+fn assert_fast_failovers(round_trip: Duration) {
+    let sim = &mut cluster_with(3, |options| options.settings.election = 5 * ELECTION);
+    for number in 0..3 {
+        sim.net.set_distance(number, round_trip / 2);
+    }
+    let limit = Duration::from_millis(300) + 8 * round_trip;
+
+    for kill in 0..20 {
+        let old = leader(sim).unwrap();
+        let node = sim.node(old).unwrap();
+        let old_id = node.ids().1;
+        if kill % 2 == 1 {
+            // With a write on its way to only one follower, the survivors' logs differ.
+            sim.net.cut(old, (old + 1 + kill / 2 % 2) % 3);
+            Clients { node, observed: Arc::default() }.run(sim, REQUEST_INTERVAL);
+            sim.net.restore_links();
+        }
+
+        let killed_at = sim.kernel.now();
+        sim.terminate(old, Exit::Killed);
+        let has_new_leader = |node: &Node| node.has_leader() && node.raft().leader != old_id;
+        sim.run_until(killed_at + SERVE_TIMEOUT, |sim| nodes(sim).iter().all(has_new_leader));
+        let took = sim.kernel.now().since(killed_at);
+        assert!(took <= limit, "failover {kill} took {took:?}");
+
+        sim.start(old, 0, 0);
+        assert!(sim.run_until(sim.kernel.now() + SERVE_TIMEOUT, |sim| sim.node(old).is_some()));
+        wait_until_all_serve(sim).unwrap();
+    }
+}
+
+#[test]
+fn failover_is_fast_between_adjacent_members() {
+    assert_fast_failovers(Duration::ZERO);
+}
+
+#[test]
+fn failover_is_fast_with_a_round_trip_of_20_ms() {
+    assert_fast_failovers(Duration::from_millis(20));
+}
+
+#[test]
+fn failover_is_fast_with_a_round_trip_of_150_ms() {
+    assert_fast_failovers(Duration::from_millis(150));
+}
+
 #[test]
 fn a_leader_is_expected_throughout_a_short_election() {
     for is_killed in [true, false] {
@@ -103,6 +151,30 @@ fn transfer_fails_no_request() {
     let observed = survives(&mut cluster(3), Fault::Transfer).unwrap();
     assert_only_orphans_fail(&observed, ELECTION / 10);
     assert_eq!(observed.failed_writes, []);
+}
+
+#[test]
+fn no_write_waits_for_a_heartbeat_during_a_transfer() {
+    let sim = &mut cluster(3);
+    for transfer in 0..40 {
+        let old = leader(sim).unwrap();
+        let follower = sim.node((old + 1 + transfer % 2) % 3).unwrap();
+        let clients = Clients { node: follower, observed: Arc::default() };
+        let node = sim.node(old).unwrap();
+        sim.spawn(Box::pin(async move { node.cluster().transfer_leadership().await }));
+
+        // Some of these writes meet each step of the transfer.
+        for _ in 0..20 {
+            clients.write(sim);
+            sim.run_until(sim.kernel.now() + Duration::from_millis(2), |_| false);
+        }
+        sim.run_until(sim.kernel.now() + ELECTION / 2, |_| false);
+
+        let observed = clients.observed();
+        assert_ne!(leader(sim), Some(old));
+        assert!(observed.pending == 0 && observed.failed_writes.is_empty(), "{observed:?}");
+        assert!(observed.longest < ELECTION / 10, "transfer {transfer}: {observed:?}");
+    }
 }
 
 #[test]

@@ -169,6 +169,11 @@ impl SimNetwork {
         self.state().distances.insert(number, delay);
     }
 
+    /// The fixed delay of the messages to a member.
+    pub(crate) fn distance(&self, number: usize) -> Duration {
+        self.state().distances.get(&number).copied().unwrap_or_default()
+    }
+
     /// Cuts the link from one member to another, in that direction only.
     pub fn cut(&self, from: usize, to: usize) {
         self.state().cuts.insert((from, to));

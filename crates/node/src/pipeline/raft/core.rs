@@ -280,7 +280,7 @@ impl<R> RaftCore<R> {
                 self.orphans.observe(&message);
                 self.contacts.observe(now, &message);
                 if let Some(failover) = &mut self.failover {
-                    failover.observe(&message, &self.raw);
+                    failover.observe(now, &message, &self.raw);
                 }
                 self.message(now, *message, actions);
             }

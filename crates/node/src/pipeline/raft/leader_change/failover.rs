@@ -4,6 +4,9 @@
 //! The suspicion may be wrong, so this requires pre-vote. Members that still hear from the leader
 //! ignore a pre-vote, and the leader's next message ends the campaigns. The leader is therefore
 //! replaced only if a quorum has lost it.
+//!
+//! The first turns are close together, so on a slow network two campaigns can cross and split the
+//! vote. The candidates then take turns again, spaced by the round trip that their votes took.
 
 use std::time::Duration;
 
@@ -30,6 +33,7 @@ pub struct Failover {
 /// The campaigns against the leader of one term.
 #[derive(Debug)]
 struct Campaigns {
+    /// The term of the leader that is being replaced.
     term: Term,
     /// `None` while this member is a candidate, and once it has yielded to another.
     next: Option<Monotonic>,
@@ -38,25 +42,53 @@ struct Campaigns {
     turns: u32,
     stagger: Duration,
     end: Monotonic,
+    /// This member's latest election.
+    candidacy: Option<Candidacy>,
+}
+
+/// An election in which this member has requested votes.
+#[derive(Debug)]
+struct Candidacy {
+    term: Term,
+    began: Monotonic,
+    /// Whether a voter has rejected the request.
+    is_contested: bool,
 }
 
 impl Campaigns {
-    /// Returns whether the campaigns go on in raft's term. Followers that start at different times can
-    /// split the vote. The losers then take turns again, twice as far apart.
+    /// Returns whether the campaigns go on in raft's term. They end once a later term has a leader,
+    /// or another candidate.
     fn follow_term(&mut self, now: Monotonic, raw: &RawNode<MemoryStorage>) -> bool {
-        if self.term == raw.term() {
+        let term = raw.term();
+        if self.term == term {
             return true;
         }
-        let state = raw.soft_state();
-        if state.lead != MemberId(0) || raw.hard_state().vote != raw.status().id.get() {
+        if raw.soft_state().lead != MemberId(0) || raw.hard_state().vote != raw.status().id.get() {
             return false;
         }
-        self.next = None;
-        if state.role == Role::Follower {
-            (self.term, self.stagger) = (raw.term(), 2 * self.stagger);
-            self.next = Some(now + self.stagger * (self.turn + 1));
+
+        if self.candidacy.as_ref().is_none_or(|candidacy| candidacy.term != term) {
+            self.candidacy = Some(Candidacy { term, began: now, is_contested: false });
+            self.next = None;
         }
         true
+    }
+
+    /// Schedules new turns at the first rejected vote of an election. Raft would wait for the
+    /// election timeout, because the vote of the old leader is still outstanding.
+    fn on_rejection(&mut self, now: Monotonic, term: Term) {
+        let Some(candidacy) = &mut self.candidacy else { return };
+        if candidacy.term != term || candidacy.is_contested {
+            return;
+        }
+        candidacy.is_contested = true;
+
+        // This includes the syncs of the votes, and the delays of a busy host.
+        let round_trip = now.since(candidacy.began);
+        self.stagger = 2 * self.stagger.max(round_trip);
+        // With more than three voters, this election may still have a winner. So even the first
+        // turn waits for a round trip.
+        self.next = Some(now + self.stagger / 2 + self.stagger * self.turn);
     }
 }
 
@@ -83,7 +115,7 @@ impl Failover {
         if self.replace(now, peer, raw) {
             env::cover!("raft: the leader's exit is noticed");
             tracing::warn!("leader-member-id" = %peer,
-                "the leader closed its streams and refuses connections; starting an early pre-vote");
+                "the leader closed its streams and cannot be reached; starting an early pre-vote");
         }
     }
 
@@ -114,20 +146,26 @@ impl Failover {
             others.fold((0, 0), |(turn, turns), id| (turn + u32::from(id < me), turns + 1));
         let next = Some(now + FIRST_TURN + self.stagger * turn);
         let (stagger, end) = (self.stagger, now + self.period);
-        self.campaigns = Some(Campaigns { term, next, turn, turns, stagger, end });
+        self.campaigns = Some(Campaigns { term, next, turn, turns, stagger, end, candidacy: None });
         true
     }
 
-    /// Yields to a candidate that this member is about to support. On slow disks, its election
-    /// takes longer than a turn, and a second candidate would split the vote.
-    pub(crate) fn observe(&mut self, message: &Message, raw: &RawNode<MemoryStorage>) {
+    /// Adjusts this member's turn to a message that raft is about to get.
+    pub(crate) fn observe(
+        &mut self,
+        now: Monotonic,
+        message: &Message,
+        raw: &RawNode<MemoryStorage>,
+    ) {
         let Some(campaigns) = &mut self.campaigns else { return };
-        if message.message_type == MessageType::PreVote && raw.soft_state().lead == MemberId(0) {
-            let last = (raw.log_term(raw.last_index()).unwrap_or_default(), raw.last_index());
-            let is_up_to_date = (Term(message.log_term), Index(message.index)) >= last;
-            if is_up_to_date && Term(message.term) > campaigns.term {
-                campaigns.next = None;
+        match message.message_type {
+            MessageType::VoteResp if message.reject => {
+                campaigns.on_rejection(now, Term(message.term));
             }
+            // Yield to the candidate. On slow disks, its election takes longer than a turn, and a
+            // second candidate would split the vote.
+            MessageType::PreVote if supports(raw, message) => campaigns.next = None,
+            _ => {}
         }
     }
 
@@ -149,4 +187,11 @@ impl Failover {
             }
         }
     }
+}
+
+/// Whether this member has no leader, and will grant `pre_vote`.
+fn supports(raw: &RawNode<MemoryStorage>, pre_vote: &Message) -> bool {
+    let last = (raw.log_term(raw.last_index()).unwrap_or_default(), raw.last_index());
+    let is_up_to_date = (Term(pre_vote.log_term), Index(pre_vote.index)) >= last;
+    raw.soft_state().lead == MemberId(0) && is_up_to_date && Term(pre_vote.term) > raw.term()
 }
