@@ -3,6 +3,7 @@
 
 mod abandoned_requests;
 mod endpoints;
+mod exits;
 mod golden;
 mod snapshot;
 mod support;
