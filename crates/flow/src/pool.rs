@@ -4,8 +4,11 @@
 //! virtual time plus its cost. So connections with a backlog get equal shares of the cost, a cheap
 //! request of another connection goes before them, and an expensive one is never starved.
 //!
-//! Invariants: a cost above a limit is admitted alone; a connection's waiters keep their order; a
-//! connection without permits or waiters takes no memory.
+//! When the queue is longer than its callers wait, that order serves only callers that are about to
+//! leave. A pool of slow work avoids this with [`Capacity::newest_turns`].
+//!
+//! Invariants: a cost above a limit is admitted alone; without `newest_turns`, a connection's waiters
+//! keep their order; a connection without permits or waiters takes no memory.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -47,13 +50,16 @@ pub struct Capacity {
     pub per_connection: usize,
     /// What each connection has besides, so that none depends on another's slow client.
     pub own: usize,
+    /// While waiters give up, this many of the newest are served after each one in the fair order.
+    /// They have the most time left, and the fair turns keep a patient waiter from starving.
+    pub newest_turns: usize,
 }
 
 impl Capacity {
     /// Only a shared amount, all of which one connection may take.
     #[must_use]
     pub const fn of(shared: usize) -> Self {
-        Self { shared, burst: 0, reserve: 0, per_connection: usize::MAX, own: 0 }
+        Self { shared, burst: 0, reserve: 0, per_connection: usize::MAX, own: 0, newest_turns: 0 }
     }
 }
 
@@ -82,6 +88,10 @@ struct State {
     virtual_time: u64,
     next_number: u64,
     waiters: usize,
+    /// Whether a waiter has given up since the last turn in the fair order.
+    has_lost_waiter: bool,
+    /// The turns that go to the newest waiters before the next one in the fair order.
+    newest_turns_left: usize,
     /// Waiters that get their permits once the lock is released.
     served: Vec<(Sender, Part, Waiter)>,
 }
@@ -182,14 +192,19 @@ impl Pool {
         let mut state = locked(&self.0);
         change(&mut state);
         state.schedule(connection);
-        while let Some((&(time, number), &next)) = state.order.first_key_value()
+        while let Some((next, number)) = state.next_waiter()
             && let cost = state.users[&next].waiters[&number].cost
             && fits(state.used[Part::Shared as usize], cost, state.capacity.shared)
         {
-            state.virtual_time = time;
+            state.count_turn();
             state.serve(next, number, Part::Shared);
             state.schedule(next);
         }
+        if state.waiters == 0 {
+            state.has_lost_waiter = false;
+            state.newest_turns_left = 0;
+        }
+
         let served = std::mem::take(&mut state.served);
         // A permit whose waiter has just left is dropped here, which takes the lock.
         drop(state);
@@ -229,6 +244,34 @@ impl State {
             return Some(part);
         }
         (reserve.saturating_add(cost) <= capacity.reserve).then_some(Part::Reserve)
+    }
+
+    /// The connection and the number of the waiter that gets the next shared permit.
+    fn next_waiter(&self) -> Option<(Sender, u64)> {
+        if self.newest_turns_left == 0 {
+            let (&(_, number), &connection) = self.order.first_key_value()?;
+            return Some((connection, number));
+        }
+
+        // Connections are ranked by their oldest waiter, so that a flood does not take these turns.
+        let (_, &connection) = self.order.iter().max_by_key(|((_, number), _)| *number)?;
+        let (&number, _) = self.users[&connection].waiters.last_key_value()?;
+        Some((connection, number))
+    }
+
+    /// Records that the [next waiter](Self::next_waiter) is about to be served.
+    fn count_turn(&mut self) {
+        if self.newest_turns_left > 0 {
+            self.newest_turns_left -= 1;
+            return;
+        }
+
+        if let Some((&(time, _), _)) = self.order.first_key_value() {
+            self.virtual_time = time;
+        }
+        if std::mem::take(&mut self.has_lost_waiter) {
+            self.newest_turns_left = self.capacity.newest_turns;
+        }
     }
 
     fn charge(&mut self, connection: Sender, part: Part, cost: usize) {
@@ -311,8 +354,9 @@ impl Future for Turn {
 impl Drop for Turn {
     fn drop(&mut self) {
         if !self.granted.is_terminated() {
-            self.pool
-                .change(self.connection, |state| drop(state.remove(self.connection, self.number)));
+            self.pool.change(self.connection, |state| {
+                state.has_lost_waiter |= state.remove(self.connection, self.number).is_some();
+            });
         }
     }
 }
@@ -350,6 +394,69 @@ mod tests {
         drop(full);
         assert_eq!(order_of_service(turns), "!ssLsssLsssLs");
         assert_eq!((pool.waiters(), pool.used(), pool.is_empty()), (0, 0, true));
+    }
+
+    /// The callers that are served in time, of 120 that each retry after a timeout of 10 services.
+    fn served_in_a_storm(newest_turns: usize, connections: &[Sender]) -> usize {
+        const CALLERS: usize = 120;
+        const SERVICE_TICKS: usize = 12;
+        const TIMEOUT_TICKS: usize = 10 * SERVICE_TICKS;
+
+        let pool = Pool::new(Capacity { newest_turns, ..Capacity::of(1) });
+        let mut turns: Vec<Option<Turn>> = (0..CALLERS).map(|_| None).collect();
+        let mut is_served = [false; CALLERS];
+        let mut running: Option<(usize, Permit)> = None;
+        for now in 0..CALLERS * SERVICE_TICKS * 5 / 4 {
+            if running.as_ref().is_some_and(|(until, _)| *until == now) {
+                running = None;
+            }
+            let retrying = now % TIMEOUT_TICKS;
+            if !is_served[retrying] {
+                turns[retrying] = Some(pool.enqueue(connections[retrying % connections.len()], 1));
+            }
+            for (caller, turn) in turns.iter_mut().enumerate() {
+                if let Some(permit) = turn.as_mut().and_then(FutureExt::now_or_never) {
+                    let waited = (now - caller) % TIMEOUT_TICKS;
+                    is_served[caller] = waited + SERVICE_TICKS < TIMEOUT_TICKS;
+                    running = Some((now + SERVICE_TICKS, permit));
+                    *turn = None;
+                }
+            }
+        }
+        is_served.iter().filter(|is_served| **is_served).count()
+    }
+
+    #[test]
+    fn callers_that_time_out_and_retry_are_served_one_after_the_other() {
+        let direct: [Sender; 120] = connections();
+        let proxy: [Sender; 1] = connections();
+        for connections in [&direct[..], &proxy[..]] {
+            assert!(served_in_a_storm(0, connections) < 30);
+            assert_eq!(served_in_a_storm(15, connections), 120);
+        }
+    }
+
+    #[test]
+    fn fair_order_returns_once_no_waiter_gives_up() {
+        let pool = Pool::new(Capacity { newest_turns: 2, ..Capacity::of(1) });
+        let full = pool.try_acquire(None, 1);
+        let enqueue = |name| (name, pool.enqueue(Some(ConnectionId::unique()), 1));
+        let turns = "abcdefg".chars().map(enqueue).collect();
+        drop(pool.enqueue(None, 1));
+        drop(full);
+        assert_eq!(order_of_service(turns), "agfbcde");
+    }
+
+    #[test]
+    fn flood_does_not_take_the_turns_of_the_newest() {
+        let pool = Pool::new(Capacity { newest_turns: 2, ..Capacity::of(1) });
+        let [heavy, light] = connections();
+        let full = pool.try_acquire(None, 1);
+        let enqueue = |name| (name, pool.enqueue(if name == 'l' { light } else { heavy }, 1));
+        let turns = "HHHlHH".chars().map(enqueue).collect();
+        drop(pool.enqueue(heavy, 1));
+        drop(full);
+        assert_eq!(order_of_service(turns), "HlHHHH");
     }
 
     #[test]

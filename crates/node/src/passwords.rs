@@ -13,6 +13,10 @@ use crate::state::Context;
 /// finish in time.
 const QUEUED_MAX: usize = 1024;
 
+/// While callers time out in the queue, the oldest has too little time left for its hash. It then
+/// gets one hash in 16, and the newest get the others.
+const NEWEST_TURNS: usize = 15;
+
 /// Shares the threads that hash and check passwords, for both APIs.
 pub struct PasswordService {
     context: Arc<Context>,
@@ -21,7 +25,9 @@ pub struct PasswordService {
 
 impl PasswordService {
     pub(crate) fn new(context: &Arc<Context>) -> Self {
-        let threads = context.memory().pool(None, Capacity::of(context.limits().password_threads));
+        let threads = Capacity::of(context.limits().password_threads);
+        let capacity = Capacity { newest_turns: NEWEST_TURNS, ..threads };
+        let threads = context.memory().pool(None, capacity);
         Self { context: Arc::clone(context), threads }
     }
 
