@@ -32,6 +32,7 @@ fn grpc_proxy(arguments: Vec<OsString>) -> ExitCode {
         register_metrics: server::register_process_metrics,
         on_ready: notify::ready,
         memory_bytes: server::detect_memory(),
+        client_threads: server::client_threads,
     };
     grpc_proxy::main(arguments, host)
 }

@@ -18,7 +18,7 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 
 use crate::peers::PeerNetwork;
-use crate::{Error, StartError, memory, startup_log};
+use crate::{Error, StartError, memory, startup_log, threads};
 
 /// Whether the member has no WAL yet.
 pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
@@ -44,7 +44,7 @@ pub async fn start(
     options.repair_began = Arc::clone(repair_began);
     options.settings.memory_bytes = memory::resolve(config.max_memory_bytes);
     options.limits = node::Limits::for_memory(options.settings.memory_bytes);
-    options.limits.password_threads = password_threads(options.limits.password_threads);
+    options.limits.password_threads = threads::password_threads(threads::cores());
     if config.discovery.is_some() {
         options.initial_cluster = discover(config, &**disk).await?.to_string();
     }
@@ -210,12 +210,6 @@ fn options(config: &Config) -> Options {
         skip_first_ticks: config.initial_election_tick_advance,
         settings: settings(config),
     }
-}
-
-/// Logins get at most half of the cores, so that a flood of them leaves the rest to other calls.
-fn password_threads(max: usize) -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (cores / 2).clamp(1, max)
 }
 
 fn settings(config: &Config) -> Settings {

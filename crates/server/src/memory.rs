@@ -23,10 +23,15 @@ pub fn resolve(flag: u64) -> u64 {
     bytes
 }
 
+/// Like [`resolve`], without the log.
+pub fn planned_bytes(flag: u64) -> u64 {
+    limit(flag, &read_file).0
+}
+
 /// The memory of this process in bytes: its cgroup's limit, or else the machine's memory.
 #[must_use]
 pub fn detect_memory() -> u64 {
-    limit(0, &read_file).0
+    planned_bytes(0)
 }
 
 fn read_file(path: &Path) -> Option<String> {

@@ -21,13 +21,14 @@ pub struct Runtimes {
 }
 
 impl Runtimes {
-    /// Starts the runtimes' threads.
+    /// Starts the threads of a server that has this much memory.
     ///
     /// # Errors
-    /// If the operating system cannot create a thread.
-    pub fn start() -> io::Result<Self> {
+    /// If the operating system cannot create a thread, or `TOKIO_WORKER_THREADS` is invalid.
+    pub fn start(memory_bytes: u64) -> io::Result<Self> {
         Ok(Self {
             clients: Builder::new_multi_thread()
+                .worker_threads(crate::threads::client_threads(memory_bytes)?)
                 .thread_stack_size(node::THREAD_STACK_BYTES)
                 .event_interval(EVENT_INTERVAL)
                 .enable_all()
@@ -81,7 +82,7 @@ mod tests {
         ])
         .unwrap();
         let clients = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let runtimes = Runtimes { clients, ..Runtimes::start().unwrap() };
+        let runtimes = Runtimes { clients, ..Runtimes::start(0).unwrap() };
         let environment = Environment::default();
         let repair_began = std::sync::Arc::default();
         let starting =

@@ -41,7 +41,8 @@ fn run(words: Vec<OsString>, host: Host) -> Result<(), Failure> {
     };
     let options = Options::read(&parsed.arguments).map_err(report)?;
     (host.install_logger)(if options.debug { Level::Debug } else { Level::Info });
-    tokio::runtime::Runtime::new()?
-        .block_on(start::serve(options, &command_line, host))
-        .map_err(report)
+    let threads = (host.client_threads)(host.memory_bytes)?;
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
+    runtime.block_on(start::serve(options, &command_line, host)).map_err(report)
 }

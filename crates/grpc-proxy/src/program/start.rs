@@ -29,6 +29,8 @@ pub struct Host {
     pub on_ready: fn(),
     /// The memory that the request budget is sized by.
     pub memory_bytes: u64,
+    /// Returns the number of threads for that memory.
+    pub client_threads: fn(u64) -> std::io::Result<usize>,
 }
 
 /// Serves until the process exits. Returns only the reason for a failed start.
