@@ -115,16 +115,18 @@ impl Identities {
 }
 
 /// Uploads the content that `fill` writes. After an error the object is missing or complete.
+/// `content_bytes` is its size if that is known, and otherwise 0.
 ///
 /// # Errors
 /// If `fill` or the store fails.
 pub fn write(
     store: &dyn Store,
     path: &str,
+    content_bytes: u64,
     recipients: &Recipients,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut upload = store.create(path)?;
+    let mut upload = store.create_sized(path, content_bytes)?;
     let mut compress = |out: &mut dyn Write| {
         out.write_all(&label(path))?;
         let mut encoder = zstd::Encoder::new(out, LEVEL)?;

@@ -27,6 +27,12 @@ pub trait Store {
     /// Starts an object, which appears at [`Upload::finish`] and replaces any of the same name.
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>>;
 
+    /// Like [`create`](Self::create), for an object of up to about `bytes`. A store that limits the
+    /// number of an object's parts chooses their size from it.
+    fn create_sized(&self, path: &str, _bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
+        self.create(path)
+    }
+
     /// Starts reading an object.
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>>;
 

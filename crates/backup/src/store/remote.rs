@@ -20,8 +20,11 @@ use super::retry::{COMPLETE_TIMEOUT, Policy, TIMEOUT, within};
 use super::s3::Bucket;
 use super::{Failure, Location, Store, Upload};
 
-/// An object up to this size is one request. S3's 10,000 parts then allow 80 GiB.
+/// The smallest size of a part. An object up to this size is one request.
 pub const PART_BYTES: usize = 8 << 20;
+/// The parts that an object's expected size may fill. S3 allows 10,000; the others are for the
+/// framing of zstd and age, which adds less than 1 % to content that does not compress.
+const PLANNED_PARTS: u64 = 9800;
 /// The least that a read buffers, which is more than a head.
 const READ_BYTES: usize = 128 << 10;
 const DELETE_OBJECTS_MAX: usize = 1000;
@@ -150,8 +153,18 @@ impl Drop for Remote {
 
 impl Store for Remote {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
-        let (parts, buffer) = (self.backend.create(path), Vec::new());
-        Ok(Box::new(Writer { store: self, parts, buffer, has_parts: false, is_stored: false }))
+        self.create_sized(path, 0)
+    }
+
+    fn create_sized(&self, path: &str, bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
+        Ok(Box::new(Writer {
+            store: self,
+            parts: self.backend.create(path),
+            part_bytes: part_bytes(bytes),
+            buffer: Vec::new(),
+            has_parts: false,
+            is_stored: false,
+        }))
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {
@@ -210,9 +223,16 @@ pub fn buffered_bytes() -> usize {
     BUFFERED_BYTES.load(Ordering::Relaxed)
 }
 
+/// The size of the parts of an object, in whole MiB.
+fn part_bytes(object_bytes: u64) -> usize {
+    let bytes = object_bytes.div_ceil(PLANNED_PARTS).next_multiple_of(1 << 20);
+    usize::try_from(bytes).unwrap_or(usize::MAX).max(PART_BYTES)
+}
+
 struct Writer<'a> {
     store: &'a Remote,
     parts: Box<dyn Parts + 'a>,
+    part_bytes: usize,
     buffer: Vec<u8>,
     has_parts: bool,
     is_stored: bool,
@@ -233,12 +253,13 @@ impl Writer<'_> {
 
 impl Write for Writer<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.buffer.len() == PART_BYTES {
+        if self.buffer.len() == self.part_bytes {
             self.has_parts = true;
             self.send()?;
+            self.buffer.reserve_exact(self.part_bytes);
         }
         // Some services require parts of equal size.
-        let len = bytes.len().min(PART_BYTES - self.buffer.len());
+        let len = bytes.len().min(self.part_bytes - self.buffer.len());
         self.buffer.extend_from_slice(&bytes[..len]);
         BUFFERED_BYTES.fetch_add(len, Ordering::Relaxed);
         Ok(len)
@@ -267,5 +288,32 @@ impl Drop for Writer<'_> {
             // The upload has failed already, and reports that cause.
             let _ = self.store.runtime().block_on(within(ABORT_TIMEOUT, self.parts.abort()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    /// The size of the first part of an object. A write ends there, and nothing is sent before.
+    fn first_part_bytes(object_bytes: u64) -> u64 {
+        let store = Remote::new(Location::Directory("unused".into()), Box::new(|| None)).unwrap();
+        let mut upload = store.create_sized("full", object_bytes).unwrap();
+        upload.write(&vec![0; 32 << 20]).unwrap() as u64
+    }
+
+    #[test]
+    fn large_snapshot_fits_into_the_parts_that_s3_allows() {
+        for bytes in [76 * GIB, 78 * GIB, 80 * GIB, 250 * GIB] {
+            let with_framing = bytes + bytes / 100;
+            assert!(with_framing.div_ceil(first_part_bytes(bytes)) <= 10_000, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn ordinary_snapshot_has_the_smallest_parts() {
+        assert_eq!([0, 76 * GIB].map(part_bytes), [PART_BYTES; 2]);
     }
 }

@@ -117,7 +117,7 @@ impl Job {
         let mut state = Some(state);
         source.set_pinned(true);
         let written =
-            layout::write(&*context.store, &path, &source.settings.recipients, &mut |out| {
+            layout::write(&*context.store, &path, bytes, &source.settings.recipients, &mut |out| {
                 // The pages are released before the store completes the object.
                 let copied = state.take().map_or(Ok(()), |state| copy(source, &state, out));
                 source.set_pinned(false);

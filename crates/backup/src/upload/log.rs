@@ -57,7 +57,7 @@ pub fn extend(
     let encrypted = recipients.encrypts();
     let log = Object { link, time_ms, revision, after: Some(head.link), encrypted };
     let (header, wal) = (LogHeader { root: head.root, marks }, &mut context.wal);
-    layout::write(&*context.store, &timeline.path(log), recipients, &mut |out| {
+    layout::write(&*context.store, &timeline.path(log), 0, recipients, &mut |out| {
         header.write(out)?;
         let mut written = Ok(());
         let mut visit = |entry: Entry| {

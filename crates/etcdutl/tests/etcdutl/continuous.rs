@@ -300,7 +300,7 @@ fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
         entries.iter().try_for_each(|entry| layout::write_entry(out, entry))
     };
     let name = sample.timeline().path(late);
-    layout::write(&store, &name, &Recipients::default(), &mut fill).unwrap();
+    layout::write(&store, &name, 0, &Recipients::default(), &mut fill).unwrap();
     std::fs::remove_file(path).unwrap();
     let (finished, status) = sample.restored(&["--to-time", &format_time(late.time_ms - 1)]);
     assert_eq!(status["revision"], 4);
