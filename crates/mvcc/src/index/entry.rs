@@ -106,6 +106,11 @@ impl Entry {
         varint::put(out, (self.version as u64) << 1 | u64::from(self.may_have_lease));
     }
 
+    /// Whether the entry that [`pack`](Self::pack) wrote is live, which its first byte shows.
+    pub(super) const fn is_packed_live(packed: &[u8]) -> bool {
+        packed[0] & 1 == 0
+    }
+
     /// Consumes what [`pack`](Self::pack) wrote from the front of `rest`.
     #[inline(always)]
     pub(super) fn unpack(main: i64, rest: &mut &[u8]) -> (Self, bool) {

@@ -105,13 +105,19 @@ impl Leaf {
     /// The number of keys in `slots` that were live at a revision. Reads a history only if the key
     /// was created or deleted since then, not if it was merely overwritten.
     pub(super) fn live_at(&self, slots: std::ops::Range<usize>, at: i64) -> i64 {
-        let mut rows = &self.block[self.offset(slots.start)..self.offset(slots.end)];
         let mut live = 0;
-        for slot in slots {
-            let suffix_len = unpack_varint(&mut rows) as usize;
-            rows = &rows[suffix_len..];
-            let main = unpack_varint(&mut rows) as i64;
-            let (head, has_history) = Entry::unpack(main, &mut rows);
+        for (slot, offset) in slots.clone().zip(self.offsets(&slots)) {
+            let mut row = &self.block[offset as usize..];
+            let suffix_len = unpack_varint(&mut row) as usize;
+            row = &row[suffix_len..];
+            let main = unpack_varint(&mut row) as i64;
+            // Most keys have not been written since, and the rest of their rows is not needed.
+            if main <= at {
+                live += i64::from(Entry::is_packed_live(row));
+                continue;
+            }
+
+            let (head, has_history) = Entry::unpack(main, &mut row);
             let was_live = if head.liveness_changed_at() <= at {
                 head.is_live()
             } else {

@@ -104,6 +104,18 @@ impl Index {
         self.count_within(range, at, &mut leaves_left).expect("no index has that many leaves")
     }
 
+    /// Whether [`count`](Self::count) would visit more than `leaves_max` leaves. Decodes none of
+    /// them, so it costs a small part of the count.
+    pub(crate) fn count_exceeds(&self, range: &KeyRange, at: i64, leaves_max: i64) -> bool {
+        let Some(bounds) = bounds(range) else { return false };
+        let mut leaves = 0;
+        let counted = walk::count(&self.root, bounds, at, &mut |_, _| {
+            leaves += 1;
+            (leaves <= leaves_max).then_some(0)
+        });
+        counted.is_none()
+    }
+
     /// Like [`count`](Self::count), but returns `None` if it would visit more than `leaves_left`.
     pub(crate) fn count_within(
         &self,
@@ -112,7 +124,10 @@ impl Index {
         leaves_left: &mut i64,
     ) -> Option<i64> {
         match bounds(range) {
-            Some(bounds) => walk::count(&self.root, bounds, at, leaves_left),
+            Some(bounds) => walk::count(&self.root, bounds, at, &mut |leaf, bounds| {
+                *leaves_left -= 1;
+                (*leaves_left >= 0).then(|| leaf.live_at(leaf.slots(bounds.start, bounds.end), at))
+            }),
             None => Some(i64::from(self.get(range.start(), at).is_some())),
         }
     }
@@ -197,8 +212,9 @@ impl Index {
 
     /// Whether any key was live at a revision.
     pub(crate) fn has_live(&self, at: i64) -> bool {
-        let mut leaves_left = i64::MAX;
-        walk::count(&self.root, Bounds::NONE, at, &mut leaves_left) > Some(0)
+        let mut count_leaf =
+            |leaf: &leaf::Leaf, _: Bounds<'_>| Some(leaf.live_at(0..leaf.len(), at));
+        walk::count(&self.root, Bounds::NONE, at, &mut count_leaf) > Some(0)
     }
 
     /// Whether any entry, including tombstones, has `main <= at`.

@@ -199,6 +199,9 @@ impl Run {
         let expected = self.model.range(&range, at);
         let count = self.index.count(&range, at);
         assert_eq!(count, expected.len() as i64, "seed {seed}: {range:?} at {at}");
+        let leaves_max = at % 5;
+        let is_cut_off = self.index.count_within(&range, at, &mut { leaves_max }).is_none();
+        assert_eq!(self.index.count_exceeds(&range, at, leaves_max), is_cut_off, "seed {seed}");
         let limit = 1 + self.rng.below(2 * expected.len() as u64 + 1) as usize;
         for direction in [Direction::Ascending, Direction::Descending] {
             let mut expected = expected.clone();

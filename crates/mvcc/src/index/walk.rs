@@ -22,12 +22,12 @@ pub(super) fn find<'a>(mut node: &'a Node, key: &[u8]) -> Option<(Key<'a>, Row<'
 }
 
 /// The number of keys that were live at a revision. Visits only the nodes at the bounds and those
-/// with later creations or deletions. Returns `None` if they have more than `leaves_left` leaves.
+/// with later creations or deletions. Stops with `None` once `count_leaf` returns that.
 pub(super) fn count(
     child: &Child,
     bounds: Bounds<'_>,
     at: i64,
-    leaves_left: &mut i64,
+    count_leaf: &mut impl FnMut(&Leaf, Bounds<'_>) -> Option<i64>,
 ) -> Option<i64> {
     if child.summary.has_no_keys_at(at) {
         return Some(0);
@@ -38,12 +38,9 @@ pub(super) fn count(
     match &*child.node {
         Node::Branch(branch) => {
             let children = branch.overlapping(bounds);
-            children.map(|(child, bounds)| count(child, bounds, at, leaves_left)).sum()
+            children.map(|(child, bounds)| count(child, bounds, at, count_leaf)).sum()
         }
-        Node::Leaf(leaf) => {
-            *leaves_left -= 1;
-            (*leaves_left >= 0).then(|| leaf.live_at(leaf.slots(bounds.start, bounds.end), at))
-        }
+        Node::Leaf(leaf) => count_leaf(leaf, bounds),
     }
 }
 

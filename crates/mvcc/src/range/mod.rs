@@ -109,6 +109,10 @@ impl ReadView {
         let Ok(at) = self.read_at(request.map_or(0, |request| request.revision)) else { return 0 };
         // Counting at a past revision visits the leaves with later creations or deletions.
         let leaves_max = KEYS_INLINE_MAX / KEYS_PER_COUNTED_LEAF;
+        if at < self.revision && self.index.count_exceeds(keys, at, leaves_max) {
+            return KEYS_INLINE_MAX + 1;
+        }
+
         let mut leaves_left = leaves_max;
         let Some(count) = self.index.count_within(keys, at, &mut leaves_left) else {
             return KEYS_INLINE_MAX + 1;
