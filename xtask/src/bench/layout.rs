@@ -3,29 +3,30 @@
 use super::loads::{LOADS, Workload};
 use super::results::{Medians, Sides, counts_failures, row_of};
 
-use Floor::{AtMost, FractionOfReference, ReferencePlus, TimesReference};
+use Floor::{FractionOfReference, NoFailures, OwnRatio, TimesReference};
 
 /// "No slower" allows this factor.
 const TOLERANCE: f64 = 1.1;
 
-/// The worst result that oxetcd may have.
+/// The worst result that oxetcd may have. None is an absolute figure, which would hold on only one
+/// machine.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Floor {
     /// At most this fraction of the reference's result.
     FractionOfReference(f64),
     /// At least this multiple of the reference's result.
     TimesReference(f64),
-    /// At most the reference's result plus this margin, in the line's unit.
-    ReferencePlus(f64),
-    /// At most this value, in the line's unit.
-    AtMost(f64),
+    /// At most this value, for a line that is the ratio of two of oxetcd's results.
+    OwnRatio(f64),
+    /// No request fails.
+    NoFailures,
 }
 
 const HALF: Option<Floor> = Some(FractionOfReference(0.5));
 const TENTH: Option<Floor> = Some(FractionOfReference(0.1));
 const NO_SLOWER: Option<Floor> = Some(FractionOfReference(TOLERANCE));
-const TWOFOLD: Option<Floor> = Some(AtMost(2.0));
-const NONE_FAILS: Option<Floor> = Some(AtMost(0.0));
+const TWOFOLD: Option<Floor> = Some(OwnRatio(2.0));
+const NONE_FAILS: Option<Floor> = Some(NoFailures);
 
 /// The section whose plot is the [timeline](super::timeline).
 pub const INCIDENTS: &str = "incidents";
@@ -50,8 +51,8 @@ impl Line {
         Some(match self.floor? {
             FractionOfReference(part) => self.figures.ratio() <= part,
             TimesReference(times) => self.figures.ratio() >= times,
-            ReferencePlus(margin) => self.figures.oxetcd <= self.figures.reference + margin,
-            AtMost(most) => self.figures.oxetcd <= most,
+            OwnRatio(most) => self.figures.oxetcd <= most,
+            NoFailures => self.figures.oxetcd <= 0.0,
         })
     }
 }
@@ -79,9 +80,9 @@ const COMMANDS: [Entry; 1] = [(
 const MEMORY: [Entry; 7] = [
     ("idle-member.resident", "a small, idle member", Some(FractionOfReference(0.7))),
     ("idle-streams.resident", "20,000 idle watch streams", HALF),
-    ("large-lists.peak", "12 lists of 200 MB at once, peak", Some(AtMost(1024.0))),
+    ("large-lists.peak", "12 lists of 200 MB at once, peak", Some(FractionOfReference(0.2))),
     ("put-1000.resident", "after puts from 1,000 clients", None),
-    ("million.resident-filled", "1,000,000 keys, after the puts", Some(AtMost(88.0 * TOLERANCE))),
+    ("million.resident-filled", "1,000,000 keys, after the puts", Some(FractionOfReference(0.19))),
     ("million.resident-read", "1,000,000 keys, after the ranges", HALF),
     ("million.resident-restarted", "1,000,000 keys, after a restart", HALF),
 ];
@@ -90,21 +91,28 @@ const LARGE_READS: [Entry; 4] = [
     ("large-lists.seconds", "12 lists of 200 MB at once, s", None),
     ("range-stream.paged", "300 MB in pages of 500, s", None),
     ("range-stream.streamed", "300 MB with RangeStream, s", None),
-    ("range-stream.relative", "RangeStream relative to pages", Some(AtMost(TOLERANCE))),
+    ("range-stream.relative", "RangeStream relative to pages", Some(OwnRatio(TOLERANCE))),
 ];
 
-/// The floors with a tolerance keep results that were reached on 2 AMD EPYC cores.
 const MILLION: [Entry; 10] = [
-    ("million.first", "range with limit 1, median ms", Some(AtMost(2.0))),
-    ("million.first-old", "range with limit 1 at an old revision, median ms", Some(AtMost(2.0))),
-    ("million.page", "range with limit 500, median ms", Some(AtMost(0.39 * TOLERANCE))),
-    ("million.page-old", "range with limit 500 at an old revision, median ms", Some(AtMost(2.0))),
-    ("million.count", "count, median ms", Some(AtMost(0.11 * TOLERANCE))),
-    ("million.restart", "restart until the first read, s", Some(AtMost(0.52 * TOLERANCE))),
+    ("million.first", "range with limit 1, median ms", Some(FractionOfReference(0.0066))),
+    (
+        "million.first-old",
+        "range with limit 1 at an old revision, median ms",
+        Some(FractionOfReference(0.0086)),
+    ),
+    ("million.page", "range with limit 500, median ms", Some(FractionOfReference(0.002))),
+    (
+        "million.page-old",
+        "range with limit 500 at an old revision, median ms",
+        Some(FractionOfReference(0.0072)),
+    ),
+    ("million.count", "count, median ms", Some(FractionOfReference(0.000_45))),
+    ("million.restart", "restart until the first read, s", Some(FractionOfReference(0.18))),
     ("million.restart-cpu", "restart, CPU s", None),
     ("one-key.many", "CPU s per 100,000 puts, each to a new key", None),
     ("one-key.one", "CPU s per 100,000 puts, all to one key", None),
-    ("one-key.relative", "CPU per put, one key relative to new keys", Some(AtMost(TOLERANCE))),
+    ("one-key.relative", "CPU per put, one key relative to new keys", Some(OwnRatio(TOLERANCE))),
 ];
 
 const ORDINARY: [Entry; 8] = [
@@ -132,12 +140,12 @@ const CONSISTENT_LISTS: [Entry; 10] = [
 ];
 
 const JOURNALED: [Entry; 8] = [
-    ("put-ext4.flushes", "ext4: flushes", Some(AtMost(1.1))),
-    ("put-ext4.writes", "ext4: write requests", Some(AtMost(2.2))),
+    ("put-ext4.flushes", "ext4: flushes", Some(FractionOfReference(0.65))),
+    ("put-ext4.writes", "ext4: write requests", Some(FractionOfReference(0.72))),
     ("put-ext4.kb", "ext4: kB written", None),
     ("put-ext4.sync", "ext4: mean WAL sync, ms", None),
-    ("put-xfs.flushes", "XFS: flushes", Some(AtMost(1.1))),
-    ("put-xfs.writes", "XFS: write requests", Some(AtMost(2.2))),
+    ("put-xfs.flushes", "XFS: flushes", Some(FractionOfReference(0.65))),
+    ("put-xfs.writes", "XFS: write requests", Some(FractionOfReference(0.72))),
     ("put-xfs.kb", "XFS: kB written", None),
     ("put-xfs.sync", "XFS: mean WAL sync, ms", None),
 ];
@@ -168,7 +176,11 @@ const INCIDENT_TIMES: [Entry; 12] = [
     ),
     ("leader-killed.gap", "leader killed: longest gap", TENTH),
     ("leader-frozen.gap", "leader frozen: longest gap", Some(FractionOfReference(0.3))),
-    ("leader-stopped.gap", "leader stopped with SIGTERM: longest gap", Some(ReferencePlus(30.0))),
+    (
+        "leader-stopped.gap",
+        "leader stopped with SIGTERM: longest gap",
+        Some(FractionOfReference(3.5)),
+    ),
     (
         "slow-disk.p50",
         "the leader's syncs take 300 ms: median put",
@@ -178,8 +190,8 @@ const INCIDENT_TIMES: [Entry; 12] = [
     ("slow-follower.get", "the follower's syncs take 300 ms: median get", TENTH),
     ("slow-follower.watch", "the follower's syncs take 300 ms: median watch delay", TENTH),
     ("many-puts.gap", "beside 20,000 puts: longest gap", TENTH),
-    ("many-puts.p50", "beside 20,000 puts: median put", Some(AtMost(34.0))),
-    ("large-puts.gap", "beside 1,000 puts of 500 kB: longest gap", Some(AtMost(735.0))),
+    ("many-puts.p50", "beside 20,000 puts: median put", Some(FractionOfReference(0.04))),
+    ("large-puts.gap", "beside 1,000 puts of 500 kB: longest gap", Some(FractionOfReference(0.39))),
     (
         "slow-link.p50",
         "after 70 lists at 100 Mbit/s: a page of one key",

@@ -44,10 +44,11 @@ fn cells(line: &Line) -> [String; COLUMNS] {
     let value = if line.is_count { shown_count } else { shown };
     let floor = match line.floor {
         None => String::new(),
+        Some(Floor::FractionOfReference(part)) if part < 0.01 => format!("ratio ≤ {part}"),
         Some(Floor::FractionOfReference(part)) => format!("ratio ≤ {part:.2}"),
         Some(Floor::TimesReference(times)) => format!("ratio ≥ {times:.2}"),
-        Some(Floor::ReferencePlus(margin)) => format!("oxetcd ≤ Go + {}", value(margin)),
-        Some(Floor::AtMost(most)) => format!("oxetcd ≤ {}", value(most)),
+        Some(Floor::OwnRatio(most)) => format!("oxetcd ≤ {}", value(most)),
+        Some(Floor::NoFailures) => "oxetcd ≤ 0".to_owned(),
     };
     [
         line.label.clone(),
@@ -71,7 +72,7 @@ mod tests {
     #[test]
     fn rows_show_whether_their_floor_is_met() {
         let medians = "put-1000.cpu\t10\t2.5\nput-100.cpu\t10\t3.01\nput-1.cpu\tNaN\t12345\n\
-                       get-1000.rate\t10\t29.9\nlarge-lists.peak\tNaN\t900";
+                       get-1000.rate\t10\t29.9\nrange-stream.relative\tNaN\t0.9";
         let report = report(&from_tsv(medians).unwrap(), "3.5.16");
         for expected in [
             "| load | row | Go 3.5.16 | oxetcd | ratio | floor | met | aim |",
@@ -79,7 +80,7 @@ mod tests {
             "| put, 100 clients | `put-100` | 10.0 | 3.01 | 0.301 | ratio ≤ 0.30 | NO | 0.15 |",
             "| put, 1 client | `put-1` |  | 12,345 |  |  |  |  |",
             "| linearizable get, 1,000 clients | `get-1000` | 10.0 | 29.9 | 2.99 | ratio ≥ 3.00 | NO |",
-            "| 12 lists of 200 MB at once, peak | `large-lists` | 900 | oxetcd ≤ 1,024 | yes |",
+            "| RangeStream relative to pages | `range-stream` | 0.900 | oxetcd ≤ 1.10 | yes |",
             "2 of 4 floors hold.",
         ] {
             assert!(report.lines().any(|line| line == expected), "{expected}\n{report}");
@@ -100,11 +101,27 @@ mod tests {
     }
 
     #[test]
-    fn incidents_have_margins_and_whole_counts() {
+    fn incidents_have_ratios_and_whole_counts() {
         let medians = from_tsv("leader-stopped.gap\t17\t47\nleader-stopped.failed\t4\t1").unwrap();
         let report = report(&medians, "3.5.16");
-        assert!(report.contains("| 17.0 | 47.0 | 2.76 | oxetcd ≤ Go + 30.0 | yes |"), "{report}");
+        assert!(report.contains("| 17.0 | 47.0 | 2.76 | ratio ≤ 3.50 | yes |"), "{report}");
         assert!(report.contains("| `leader-stopped` | 4 | 1 | oxetcd ≤ 0 | NO |"), "{report}");
+    }
+
+    #[test]
+    fn speed_of_the_machine_changes_no_verdict() {
+        let verdicts = |slowdown: f64| -> Vec<Option<bool>> {
+            let stored = include_str!("../../../docs/performance/results.tsv");
+            let mut medians = from_tsv(stored).unwrap();
+            medians.retain(|name, _| !name.ends_with(".relative") && !name.ends_with(".growth"));
+            for figures in medians.values_mut() {
+                figures.reference *= slowdown;
+                figures.oxetcd *= slowdown;
+            }
+            let sections = layout::sections(&medians);
+            sections.iter().flat_map(|section| &section.lines).map(Line::is_met).collect()
+        };
+        assert_eq!(verdicts(1.0 / 64.0), verdicts(64.0));
     }
 
     #[test]
