@@ -25,7 +25,10 @@ fn killed_leader_is_replaced_before_the_election_timeout() {
 /// Kills 20 leaders of three voters that are `round_trip` apart. Asserts that both survivors know a
 /// new leader within 300 ms and eight round trips, although the election timeout is 5 s.
 fn assert_fast_failovers(round_trip: Duration) {
-    let sim = &mut cluster_with(3, |options| options.settings.election = 5 * ELECTION);
+    let sim = &mut cluster_with(3, |options| {
+        options.election_ticks *= 5;
+        options.settings.election *= 5;
+    });
     for number in 0..3 {
         sim.net.set_distance(number, round_trip / 2);
     }
