@@ -12,6 +12,7 @@ use crate::flag::{self, Flag, Kind, Status, TYPO_DISTANCE_MAX};
 use crate::notice::Notice;
 use crate::refusal::explain;
 use crate::yaml::{self, Node, Value};
+use display::redact_setting;
 use go_format::quote;
 
 /// Pairs of key path and flag, for the settings whose key differs from their flag's name.
@@ -111,11 +112,7 @@ pub fn apply(
     match first {
         Value::Null => {}
         Value::Map(entries) => reader.section("", &entries)?,
-        _ => {
-            let start = source.trim().lines().next().unwrap_or_default();
-            let start: String = start.chars().take(80).collect();
-            return Err(invalid(explain("invalid configuration file", &start, MAP_FORM)));
-        }
+        _ => return Err(invalid(explain("invalid configuration file", &start(source), MAP_FORM))),
     }
     let mut settings = reader.settings;
     // Go reports a bad feature gate before any other bad value.
@@ -129,6 +126,19 @@ pub fn apply(
 }
 
 const MAP_FORM: &str = "lines of the form `key: value`";
+
+/// The start of a file that is not a map, for an error message. It may be a file of variables.
+fn start(source: &str) -> String {
+    let line = source.trim().lines().next().unwrap_or_default();
+    let shown = match line.split_once('=') {
+        Some((name, value)) if !name.contains(':') => {
+            format!("{name}={}", redact_setting(name, value))
+        }
+        _ => redact_setting("", line),
+    };
+    // Cut last, because a part of a secret may not have its shape.
+    shown.chars().take(80).collect()
+}
 
 fn invalid(text: String) -> FileError {
     FileError::Refused(Error::Invalid(text))
@@ -153,7 +163,8 @@ impl Reader<'_> {
             let (line, inner) = (key.referenced.line(), format!("{path}."));
             let wrong_shape = |expected: &str| {
                 let message = format!("invalid value for {path} on line {line}");
-                invalid(explain(message, &self.show(node), expected))
+                let name = find(&path).map_or("", |flag| flag.name);
+                invalid(explain(message, &redact_setting(name, &self.show(node)), expected))
             };
             if KEY_PATHS.iter().any(|(key_path, _)| key_path.starts_with(&inner)) {
                 match &node.value {

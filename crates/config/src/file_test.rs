@@ -224,6 +224,23 @@ fn a_bad_value_is_refused_with_its_line_and_the_expected_form() {
 }
 
 #[test]
+fn a_refused_file_does_not_show_its_secrets() {
+    let long_url = format!("http://root:hunter2{}@a:2379", "x".repeat(80));
+    for content in [
+        "discovery-config: {client: {auth: {password: [hunter2]}}}",
+        "discovery-config: {client: {auth: {password: {hunter2}}}}",
+        "join-user: [root:hunter2]",
+        "ETCD_ROOT_PASSWORD=hunter2\nETCD_NAME=m1",
+        "--join-user=root:hunter2",
+        &format!("ETCD_JOIN={long_url}"),
+        &long_url,
+    ] {
+        let error = refused(content);
+        assert!(error.contains(display::REDACTED) && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
 fn other_file_errors_start_with_go_message() {
     assert_eq!(
         refused("initial-cluster-state: foo"),
