@@ -1,4 +1,4 @@
-//! Refuses a takeover while the other voters run with a quorum.
+//! Refuses a takeover while the other voters run with a quorum, or would have one with this member.
 //!
 //! If the takeover's flags stay in a unit file, a later restart would remove the healthy voters,
 //! which then exit, and lose the writes that only they have. So a forced start with a revision bump
@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay before a read that failed, as at a leader change, is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Fails if this start is a takeover, and the voters that it would remove have a quorum.
+/// Fails if this start is a takeover, and a plain restart would join a quorum.
 ///
 /// # Errors
 /// [`Error::QuorumIsRunning`].
@@ -49,7 +49,10 @@ pub(crate) async fn check_no_running_quorum(env: &Env, options: &Options) -> Res
 
     let others: Vec<&Member> = cluster.voters().filter(|voter| voter.id != member_id).collect();
     let quorum = cluster.voters().count() / 2 + 1;
-    let search = finds_quorum(env, cluster_id, &others, quorum);
+    // This member counts too. A supervisor repeats a refused start, which would otherwise take over
+    // as soon as one of two other voters restarts, and lose all writes since the first refusal.
+    let own_votes = cluster.voters().count() - others.len();
+    let search = finds_quorum(env, cluster_id, &others, quorum - own_votes);
     if !env::timeout(&*env.tasks, TIMEOUT, search).await.unwrap_or(false) {
         return Ok(());
     }
@@ -59,14 +62,13 @@ pub(crate) async fn check_no_running_quorum(env: &Env, options: &Options) -> Res
     Err(Error::QuorumIsRunning { voters: voters.join(", ") })
 }
 
-/// Whether one of `voters` has a leader, or `quorum` of them run. The latter are about to elect a
-/// leader, which takes longer than [`TIMEOUT`] if their election timeout is long.
-async fn finds_quorum(env: &Env, cluster: ClusterId, voters: &[&Member], quorum: usize) -> bool {
+/// Whether one of `voters` has a leader, or `enough` of them run to elect one.
+async fn finds_quorum(env: &Env, cluster: ClusterId, voters: &[&Member], enough: usize) -> bool {
     let client = PeerClient::new(&*env.network, TIMEOUT);
     let running = &AtomicUsize::new(0);
     let queries = voters.iter().map(|voter| async move {
         let url = responding_url(client, cluster, voter).await?;
-        if running.fetch_add(1, Ordering::Relaxed) + 1 < quorum {
+        if running.fetch_add(1, Ordering::Relaxed) + 1 < enough {
             wait_for_leader(env, client, url).await;
         }
         Some(())

@@ -87,9 +87,9 @@ pub enum Error {
     )]
     NothingToBump { dir: PathBuf },
     #[error(
-        "the other voters are running with a quorum, and a takeover would lose their writes. To \
-         restart this member, remove --force-new-cluster and --force-new-cluster-bump-amount. To \
-         take over, first stop the voters {voters}"
+        "enough other voters are running for a quorum with this member, and a takeover could lose \
+         their writes. To restart this member, remove --force-new-cluster and \
+         --force-new-cluster-bump-amount. To take over, first stop the voters {voters}"
     )]
     QuorumIsRunning { voters: String },
     #[error(

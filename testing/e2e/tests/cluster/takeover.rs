@@ -45,7 +45,7 @@ fn refused_takeover(cluster: &mut Cluster) -> String {
 }
 
 #[test]
-fn voter_takes_over_only_once_the_others_have_no_quorum() {
+fn voter_takes_over_only_once_it_has_no_quorum_with_the_others() {
     let programs =
         vec![server_under_test(), server_under_test(), reference().unwrap().program("etcd")];
     let mut cluster = clusters::started(programs, &[]);
@@ -69,8 +69,12 @@ fn voter_takes_over_only_once_the_others_have_no_quorum() {
     assert_eq!(member_count(&drill.endpoint()), 1);
     assert_eq!(member_count(&endpoints[1]), 3);
 
-    // The voter that is left responds, but has no leader.
+    // A supervisor repeats the start while another voter restarts. The voter that is left has no
+    // leader, but it has the late write.
     cluster.member(1).kill().unwrap();
+    refused_takeover(&mut cluster);
+
+    cluster.member(2).kill().unwrap();
     cluster.member(0).options.arguments.extend(TAKEOVER.map(str::to_owned));
     cluster.member(0).start().unwrap();
     assert_eq!(member_count(&endpoints[0]), 1);
@@ -92,11 +96,13 @@ fn learner_takes_over_beside_a_running_leader() {
     assert_eq!(member_count(&learner.endpoint()), 1);
 }
 
-/// One of two voters is no quorum, so only its leader shows that it serves.
+/// Two of four voters are no quorum, so only the other survivor's leader shows that it serves.
 #[test]
 fn second_site_does_not_take_over_too() {
-    let mut cluster = clusters::started(vec![server_under_test(); 2], &[]);
-    cluster.member(0).kill().unwrap();
+    let mut cluster = clusters::started(vec![server_under_test(); 4], &[]);
+    for position in [0, 2, 3] {
+        cluster.member(position).kill().unwrap();
+    }
     let survivor = cluster.member(1);
     survivor.kill().unwrap();
     survivor.options.arguments.extend(TAKEOVER.map(str::to_owned));
