@@ -42,7 +42,7 @@ fn tools_and_subcommands_refuse_text_that_they_would_change() {
     let etcdctl = format!("etcdctl --endpoints={}", member.endpoint());
     for (line, subject) in [
         (format!(r"{etcdctl} --cacert=$'\xe9' get key"), "--cacert"),
-        (format!(r"ETCDCTL_USER=$'root:\xe9' {etcdctl} get key"), "ETCDCTL_USER"),
+        (format!(r"ETCDCTL_CACERT=$'\xe9' {etcdctl} get key"), "ETCDCTL_CACERT"),
         (format!(r"{etcdctl} user add $'ren\xe9:password'"), "argument 1"),
         (format!(r"{etcdctl} role add $'\xe9'"), "argument 1"),
         (format!(r"{etcdctl} user grant-role name $'\xe9'"), "argument 2"),
