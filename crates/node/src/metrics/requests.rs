@@ -7,6 +7,20 @@ use go_format::GoDuration;
 use proto::RequestKind;
 use telemetry::{Counter, Gauge, Histogram, Labelled, Registry, exponential_buckets};
 
+/// The request types whose latency the dashboard shows. The others, which administer the cluster, get
+/// their series at first use, because each type has 34 of them.
+const DASHBOARD_TYPES: [&str; 9] = [
+    RequestKind::Range.name(),
+    RequestKind::Put.name(),
+    RequestKind::DeleteRange.name(),
+    RequestKind::Txn.name(),
+    ReadKind::Txn.label(),
+    RequestKind::Compaction.name(),
+    RequestKind::LeaseGrant.name(),
+    RequestKind::LeaseRevoke.name(),
+    RequestKind::Authenticate.name(),
+];
+
 /// The kind of a read-only request, which bypasses the raft log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadKind {
@@ -69,8 +83,7 @@ impl Requests {
             &milliseconds,
         );
         // The dashboard takes the `rate()` of these, which misses the request that creates a series.
-        let kinds = RequestKind::ALL.iter().map(|kind| kind.name());
-        for kind in kinds.chain([ReadKind::Txn.label()]) {
+        for kind in DASHBOARD_TYPES {
             for success in ["true", "false"] {
                 let _ = proposals.with(&[kind, success]);
             }

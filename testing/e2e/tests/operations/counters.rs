@@ -9,10 +9,9 @@ use harness::{Cluster, ClusterOptions, Network, poll, workspace_folder};
 
 use super::oxetcd;
 
-const QUERY_FILES: [&str; 2] = [
-    "packaging/helm/oxetcd/monitoring/alerts.yaml",
-    "packaging/helm/oxetcd/monitoring/dashboard.json",
-];
+const DASHBOARD: &str = "packaging/helm/oxetcd/monitoring/dashboard.json";
+const QUERY_FILES: [&str; 2] = ["packaging/helm/oxetcd/monitoring/alerts.yaml", DASHBOARD];
+const DURATIONS: &str = "etcd_server_request_duration_seconds_bucket";
 
 /// The metrics whose growth a query takes.
 fn counter_names() -> BTreeSet<String> {
@@ -27,6 +26,21 @@ fn counter_names() -> BTreeSet<String> {
         }
     }
     names
+}
+
+/// The request types that the dashboard's query of [`DURATIONS`] selects.
+fn dashboard_types() -> BTreeSet<String> {
+    let text = fs::read_to_string(workspace_folder().join(DASHBOARD)).unwrap();
+    let (_, query) = text.split_once(DURATIONS).unwrap();
+    let (_, pattern) = query.split_once(r#"type=~\""#).unwrap();
+    let (pattern, _) = pattern.split_once('\\').unwrap();
+    pattern.split('|').map(str::to_owned).collect()
+}
+
+/// The request type, if the series belongs to [`DURATIONS`].
+fn request_type(series: &str) -> Option<&str> {
+    let (_, rest) = series.strip_prefix(DURATIONS)?.split_once("type=\"")?;
+    rest.split('"').next()
 }
 
 /// The values of the series with these names; none while the member does not listen.
@@ -67,6 +81,12 @@ fn no_event_creates_a_series_that_a_rule_or_a_panel_reads() {
     });
     let before = series_of(&endpoint, &names);
 
+    // Unused series cost every scraper memory, so only the dashboard's types exist in advance.
+    let shown_types = dashboard_types();
+    let exported: BTreeSet<_> = before.keys().filter_map(|series| request_type(series)).collect();
+    assert!(shown_types.iter().all(|shown| exported.contains(shown.as_str())), "{exported:?}");
+    assert!(!exported.contains("AuthRoleAdd"), "{exported:?}");
+
     cluster.member(1).start().unwrap();
     cluster.member(0).wait_ready().unwrap();
     let requests = [
@@ -86,7 +106,9 @@ fn no_event_creates_a_series_that_a_rule_or_a_panel_reads() {
     }
 
     let after = series_of(&endpoint, &names);
-    let created: Vec<_> = after.keys().filter(|series| !before.contains_key(*series)).collect();
+    let is_read = |series: &str| request_type(series).is_none_or(|it| shown_types.contains(it));
+    let created: Vec<_> =
+        after.keys().filter(|series| is_read(series) && !before.contains_key(*series)).collect();
     assert!(created.is_empty(), "events created these series: {created:#?}");
     let refused = r#"oxetcd_quota_refused_total{limit="keys"}"#;
     assert_eq!((before[refused], after[refused]), (0.0, 1.0));
