@@ -6,11 +6,11 @@
 //! Invariant: the log has the digest of a view's index before the view is published.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use backend::Fingerprint;
 use membership::Cluster;
-use types::Index;
+use types::{Index, locked};
 
 use crate::{Applier, View};
 
@@ -102,7 +102,7 @@ impl DigestLog {
     }
 
     fn rows(&self) -> MutexGuard<'_, Rows> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 }
 

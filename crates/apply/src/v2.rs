@@ -8,12 +8,12 @@
 //! The store is not in the database. A restart loads it from a snapshot and replays the entries
 //! after that through the same methods.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use membership::{Change, Cluster, Member};
 use proto::version::{V3_5, Version};
-use types::MemberId;
+use types::{MemberId, locked};
 use v2store::{Code, Error, Event, Membership, Request, Store};
 
 /// A handle to the v2 store, shared by the applier and readers.
@@ -46,7 +46,7 @@ impl V2 {
 
     /// Locks the store. Applying a v2 request or taking a snapshot waits meanwhile.
     pub fn lock(&self) -> MutexGuard<'_, Store> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 
     /// Applies a request at the wall-clock time `now`, which affects only the TTLs in events.

@@ -1,11 +1,11 @@
 //! A committed state of the database file.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bolt::PageId;
 use bytes::Bytes;
-use types::{RecordKey, Revision};
+use types::{RecordKey, Revision, locked};
 
 use crate::index_file::Resumed;
 use crate::schema::{self, Bucket, Malformed};
@@ -192,7 +192,7 @@ impl Committed {
 
     pub(crate) fn handover(&self) -> MutexGuard<'_, Handover> {
         // A panic cannot leave a partial value.
-        self.info.handover.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.info.handover)
     }
 
     /// Parses a key of the `key` bucket.

@@ -13,7 +13,9 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use types::locked;
 
 use crate::options::CACHE_BYTES_DEFAULT;
 use crate::page::{Page, PageId};
@@ -53,7 +55,7 @@ impl Cache {
     fn shard(&self, id: PageId) -> MutexGuard<'_, Shard> {
         let index = (spread(id.0) >> 32) as usize % self.shards.len();
         // A panic under this lock can at worst leave a page uncached.
-        self.shards[index].lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.shards[index])
     }
 
     pub(crate) fn get(&self, id: PageId) -> Option<Arc<Page>> {
@@ -75,10 +77,7 @@ impl Cache {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.shards
-            .iter()
-            .map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner).bytes)
-            .sum()
+        self.shards.iter().map(|shard| locked(shard).bytes).sum()
     }
 }
 

@@ -10,9 +10,10 @@ use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
+use types::locked;
 
 use crate::cache::Cache;
 use crate::error::{Error, Fault, Result};
@@ -87,7 +88,7 @@ impl PageFile {
     /// The transaction IDs of the live views.
     pub(crate) fn live(&self) -> MutexGuard<'_, BTreeSet<Txid>> {
         // A panic cannot leave the set inconsistent.
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.live)
     }
 
     pub(crate) const fn offset(&self, id: PageId) -> u64 {

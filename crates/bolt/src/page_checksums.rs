@@ -28,6 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use env::{Disk, File, OpenMode};
+use types::locked;
 
 use crate::error::{Error, Result};
 use crate::meta::Meta;
@@ -233,7 +234,7 @@ impl PageChecksums {
     }
 
     fn side(&self) -> MutexGuard<'_, SideFile> {
-        self.side.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.side)
     }
 
     /// Blocks page writes while the guard is held.

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 
 use env::{RealClock, RealDisk};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
+use types::locked;
 
 /// Trusted roots and an optional client certificate. Clones share them.
 ///
@@ -74,7 +75,7 @@ impl Tls {
     }
 
     fn locked_failures(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.failures)
     }
 
     /// Runs the handshake. `verdict` gets its failure, or later the result of the first read.

@@ -4,11 +4,12 @@
 //! browsers send a cookie to every port of a host. A session lasts as long as its token.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use env::{RealRng, Rng};
 use http::header::COOKIE;
 use http::{HeaderMap, HeaderValue};
+use types::locked;
 
 /// A further login ends the session that has been idle longest.
 const SESSIONS_MAX: usize = 1024;
@@ -44,7 +45,7 @@ impl Sessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<(SessionId, String)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 }
 

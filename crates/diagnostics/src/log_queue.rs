@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use jobs::Job;
 use telemetry::{Level, Record, Sink};
+use types::locked;
 
 use crate::log_jobs::{OUTPUT_JOB, log_jobs};
 
@@ -95,7 +96,7 @@ impl LogQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0.state)
     }
 }
 

@@ -12,11 +12,12 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::{Entry, OccupiedEntry};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 
 use env::{Clock, Monotonic, RealClock};
 use tokio::sync::{Semaphore, watch};
+use types::locked;
 
 /// The maximum number of addresses per host.
 const ADDRESSES_MAX: usize = 64;
@@ -125,7 +126,7 @@ impl Lookups {
 
     /// Locks the table, and removes the late results that have expired.
     fn hosts(&self) -> MutexGuard<'_, BTreeMap<String, Lookup>> {
-        let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hosts = locked(&self.hosts);
         let now = (self.now)();
         hosts.retain(|_, lookup| lookup.late.is_none_or(|(at, kept)| now.since(at) < kept));
         hosts

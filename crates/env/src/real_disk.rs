@@ -6,10 +6,11 @@ use std::io::{self, IoSlice, Read};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use rustix::fs::FlockOperation;
+use types::locked;
 
 use crate::WallTime;
 use crate::disk::{DirEntry, Disk, File, Inode, Lock, Metadata, OpenMode, Volume};
@@ -98,7 +99,7 @@ impl Disk for RealDisk {
             Ok(stat) if stat.file_type().is_fifo() => (path.to_owned(), stat.ino()),
             _ => return Ok(None),
         };
-        let mut contents = CONTENTS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut contents = locked(&CONTENTS);
         if let Some(bytes) = contents.get(&key) {
             return Ok(Some(bytes.clone()));
         }

@@ -11,9 +11,10 @@ use go_format::quote;
 use prost::Message;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tonic::Status;
+use types::locked;
 
 use crate::command::password;
 use crate::global::Globals;
@@ -177,7 +178,7 @@ impl Context {
     /// Has [`explain`](Self::explain) probe `endpoint`, unless the request itself was at fault.
     pub fn note_failure(&self, endpoint: &str, error: &client::Error) {
         if error.is_temporary() {
-            let mut failed = self.failed_endpoints.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut failed = locked(&self.failed_endpoints);
             failed.push(endpoint.to_owned());
         }
     }
@@ -187,7 +188,7 @@ impl Context {
     /// Returns a hint at what to do.
     pub async fn explain(&self, failure: &Failure) -> Option<&'static str> {
         let error = failure.cause::<client::Error>().filter(|error| error.is_temporary());
-        let noted = self.failed_endpoints.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let noted = locked(&self.failed_endpoints).clone();
         let is_general = noted.is_empty() && error.is_some();
         let endpoints = if is_general { &self.globals.endpoints } else { &noted };
         let (tls, limit) = (self.tls.get(), self.globals.command_timeout.min(DIAGNOSIS_TIME_MAX));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use env::Disk;
@@ -12,7 +12,7 @@ use node::data_dir::{self, Paths};
 use node::peer_api::{Method, Network, PeerRequest};
 use node::{ClusterState, Node, Options};
 use proto::error::Error as EtcdError;
-use types::MemberId;
+use types::{MemberId, locked};
 
 use crate::backup::Backup;
 use crate::decide::{Earlier, Identity, Initial, Probe, Round, Step, View};
@@ -411,7 +411,7 @@ impl Joiner {
     }
 
     fn record(&self) -> MutexGuard<'_, Option<Record>> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.record)
     }
 }
 

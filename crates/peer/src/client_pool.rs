@@ -5,11 +5,12 @@
 //! request, so the pool also grows when requests take less time than dials.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use http1::Connection;
 use tokio::sync::{Semaphore, oneshot};
+use types::locked;
 
 use crate::address::PeerUrl;
 use crate::connect::{self, Connector, Error};
@@ -136,7 +137,7 @@ impl Pool {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.state)
     }
 }
 

@@ -3,10 +3,10 @@
 //! Invariant: at most one report per peer is queued.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use tokio::sync::Notify;
-use types::MemberId;
+use types::{MemberId, locked};
 
 /// The queue of reports.
 #[derive(Default)]
@@ -32,6 +32,6 @@ impl Exits {
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeSet<MemberId>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.peers)
     }
 }

@@ -9,11 +9,11 @@
 //! report of each kind per peer.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use proto::raftpb::{Message, MessageType};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use types::MemberId;
+use types::{MemberId, locked};
 
 use crate::limits;
 use crate::queue::weight;
@@ -230,7 +230,7 @@ impl Inbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.queues)
     }
 }
 

@@ -1,7 +1,7 @@
 //! One peer: two streams in each direction, a pipeline and probes.
 
 use std::io::Read;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use env::Monotonic;
@@ -19,7 +19,7 @@ use crate::shared::Shared;
 use crate::snapshot_send::{self, Outgoing, Report};
 use crate::stream_kind::StreamKind;
 use crate::stream_writer::{StreamBody, StreamWriter};
-use types::MemberId;
+use types::{MemberId, locked};
 
 /// The connections and tasks of one peer.
 pub(crate) struct Peer {
@@ -97,7 +97,7 @@ impl Peer {
         let report = Report::new(Arc::clone(&self.peer_status));
         let outgoing = Outgoing { message, size, body };
         let task = self.peer_status.shared.runtime.spawn(snapshot_send::send(outgoing, report));
-        let mut snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut snapshots = locked(&self.snapshots);
         snapshots.retain(|task| !task.is_finished());
         snapshots.push(task.abort_handle());
     }
@@ -132,7 +132,7 @@ impl Peer {
 
     /// Closes all connections.
     pub(crate) fn stop(&self) {
-        let snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+        let snapshots = locked(&self.snapshots);
         for task in self.tasks.iter().chain(snapshots.iter()) {
             task.abort();
         }

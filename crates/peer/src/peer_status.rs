@@ -2,13 +2,13 @@
 //! credits.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use env::Monotonic;
 use telemetry::{Counter, Gauge};
 use tokio::sync::Notify;
-use types::MemberId;
+use types::{MemberId, locked};
 
 use crate::address::PeerUrl;
 use crate::inbound::Credits;
@@ -114,7 +114,7 @@ impl PeerStatus {
     }
 
     pub(crate) fn round_trips(&self) -> MutexGuard<'_, [Option<Duration>; 2]> {
-        self.round_trips.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.round_trips)
     }
 
     pub(crate) fn has_outgoing_stream(&self) -> bool {
@@ -172,7 +172,7 @@ impl PeerStatus {
     }
 
     fn urls(&self) -> MutexGuard<'_, Urls> {
-        self.urls.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.urls)
     }
 
     /// The member's `etcd_network_active_peers` gauge, which is 1 while it is active.
@@ -182,7 +182,7 @@ impl PeerStatus {
     }
 
     fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.activity)
     }
 }
 
@@ -196,7 +196,7 @@ impl LogLimiter {
     /// Counts an occurrence. If a line is due, returns the number of occurrences since the last
     /// line.
     pub(crate) fn record(&self, now: Monotonic) -> Option<u64> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = locked(&self.state);
         let (last, count) = &mut *state;
         *count += 1;
         if last.is_some_and(|last| now.since(last) < LOG_INTERVAL) {

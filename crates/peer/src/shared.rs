@@ -13,7 +13,7 @@ use proto::version::{MIN_CLUSTER, Version};
 use snap::Snapshots;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-use types::{ClusterId, MemberId};
+use types::{ClusterId, MemberId, locked};
 
 use crate::address::PeerUrl;
 use crate::connect::Connector;
@@ -95,11 +95,11 @@ impl Shared {
 
     /// The server version advertised to peers.
     pub(crate) fn advertised_version(&self) -> Version {
-        *self.advertised_version.lock().unwrap_or_else(PoisonError::into_inner)
+        *locked(&self.advertised_version)
     }
 
     pub(crate) fn set_advertised_version(&self, version: Version) {
-        *self.advertised_version.lock().unwrap_or_else(PoisonError::into_inner) = version;
+        *locked(&self.advertised_version) = version;
     }
 
     /// Whether a member was permanently removed.

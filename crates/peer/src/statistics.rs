@@ -2,11 +2,11 @@
 //! [`Transport::statistics`](crate::Transport::statistics) has been called.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use env::Monotonic;
-use types::MemberId;
+use types::{MemberId, locked};
 
 /// The number of recent messages that a rate is computed from.
 const WINDOW_MESSAGES: usize = 200;
@@ -157,7 +157,7 @@ impl Statistics {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 }
 

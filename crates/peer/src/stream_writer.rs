@@ -10,7 +10,7 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use env::Monotonic;
 use http_body::{Body, Frame};
 use proto::raftpb::Message;
 use tokio::time::{Interval, MissedTickBehavior};
+use types::locked;
 
 use crate::append_stream;
 use crate::chunks::Chunks;
@@ -147,7 +148,7 @@ impl StreamWriter {
     }
 
     fn slot(&self) -> MutexGuard<'_, Slot> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.slot)
     }
 }
 

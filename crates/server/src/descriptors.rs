@@ -5,12 +5,13 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::task::{Context, Poll};
 
 use peer::{Connector, Io, PeerUrl};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use types::locked;
 
 use crate::Error;
 
@@ -53,7 +54,7 @@ impl Budgeted {
     }
 
     fn reserve(&self, url: &PeerUrl) -> Arc<Semaphore> {
-        let mut reserves = self.reserves.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reserves = locked(&self.reserves);
         reserves.retain(|(_, reserve)| Arc::strong_count(reserve) > 1);
         let position = reserves.iter().position(|(to, _)| to == url).unwrap_or_else(|| {
             reserves.push((url.clone(), Arc::new(Semaphore::new(RESERVED_PER_URL))));

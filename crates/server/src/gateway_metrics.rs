@@ -2,13 +2,14 @@
 //! activity.
 
 use std::any::Any;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use json_gateway::{CallMetrics, Route};
 use proto::error::Code;
 use rpc::{ForeignCall, Grpc};
 use service::{Caller, Remote};
+use types::locked;
 
 /// The gRPC counters, as the gateway uses them.
 pub struct GatewayMetrics(pub Grpc);
@@ -24,7 +25,7 @@ impl json_gateway::Metrics for GatewayMetrics {
 
 impl GatewayCall {
     fn lock(&self) -> MutexGuard<'_, ForeignCall> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 }
 

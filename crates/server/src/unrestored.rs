@@ -5,7 +5,7 @@
 //! `--restore-from-backup=never`.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use backup::layout::Timeline;
@@ -16,6 +16,7 @@ use env::{Clock as _, Disk, RealClock};
 use join::Joiner;
 use node::{JobSpec, Node, OnPanic};
 use offline::origin::Origin;
+use types::locked;
 
 use crate::continuous_backup::guard_until_dropped;
 
@@ -65,7 +66,7 @@ impl Unrestored {
 
     /// The older timelines at the last look.
     pub fn timelines(&self) -> MutexGuard<'_, Vec<String>> {
-        self.timelines.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.timelines)
     }
 
     /// Looks at the store in the background, until it has no older backup.

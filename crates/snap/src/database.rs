@@ -9,11 +9,11 @@
 //! installed unchecked.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::{File, Monotonic, OpenMode};
-use types::Index;
+use types::{Index, locked};
 
 use crate::error::{Context, Error, Result};
 use crate::name;
@@ -228,7 +228,7 @@ impl DatabaseWriter {
         let disk = Arc::clone(&self.snapshots.disk);
         let dir = &self.snapshots.dir;
         let path = dir.join(name::database(self.index));
-        let _guard = self.snapshots.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = locked(&self.snapshots.rename_lock);
         if !disk.exists(&path).context("look for", &path)? {
             let receipt = dir.join(name::receipt(self.index, self.crc));
             disk.open(&receipt, OpenMode::Create).context("create", &receipt)?;

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use dns_srv::{Dns, Record, SystemDns};
@@ -12,6 +12,7 @@ use httpd::{Listener, OUT_OF_SERVICE, Stream};
 use liveness::{Member, Monitor, Monitored, Probe, Schedule};
 use rustix::io::Errno;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use types::locked;
 
 use crate::balancer::Balancer;
 
@@ -172,7 +173,7 @@ impl Proxy {
     }
 
     fn balancer(&self) -> MutexGuard<'_, Balancer> {
-        self.balancer.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.balancer)
     }
 }
 

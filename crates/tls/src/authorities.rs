@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use types::locked;
 
 use crate::x509::WeakCertificate;
 use crate::{Certificate, Context};
@@ -24,7 +26,7 @@ pub struct Clients(Mutex<Vec<(WeakCertificate, Option<IpAddr>)>>);
 
 impl Clients {
     pub fn add(&self, certificate: &Certificate, ip: Option<IpAddr>) {
-        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = locked(&self.0);
         // Amortized O(1), and the list stays proportional to the peak of open connections.
         if clients.len() == clients.capacity() {
             clients.retain(|(certificate, _)| certificate.upgrade().is_some());
@@ -35,7 +37,7 @@ impl Clients {
     }
 
     fn open(&self) -> Vec<(Certificate, Option<IpAddr>)> {
-        let clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = locked(&self.0);
         clients.iter().filter_map(|(certificate, ip)| Some((certificate.upgrade()?, *ip))).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Auto-TLS: a self-signed certificate in the files and the form that Go etcd uses.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use aws_lc_rs::encoding::AsDer;
@@ -12,6 +12,7 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 use time::OffsetDateTime;
+use types::locked;
 
 use crate::x509::format_time;
 use crate::{Context, Error, Options, pem_file, reload};
@@ -72,7 +73,7 @@ impl Context {
         // Locked during an attempt, so that concurrent handshakes wait for the new pair.
         let attempted_at = Mutex::new(None::<Monotonic>);
         let renew = move |Self { disk, clock, .. }: &Self| {
-            let mut attempted_at = attempted_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut attempted_at = locked(&attempted_at);
             if attempted_at.is_some_and(|last| clock.now().since(last) < RETRY_INTERVAL) {
                 return;
             }

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
+
+use types::locked;
 
 use crate::event::Event;
 use crate::path;
@@ -85,7 +87,7 @@ pub(crate) struct Hub(Arc<Mutex<Registry>>);
 
 impl Hub {
     fn lock(&self) -> MutexGuard<'_, Registry> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 
     /// Creates a watcher. One that is given a `past` event receives only that.

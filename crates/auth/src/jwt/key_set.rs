@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use env::Disk;
+use types::locked;
 
 use crate::SpecError;
 use crate::jwt::{Key, KeyError, Options, key_file};
@@ -94,7 +95,7 @@ impl KeySet {
     pub fn reload(&self, disk: &dyn Disk) {
         let Some(source) = &self.source else { return };
         // Reading under the lock keeps older content from overwriting newer content.
-        let mut source = source.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut source = locked(source);
         let contents = contents(&source.options, disk);
         if contents == source.loaded {
             return;

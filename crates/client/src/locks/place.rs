@@ -7,7 +7,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use concurrency::{QueueEntry, election, lock, session_key};
@@ -15,6 +15,7 @@ use proto::etcdserverpb::ResponseHeader;
 use proto::mvccpb::event::EventType;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, oneshot};
 use tokio::time::sleep;
+use types::locked;
 
 use super::ticket::Ticket;
 use crate::error::Error;
@@ -49,10 +50,6 @@ pub(super) struct Place {
 
 /// Excludes the session's other tasks from a place.
 pub(super) type Turn = OwnedRwLockWriteGuard<()>;
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl Places {
     /// Deletes the key of a deprecated handle.

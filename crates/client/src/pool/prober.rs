@@ -2,10 +2,11 @@
 //!
 //! Unlike HTTP/2 pings, calls are not limited by the server's keepalive enforcement.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use liveness::{Member, Monitor, PROBE_TIMEOUT, Schedule};
+use types::locked;
 
 use crate::connect::{Channel, Credentials, Options, Tuning, connect_as, responds};
 use crate::secure::Tls;
@@ -30,7 +31,7 @@ impl Prober {
         let member = monitor.add(
             endpoint.clone(),
             Box::new(move || {
-                let channel = current.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+                let channel = locked(&current).upgrade();
                 Box::pin(probe(channel.as_deref().cloned(), endpoint.clone(), tls.clone()))
             }),
         );
@@ -40,7 +41,7 @@ impl Prober {
     /// Sends probes on `channel` until the result is dropped.
     pub(super) fn share(&self, channel: Channel) -> Arc<Channel> {
         let channel = Arc::new(channel);
-        *self.pooled.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&channel);
+        *locked(&self.pooled) = Arc::downgrade(&channel);
         channel
     }
 }

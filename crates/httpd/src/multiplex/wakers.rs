@@ -4,8 +4,10 @@
 //! however many results arrive.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Wake, Waker};
+
+use types::locked;
 
 /// The keys of the wakers that have been woken.
 #[derive(Clone, Default)]
@@ -43,7 +45,7 @@ impl WokenList {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.0)
     }
 }
 

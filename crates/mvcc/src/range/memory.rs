@@ -7,6 +7,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
+use types::locked;
+
 /// The most rows that a response holds outside the budget.
 const WINDOW_ROWS_MAX: usize = 8192;
 /// Work that needs less does not queue behind larger work.
@@ -81,8 +83,8 @@ impl ResponseMemory {
             return Working { memory: self, bytes: 0 };
         }
         let bytes = bytes.min(self.working_max);
-        let _first = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
-        let working = self.working.lock().unwrap_or_else(PoisonError::into_inner);
+        let _first = locked(&self.queue);
+        let working = locked(&self.working);
         let waited = self.work_done.wait_while(working, |used| *used > self.working_max - bytes);
         *waited.unwrap_or_else(PoisonError::into_inner) += bytes;
         Working { memory: self, bytes }
@@ -98,7 +100,7 @@ impl Drop for Kept {
 impl Drop for Working<'_> {
     fn drop(&mut self) {
         if self.bytes > 0 {
-            *self.memory.working.lock().unwrap_or_else(PoisonError::into_inner) -= self.bytes;
+            *locked(&self.memory.working) -= self.bytes;
             self.memory.work_done.notify_one();
         }
     }

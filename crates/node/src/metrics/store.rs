@@ -1,11 +1,12 @@
 //! Metrics of store operations, compactions, leases and watches.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use env::Monotonic;
 use mvcc::Counts;
 use telemetry::{Counter, Gauge, Histogram, Registry, exponential_buckets};
+use types::locked;
 
 /// The metrics of the store.
 pub struct Store {
@@ -126,7 +127,7 @@ impl Store {
     }
 
     fn began(&self) -> std::sync::MutexGuard<'_, Option<Monotonic>> {
-        self.compaction_began.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.compaction_began)
     }
 }
 

@@ -1,10 +1,10 @@
 //! Keeps the transport's peers in sync with the cluster's members.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use membership::{Change, Cluster, Member};
-use types::MemberId;
+use types::{MemberId, locked};
 
 use crate::peer_api::Peers;
 
@@ -99,7 +99,7 @@ impl KnownPeers {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.known)
     }
 }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use env::Monotonic;
 use tokio::sync::Notify;
+use types::locked;
 
 /// The least that one peer message counts for.
 const PEER_BYTES_MIN: usize = 256;
@@ -326,7 +327,7 @@ impl<T, C> Inbox<T, C> {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State<T, C>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.state)
     }
 
     /// Notifies a waiting consumer once: each notification is a system call, and many items can

@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use env::Monotonic;
 use tokio::sync::oneshot;
+use types::locked;
 
 const SHARDS: usize = 64;
 
@@ -66,7 +67,7 @@ impl<T> Waiters<T> {
     pub fn expire(&self, now: Monotonic, result: impl Fn() -> T) -> Option<Monotonic> {
         let mut deadlines = Vec::new();
         for shard in &*self.shards {
-            let shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+            let shard = locked(shard);
             deadlines.extend(shard.iter().filter_map(|(id, (_, due))| Some(((*due)?, *id))));
         }
         for (_, id) in deadlines.extract_if(.., |(due, _)| *due <= now) {
@@ -79,7 +80,7 @@ impl<T> Waiters<T> {
     pub fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         for shard in &*self.shards {
-            shard.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            locked(shard).clear();
         }
     }
 
@@ -104,7 +105,7 @@ impl<T> Waiters<T> {
 
     fn shard(&self, id: u64) -> MutexGuard<'_, Shard<T>> {
         let shard = &self.shards[(id % SHARDS as u64) as usize];
-        shard.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(shard)
     }
 }
 

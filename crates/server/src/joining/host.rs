@@ -1,7 +1,7 @@
 //! The joiner's connections to client URLs: gRPC, with the `--join-*` credentials.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::messages::{MemberAddResponse, MemberListResponse, StatusResponse};
@@ -10,7 +10,7 @@ use config::{Config, Join};
 use env::{Disk, OpenMode, RealRng, Rng as _};
 use join::{Call, CallError, Connection, Host, Login};
 use membership::Url;
-use types::MemberId;
+use types::{MemberId, locked};
 
 /// The limit on the password file's size.
 const PASSWORD_BYTES_MAX: u64 = 4096;
@@ -58,12 +58,12 @@ impl Host for GrpcHost {
             })?;
             user = Some(User { name: name.clone(), password });
         }
-        *self.credentials.lock().unwrap_or_else(PoisonError::into_inner) = (tls, user);
+        *locked(&self.credentials) = (tls, user);
         Ok(())
     }
 
     fn connect<'a>(&'a self, url: &'a str, login: Login) -> Call<'a, Box<dyn Connection>> {
-        let (tls, user) = self.credentials.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (tls, user) = locked(&self.credentials).clone();
         let (user, timeout) = match login {
             Login::Anonymous => (None, self.probe_timeout),
             Login::User => (user, self.request_timeout),

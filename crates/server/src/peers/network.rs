@@ -1,6 +1,6 @@
 //! The node's network: the raft transport, and one-off requests to peers.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use config::Config;
@@ -19,7 +19,7 @@ use proto::version::Version;
 use snap::Snapshots;
 use telemetry::Registry;
 use tokio::runtime::Handle;
-use types::{ClusterId, MemberId};
+use types::{ClusterId, MemberId, locked};
 
 use crate::descriptors::Budgeted;
 
@@ -75,7 +75,7 @@ impl PeerNetwork {
     /// # Panics
     /// If the node has not started the transport yet, or on a second call.
     pub fn attach(&self, node: &Node) -> Transport {
-        let entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let entered = locked(&self.entered).take();
         let (transport, mut inbound) =
             entered.expect("the node starts the transport during startup");
 
@@ -173,7 +173,7 @@ impl Network for PeerNetwork {
             connector: Arc::clone(&self.connector),
             ..defaults
         });
-        let mut entered = self.entered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entered = locked(&self.entered);
         *entered = Some((transport.clone(), inbound));
         Arc::new(Links(transport))
     }

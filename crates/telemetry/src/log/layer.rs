@@ -12,6 +12,7 @@ use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
 use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+use types::locked;
 
 /// The configuration that the binary supplies for a [`Logger`].
 pub struct LoggerOptions {
@@ -160,7 +161,7 @@ impl<S: Subscriber> Layer<S> for Logger {
         }
         let time = self.time.now();
         if level >= Level::Warn {
-            let mut repeats = self.repeats.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut repeats = locked(&self.repeats);
             match repeats.admit(fields.fingerprint(), time.unix_nanos) {
                 None => return,
                 Some(0) => {}
@@ -168,7 +169,7 @@ impl<S: Subscriber> Layer<S> for Logger {
             }
         }
         if let Some(sampler) = &self.sampler {
-            let mut sampler = sampler.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut sampler = locked(sampler);
             if !sampler.admit(level, fields.message(), time.unix_nanos) {
                 return;
             }
@@ -176,7 +177,7 @@ impl<S: Subscriber> Layer<S> for Logger {
         let caller = caller(event.metadata());
         let head = Head { time, level, caller: &caller };
         let line = fields.line(self.format, &head);
-        let mut sinks = self.sinks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sinks = locked(&self.sinks);
         for sink in sinks.iter_mut() {
             sink.write_record(Record { level, caller: &caller, line: &line });
         }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::{Timestamp, json_strings};
 use tracing::subscriber::with_default;
+use types::locked;
 
 #[derive(Clone, Default)]
 struct Buffer(Arc<Mutex<Vec<u8>>>);
@@ -30,7 +31,7 @@ static ONLY_LOGGER: Mutex<()> = Mutex::new(());
 
 /// The output of `log`, with this file's line numbers replaced by `N`.
 fn printed(format: Format, level: Level, log: impl FnOnce(LevelHandle)) -> String {
-    let _only = ONLY_LOGGER.lock().unwrap_or_else(PoisonError::into_inner);
+    let _only = locked(&ONLY_LOGGER);
     let sink = Buffer::default();
     let time = || Timestamp { unix_nanos: 1_795_486_674_123_456_789, offset_seconds: 0 };
     let logger = Logger::new(LoggerOptions {

@@ -3,7 +3,9 @@
 use super::Metric;
 use super::text::{Writer, escape_label};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use types::locked;
 
 /// The maximum number of label sets in a family. Further ones share one child whose values are all
 /// `overflow`, so that values chosen by clients cannot exhaust memory.
@@ -84,6 +86,6 @@ impl<M: Metric> Labelled<M> {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Vec<String>, M>> {
-        self.inner.children.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.inner.children)
     }
 }

@@ -3,7 +3,9 @@
 use super::text::{Writer, escape_label};
 use super::{Counter, Gauge, Histogram, Labelled, Metric};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
+
+use types::locked;
 
 /// The metrics of one server, by name. Clones share them.
 ///
@@ -181,7 +183,7 @@ impl Registry {
     #[must_use]
     pub fn render(&self) -> String {
         let mut out = String::new();
-        let families = self.families.lock().unwrap_or_else(PoisonError::into_inner);
+        let families = locked(&self.families);
         for (name, family) in families.iter() {
             let head = Head { name, help: family.help, kind: family.kind };
             (family.print)(&mut Writer::new(&mut out), head);
@@ -228,7 +230,7 @@ impl Registry {
         kind: Kind,
         print: impl Fn(&mut Writer<'_>, Head<'_>) + Send + Sync + 'static,
     ) {
-        let mut families = self.families.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut families = locked(&self.families);
         let family = Family { help, kind, print: Box::new(print) };
         assert!(families.insert(name, family).is_none(), "metric {name} is registered twice");
     }

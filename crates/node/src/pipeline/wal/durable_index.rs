@@ -2,7 +2,7 @@
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
-use types::Index;
+use types::{Index, locked};
 
 /// A monotonically increasing index that threads can wait for.
 #[derive(Debug, Default)]
@@ -20,26 +20,26 @@ struct State {
 impl DurableIndex {
     /// Records that the WAL is durable up to `index`.
     pub fn advance(&self, index: Index) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = locked(&self.state);
         state.index = state.index.max(index);
         self.reached.notify_all();
     }
 
     /// Records that the index will not advance any further, and wakes all waiters.
     pub fn close(&self) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).is_closed = true;
+        locked(&self.state).is_closed = true;
         self.reached.notify_all();
     }
 
     /// Whether the WAL is durable up to `index`.
     #[must_use]
     pub fn has_reached(&self, index: Index) -> bool {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).index >= index
+        locked(&self.state).index >= index
     }
 
     /// Blocks until the WAL is durable up to `index`. Returns `false` if it never will be.
     pub fn wait(&self, index: Index) -> bool {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = locked(&self.state);
         let waits = |state: &mut State| state.index < index && !state.is_closed;
         let state = self.reached.wait_while(state, waits).unwrap_or_else(PoisonError::into_inner);
         state.index >= index
