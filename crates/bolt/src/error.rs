@@ -6,6 +6,10 @@ use std::borrow::Cow;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The action of a failed read, which [`Error::is_unreadable`] recognizes. [`Error`] is public and
+/// exhaustive, so a read cannot get a variant of its own.
+pub(crate) const READ: &str = "read";
+
 /// The result of a file operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -70,7 +74,7 @@ impl Error {
     /// Whether reading the file failed with an OS error. A retry may succeed.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
-        matches!(self, Self::Io { action, .. } if *action == "read")
+        matches!(self, Self::Io { action, .. } if *action == READ)
     }
 
     /// Whether a [non-blocking cursor](crate::Cursor::non_blocking) needed a page from the device.

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use types::locked;
 
 use crate::cache::Cache;
-use crate::error::{Error, Fault, Result};
+use crate::error::{Error, Fault, READ, Result};
 use crate::page::{Header, Page, PageId, Txid};
 use crate::page_checksums::PageChecksums;
 use crate::raw_file::RawFile;
@@ -284,7 +284,7 @@ impl PageFile {
             Wait::Allowed => self.file.read_at(buffer, offset),
             Wait::Never => self.file.read_cached_at(buffer, offset),
         };
-        let read = read.map_err(|source| Error::io(&self.path, "read", source))?;
+        let read = read.map_err(|source| Error::io(&self.path, READ, source))?;
         if read < buffer.len() {
             let expected = format!("{} bytes of page {id}", buffer.len());
             return Err(Fault::new(0, expected, format!("{read}")).at(&self.path, offset));

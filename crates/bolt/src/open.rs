@@ -13,7 +13,7 @@ use env::{Disk, File, Lock, OpenMode};
 
 use crate::checksum_swap;
 use crate::create::{create, is_unfinished};
-use crate::error::{Error, Fault, Result};
+use crate::error::{Error, Fault, READ, Result};
 use crate::file::PageFile;
 use crate::meta::{PAGE_SIZES, is_page_size};
 use crate::options::{CACHE_BYTES_DEFAULT, Checksums, Options, Sync};
@@ -108,7 +108,7 @@ fn open_or_create(disk: &dyn Disk, path: &Path, options: &Options) -> Result<Arc
     };
     lock(&*file, path, Lock::FlockExclusive)?;
     let unfinished = is_unfinished(&*file, options.page_size);
-    if unfinished.map_err(|source| Error::io(path, "read", source))? {
+    if unfinished.map_err(|source| Error::io(path, READ, source))? {
         return create_with_fresh_checksums(disk, path, options);
     }
     if options.sync == Sync::Required {

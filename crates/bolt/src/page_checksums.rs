@@ -30,7 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use env::{Disk, File, OpenMode};
 use types::locked;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, READ, Result};
 use crate::meta::Meta;
 use crate::page::{u32_at, u64_at};
 use crate::raw_file::RawFile;
@@ -164,7 +164,7 @@ impl PageChecksums {
         let mut bytes = vec![0; sectors * SECTOR];
         let len = file.len().map_err(|source| Error::io(path, "read the size of", source))?;
         file.forget_cached(0, len);
-        file.read_at(&mut bytes, 0).map_err(|source| Error::io(path, "read", source))?;
+        file.read_at(&mut bytes, 0).map_err(|source| Error::io(path, READ, source))?;
         let mut sums = Self::new(meta.page_size as usize);
         let sectors = bytes.chunks_exact_mut(SECTOR).enumerate();
         let corrected: Vec<usize> = sectors

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use env::File;
 
-use crate::error::{Error, Fault, Result};
+use crate::error::{Error, Fault, READ, Result};
 use crate::meta::{META_BYTES, Meta, PAGE_SIZES};
 use crate::page::PageId;
 
@@ -55,7 +55,7 @@ impl<'a> RawFile<'a> {
             let count = (end - first).min(PAGES_AT_ONCE as u64);
             buffer.resize((count * page_size) as usize, 0);
             let read = self.file.read_exact_at(&mut buffer, first * page_size);
-            read.map_err(|source| Error::io(self.error_path, "read", source))?;
+            read.map_err(|source| Error::io(self.error_path, READ, source))?;
             visit(first, &buffer);
         }
         Ok(())
@@ -99,7 +99,7 @@ fn find_second(file: &dyn File, path: &Path) -> Result<Option<Meta>> {
 /// Reads the meta page at an offset. The inner error explains why it is invalid.
 fn read_meta(file: &dyn File, path: &Path, offset: u64) -> Result<Result<Meta, Fault>> {
     let mut page = [0; META_BYTES];
-    let read = file.read_at(&mut page, offset).map_err(|source| Error::io(path, "read", source))?;
+    let read = file.read_at(&mut page, offset).map_err(|source| Error::io(path, READ, source))?;
     if read < page.len() {
         return Ok(Err(Fault::new(0, "a meta page", format!("{read} bytes"))));
     }

@@ -13,6 +13,7 @@ pub mod fail;
 pub mod marks;
 #[doc(hidden)]
 pub mod os;
+mod path_error;
 pub mod planted;
 mod real_disk;
 mod rng;
@@ -20,6 +21,7 @@ mod tasks;
 
 pub use clock::{Clock, Monotonic, RealClock, WallTime};
 pub use disk::{DirEntry, Disk, File, Inode, Lock, Metadata, OpenMode, Volume};
+pub use path_error::{PathContext, PathError};
 pub use real_disk::RealDisk;
 pub use rng::{RealRng, Rng, SeededRng};
 pub use tasks::{Elapsed, Task, Tasks, Timeout, Work, timeout};

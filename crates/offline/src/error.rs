@@ -22,8 +22,7 @@ pub trait IoContext<T> {
 impl<T> IoContext<T> for io::Result<T> {
     fn context(self, action: &str, path: &Path) -> Result<T> {
         self.map_err(|error| {
-            let text = error.to_string().to_lowercase();
-            let cause = text.split(" (os error").next().unwrap_or_default();
+            let cause = go_format::go_error_text(&error).to_lowercase();
             failure(format!("{action} {}: {cause}", path.display()))
         })
     }

@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{File, Monotonic, OpenMode};
+use env::{File, Monotonic, OpenMode, PathContext as _};
 use types::{Index, locked};
 
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 use crate::name;
 use crate::snapshots::Snapshots;
 
@@ -172,7 +172,7 @@ impl Snapshots {
             }
         }
         let source = std::io::Error::from(std::io::ErrorKind::QuotaExceeded);
-        Err(source).context("create one more tmp* file in", &self.dir)
+        Ok(Err(source).context("create one more tmp* file in", &self.dir)?)
     }
 }
 

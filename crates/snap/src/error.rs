@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use env::PathError;
 use types::Index;
 
 /// A failed operation on the snapshot directory.
@@ -70,13 +71,8 @@ impl Error {
     }
 }
 
-/// Converts an OS error into an [`Error`] that names the operation and the path.
-pub(crate) trait Context<T> {
-    fn context(self, action: &'static str, path: &Path) -> Result<T>;
-}
-
-impl<T> Context<T> for io::Result<T> {
-    fn context(self, action: &'static str, path: &Path) -> Result<T> {
-        self.map_err(|source| Error::io(action, path, source))
+impl From<PathError> for Error {
+    fn from(error: PathError) -> Self {
+        Self::io(error.action, &error.path, error.source)
     }
 }

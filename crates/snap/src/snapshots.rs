@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Clock, Disk, OpenMode};
+use env::{Clock, Disk, OpenMode, PathContext as _};
 use proto::raftpb::Snapshot;
 use proto::walpb;
 use types::{Index, Term};
 
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 use crate::file;
 use crate::name::{SnapName, parse_database};
 
@@ -94,8 +94,9 @@ impl Snapshots {
         let temporary = self.dir.join(format!("tmp.{name}"));
         let path = self.dir.join(&name);
         let written = self.write_synced(&temporary, &bytes);
-        let renamed = written
-            .and_then(|()| self.disk.rename(&temporary, &path).context("rename", &temporary));
+        let renamed = written.and_then(|()| {
+            Ok(self.disk.rename(&temporary, &path).context("rename", &temporary)?)
+        });
         if renamed.is_err() {
             // The original error is more useful than one from the cleanup.
             let _ = self.disk.remove_file(&temporary);
@@ -231,6 +232,6 @@ impl Snapshots {
     fn write_synced(&self, path: &Path, bytes: &[u8]) -> Result<()> {
         let file = self.disk.open(path, OpenMode::Truncate).context("create", path)?;
         file.write_at(bytes, 0).context("write", path)?;
-        file.sync_all().context("sync", path)
+        Ok(file.sync_all().context("sync", path)?)
     }
 }

@@ -88,8 +88,10 @@ pub(crate) fn describe_io(error: &io::Error) -> String {
 }
 
 fn describe_os_error(error: &io::Error) -> String {
-    let text = error.to_string();
-    text.split_once(" (os error").map_or(text.clone(), |(message, _)| message.to_lowercase())
+    match error.raw_os_error() {
+        Some(_) => go_format::go_error_text(error),
+        None => error.to_string(),
+    }
 }
 
 fn describe_rustls(error: &rustls::Error) -> String {

@@ -6,9 +6,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use env::Disk;
+use env::{Disk, PathContext as _};
 
-use crate::error::{Context, Result};
+use crate::error::Result;
 use crate::kind::Kind;
 use crate::log::Wal;
 use crate::name::{self, SegmentName};

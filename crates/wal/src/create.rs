@@ -16,13 +16,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::{Disk, OpenMode};
+use env::{Disk, OpenMode, PathContext as _};
 use proto::raftpb::HardState;
 use proto::walpb;
 use types::Index;
 
 use crate::batch::Batch;
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 use crate::log::{Flushed, NextSegment, Wal};
 use crate::name::{self, SegmentName};
 use crate::options::Options;
@@ -68,7 +68,7 @@ impl Wal {
         let path = dir.join(FIRST.to_string());
         disk.rename(&wal.tail().path, &path).context("rename", &wal.tail().path)?;
         if wal.is_synced() {
-            disk.sync_dir(dir).context("sync", dir).inspect_err(|_| {
+            disk.sync_dir(dir).context("sync", dir).map_err(Error::from).inspect_err(|_| {
                 // The next start must not append to a segment whose name may not be durable.
                 let _ = disk.remove_file(&path);
             })?;
@@ -165,7 +165,7 @@ pub fn finish_replace(disk: &dyn Disk, dir: &Path) -> Result<()> {
     remove_side_files(disk, dir)?;
     disk.sync_dir(dir).context("sync", dir)?;
     disk.rename(&replacement, &dir.join(FIRST.to_string())).context("rename", &replacement)?;
-    disk.sync_dir(dir).context("sync", dir)
+    Ok(disk.sync_dir(dir).context("sync", dir)?)
 }
 
 fn refuse_existing(disk: &dyn Disk, dir: &Path) -> Result<()> {
@@ -183,6 +183,6 @@ fn remove_side_files(disk: &dyn Disk, dir: &Path) -> Result<()> {
 fn remove_if_present(disk: &dyn Disk, path: &Path) -> Result<()> {
     match disk.remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.context("remove", path),
+        removed => Ok(removed.context("remove", path)?),
     }
 }

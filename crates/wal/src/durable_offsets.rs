@@ -14,9 +14,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use env::{Disk, File, OpenMode};
+use env::{Disk, File, OpenMode, PathContext as _};
 
-use crate::error::{Context, Result};
+use crate::error::{READ, Result};
 use crate::record::{Position, Records};
 
 /// The name of the file of durable offsets. etcd uses `0.tmp` and `1.tmp` and ignores other `.tmp`
@@ -116,7 +116,7 @@ impl OffsetCheck {
 /// otherwise invalid.
 pub(crate) fn read(file: &dyn File, path: &Path) -> Result<Vec<DurableOffset>> {
     let mut bytes = [0; BYTES];
-    let read = file.read_at(&mut bytes, 0).context("read", path)?;
+    let read = file.read_at(&mut bytes, 0).context(READ, path)?;
     let flipped = (0..8 * read).map(|bit| {
         let mut flipped = bytes;
         flipped[bit / 8] ^= 1 << (bit % 8);

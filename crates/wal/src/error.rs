@@ -3,7 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use env::PathError;
 use types::Index;
+
+/// The action of a failed read, which [`Error::is_unreadable`] recognizes. [`Error`] is public and
+/// exhaustive, so a read cannot get a variant of its own.
+pub(crate) const READ: &str = "read";
 
 /// A WAL error.
 ///
@@ -158,7 +163,7 @@ impl Error {
     /// Whether reading a segment failed with an OS error. A retry may succeed.
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
-        matches!(self, Self::Io { action, .. } if *action == "read")
+        matches!(self, Self::Io { action, .. } if *action == READ)
     }
 
     /// Wraps the OS error of an action on a path.
@@ -189,13 +194,8 @@ impl Error {
     }
 }
 
-/// Converts an OS error into an [`Error`] that names the operation and the path.
-pub(crate) trait Context<T> {
-    fn context(self, action: &'static str, path: &Path) -> Result<T>;
-}
-
-impl<T> Context<T> for io::Result<T> {
-    fn context(self, action: &'static str, path: &Path) -> Result<T> {
-        self.map_err(|source| Error::io(action, path, source))
+impl From<PathError> for Error {
+    fn from(error: PathError) -> Self {
+        Self::io(error.action, &error.path, error.source)
     }
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{Disk, Monotonic};
+use env::{Disk, Monotonic, PathContext as _};
 use proto::raftpb::{Entry, HardState};
 use proto::walpb;
 use types::Index;
@@ -23,7 +23,7 @@ use types::Index;
 use crate::batch::Batch;
 use crate::clean_shutdown;
 use crate::durable_offsets::{DurableOffset, DurableOffsets};
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 use crate::options::{Durability, Options};
 use crate::positions::{self, Positions};
 use crate::record::Position;
@@ -376,7 +376,7 @@ impl Wal {
         let (tail, zeros) = (self.tail(), [0; BLOCK_BYTES as usize]);
         step.clone().step_by(zeros.len()).try_for_each(|offset| {
             let count = (step.end - offset).min(BLOCK_BYTES) as usize;
-            tail.file.write_at(&zeros[..count], offset).context("write", &tail.path)
+            Ok(tail.file.write_at(&zeros[..count], offset).context("write", &tail.path)?)
         })
     }
 

@@ -6,10 +6,10 @@
 use std::io;
 use std::path::Path;
 
-use env::Disk;
+use env::{Disk, PathContext as _};
 use types::Index;
 
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 
 /// A parsed segment name. Ordered by sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use env::{Disk, File, OpenMode};
+use env::{Disk, File, OpenMode, PathContext as _};
 use proto::walpb;
 use types::Index;
 
 use crate::batch::Batch;
 use crate::clean_shutdown;
 use crate::durable_offsets::DurableOffsets;
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 use crate::kind::Place;
 use crate::log::{Flushed, NextSegment, Wal};
 use crate::name;

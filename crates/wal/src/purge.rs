@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use env::{Disk, File, Lock, OpenMode};
+use env::{Disk, File, Lock, OpenMode, PathContext as _};
 use types::Index;
 
-use crate::error::{Context, Result};
+use crate::error::Result;
 use crate::name;
 
 /// Removes the oldest segments until `keep_max` remain, stopping at the first locked one: an open

@@ -3,10 +3,11 @@
 //! This allows the in-memory raft log to be bounded: evicted entries are fetched by a job that only
 //! accesses the disk.
 
+use env::PathContext as _;
 use proto::raftpb::Entry;
 use types::Index;
 
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 use crate::kind::Kind;
 use crate::log::Wal;
 use crate::positions::Truncations;

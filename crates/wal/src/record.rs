@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::File;
+use env::{File, PathContext as _};
 use proto::walpb;
 
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, READ, Result};
 use crate::frame;
 use crate::kind::{Kind, Place};
 
@@ -345,7 +345,7 @@ impl Records {
             if buffer.len() != wanted {
                 buffer = vec![0; wanted];
             }
-            let read = source.file.read_at(&mut buffer, at).context("read", &source.path)?;
+            let read = source.file.read_at(&mut buffer, at).context(READ, &source.path)?;
             buffer.truncate(read);
             (self.buffer, self.buffer_at) = (buffer, at);
         }

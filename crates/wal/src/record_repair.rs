@@ -5,14 +5,14 @@
 
 use std::path::{Path, PathBuf};
 
-use env::{Disk, OpenMode};
+use env::{Disk, OpenMode, PathContext as _};
 use proto::raftpb::Entry;
 use proto::walpb;
 use types::Index;
 
 use crate::batch::Batch;
 use crate::durable_offsets::{DurableOffset, DurableOffsets};
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 use crate::kind::Kind;
 use crate::name;
 use crate::record::{Position, Records, Source, TailState};

@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use env::{Disk, File, OpenMode};
+use env::{Disk, File, OpenMode, PathContext as _};
 use types::Index;
 
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, READ, Result};
 use crate::name;
 use crate::record::{Records, TailState};
 use crate::segment::{Segment, has_room};
@@ -67,7 +67,7 @@ fn copy_range(
     let mut buffer = vec![0; COPY_BYTES];
     let mut offset = range.start;
     while offset < range.end {
-        let read = from.file.read_at(&mut buffer, offset).context("read", &from.path)?;
+        let read = from.file.read_at(&mut buffer, offset).context(READ, &from.path)?;
         if read == 0 {
             break;
         }

@@ -6,14 +6,14 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use env::{Disk, OpenMode};
+use env::{Disk, OpenMode, PathContext as _};
 use proto::raftpb::{Entry, HardState};
 use proto::walpb;
 use types::{Index, Term};
 
 use crate::durable_offsets::OffsetCheck;
 use crate::entries::{Entries, EntryId, Kept};
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 use crate::kind::Kind;
 use crate::name::{self, SegmentName};
 use crate::positions::{Positions, SeekPoint};

@@ -10,9 +10,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use env::{Disk, File, Lock, OpenMode};
+use env::{Disk, File, Lock, OpenMode, PathContext as _};
 
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, READ, Result};
 use crate::name::SegmentName;
 use crate::record::Source;
 
@@ -115,14 +115,14 @@ impl Prepared {
     /// # Errors
     /// [`Error::Io`].
     pub fn discard(self) -> Result<()> {
-        self.disk.remove_file(&self.path).context("remove", &self.path)
+        Ok(self.disk.remove_file(&self.path).context("remove", &self.path)?)
     }
 }
 
 fn prepare(prepared: &Prepared, len: u64, fill: Option<Fill>) -> Result<()> {
     let Prepared { disk, path, file } = prepared;
     lock(&**file, path)?;
-    let Some(fill) = fill else { return file.set_len(len).context("allocate", path) };
+    let Some(fill) = fill else { return Ok(file.set_len(len).context("allocate", path)?) };
     if extend(&**disk, &**file, path, len)? && fill == Fill::Zeros {
         let zeros = vec![0; ZEROS_BYTES];
         let mut offset = 0;
@@ -140,7 +140,8 @@ fn prepare(prepared: &Prepared, len: u64, fill: Option<Fill>) -> Result<()> {
 pub(crate) fn extend(disk: &dyn Disk, file: &dyn File, path: &Path, len: u64) -> Result<bool> {
     let has_room = has_room(disk, path, len.saturating_mul(PREALLOCATION_SEGMENTS));
     let extended = if has_room { file.allocate(len) } else { file.set_len(len) };
-    extended.context("allocate", path).map(|()| has_room)
+    extended.context("allocate", path)?;
+    Ok(has_room)
 }
 
 /// Whether the disk has `bytes` available. A failed query does not mean that it is full.
@@ -176,7 +177,7 @@ fn is_zero(file: &dyn File, path: &Path, mut offset: u64, len: u64) -> Result<bo
     let mut buffer = vec![0; ZEROS_BYTES.min(len.saturating_sub(offset) as usize)];
     let zeros = buffer.clone();
     while offset < len {
-        let read = file.read_at(&mut buffer, offset).context("read", path)?;
+        let read = file.read_at(&mut buffer, offset).context(READ, path)?;
         if read == 0 || buffer[..read] != zeros[..read] {
             return Ok(read == 0);
         }

@@ -152,6 +152,5 @@ pub fn not_started(program: &OsStr, error: &std::io::Error) -> String {
     if missing && !name.contains('/') {
         return format!("exec: \"{name}\": executable file not found in $PATH");
     }
-    let text = error.to_string().to_lowercase();
-    format!("fork/exec {name}: {}", text.split(" (os error").next().unwrap_or_default())
+    format!("fork/exec {name}: {}", go_format::go_error_text(error))
 }

@@ -4,6 +4,7 @@ use cli::failure::{Failure, INTERRUPTED};
 use cli::{Spec, write_out};
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
+use go_format::go_error_text;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use sha2::{Digest, Sha256};
 use std::fs::{File, OpenOptions};
@@ -156,7 +157,8 @@ impl PartFile {
             OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
         let file = file.map_err(|error| {
             let shown = path.display();
-            let message = format!("could not open {shown} (open {shown}: {})", reason(&error));
+            let message =
+                format!("could not open {shown} (open {shown}: {})", go_error_text(&error));
             Failure::new(INTERRUPTED, message)
         })?;
         let hash = Sha256::new();
@@ -252,12 +254,6 @@ fn sync(file: &File) -> io::Result<Duration> {
 fn next_sync_bytes(bytes: usize, sync_took: Duration) -> usize {
     const SLOW: Duration = Duration::from_millis(250);
     if sync_took >= SLOW { bytes.saturating_mul(2) } else { (bytes / 2).max(SYNC_BYTES_MIN) }
-}
-
-/// Formats an OS error as Go does: `no such file or directory`.
-fn reason(error: &io::Error) -> String {
-    let text = error.to_string();
-    text.split(" (os error").next().unwrap_or_default().to_lowercase()
 }
 
 #[cfg(test)]
