@@ -2,7 +2,8 @@
 //! Kubernetes objects. It also reads the quantities that people type, and hides secrets.
 //!
 //! Invariants: no result has a control, bidirectional or invisible character, except the line
-//! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`].
+//! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`]
+//! and [`shell_word`].
 //! [`indented_json`], [`kubernetes`] and the `redact_*` functions only prepare the input of the
 //! others. Results are plain text, so HTML still needs its own escaping.
 
@@ -13,6 +14,7 @@ mod json;
 mod parse;
 mod quantity;
 mod secrets;
+mod shell;
 mod text;
 
 pub use diff::{Change, Diff, DiffLine, diff};
@@ -20,4 +22,5 @@ pub use json::indented_json;
 pub use parse::{parse_duration, parse_size};
 pub use quantity::{count, duration, human_size, size};
 pub use secrets::{REDACTED, has_age_key, redact_arguments, redact_setting, redact_text};
+pub use shell::shell_word;
 pub use text::{Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, name};

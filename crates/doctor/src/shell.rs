@@ -1,20 +1,8 @@
 //! Shell commands for remedies. Names, URLs and paths are untrusted, so each is quoted.
 
+use display::shell_word;
+
 use crate::{Facts, Member, State};
-
-/// The longest path on Linux.
-const WORD_CHARS_MAX: usize = 4096;
-
-/// `text` as one printable word of a POSIX shell.
-#[must_use]
-pub fn quote(text: &str) -> String {
-    let text = display::line(text, WORD_CHARS_MAX);
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./:,=@+".contains(it);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text;
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
 
 /// The distinct commands, one on each line.
 pub(crate) fn lines(commands: impl IntoIterator<Item = String>) -> String {
@@ -49,13 +37,13 @@ impl Facts {
         let is_unique = self.members.iter().filter(|it| it.info.name == *name).count() == 1;
         // etcdctl takes a long hexadecimal number for an ID.
         let is_id = name.len() > 8 && u64::from_str_radix(name, 16).is_ok();
-        let is_plain = quote(name) == *name && !name.starts_with('-') && !is_id;
+        let is_plain = shell_word(name) == *name && !name.starts_with('-') && !is_id;
         if is_unique && is_plain { name.clone() } else { format!("{id:x}") }
     }
 
     pub(crate) fn etcdctl_at(&self, endpoints: Option<&str>, words: &str) -> String {
         let endpoints =
-            endpoints.map(|it| format!(" --endpoints={}", quote(it))).unwrap_or_default();
+            endpoints.map(|it| format!(" --endpoints={}", shell_word(it))).unwrap_or_default();
         format!("etcdctl {words}{endpoints} {}", self.connection_flags).trim_end().to_owned()
     }
 }
@@ -69,16 +57,17 @@ impl Member {
         };
         let known = [("name", &*self.info.name), ("data-dir", data_dir)];
         let known = known.iter().filter(|(_, value)| !value.is_empty());
-        let known: Vec<_> = known.map(|(flag, it)| format!(" --{flag}={}", quote(it))).collect();
+        let known: Vec<_> =
+            known.map(|(flag, it)| format!(" --{flag}={}", shell_word(it))).collect();
         format!("etcd{} {flags}", known.concat()).trim_end().to_owned() + " ..."
     }
 
     /// A command for the member's machine.
     pub(crate) fn on_host(&self, command: &str) -> String {
-        format!("{command}  # on {}", quote(&self.label()))
+        format!("{command}  # on {}", shell_word(self.label()))
     }
 
     pub(crate) fn peer_urls(&self) -> String {
-        quote(&self.info.peer_urls.join(","))
+        shell_word(self.info.peer_urls.join(","))
     }
 }

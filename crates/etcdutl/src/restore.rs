@@ -19,7 +19,7 @@ use std::path::Path;
 
 use crate::continuous;
 use crate::flags::{TIMEOUT, path_flag, path_of};
-use crate::recover::shell_word;
+use crate::recover::checked_word;
 use crate::v2;
 
 const DATA_DIR: Flag<Bytes> =
@@ -192,7 +192,8 @@ impl Job<'_> {
             flags += &format!(" --bump-revision={bump} --mark-compacted");
         }
         let given = |flag: Flag<String>| {
-            shell_word(&self.arguments.get(flag)).map(|value| format!("--{}={value}", flag.name()))
+            checked_word(&self.arguments.get(flag))
+                .map(|value| format!("--{}={value}", flag.name()))
         };
         let steps = if self.cluster.members.len() == 1 {
             format!(

@@ -6,6 +6,7 @@ use std::time::Duration;
 use backup::Catalog;
 use backup::layout::{Choice, Timeline};
 use backup::newest::{self, CLOCK_DIFFERENCE_MS, Listing};
+use display::shell_word;
 use env::Monotonic;
 use membership::Member;
 use node::data_dir::Paths;
@@ -146,9 +147,8 @@ impl<'a> Restorer<'a> {
             ("identity-file", backup.identity_file.as_deref().map(absolute)),
             ("timeline", timeline.map(|it| it.to_string())),
         ];
-        let word = |(flag, value): (_, Option<String>)| {
-            Some(format!(" --{flag}={}", doctor::quote(&value?)))
-        };
+        let word =
+            |(flag, value): (_, Option<String>)| Some(format!(" --{flag}={}", shell_word(value?)));
         let lacks_key = backup.is_encrypted && backup.identity_file.is_none();
         let older = if timeline.is_some() && catalogs.len() > 1 {
             let bump = newest::bump(catalogs, None);
@@ -164,7 +164,7 @@ impl<'a> Restorer<'a> {
             if initial.is_some() { empty } else { "" },
             if timeline.is_none() { "--timeline, and " } else { "" },
             if lacks_key { "--identity-file, and " } else { "" },
-            doctor::quote(&backup.url),
+            shell_word(&backup.url),
             flags.into_iter().filter_map(word).collect::<String>(),
             newest::bump(catalogs, timeline),
         )

@@ -1,11 +1,12 @@
 //! The leader, members that are down, and the quorum.
 
+use display::shell_word;
 use proto::outage::Outage;
 use proto::self_check::Subject;
 
 use super::consistency::other_cluster_at;
 use super::tolerance;
-use crate::{Cause, Facts, Finding, Member, Remedy, Severity, State, quote, shell};
+use crate::{Cause, Facts, Finding, Member, Remedy, Severity, State, shell};
 
 /// Over a slower link, a peer that works may need more than a second to respond. In microseconds.
 const PROMPT_ROUND_TRIP_MAX: u64 = 200_000;
@@ -113,7 +114,7 @@ fn revive(member: &Member, down: Down) -> String {
     match (down, member.info.peer_urls.first()) {
         (Down::Hangs, _) => member.on_host("ps -C etcd -o pid,stat,wchan,args"),
         (_, None) => member.on_host(&member.etcd("")),
-        (Down::CutOff, Some(url)) => format!("curl -m 5 {}", quote(&format!("{url}/version"))),
+        (Down::CutOff, Some(url)) => format!("curl -m 5 {}", shell_word(&format!("{url}/version"))),
         (Down::Stopped, _) => {
             let join =
                 if member.info.name.is_empty() { " --initial-cluster-state=existing" } else { "" };
@@ -194,7 +195,7 @@ pub fn no_leader(facts: &Facts) -> Finding {
 fn recover(facts: &Facts) -> Remedy {
     let plans = facts.observed().map(|(member, observation)| {
         let known = Some(&*observation.check.data_dir).filter(|dir| !dir.is_empty());
-        member.on_host(&format!("etcdutl recover plan {}", quote(known.unwrap_or("DATA_DIR"))))
+        member.on_host(&format!("etcdutl recover plan {}", shell_word(known.unwrap_or("DATA_DIR"))))
     });
     Remedy {
         advice: "Only if those voters are lost for good, and not just cut off: stop all members, and \
@@ -211,7 +212,11 @@ fn replace(facts: &Facts, down: &[(&Member, Down, String)]) -> Remedy {
     let removals = members().map(|member| format!("member remove {:x}", member.info.id));
     let additions = members().filter(|member| !member.info.name.is_empty()).map(|member| {
         let role = if member.info.is_learner { " --learner" } else { "" };
-        format!("member add {} --peer-urls={}{role}", quote(&member.info.name), member.peer_urls())
+        format!(
+            "member add {} --peer-urls={}{role}",
+            shell_word(&member.info.name),
+            member.peer_urls()
+        )
     });
     Remedy {
         advice: "If a member's data is lost for good, replace it. After each addition, start the \
@@ -277,7 +282,8 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
             evidence.push(format!("{}: {reason}", member.label()));
             if matches!(cause, Cause::Unresolved | Cause::DropsDials) {
                 is_network = true;
-                let check = |url| format!("curl -v -m 30 {}", quote(&format!("{url}/version")));
+                let check =
+                    |url| format!("curl -v -m 30 {}", shell_word(&format!("{url}/version")));
                 commands.extend(member.info.client_urls.iter().map(check));
             } else {
                 commands.push(member.on_host("ss -ltnp"));

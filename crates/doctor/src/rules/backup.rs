@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use display::shell_word;
 use proto::oxetcd::v1::Backup;
 
-use crate::{Facts, Finding, Member, Remedy, Severity, quote, shell};
+use crate::{Facts, Finding, Member, Remedy, Severity, shell};
 
 /// The length at which a URL or an error is cut, in characters.
 const TEXT_CHARS_MAX: usize = 1000;
@@ -108,7 +109,7 @@ fn fork(facts: &Facts, evidence: fn(&Backup) -> &String) -> Finding {
     };
     let moves = facts.observed().map(|(member, observation)| {
         let known = Some(&*observation.check.data_dir).filter(|dir| !dir.is_empty());
-        let dir = quote(&format!("{}/member", known.unwrap_or("DATA_DIR")));
+        let dir = shell_word(&format!("{}/member", known.unwrap_or("DATA_DIR")));
         member.on_host(&format!("mv {dir} {dir}.replaced-$(date +%s)"))
     });
     Finding {
@@ -136,11 +137,11 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
     let voters = || facts.members.iter().map(|it| &it.info).filter(|it| !it.is_learner);
     let pairs =
         voters().flat_map(|it| it.peer_urls.iter().map(move |url| format!("{}={url}", it.name)));
-    let initial = quote(&pairs.collect::<Vec<_>>().join(","));
+    let initial = shell_word(&pairs.collect::<Vec<_>>().join(","));
     let mut flags = format!("--initial-cluster={initial} --initial-cluster-state=new");
     if voters().count() > 1 {
         let urls: Vec<_> = voters().flat_map(|it| it.client_urls.clone()).collect();
-        flags += &format!(" --join={}", quote(&urls.join(",")));
+        flags += &format!(" --join={}", shell_word(urls.join(",")));
     }
     flags += " --restore-from-backup=auto";
     let restarts = facts.members.iter().filter(|it| !it.info.is_learner).map(|it| it.etcd(&flags));
@@ -163,7 +164,7 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
 }
 
 fn keep_command(backup: &Backup, timeline: &str) -> String {
-    format!("etcdutl snapshot keep {} --timeline={}", quote(&backup.url), quote(timeline))
+    format!("etcdutl snapshot keep {} --timeline={}", shell_word(&backup.url), shell_word(timeline))
 }
 
 pub fn backup_failing(facts: &Facts) -> Finding {
@@ -189,7 +190,7 @@ pub fn backup_not_restored(facts: &Facts) -> Finding {
         let timelines = line(&observation.check.unrestored_timelines.join(", "));
         let backup = observation.check.backup.as_ref().filter(|_| !timelines.is_empty());
         Vec::from_iter(backup.map(|Backup { url, .. }| {
-            let command = format!("etcdutl snapshot list {} -w table", quote(url));
+            let command = format!("etcdutl snapshot list {} -w table", shell_word(url));
             (format!("{} has the older timelines {timelines}", line(url)), command)
         }))
     });

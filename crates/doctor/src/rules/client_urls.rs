@@ -2,8 +2,9 @@
 //! permanent learner advertises a voter's URL, and tools get its own in `--endpoints`.
 
 use display::name;
+use display::shell_word;
 
-use crate::{Facts, Finding, Member, Note, Severity, is_hidden, quote, shell};
+use crate::{Facts, Finding, Member, Note, Severity, is_hidden, shell};
 
 impl Facts {
     /// Whether `member` is a learner that is not meant to be promoted.
@@ -33,7 +34,7 @@ fn exposed(facts: &Facts) -> impl Iterator<Item = &Member> {
 /// The command line with which `learner` advertises a voter's URL.
 fn hide(facts: &Facts, learner: &Member) -> String {
     let url = facts.voters().find_map(Member::working_url).unwrap_or("VOTER_URL");
-    learner.etcd(&format!("--advertise-client-urls={}", quote(url)))
+    learner.etcd(&format!("--advertise-client-urls={}", shell_word(url)))
 }
 
 pub fn learner_discoverable(facts: &Facts) -> impl Iterator<Item = Note> {

@@ -1,10 +1,11 @@
 //! The resources of a member's machine: disks and file descriptors.
 
+use display::shell_word;
 use display::{count, duration, name, size};
 use proto::oxetcd::v1::Volume;
 use std::time::Duration;
 
-use crate::{DiskShortage, Facts, Finding, Observation, Severity, disk_shortage, quote};
+use crate::{DiskShortage, Facts, Finding, Observation, Severity, disk_shortage};
 
 /// In bytes. From about here on, a member trims its WAL in order to keep its reserve.
 const DISK_CRITICAL: u64 = 128_000_000;
@@ -28,7 +29,7 @@ pub fn disk_nearly_full(facts: &Facts) -> Finding {
             least = least.min(free);
             let (free, needed, directory) = (size(free), size(needed), &volume.directory);
             let line = format!("{free} free for {}, which should have {needed}", name(directory));
-            Some((line, member.on_host(&format!("df -h {}", quote(directory)))))
+            Some((line, member.on_host(&format!("df -h {}", shell_word(directory)))))
         });
         let mut cases: Vec<_> = cases.collect();
         if let Some(shortage) = disk_shortage(&observation.status) {
@@ -37,7 +38,8 @@ pub fn disk_nearly_full(facts: &Facts) -> Finding {
                 DiskShortage::NearlyFull => "is using its reserve",
                 DiskShortage::Full => "stores no more entries, and sends its clients away",
             };
-            let command = member.on_host(&format!("df -h {}", quote(&observation.check.data_dir)));
+            let command =
+                member.on_host(&format!("df -h {}", shell_word(&observation.check.data_dir)));
             let command = cases.first().map_or(command, |(_, command)| command.clone());
             cases.push((line.to_owned(), command));
         }

@@ -1,12 +1,13 @@
 //! New connections between members. Raft's open streams hide a broken link until a restart.
 
 use display::name;
+use display::shell_word;
 use proto::oxetcd::v1::Dial;
 use proto::oxetcd::v1::listener::Kind;
 
 use super::availability::is_absent;
 use super::tolerance::can_dial;
-use crate::{Facts, Finding, Member, Severity, quote, shell};
+use crate::{Facts, Finding, Member, Severity, shell};
 
 const ERROR_CHARS_MAX: usize = 300;
 
@@ -27,8 +28,9 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
                 from.label(),
                 name(url)
             ));
-            commands
-                .push(from.on_host(&format!("curl -v -m 5 {}", quote(&format!("{url}/version")))));
+            commands.push(
+                from.on_host(&format!("curl -v -m 5 {}", shell_word(&format!("{url}/version")))),
+            );
             // A follower forwards lease renewals to the leader's URL.
             let leads = from.observation().is_some_and(|it| it.status.leader == target.info.id);
             fails_now |= leads && !can_dial(from, target);
@@ -69,7 +71,7 @@ pub fn member_moved(facts: &Facts) -> Finding {
         let words = format!(
             "member update {} --peer-urls={}",
             facts.argument(member.info.id),
-            quote(&urls)
+            shell_word(&urls)
         );
         let line = format!("advertises {}, but is registered at {registered}", name(&urls));
         vec![(line, facts.etcdctl(&words))]

@@ -1,9 +1,10 @@
 //! A quorum that started from old or empty directories, beside a member that has kept its own.
 
+use display::shell_word;
 use proto::outage::Outage;
 use proto::status_error::StatusError;
 
-use crate::{Facts, Finding, Member, Observation, Remedy, Severity, quote, shell};
+use crate::{Facts, Finding, Member, Observation, Remedy, Severity, shell};
 
 /// Whether an unready member has committed more than its leader.
 fn is_ahead(facts: &Facts, own: &Observation, leader: &Observation) -> bool {
@@ -34,11 +35,11 @@ pub fn quorum_rolled_back(facts: &Facts) -> Finding {
         ));
         for member in leader.into_iter().chain([member]) {
             let known = member.self_check().map(|it| &*it.data_dir).filter(|dir| !dir.is_empty());
-            let dir = quote(known.unwrap_or("DATA_DIR"));
+            let dir = shell_word(known.unwrap_or("DATA_DIR"));
             plans.push(member.on_host(&format!("etcdutl recover plan {dir}")));
         }
         let serving = leader.filter(|_| observed.is_some_and(|it| it.outage().is_none()));
-        let urls = serving.map(|leader| quote(&leader.info.client_urls.join(",")));
+        let urls = serving.map(|leader| shell_word(leader.info.client_urls.join(",")));
         joins.extend(urls.map(|urls| member.etcd(&format!("--join={urls}"))));
     }
     Finding {

@@ -5,10 +5,11 @@
 use std::collections::BTreeSet;
 
 use display::name;
+use display::shell_word;
 use proto::oxetcd::v1::{Authorities, Trial};
 use proto::self_check::{CaName, JwtSetting};
 
-use crate::{Facts, Finding, Member, Report, Severity, quote};
+use crate::{Facts, Finding, Member, Report, Severity};
 
 /// The steps of a CA rotation, in order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -161,7 +162,7 @@ pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
         command += &format!(" --after-rotation-step={}", RotationStep::NAMES[step as usize]);
         command.extend(facts.revocation_list.map(|it| format!(" --revocation-list={it}")));
         if !facts.revoked_users.is_empty() {
-            command += &format!(" --revoked-users={}", quote(&facts.revoked_users.join(",")));
+            command += &format!(" --revoked-users={}", shell_word(facts.revoked_users.join(",")));
         }
         let is_silent = |it: &&Member| it.trial().is_none_or(|it| it.peer_authorities.is_none());
         let silent = facts.members.iter().filter(is_silent);

@@ -446,10 +446,14 @@ fn history_is_discarded_only_if_nothing_else_makes_room() {
 fn names_stay_one_word_in_commands() {
     let mut report = healthy();
     report.peers[0].connected = false;
-    report.members[1].name = "a'; $(b)\n".to_owned();
+    report.members[1].name = r"a'; $(b)\".to_owned();
     report.members[1].peer_urls = vec!["http://[::1]:2".to_owned()];
-    let command = r"etcd --name='a'\''; $(b)\n' --initial-advertise-peer-urls='http://[::1]:2' ...";
+    let command = r"etcd --name='a'\''; $(b)\' --initial-advertise-peer-urls='http://[::1]:2' ...";
     assert_eq!(examine(&facts_of(&report)).findings[0].command, command);
+
+    report.members[1].name = "a'\nb".to_owned();
+    let command = &examine(&facts_of(&report)).findings[0].command;
+    assert!(command.starts_with(r#"etcd --name="$(printf 'a\047\012b')" "#), "{command}");
 }
 
 #[test]

@@ -1,12 +1,11 @@
 //! Certificates, and listeners that other machines can use without TLS or authentication.
 
+use display::shell_word;
 use display::{duration, name};
 use proto::oxetcd::v1::{Certificate, Listener, Validity, listener::Kind};
 use std::time::Duration;
 
-use crate::{
-    Cause, Facts, Finding, Member, Note, Observation, Severity, State, Unchecked, quote, shell,
-};
+use crate::{Cause, Facts, Finding, Member, Note, Observation, Severity, State, Unchecked, shell};
 
 const DAY_SECONDS: i64 = 24 * 3600;
 /// The time before an expiry from which a finding has this severity: at most these seconds, and
@@ -23,7 +22,7 @@ const SHOW_CERTIFICATE: &str = "openssl x509 -noout -subject -issuer -dates";
 fn show_presented(url: &str) -> String {
     let (scheme, address) = url.split_once("://").unwrap_or(("", url));
     let flag = if scheme.starts_with("unix") { "-unix" } else { "-connect" };
-    format!("openssl s_client {flag} {} </dev/null | {SHOW_CERTIFICATE}", quote(address))
+    format!("openssl s_client {flag} {} </dev/null | {SHOW_CERTIFICATE}", shell_word(address))
 }
 
 /// A bundle of CAs may keep one that no certificate depends on any more.
@@ -70,7 +69,7 @@ pub fn certificate_expiring(facts: &Facts) -> Finding {
                 "" => (format!("at {}", name(endpoint)), show_presented(endpoint)),
                 file => (
                     format!("in {}", name(file)),
-                    format!("{SHOW_CERTIFICATE} -in {}", quote(file)),
+                    format!("{SHOW_CERTIFICATE} -in {}", shell_word(file)),
                 ),
             };
             evidence.push(format!("{owner}: {} {place} {when}", name(&certificate.subject)));
@@ -250,7 +249,7 @@ pub fn tls_off(facts: &Facts) -> Finding {
             listeners().find(|it| !it.tls && !it.loopback)?;
             let urls: Vec<_> =
                 listeners().map(|it| it.url.replace("http://", "https://")).collect();
-            let (urls, stem) = (quote(&urls.join(",")), quote(&member.label()));
+            let (urls, stem) = (shell_word(urls.join(",")), shell_word(member.label()));
             let files = format!("--{prefix}cert-file={stem}.crt --{prefix}key-file={stem}.key");
             // Without a report, only the advertised URLs are known.
             Some(if observation.has_report {

@@ -76,7 +76,7 @@ fn takeover(best: &Survivor, own: &Member, listened: &[String]) -> Result<String
          When it serves, restart it without the last two flags: each start with them removes all other\n\
          members. Then start the others with empty directories and --join={}.\n",
         block.replace('\n', "\n    "),
-        shell_word(&listened.join(","))?
+        checked_word(&listened.join(","))?
     ))
 }
 
@@ -164,26 +164,23 @@ fn absolute(survivor: &Survivor) -> Result<String> {
 
 /// One flag per line.
 fn command(words: &[&str], flags: &[Flag]) -> Result<String> {
-    let words: Result<Vec<String>> = words.iter().map(|word| shell_word(word)).collect();
+    let words: Result<Vec<String>> = words.iter().map(|word| checked_word(word)).collect();
     let mut lines = vec![words?.join(" ")];
     for (name, value) in flags {
         lines.push(match value.as_str() {
             "" => format!("--{name}"),
-            value => format!("--{name}={}", shell_word(value)?),
+            value => format!("--{name}={}", checked_word(value)?),
         });
     }
     Ok(lines.join(" \\\n  "))
 }
 
-/// Quotes a word. A name or URL comes from the data, so it must not reach a shell or a terminal as
-/// anything but text.
-pub fn shell_word(word: &str) -> Result<String> {
+/// Quotes a word. A name or URL comes from the data, where a control character suggests corruption.
+pub fn checked_word(word: &str) -> Result<String> {
     if word.chars().any(char::is_control) {
         return Err(failure(format!("cannot print a command with {word:?}")));
     }
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.,:/=@".contains(c);
-    let quoted = || format!("'{}'", word.replace('\'', r"'\''"));
-    Ok(if word.chars().all(is_plain) { word.to_owned() } else { quoted() })
+    Ok(display::shell_word(word))
 }
 
 #[cfg(test)]
@@ -192,9 +189,9 @@ mod tests {
 
     #[test]
     fn names_stay_text_in_a_shell() {
-        assert_eq!(shell_word("http://a:1,b").ok().as_deref(), Some("http://a:1,b"));
-        assert_eq!(shell_word("a b'$(c)").ok().as_deref(), Some(r"'a b'\''$(c)'"));
-        assert!(shell_word("a\nb").is_err());
+        assert_eq!(checked_word("http://a:1,b").ok().as_deref(), Some("http://a:1,b"));
+        assert_eq!(checked_word("a b'$(c)").ok().as_deref(), Some(r"'a b'\''$(c)'"));
+        assert!(checked_word("a\nb").is_err());
     }
 
     #[test]

@@ -17,7 +17,7 @@ use cli::{Arguments, Format, Spec, Table, write_out};
 use go_format::quote;
 use offline::error::{Result, failure};
 
-pub use self::commands::shell_word;
+pub use self::commands::checked_word;
 use self::survivor::Survivor;
 use crate::flags::{TIMEOUT, WRITE_OUT, path_of};
 

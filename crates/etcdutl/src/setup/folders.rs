@@ -9,7 +9,7 @@ use super::inventory::{Inventory, Step};
 use super::ledger::{MEMBERS, USERS};
 use super::member::Member;
 use super::{config_file, files};
-use crate::recover::shell_word;
+use crate::recover::checked_word;
 
 pub const CA_DIR: &str = "ca";
 /// The file with the password of a user that has one.
@@ -23,7 +23,7 @@ pub struct Folders {
 
 /// A path as one word of a printed command.
 pub fn word(path: &Path) -> Result<String> {
-    shell_word(path.to_str().ok_or_else(|| failure(format!("{path:?} is not UTF-8")))?)
+    checked_word(path.to_str().ok_or_else(|| failure(format!("{path:?} is not UTF-8")))?)
 }
 
 impl Folders {

@@ -61,7 +61,7 @@ pub(crate) fn log_way_out(disk: &dyn Disk, options: &Options, error: &Error) {
     else {
         return;
     };
-    let quoted = |path: &PathBuf| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
+    let quoted = |path: &PathBuf| display::shell_word(path.as_os_str().as_encoded_bytes());
     let newer = Vec::from_iter(newer_files(disk, &options.paths).iter().map(quoted));
     let is_mismatch =
         matches!(error, Error::Wal(wal::Error::Short { .. }) | Error::DatabaseMissing { .. });

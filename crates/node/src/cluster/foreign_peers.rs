@@ -97,7 +97,8 @@ fn has_served(member: &Member) -> bool {
 
 /// The commands that `me` needs before it can join `members`, as the start of a sentence.
 fn steps_to_join(me: &Member, members: &[Member]) -> String {
-    let (name, urls) = (me.attributes.name.escape_debug(), me.peer_urls.join(","));
+    let name = display::shell_word(&me.attributes.name);
+    let urls = display::shell_word(me.peer_urls.join(","));
     let add = format!("`etcdctl member add {name} --peer-urls={urls}`, then ");
     let is_me = |member: &&Member| member.peer_urls.iter().any(|url| me.peer_urls.contains(url));
     match members.iter().find(is_me) {

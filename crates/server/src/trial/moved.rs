@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use config::Config;
+use display::shell_word;
 use membership::Url;
 use node::Node;
 
@@ -23,7 +24,7 @@ pub async fn warn_if_moved(config: Config, node: Node) {
     if urls.is_empty() {
         return;
     }
-    let (id, urls) = (node.ids().1, doctor::quote(&urls.join(",")));
+    let (id, urls) = (node.ids().1, shell_word(urls.join(",")));
     tracing::warn!(
         "registered-peer-urls[]" = telemetry::json_strings(registered(&node)),
         command = format!("etcdctl member update {id} --peer-urls={urls}"),

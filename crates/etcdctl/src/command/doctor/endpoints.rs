@@ -1,7 +1,8 @@
 //! Examines URLs rather than members: the certificate of each, and whether it hangs.
 
 use client::contact::{self, Contact};
-use doctor::{Presented, quote};
+use display::shell_word;
+use doctor::Presented;
 use proto::oxetcd::v1::Certificate;
 use std::time::SystemTime;
 
@@ -47,6 +48,6 @@ pub fn connection_flags(context: &Context, dialer: &Dialer) -> String {
         ("user", dialer.config.user.as_ref().map(|user| user.name.clone())),
     ]);
     let flags = flags.filter(|(name, _)| !is_in_environment(name));
-    let flags = flags.filter_map(|(name, value)| Some(format!("--{name}={}", quote(&value?))));
+    let flags = flags.filter_map(|(name, value)| Some(format!("--{name}={}", shell_word(value?))));
     flags.collect::<Vec<_>>().join(" ")
 }
