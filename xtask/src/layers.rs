@@ -23,6 +23,7 @@ const LAYERS: [&[&str]; 10] = [
         "fitness",
         "audit",
         "jobs",
+        "data-dir",
     ],
     &["backend", "snap", "service", "kv-cli"],
     &["mvcc", "lease", "auth", "membership"],

@@ -35,8 +35,6 @@ mod records;
 mod rows;
 pub mod schema;
 mod sizes;
-pub mod state_file;
-pub mod stored_format;
 mod view;
 
 pub use backend::{Backend, CommittedSnapshot, Savepoint, SnapshotRequestId};

@@ -3,9 +3,9 @@
 use backend::{Committer, DefragProgress};
 use cli::{Arguments, Spec, flags, human_size};
 use env::RealDisk;
-use offline::data_dir::MemberDir;
 use offline::error::{Result, failure};
 use offline::lock;
+use offline::member_dir::MemberDir;
 use offline::progress::{Progress, catch_interrupts, check_interrupt};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use cli::{Arguments, Flag};
-use offline::data_dir::MemberDir;
 use offline::error::Result;
+use offline::member_dir::MemberDir;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;

@@ -2,9 +2,9 @@
 
 use cli::{Arguments, Flag, Spec, Table, flags};
 use mvcc::{KvHash, Store};
-use offline::data_dir::open_with_checksums;
 use offline::database::Database;
 use offline::error::Result;
+use offline::member_dir::open_with_checksums;
 use offline::progress::Progress;
 use offline::restore::wal_tail;
 

@@ -4,9 +4,9 @@ use backend::Bucket;
 use backend::schema::storage_version;
 use cli::failure::Failure;
 use cli::{Arguments, Spec, Table, human_size};
-use offline::data_dir::open_with_checksums;
 use offline::database::{Database, Summary};
 use offline::error::Result;
+use offline::member_dir::open_with_checksums;
 use offline::progress::Progress;
 use offline::restore::wal_tail;
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use backup::layout::{Choice, Timeline};
 use backup::newest::Listing;
+use data_dir::Paths;
 use env::Clock;
 use futures_util::future::BoxFuture;
 use membership::Member;
-use node::data_dir::Paths;
 use serde::{Deserialize, Serialize};
 use types::ClusterId;
 

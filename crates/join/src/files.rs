@@ -6,9 +6,9 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use backend::state_file::StateFile;
+use data_dir::Paths;
+use data_dir::state_file::StateFile;
 use env::Disk;
-use node::data_dir::Paths;
 use types::MemberId;
 
 /// The subdirectory of the snapshot and WAL directories in which a restore is built.
@@ -80,8 +80,8 @@ fn move_files(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use data_dir::sync_names;
     use env::OpenMode;
-    use node::data_dir::sync_names;
     use simenv::SimDisk;
 
     use super::*;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use data_dir::Paths;
 use futures_util::future::BoxFuture;
 use membership::{InitialCluster, Url};
-use node::data_dir::Paths;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{MemberAddResponse, MemberListResponse, StatusResponse};
 use types::MemberId;

@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use data_dir::Paths;
 use env::Disk;
 use futures_util::future::join_all;
 use membership::{InitialCluster, Member};
-use node::data_dir::{self, Paths};
 use node::peer_api::{Method, Network, PeerRequest};
 use node::{ClusterState, Node, Options};
 use proto::error::Error as EtcdError;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use backend::state_file::{Error, StateFile, StateFiles};
+use data_dir::state_file::{Error, StateFile, StateFiles};
 use membership::Member;
 use node::Admission;
 use serde::{Deserialize, Serialize};

@@ -6,10 +6,10 @@ use std::time::Duration;
 use backup::Catalog;
 use backup::layout::{Choice, Timeline};
 use backup::newest::{self, CLOCK_DIFFERENCE_MS, Listing};
+use data_dir::Paths;
 use display::shell_word;
 use env::Monotonic;
 use membership::Member;
-use node::data_dir::Paths;
 
 use crate::backup::{Backup, Holding};
 use crate::decide::Identity;

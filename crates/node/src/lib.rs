@@ -13,7 +13,6 @@
 //! sync.
 
 // Foundations.
-pub mod data_dir;
 pub mod next_start;
 pub mod peer_api;
 mod runtime;

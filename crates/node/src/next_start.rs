@@ -3,13 +3,12 @@
 
 use std::path::Path;
 
+use data_dir::Paths;
 use env::{Disk, Lock, OpenMode};
 use proto::version::{V3_5, Version};
 use snap::SnapName;
 use types::Index;
 use wal::SegmentName;
-
-use crate::data_dir::Paths;
 
 /// Why the next start would not find the member's log, given the cluster's version.
 pub fn wal_error(disk: &dyn Disk, paths: &Paths, version: Option<Version>) -> Option<String> {

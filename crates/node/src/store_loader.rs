@@ -13,10 +13,9 @@ use std::thread::{Builder, JoinHandle};
 
 use backend::index_file::{self, IndexFile};
 use backend::{Backend, Committed};
+use data_dir::Paths;
 use env::Disk;
 use mvcc::{IndexBatch, IndexBuilder, Restored, Scanned, Store};
-
-use crate::data_dir::Paths;
 
 /// A smaller database is loaded by the caller. That keeps the simulator on one thread.
 const BACKGROUND_BYTES_MIN: u64 = 16 << 20;

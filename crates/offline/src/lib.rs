@@ -9,11 +9,11 @@
 
 pub mod access;
 pub mod continuous;
-pub mod data_dir;
 pub mod database;
 pub mod digest;
 pub mod error;
 pub mod lock;
+pub mod member_dir;
 pub mod origin;
 pub mod progress;
 pub mod raft_log;

@@ -2,10 +2,10 @@
 //! store already had (`docs/formats/side-files.md`).
 
 use backend::schema::member;
-use backend::state_file::{Error, StateFile, StateFiles};
 use backend::{Bucket, Committed};
 use backup::layout::Timeline;
 use backup::upload::Settings;
+use data_dir::state_file::{Error, StateFile, StateFiles};
 use env::Disk;
 use std::path::Path;
 

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use config::Config;
+use data_dir::Paths;
 use env::Disk;
 use httpd::{Address, Security};
-use node::data_dir::Paths;
 use offline::restore::note;
 use proto::oxetcd::v1::listener::Kind;
 use proto::oxetcd::v1::{

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use auth::password::Cost;
 use config::{AutoCompaction, ClusterState, Config, Discovery, MaxClusterVersion, Quota};
+use data_dir::Paths;
 use env::{Disk, RealClock};
 use membership::InitialCluster;
 use node::Keep;
 use node::Retention;
-use node::data_dir::Paths;
 use node::peer_api::Network;
 use node::{Member, Node, Options, Settings};
 use peer::Transport;
@@ -22,7 +22,7 @@ use crate::{Error, StartError, memory, startup_log, threads};
 
 /// Whether the member has no WAL yet.
 pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
-    node::data_dir::is_first_start(disk, &Paths::new(&config.data_dir, config.wal_dir.as_deref()))
+    data_dir::is_first_start(disk, &Paths::new(&config.data_dir, config.wal_dir.as_deref()))
 }
 
 /// Starts the member and its peer transport, which runs in `peer_runtime`. Blocks the calling thread
@@ -87,7 +87,7 @@ pub async fn start(
 async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, StartError> {
     if is_first_start(config, disk) {
         // A registration cannot be taken back, so an unusable data directory has to fail first.
-        node::data_dir::create_root(disk, &config.data_dir).map_err(node::Error::DataDir)?;
+        data_dir::create_root(disk, &config.data_dir).map_err(node::Error::DataDir)?;
         return Ok(Box::pin(discovery::join(config)).await?);
     }
     if !matches!(config.discovery, Some(Discovery::Srv { .. })) {

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use backend::state_file::{StateFile, StateFiles};
+use data_dir::state_file::{StateFile, StateFiles};
 use env::Disk;
 use node::Node;
 use offline::restore::alarms;

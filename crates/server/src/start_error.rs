@@ -1,7 +1,5 @@
 //! Failed starts, with the causes that a caller can tell apart.
 
-use node::data_dir;
-
 use crate::Error;
 
 /// A failed start.

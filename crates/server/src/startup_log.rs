@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use config::{AutoCompaction, Build, ClusterState, Config, Discovery, ETCD_VERSION, Quota};
+use data_dir::Paths;
 use env::Disk;
 use go_format::GoDuration;
 use membership::Url;
-use node::data_dir::Paths;
 use telemetry::json_strings;
 
 /// How etcd 3.7 treats v2 API data, regardless of the flag.

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backend::Bucket;
+use data_dir::Paths;
 use env::{Disk as _, Monotonic, Rng as _, SeededRng};
-use node::data_dir::Paths;
 use node::{MaxClusterVersion, Node, Options};
 use simenv::{Crash, SimDisk};
 use types::RecordKey;

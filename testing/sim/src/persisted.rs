@@ -2,8 +2,8 @@
 //!
 //! Independent of acknowledged writes, which in a multi-member cluster may be on other members.
 
+use data_dir::Paths;
 use env::Disk as _;
-use node::data_dir::Paths;
 use proto::walpb;
 use simenv::SimDisk;
 use types::Index;

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use data_dir::Paths;
 use env::{Rng as _, SeededRng};
 use node::Retention;
-use node::data_dir::Paths;
 use node::{Checks, Limits, Options, Settings, WatchLimits};
 
 use crate::backups::BackupFlags;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use api::Server;
 use apply::Quota;
+use data_dir::Paths;
 use env::{RealClock, RealDisk};
 use node::Env;
-use node::data_dir::Paths;
 use node::peer_api::Alone;
 use node::stepped::{SteppedNode, Worker};
 use proto::authpb::{Permission, permission::Type};

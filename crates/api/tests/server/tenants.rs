@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use api::{Quotas, Server};
+use data_dir::Paths;
 use env::{RealClock, RealDisk};
 use flow::quota::{Limits, Quota};
 use mvcc::UsageScan;
 use node::Env;
-use node::data_dir::Paths;
 use node::peer_api::Alone;
 use node::stepped::{SteppedNode, Worker};
 use proto::authpb::{Permission, permission::Type};

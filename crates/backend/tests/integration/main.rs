@@ -8,5 +8,4 @@ mod failpoints;
 mod golden;
 mod model;
 mod schema;
-mod state_file;
 mod support;

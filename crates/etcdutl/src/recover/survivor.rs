@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use apply::{Replayed, snapshot_data};
-use backend::state_file::StateFile;
+use data_dir::state_file::StateFile;
 use env::RealDisk;
 use go_format::quote;
 use membership::Cluster;
-use offline::data_dir::{MemberDir, open_with_checksums};
 use offline::database::Database;
 use offline::error::{IoContext as _, Result, failure};
+use offline::member_dir::{MemberDir, open_with_checksums};
 use offline::progress::Progress;
 use offline::raft_log::{RaftLog, Subject};
 use proto::etcdserverpb::Metadata;

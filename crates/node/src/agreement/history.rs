@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use apply::View;
-use backend::state_file::{StateFile, StateFiles};
+use data_dir::state_file::{StateFile, StateFiles};
 use env::Monotonic;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;

@@ -29,7 +29,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use apply::{DigestLog, View};
-use backend::state_file::{self, StateFile, StateFiles};
+use data_dir::Paths;
+use data_dir::state_file::{self, StateFile, StateFiles};
 use env::{Monotonic, WallTime};
 use fitness::Admission;
 use jobs::{Job, JobSpec};
@@ -40,7 +41,6 @@ use telemetry::{Kind, Registry};
 use tokio::sync::Notify;
 use types::{Index, MemberId, Term, locked};
 
-use crate::data_dir::Paths;
 use crate::error::Error;
 use crate::options::Options;
 use crate::pipeline::{Lifecycle, Owners, Queues};

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use backend::state_file::StateFile;
+use data_dir::state_file::StateFile;
 use env::Monotonic;
 use fitness::Admission;
 use jobs::Job;

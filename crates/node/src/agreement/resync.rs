@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use backend::state_file::{StateFile, StateFiles};
+use data_dir::state_file::{StateFile, StateFiles};
 use membership::history::Resync;
 use proto::error::{Code, Status};
 use proto::oxetcd::v1::{ResyncRequest, ResyncResponse};

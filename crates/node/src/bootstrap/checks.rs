@@ -1,6 +1,6 @@
 //! Checks that a recovered member may run in its cluster.
 
-use backend::state_file::StateFile;
+use data_dir::state_file::StateFile;
 use raft::Storage as _;
 use types::Index;
 

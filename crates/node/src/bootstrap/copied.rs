@@ -7,12 +7,12 @@
 use std::path::PathBuf;
 
 use backend::Bucket;
-use backend::state_file::StateFile;
+use data_dir::Paths;
+use data_dir::state_file::StateFile;
 use env::Disk;
 use membership::Member;
 use types::Index;
 
-use crate::data_dir::Paths;
 use crate::error::Error;
 use crate::options::Options;
 

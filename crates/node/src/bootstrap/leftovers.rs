@@ -4,12 +4,12 @@
 //! them. They are recognized by content alone: the log is as a restore wrote it, and a file records
 //! what cannot happen to such a log. A defragmentation, a copy or a run of Go never leads back to that log.
 
-use backend::state_file::{StateFile, StateFiles};
+use data_dir::Paths;
+use data_dir::state_file::{StateFile, StateFiles};
 use env::Disk;
 use membership::history::Record;
 use proto::raftpb::HardState;
 
-use crate::data_dir::Paths;
 use crate::error::Error;
 
 /// The term of a restore's hard state. Every election has a later one.

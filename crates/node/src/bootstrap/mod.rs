@@ -51,7 +51,6 @@ use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};
 use wal::Wal;
 
-use crate::data_dir;
 use crate::database;
 use crate::environment::Env;
 use crate::error::Error;

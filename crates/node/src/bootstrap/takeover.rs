@@ -15,15 +15,14 @@
 
 use apply::{Applier, Waiter};
 use backend::schema::compact_revision;
-use backend::state_file::StateFile;
 use backend::{Backend, Bucket, Committer};
 use bytes::Bytes;
+use data_dir::state_file::StateFile;
 use proto::raftpb::{Snapshot, SnapshotMetadata};
 use types::{Index, RecordKey, Revision};
 use wal::Wal;
 
 use super::{BootContext, Booted, replay};
-use crate::data_dir;
 use crate::database;
 use crate::error::Error;
 use crate::pipeline::wal::record_of;

@@ -11,8 +11,6 @@ use backend::schema::migration::PlanError;
 use proto::version::Version;
 use types::{ClusterId, Index, MemberId};
 
-use crate::data_dir;
-
 /// The advice for a member that has lost its data.
 const REJOIN: &str = "run `etcdctl member remove` and `etcdctl member add`, then start it with an \
                       empty data directory and --initial-cluster-state=existing; or only empty the \
@@ -27,7 +25,7 @@ pub enum Error {
     #[error(transparent)]
     Backend(#[from] backend::Error),
     #[error(transparent)]
-    StateFile(#[from] backend::state_file::Error),
+    StateFile(#[from] data_dir::state_file::Error),
     #[error(transparent)]
     Wal(#[from] wal::Error),
     #[error(transparent)]

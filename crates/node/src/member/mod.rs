@@ -88,7 +88,7 @@ pub async fn open(
     let assembled = Box::pin(assemble(&env, registry, options)).await;
     let Assembled { node, owners, drivers } =
         assembled.inspect_err(|error| copied::log_way_out(&*env.disk, options, error))?;
-    crate::data_dir::record_format(&*env.disk, &options.paths);
+    data_dir::record_format(&*env.disk, &options.paths);
     copied::stamp(&*env.disk, &options.paths);
     let threads = Threads::start(drivers, &owners).map_err(|source| {
         // Stops the threads that have started.

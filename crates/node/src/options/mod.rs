@@ -8,11 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use data_dir::Paths;
 use membership::Url;
 use proto::version::{self, Version};
 use tokio::sync::SetOnce;
-
-use crate::data_dir::Paths;
 
 /// The response to a member's own `MemberAdd`. A lagging peer could still list the member that had
 /// the same peer URLs before, so the ID must not be looked up by URL.

@@ -2,11 +2,11 @@
 //!
 //! A repair restarts the member and its metrics, so the counts are stored.
 
-use backend::state_file::StateFile;
+use data_dir::Paths;
+use data_dir::state_file::StateFile;
 use env::Disk;
 use telemetry::Registry;
 
-use crate::data_dir::Paths;
 use crate::error::{CorruptFile, Error};
 use crate::options::Options;
 

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use apply::snapshot_data;
-use backend::state_file::StateFile;
 use backend::{Committer, Generation, Sizes};
+use data_dir::Paths;
+use data_dir::state_file::StateFile;
 use env::Disk;
 use membership::Store as Members;
 use proto::raftpb::Snapshot;
 use snap::Snapshots;
 use types::{Index, MemberId, Term};
 
-use crate::data_dir::Paths;
 use crate::database::{self, Loaded};
 use crate::error::Error;
 use crate::options::Options;

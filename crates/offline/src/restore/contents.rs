@@ -15,9 +15,9 @@ use std::path::Path;
 use types::{RecordKey, Revision};
 
 use super::cluster::{NewCluster, TERM};
-use crate::data_dir::MemberDir;
 use crate::database::{Database, Summary};
 use crate::error::{IoContext as _, Result, failure};
+use crate::member_dir::MemberDir;
 use crate::progress::Progress;
 
 /// The bytes to copy between updates of the progress bar.

@@ -1,13 +1,13 @@
 //! The file `member/restored-from`: when and from which point the directory was restored. It is only
 //! displayed.
 
-use backend::state_file::{StateFile, StateFiles};
 use backup::layout::format_time;
+use data_dir::state_file::{StateFile, StateFiles};
 use env::Disk;
 use std::path::Path;
 
-use crate::data_dir::MemberDir;
 use crate::error::Result;
+use crate::member_dir::MemberDir;
 
 /// Writes the file of a staged member.
 pub fn record(member: &MemberDir, now_ms: u64, point: &str) -> Result<()> {

@@ -16,13 +16,13 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::data_dir::MemberDir;
 use crate::error::{IoContext as _, Result, failure};
+use crate::member_dir::MemberDir;
 
 /// Appended to the name of a directory that is being built.
 const EXTENSION: &str = "restoring";
 /// The only file of a member that waits to join.
-const JOIN_RECORD: &str = backend::state_file::StateFile::Join.name();
+const JOIN_RECORD: &str = data_dir::state_file::StateFile::Join.name();
 
 /// Where the restored member goes.
 pub struct Destination {

@@ -10,9 +10,9 @@ use types::Index;
 
 use super::cluster::NewCluster;
 use super::state::{State, without_foreign};
-use crate::data_dir::MemberDir;
 use crate::database::{Database, Summary};
 use crate::error::{Result, failure};
+use crate::member_dir::MemberDir;
 use crate::progress::{Progress, check_interrupt};
 use crate::raft_log::{RaftLog, Subject};
 

@@ -7,10 +7,10 @@ mod restore;
 use std::sync::Arc;
 
 use config::{Config, Join, RestoreFromBackup};
+use data_dir::Paths;
 use env::{Disk, RealClock};
 use join::{Joiner, Policy};
 use membership::{InitialCluster, Url};
-use node::data_dir::Paths;
 use node::peer_api::Network;
 use node::{ClusterState, JobSpec, Node, Options};
 use telemetry::Registry;
@@ -82,7 +82,7 @@ pub async fn prepare(
     network: &Arc<dyn Network>,
     options: &mut Options,
 ) -> Result<(), StartError> {
-    if node::data_dir::is_first_start(&**disk, &options.paths) {
+    if data_dir::is_first_start(&**disk, &options.paths) {
         if options.force_new_cluster {
             let dir = options.paths.wal.display();
             return Err(StartCause::DataDir.of(Error::Start(format!(

@@ -1,9 +1,9 @@
 //! Chooses between member and proxy, by the data directory first and the flags second.
 
 use config::{Config, Discovery, ProxyMode};
+use data_dir::Kind;
 use discovery::ServiceError;
 use env::Disk;
-use node::data_dir::{self, Kind};
 
 use crate::{Error, StartCause, StartError};
 

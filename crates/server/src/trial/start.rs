@@ -6,9 +6,9 @@ use std::path::Path;
 
 use auth::TokenProvider;
 use config::{Config, LogOutput};
+use data_dir::Paths;
 use env::Disk;
 use node::Node;
-use node::data_dir::Paths;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 
 use crate::go_error_text;

@@ -178,7 +178,7 @@ fn transport(folder: &std::path::Path, registry: telemetry::Registry) -> peer::O
 fn options(data: PathBuf) -> Options {
     Options {
         name: "m1".to_owned(),
-        paths: node::data_dir::Paths::new(&data, None),
+        paths: data_dir::Paths::new(&data, None),
         initial_cluster: "m1=http://127.0.0.1:2380".to_owned(),
         peer_urls: vec!["http://127.0.0.1:2380".parse().expect("a URL")],
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],

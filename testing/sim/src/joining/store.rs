@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use backup::layout::{Choice, Timeline};
 use backup::newest::Listing;
+use data_dir::Paths;
 use env::Disk;
 use join::{BackupStore, Built};
 use membership::Url;
-use node::data_dir::Paths;
 use offline::continuous::restore_newest;
 use offline::error::Result;
 use offline::restore::NewCluster;

@@ -1,6 +1,6 @@
 //! A database is never ahead of its WAL, even if its member has applied more than it has synced.
 
-use node::data_dir::Paths;
+use data_dir::Paths;
 use simenv::SimDisk;
 
 use crate::persisted::Persisted;

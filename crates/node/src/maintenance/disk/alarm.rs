@@ -7,7 +7,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use backend::state_file::{self, StateFile, StateFiles};
+use data_dir::state_file::{self, StateFile, StateFiles};
 use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use tokio::sync::Mutex;

@@ -16,6 +16,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use data_dir::Paths;
 use env::Disk;
 use fitness::{Volume, allowance_of, tombstone_bytes};
 use jobs::{Job, JobSpec};
@@ -29,7 +30,6 @@ use self::alarm::Claim;
 use self::backup_hold::BackupHold;
 use self::trim::Trims;
 use super::MaintenanceService;
-use crate::data_dir::Paths;
 use crate::options::Options;
 use crate::pipeline::apply::ApplyEvent;
 use crate::state::{Allowance, DiskSpace, Standing};

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use backend::state_file::StateFile;
+use data_dir::Paths;
+use data_dir::state_file::StateFile;
 use env::Monotonic;
 use types::{MemberId, Term};
 
-use crate::data_dir::Paths;
 use crate::error::Error;
 use crate::pipeline::{Lifecycle, Owners};
 use crate::state::{Context, PublishedState};

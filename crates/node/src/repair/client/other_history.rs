@@ -6,12 +6,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use backend::state_file::StateFile;
+use data_dir::Paths;
+use data_dir::state_file::StateFile;
 use env::Disk;
 use types::{ClusterId, MemberId};
 
 use super::{LocalCopy, RepairClient};
-use crate::data_dir::{self, Paths};
 use crate::error::Error;
 
 /// What `wal::replace` appends to the names of the old segments.

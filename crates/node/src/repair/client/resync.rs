@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use backend::state_file::StateFile;
+use data_dir::state_file::StateFile;
 use proto::raftpb::HardState;
 use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Identity;
+use data_dir::Paths;
 use env::{Disk, RealClock, RealDisk};
 use harness::poll::{DEADLINE, until_async};
-use node::data_dir::Paths;
 use node::peer_api::Network;
 use node::{Member, Node, Options, Settings};
 use proto::error::Status;

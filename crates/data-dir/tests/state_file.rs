@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use backend::state_file::StateFile::{Diverged, Origin, Repairs};
-use backend::state_file::StateFiles;
+use data_dir::state_file::StateFile::{Diverged, Origin, Repairs};
+use data_dir::state_file::StateFiles;
 use simenv::{Fault, Operation, SimDisk};
 
 fn files(disk: &SimDisk) -> StateFiles<'_> {

@@ -1,7 +1,7 @@
 //! The layout of a data directory, and the steps before and after its database is modified.
 
-use backend::state_file::StateFile;
-use backend::state_file::StateFiles;
+use data_dir::state_file::StateFile;
+use data_dir::state_file::StateFiles;
 use env::RealDisk;
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
@@ -37,7 +37,7 @@ impl MemberDir {
 
     /// Fails if a newer release has written the directory in a format that this one lacks.
     pub fn checked(self) -> Result<Self> {
-        backend::stored_format::check(&RealDisk, &self.0).map_err(failure)?;
+        data_dir::stored_format::check(&RealDisk, &self.0).map_err(failure)?;
         Ok(self)
     }
 

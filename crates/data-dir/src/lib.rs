@@ -1,12 +1,15 @@
 //! The data directory: its layout, its detection and its creation.
 
+pub mod state_file;
+pub mod stored_format;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
-use backend::state_file::StateFiles;
-use backend::stored_format;
 use env::{Disk, OpenMode};
 use types::Index;
+
+use crate::state_file::StateFiles;
 
 /// The subdirectory of a member.
 const MEMBER: &str = "member";
@@ -44,12 +47,12 @@ impl Paths {
         StateFiles::new(disk, self.member())
     }
 
-    pub(crate) fn member(&self) -> &Path {
+    pub fn member(&self) -> &Path {
         self.snap.parent().unwrap_or(&self.data)
     }
 
     /// Where the database is kept that the one at `successor` replaces.
-    pub(crate) fn kept_database(&self, successor: Index) -> PathBuf {
+    pub fn kept_database(&self, successor: Index) -> PathBuf {
         self.snap.with_file_name(format!("db.replaced-{successor}"))
     }
 
@@ -173,7 +176,7 @@ pub fn sync_names(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
 
 /// Stores the directory's format number. A failure is only logged, since a member must also start on
 /// a full disk.
-pub(crate) fn record_format(disk: &dyn Disk, paths: &Paths) {
+pub fn record_format(disk: &dyn Disk, paths: &Paths) {
     if let Err(error) = stored_format::record(disk, &paths.data.join(MEMBER)) {
         tracing::warn!(%error, "failed to store the format number; the next start tries again");
     }
