@@ -525,28 +525,34 @@ impl Config {
         Duration::from_secs(5) + 2 * ticks * self.heartbeat
     }
 
+    /// The locations of the member's files.
+    #[must_use]
+    pub fn paths(&self) -> data_dir::Paths {
+        data_dir::Paths::new(&self.data_dir, self.wal_dir.as_deref())
+    }
+
     /// `<data-dir>/member`.
     #[must_use]
     pub fn member_dir(&self) -> PathBuf {
-        self.data_dir.join("member")
+        self.paths().member().to_path_buf()
     }
 
     /// The WAL directory.
     #[must_use]
     pub fn wal_path(&self) -> PathBuf {
-        self.wal_dir.clone().unwrap_or_else(|| self.member_dir().join("wal"))
+        self.paths().wal
     }
 
     /// The directory of the snapshots and the database file.
     #[must_use]
     pub fn snap_dir(&self) -> PathBuf {
-        self.member_dir().join("snap")
+        self.paths().snap
     }
 
     /// The database file.
     #[must_use]
     pub fn backend_path(&self) -> PathBuf {
-        self.snap_dir().join("db")
+        self.paths().database()
     }
 }
 

@@ -1,79 +1,26 @@
 //! The data directory: its layout, its detection and its creation.
+//!
+//! `paths` names everything in it, [`state_file`] reads and writes the small files in `member`, and
+//! [`stored_format`] guards the format number. The crates `wal`, `snap` and `backend` own the contents
+//! of the large files, and number their own segments, snapshots and temporary files.
+//!
+//! Invariant: no other product crate spells out the layout.
 
+mod paths;
 pub mod state_file;
 pub mod stored_format;
+
+pub use paths::{
+    DATABASE_FILE, MemberDir, Paths, RESTORING_EXTENSION, auto_tls_dir, proxy_cluster_file,
+    proxy_dir,
+};
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use env::{Disk, OpenMode};
-use types::Index;
 
-use crate::state_file::StateFiles;
-
-/// The subdirectory of a member.
-const MEMBER: &str = "member";
-/// The subdirectory of a v2 proxy.
-const PROXY: &str = "proxy";
-/// The subdirectory in which `etcdutl` builds a member.
-const RESTORING: &str = "member.restoring";
-
-/// The locations of a member's files.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Paths {
-    /// `--data-dir`.
-    pub data: PathBuf,
-    /// The WAL: `--wal-dir`, or else `member/wal`.
-    pub wal: PathBuf,
-    /// Snapshots and the database: `member/snap`.
-    pub snap: PathBuf,
-}
-
-impl Paths {
-    /// The layout under a data directory, with an optional separate WAL directory.
-    #[must_use]
-    pub fn new(data: &Path, wal: Option<&Path>) -> Self {
-        let member = data.join(MEMBER);
-        Self {
-            data: data.to_path_buf(),
-            wal: wal.map_or_else(|| member.join("wal"), Path::to_path_buf),
-            snap: member.join("snap"),
-        }
-    }
-
-    /// The small files in `member`.
-    #[must_use]
-    pub fn state_files<'a>(&'a self, disk: &'a dyn Disk) -> StateFiles<'a> {
-        StateFiles::new(disk, self.member())
-    }
-
-    pub fn member(&self) -> &Path {
-        self.snap.parent().unwrap_or(&self.data)
-    }
-
-    /// Where the database is kept that the one at `successor` replaces.
-    pub fn kept_database(&self, successor: Index) -> PathBuf {
-        self.snap.with_file_name(format!("db.replaced-{successor}"))
-    }
-
-    /// The file with the database's page checksums.
-    #[must_use]
-    pub fn checksums(&self) -> PathBuf {
-        self.snap.with_file_name("db.sums")
-    }
-
-    /// The file from which a start loads the key index, the lease attachments and the free pages.
-    #[must_use]
-    pub fn index(&self) -> PathBuf {
-        self.snap.with_file_name("db.index")
-    }
-
-    /// The database file.
-    #[must_use]
-    pub fn database(&self) -> PathBuf {
-        self.snap.join("db")
-    }
-}
+use crate::paths::{FIXTURES, MEMBER, PROXY, RESTORING};
 
 /// What a data directory holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -114,7 +61,8 @@ pub enum Error {
     Format(#[from] stored_format::Error),
 }
 
-/// Detects what a data directory holds. A missing directory counts as empty.
+/// Detects what a data directory holds, like Go's `identifyDataDirOrDie`. A missing directory counts
+/// as empty.
 ///
 /// # Errors
 /// If it cannot be listed, holds both kinds of data, a newer format or only an unfinished restore.
@@ -127,14 +75,15 @@ pub fn identify(disk: &dyn Disk, data: &Path) -> Result<Kind, Error> {
             return Err(Error::Io { action: "list", path: data.to_path_buf(), source });
         }
     };
-    let has = |name| entries.iter().any(|entry| entry.is_dir && entry.name == name);
+
     for entry in &entries {
-        // Auto-TLS keeps its certificates in `fixtures`.
-        if ![MEMBER, PROXY, "fixtures"].contains(&&*entry.name) {
+        if ![MEMBER, PROXY, FIXTURES].contains(&&*entry.name) {
             tracing::warn!(filename = %entry.name, "data-dir" = %data.display(),
                 "found invalid file under data directory");
         }
     }
+
+    let has = |name| entries.iter().any(|entry| entry.is_dir && entry.name == name);
     match (has(MEMBER), has(PROXY)) {
         (true, true) => Err(Error::Both),
         (true, false) => Ok(Kind::Member),
@@ -162,7 +111,7 @@ pub fn sync_names(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
     names.dedup();
     for name in names {
         let Some(parent) = name.parent() else { continue };
-        let is_own = parent == paths.data || Some(parent) == paths.snap.parent();
+        let is_own = parent == paths.data || parent == paths.member();
         let synced =
             if is_own { disk.sync_dir(parent) } else { disk.sync_dir_if_permitted(parent) };
         synced.map_err(|source| Error::Io {
@@ -177,15 +126,9 @@ pub fn sync_names(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
 /// Stores the directory's format number. A failure is only logged, since a member must also start on
 /// a full disk.
 pub fn record_format(disk: &dyn Disk, paths: &Paths) {
-    if let Err(error) = stored_format::record(disk, &paths.data.join(MEMBER)) {
+    if let Err(error) = stored_format::record(disk, paths.member()) {
         tracing::warn!(%error, "failed to store the format number; the next start tries again");
     }
-}
-
-/// Whether the member has no WAL yet, and will query its peers before it starts.
-#[must_use]
-pub fn is_first_start(disk: &dyn Disk, paths: &Paths) -> bool {
-    matches!(wal::exists(disk, &paths.wal), Ok(false))
 }
 
 /// Creates missing directories, private to the owner, and checks that each is writable. Like Go
@@ -194,7 +137,7 @@ pub fn is_first_start(disk: &dyn Disk, paths: &Paths) -> bool {
 /// # Errors
 /// [`Error::Io`].
 pub fn create(disk: &dyn Disk, paths: &Paths) -> Result<(), Error> {
-    let member = paths.data.join(MEMBER);
+    let member = paths.member().to_path_buf();
     let folders = [
         (&paths.data, "cannot access data directory: open"),
         (&paths.snap, "cannot write to snapshot directory: open"),

@@ -74,23 +74,42 @@ impl StateFile {
     }
 }
 
+/// An operation on a state file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Action {
+    LookFor,
+    Read,
+    Parse,
+    Write,
+    Remove,
+}
+
+impl Action {
+    const fn verb(self) -> &'static str {
+        match self {
+            Self::LookFor => "look for",
+            Self::Read => "read",
+            Self::Parse => "parse",
+            Self::Write => "write",
+            Self::Remove => "remove",
+        }
+    }
+}
+
 /// A failed operation on a state file.
 #[derive(Debug, thiserror::Error)]
-#[error("{action} {}: {source}", path.display())]
+#[error("{} {}: {source}", action.verb(), path.display())]
 pub struct Error {
-    action: &'static str,
+    action: Action,
     path: PathBuf,
     source: io::Error,
 }
 
 impl Error {
-    const LOOK_FOR: &str = "look for";
-    const PARSE: &str = "parse";
-
     /// Whether the file was read, but has invalid content. A retry does not help.
     #[must_use]
     pub fn is_malformed(&self) -> bool {
-        self.action == Self::PARSE
+        self.action == Action::Parse
     }
 
     /// Whether no file in the directory can be reached. A start reports that in Go's words when it
@@ -98,7 +117,7 @@ impl Error {
     #[must_use]
     pub fn is_dir_inaccessible(&self) -> bool {
         use io::ErrorKind::{InvalidFilename, NotADirectory, PermissionDenied};
-        self.action == Self::LOOK_FOR
+        self.action == Action::LookFor
             && matches!(self.source.kind(), InvalidFilename | NotADirectory | PermissionDenied)
     }
 }
@@ -131,7 +150,7 @@ impl<'a> StateFiles<'a> {
 
     /// Whether the file exists.
     pub fn has(self, file: StateFile) -> Result<bool, Error> {
-        self.attempt(Error::LOOK_FOR, file, |path| self.disk.exists(path))
+        self.attempt(Action::LookFor, file, |path| self.disk.exists(path))
     }
 
     /// The file's text; `None` if it does not exist.
@@ -148,14 +167,14 @@ impl<'a> StateFiles<'a> {
         if !self.has(file)? {
             return Ok(None);
         }
-        let bytes = self.attempt("read", file, |path| {
+        let bytes = self.attempt(Action::Read, file, |path| {
             let opened = self.disk.open(path, OpenMode::Read)?;
             let mut bytes = vec![0; opened.len()?.min(BYTES_MAX + 1) as usize];
             opened.read_exact_at(&mut bytes, 0).map(|()| bytes)
         })?;
         let text = str::from_utf8(&bytes).ok().filter(|text| text.len() as u64 <= BYTES_MAX);
         let corrupt = || io::Error::new(io::ErrorKind::InvalidData, "the file is corrupt");
-        self.attempt(Error::PARSE, file, |_| text.and_then(parse).map(Some).ok_or_else(corrupt))
+        self.attempt(Action::Parse, file, |_| text.and_then(parse).map(Some).ok_or_else(corrupt))
     }
 
     /// The first `N` lines, as decimal numbers. An earlier release may have written fewer lines, and
@@ -178,7 +197,7 @@ impl<'a> StateFiles<'a> {
 
     /// Creates or replaces the file atomically and durably.
     pub fn write(self, file: StateFile, text: &str) -> Result<(), Error> {
-        self.attempt("write", file, |path| {
+        self.attempt(Action::Write, file, |path| {
             let has_same_len = self.disk.metadata(path).is_ok_and(|it| it.len == text.len() as u64);
             if text.is_empty() {
                 self.disk.open(path, OpenMode::Truncate)?.sync_all()?;
@@ -199,7 +218,7 @@ impl<'a> StateFiles<'a> {
         if !self.has(file)? {
             return Ok(());
         }
-        self.attempt("remove", file, |path| {
+        self.attempt(Action::Remove, file, |path| {
             self.disk.remove_file(path)?;
             self.disk.sync_dir(self.member)
         })
@@ -213,7 +232,7 @@ impl<'a> StateFiles<'a> {
 
     fn attempt<T>(
         self,
-        action: &'static str,
+        action: Action,
         file: StateFile,
         operation: impl FnOnce(&Path) -> io::Result<T>,
     ) -> Result<T, Error> {

@@ -2,10 +2,11 @@
 
 use backend::{Committer, DefragProgress};
 use cli::{Arguments, Spec, flags, human_size};
+use data_dir::MemberDir;
 use env::RealDisk;
 use offline::error::{Result, failure};
 use offline::lock;
-use offline::member_dir::MemberDir;
+use offline::member_dir::OfflineMember as _;
 use offline::progress::{Progress, catch_interrupts, check_interrupt};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

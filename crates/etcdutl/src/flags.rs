@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use cli::{Arguments, Flag};
+use data_dir::MemberDir;
 use offline::error::Result;
-use offline::member_dir::MemberDir;
+use offline::member_dir::OfflineMember as _;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
@@ -33,5 +34,5 @@ pub fn path_flag(arguments: &Arguments, flag: Flag<Bytes>) -> Option<PathBuf> {
 
 /// The `member` directory in `--data-dir`, unless its format is too new.
 pub fn member_dir(arguments: &Arguments) -> Result<MemberDir> {
-    MemberDir(path_of(&arguments.get(DATA_DIR)).join("member")).checked()
+    MemberDir::inside(&path_of(&arguments.get(DATA_DIR))).checked()
 }

@@ -6,12 +6,13 @@
 use backup::{Target, newest};
 use cli::failure::{BAD_FEATURE, Failure};
 use cli::{Arguments, Format, Spec, flags};
+use data_dir::MemberDir;
 use kv_cli::{HEX, RangeWriter};
 use mvcc::{RangeStream, ReadView, Store};
 use offline::continuous::Restore;
 use offline::database::Database;
 use offline::error::{Result, failure};
-use offline::member_dir::{MemberDir, open_with_checksums};
+use offline::member_dir::open_with_checksums;
 use offline::progress::{Progress, catch_interrupts, check_interrupt};
 use offline::restore::{Staging, copy_verified, wal_tail};
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
@@ -109,7 +110,7 @@ fn database_path(path: PathBuf) -> Result<PathBuf> {
     let Some(directory) = path.canonicalize().ok().filter(|it| it.is_dir()) else {
         return Ok(path);
     };
-    let databases = [path.join("member"), path].map(|member| MemberDir(member).database());
+    let databases = [MemberDir::inside(&path), MemberDir(path)].map(|member| member.database());
     // Opening the file reports any other error.
     databases.into_iter().find(|database| database.try_exists().unwrap_or(true)).ok_or_else(|| {
         let directory = directory.display();

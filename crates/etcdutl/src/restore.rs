@@ -4,13 +4,14 @@
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
+use data_dir::MemberDir;
 use env::{Clock as _, RealClock, RealDisk};
 use membership::Url;
 use offline::database::{Database, Summary};
 use offline::digest;
 use offline::error::{Result, failure};
 use offline::lock;
-use offline::member_dir::MemberDir;
+use offline::member_dir::OfflineMember as _;
 use offline::origin::Origin;
 use offline::progress::catch_interrupts;
 use offline::restore::{self, Destination, NewCluster, Staging, wal_tail};

@@ -11,17 +11,9 @@ use data_dir::state_file::StateFile;
 use env::Disk;
 use types::MemberId;
 
-/// The subdirectory of the snapshot and WAL directories in which a restore is built.
-const STAGED: &str = "staged";
-
-/// Where a restore is built, on the file systems of its destination.
-pub fn staged(paths: &Paths) -> Paths {
-    Paths::new(&paths.snap.join(STAGED), Some(&paths.wal.join(STAGED).join("wal")))
-}
-
 /// Removes a restore that was not installed, or what its installation left.
 pub fn discard_staged(disk: &dyn Disk, paths: &Paths) -> io::Result<()> {
-    for dir in [paths.snap.join(STAGED), paths.wal.join(STAGED)] {
+    for dir in paths.staged_dirs() {
         if disk.exists(&dir)? {
             disk.remove_dir_all(&dir)?;
         }
@@ -31,7 +23,7 @@ pub fn discard_staged(disk: &dyn Disk, paths: &Paths) -> io::Result<()> {
 
 /// Moves the staged restore into place, its WAL last.
 pub fn install_staged(disk: &dyn Disk, paths: &Paths) -> io::Result<()> {
-    for (from, to) in directories(&staged(paths)).into_iter().zip(directories(paths)) {
+    for (from, to) in directories(&paths.staged()).into_iter().zip(directories(paths)) {
         move_files(disk, from, to)?;
     }
     discard_staged(disk, paths)
@@ -40,8 +32,8 @@ pub fn install_staged(disk: &dyn Disk, paths: &Paths) -> io::Result<()> {
 /// Moves the files of `member` to a data directory of their own, and returns it. Files on another
 /// file system go to a subdirectory of the same name there.
 pub fn set_aside(disk: &dyn Disk, paths: &Paths, member: MemberId) -> io::Result<PathBuf> {
-    let name = format!("removed-{member}");
-    let aside = Paths::new(&paths.data.join(&name), None);
+    let name = Paths::removed_name(member);
+    let aside = paths.removed(member);
     for (from, to) in directories(paths).into_iter().zip(directories(&aside)) {
         match move_files(disk, from, to) {
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {
@@ -54,7 +46,7 @@ pub fn set_aside(disk: &dyn Disk, paths: &Paths, member: MemberId) -> io::Result
 }
 
 fn directories(paths: &Paths) -> [&Path; 3] {
-    [paths.snap.parent().unwrap_or(&paths.data), &paths.snap, &paths.wal]
+    [paths.member(), &paths.snap, &paths.wal]
 }
 
 /// Durably moves all files but the record.
@@ -114,7 +106,7 @@ mod tests {
             let paths = Paths::new(Path::new("/data"), wal);
             let aside = Paths::new(Path::new("/data/removed-a"), None);
             assert_moves(&paths, &aside, |it| drop(set_aside(it, &paths, MemberId(10)).unwrap()));
-            assert_moves(&staged(&paths), &paths, |it| install_staged(it, &paths).unwrap());
+            assert_moves(&paths.staged(), &paths, |it| install_staged(it, &paths).unwrap());
         }
     }
 }

@@ -68,8 +68,7 @@ impl<'a> Restorer<'a> {
 
     /// Stages the point that was last examined. Returns the members of the backup's cluster.
     pub async fn build(&mut self, token: String) -> Result<Vec<Member>, String> {
-        let built =
-            self.backup.store.build(self.timeline(), files::staged(self.paths), token).await;
+        let built = self.backup.store.build(self.timeline(), self.paths.staged(), token).await;
         let built = built.map_err(|cause| self.failed(&cause))?;
         (self.holding, self.built) = (None, Some(built.cluster.get()));
         Ok(built.members)
@@ -137,11 +136,10 @@ impl<'a> Restorer<'a> {
         let absolute =
             |it: &Path| std::path::absolute(it).as_deref().unwrap_or(it).display().to_string();
         let pairs: Vec<String> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
-        let has_wal_dir = paths.wal != Paths::new(&paths.data, None).wal;
         let flags = [
             ("name", Some(name.clone())),
             ("data-dir", Some(absolute(&paths.data))),
-            ("wal-dir", has_wal_dir.then(|| absolute(&paths.wal))),
+            ("wal-dir", paths.has_separate_wal().then(|| absolute(&paths.wal))),
             ("initial-advertise-peer-urls", Some(peer_urls.join(","))),
             ("initial-cluster", Some(pairs.join(","))),
             ("identity-file", backup.identity_file.as_deref().map(absolute)),

@@ -60,6 +60,7 @@ mod member;
 pub mod stepped;
 
 pub use agreement::AgreementService;
+pub use bootstrap::is_first_start;
 pub use cluster::ClusterService;
 pub use environment::Env;
 pub use error::{Error, Stage, WalWriterError};

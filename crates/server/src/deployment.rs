@@ -65,7 +65,7 @@ impl Deployment {
             ignored_settings: config.file.iter().flat_map(|it| it.ignored().to_vec()).collect(),
             trials: None,
             disk: Arc::clone(disk),
-            paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
+            paths: config.paths(),
             force_new_cluster: config.force_new_cluster,
             unsafe_no_fsync: config.unsafe_no_fsync,
             backup: None,
@@ -171,8 +171,7 @@ impl api::Deployment for Deployment {
             trial.client_authorities = sides.next();
         }
         check.audit_log = self.audit_log.as_deref().map(AuditLog::report);
-        check.restored =
-            note::load(&*self.disk, &self.paths.data.join("member")).unwrap_or_default();
+        check.restored = note::load(&*self.disk, self.paths.member()).unwrap_or_default();
         check.data_dir = absolute(&self.paths.data);
         check.database_volume = Some(self.volume(&self.paths.snap));
         check.wal_volume = Some(self.volume(&self.paths.wal));

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use auth::password::Cost;
 use config::{AutoCompaction, ClusterState, Config, Discovery, MaxClusterVersion, Quota};
-use data_dir::Paths;
 use env::{Disk, RealClock};
 use membership::InitialCluster;
 use node::Keep;
@@ -22,7 +21,7 @@ use crate::{Error, StartError, memory, startup_log, threads};
 
 /// Whether the member has no WAL yet.
 pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
-    data_dir::is_first_start(disk, &Paths::new(&config.data_dir, config.wal_dir.as_deref()))
+    node::is_first_start(disk, &config.paths())
 }
 
 /// Starts the member and its peer transport, which runs in `peer_runtime`. Blocks the calling thread
@@ -156,7 +155,7 @@ fn options(config: &Config) -> Options {
     let unless_zero = |count, default| if count == 0 { default } else { count };
     Options {
         name: config.name.clone(),
-        paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
+        paths: config.paths(),
         initial_cluster: config.initial_cluster.clone(),
         peer_urls: config.advertise_peer_urls.clone(),
         listen_peer_urls: config.listen_peer_urls.clone(),

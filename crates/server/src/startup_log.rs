@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use config::{AutoCompaction, Build, ClusterState, Config, Discovery, ETCD_VERSION, Quota};
-use data_dir::Paths;
 use env::Disk;
 use go_format::GoDuration;
 use membership::Url;
@@ -20,7 +19,7 @@ pub const IS_UNOPTIMIZED: bool = cfg!(debug_assertions);
 /// Logs the settings. Call this before the member starts, because the line reports whether the
 /// member was already initialized.
 pub fn log(config: &Config, disk: &dyn Disk) {
-    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    let paths = config.paths();
     let was_started = has_segments(disk, &paths.wal);
     // An initialized member ignores these two flags.
     let (initial_cluster, token) = if was_started {
@@ -40,7 +39,7 @@ pub fn log(config: &Config, disk: &dyn Disk) {
         name = config.name,
         "data-dir" = %config.data_dir.display(),
         "wal-dir-dedicated" = config.wal_dir.as_deref().unwrap_or(Path::new("")).to_str(),
-        "member-dir" = paths.snap.parent().and_then(Path::to_str),
+        "member-dir" = paths.member().to_str(),
         "force-new-cluster" = config.force_new_cluster,
         "heartbeat-interval" = duration(config.heartbeat),
         "election-timeout" = duration(config.heartbeat.saturating_mul(election_ticks)),

@@ -166,7 +166,7 @@ fn effective_options(
 /// The directory, the hosts and the validity in years of one side's self-signed certificate.
 fn auto_tls_settings(config: &Config, side: &str, urls: &[Url]) -> (PathBuf, Vec<String>, u64) {
     let hosts = urls.iter().map(|url| url.hostname().to_owned()).collect();
-    (config.data_dir.join("fixtures").join(side), hosts, config.self_signed_cert_validity_years)
+    (data_dir::auto_tls_dir(&config.data_dir, side), hosts, config.self_signed_cert_validity_years)
 }
 
 fn check_peer_urls(options: &Options, urls: &[Url]) -> Result<(), Error> {

@@ -45,7 +45,8 @@ impl Unrestored {
         joiner: Option<&Joiner>,
     ) -> Option<Arc<Self>> {
         let (monitor, location) = (backup?.monitor(), Location::parse(&config.backup_url).ok()?);
-        let (disk, member_dir) = (Arc::clone(disk), config.data_dir.join("member"));
+        let disk = Arc::clone(disk);
+        let member_dir = config.member_dir();
         let is_new =
             joiner.map_or(config.cluster_state == ClusterState::New, Joiner::has_bootstrapped);
         if is_first_start && is_new && config.restore_from_backup == RestoreFromBackup::Unset {

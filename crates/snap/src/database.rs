@@ -104,7 +104,7 @@ impl Snapshots {
     pub fn install_database(&self, index: Index) -> Result<PathBuf> {
         let from = self.database(index)?;
         self.check_received(&from, index)?;
-        let to = self.dir.join("db");
+        let to = self.dir.join(data_dir::DATABASE_FILE);
         self.disk.rename(&from, &to).context("rename", &from)?;
         self.disk.sync_dir(&self.dir).context("sync", &self.dir)?;
         self.remove_receipts(|at| at == index)?;

@@ -22,12 +22,17 @@ struct Contents {
 pub struct ClusterFile {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
+    path: PathBuf,
 }
 
 impl ClusterFile {
     /// The file under `data_dir`. It need not exist.
     pub fn new(disk: Arc<dyn Disk>, data_dir: &Path) -> Self {
-        Self { disk, dir: data_dir.join("proxy") }
+        Self {
+            disk,
+            dir: data_dir::proxy_dir(data_dir),
+            path: data_dir::proxy_cluster_file(data_dir),
+        }
     }
 
     /// Creates `proxy/` if it is missing, which marks the data directory as a proxy's.
@@ -44,7 +49,7 @@ impl ClusterFile {
     /// `<data-dir>/proxy/cluster`.
     #[must_use]
     pub fn path(&self) -> PathBuf {
-        self.dir.join("cluster")
+        self.path.clone()
     }
 
     /// The stored peer URLs, at least one; `None` if there is no file.

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use apply::{Replayed, snapshot_data};
+use data_dir::MemberDir;
 use data_dir::state_file::StateFile;
 use env::RealDisk;
 use go_format::quote;
 use membership::Cluster;
 use offline::database::Database;
 use offline::error::{IoContext as _, Result, failure};
-use offline::member_dir::{MemberDir, open_with_checksums};
+use offline::member_dir::{OfflineMember as _, open_with_checksums};
 use offline::progress::Progress;
 use offline::raft_log::{RaftLog, Subject};
 use proto::etcdserverpb::Metadata;
@@ -68,7 +69,7 @@ impl Survivor {
     /// Verifies and reads a data directory; `None` if it has no entries.
     pub fn read(dir: &Path, timeout: Duration) -> Result<Option<Self>> {
         std::fs::read_dir(dir).context("open", dir)?;
-        let member = MemberDir(dir.join("member")).checked()?;
+        let member = MemberDir::inside(dir).checked()?;
         let has_wal = wal::exists(&RealDisk, &member.wal())?;
         let files = member.state_files();
         // A member that was found to have lost its data has forgotten what it acknowledged.

@@ -13,6 +13,7 @@ use env::{Clock, RealClock, RealDisk};
 use membership::{Attributes, Member};
 use offline::database::Database;
 use offline::error::{Result, failure};
+use offline::member_dir::OfflineMember as _;
 use offline::progress::{catch_interrupts, check_interrupt};
 use offline::raft_log::{RaftLog, Subject};
 use offline::restore::{Destination, Staging, add_entry, v2_member};

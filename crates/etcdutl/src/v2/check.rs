@@ -2,8 +2,8 @@
 //! same search for their warnings.
 
 use cli::{Arguments, Spec, flags, write_out};
+use data_dir::MemberDir;
 use offline::error::{Result, failure};
-use offline::member_dir::MemberDir;
 use offline::raft_log::{RaftLog, Subject};
 
 use crate::flags::{DATA_DIR, WAL_DIR, member_dir, path_flag};

@@ -155,7 +155,7 @@ fn relay(arguments: &Arguments) -> RelayConfig {
 
 fn auto_tls(arguments: &Arguments) -> Result<Option<(PathBuf, u64)>, String> {
     let directory =
-        path(arguments, flags::DATA_DIR).unwrap_or_default().join("fixtures").join("proxy");
+        data_dir::auto_tls_dir(&path(arguments, flags::DATA_DIR).unwrap_or_default(), "proxy");
     match (arguments.get(flags::AUTO_TLS), arguments.get(flags::SELF_SIGNED_CERT_VALIDITY)) {
         (false, _) => Ok(None),
         (true, 0) => {

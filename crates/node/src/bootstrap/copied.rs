@@ -8,7 +8,6 @@ use std::path::PathBuf;
 
 use backend::Bucket;
 use data_dir::Paths;
-use data_dir::state_file::StateFile;
 use env::Disk;
 use membership::Member;
 use types::Index;
@@ -18,7 +17,7 @@ use crate::options::Options;
 
 /// A file that is written only when the stored format changes.
 fn reference(paths: &Paths) -> PathBuf {
-    paths.member().join(StateFile::Format.name())
+    paths.format_file()
 }
 
 /// Marks the directory of a member that has started as the original.

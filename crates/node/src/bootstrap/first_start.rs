@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use apply::V2;
 use backend::{Backend, Committer};
+use data_dir::Paths;
+use env::Disk;
 use membership::{InitialCluster, InitialError, Member, Store as Members, Url};
 use proto::raftpb::ConfState;
 use proto::version::Version;
@@ -18,6 +20,12 @@ use super::{BootContext, Booted, encode_metadata};
 use crate::error::Error;
 use crate::options::{ClusterState, Settings};
 use crate::store_loader::StoreLoader;
+
+/// Whether the member has no WAL yet, and will query its peers before it starts.
+#[must_use]
+pub fn is_first_start(disk: &dyn Disk, paths: &Paths) -> bool {
+    matches!(wal::exists(disk, &paths.wal), Ok(false))
+}
 
 /// The `--initial-*` flags of a first start.
 pub(super) struct InitialFlags<'a> {

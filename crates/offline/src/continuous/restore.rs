@@ -2,6 +2,7 @@
 
 use backup::layout::{Point, format_time};
 use backup::{Catalog, Target};
+use data_dir::MemberDir;
 use env::RealDisk;
 use membership::Member;
 use std::path::Path;
@@ -12,7 +13,6 @@ use super::replay::{self, Replayed};
 use super::source::{Source, Unusable};
 use crate::database::{Database, Summary};
 use crate::error::Result;
-use crate::member_dir::MemberDir;
 use crate::origin::Origin;
 use crate::progress::Progress;
 use crate::restore::note;

@@ -3,13 +3,14 @@
 
 use backend::Bucket;
 use backend::schema::alarm;
+use data_dir::MemberDir;
 use data_dir::state_file::{self, StateFile, StateFiles};
 use proto::etcdserverpb::AlarmMember;
 use std::time::Duration;
 
 use crate::database::Database;
 use crate::error::Result;
-use crate::member_dir::MemberDir;
+use crate::member_dir::OfflineMember as _;
 
 /// Lists the alarms of a staged database, if it has any.
 pub(super) fn record(member: &MemberDir) -> Result<()> {

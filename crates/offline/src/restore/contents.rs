@@ -6,6 +6,7 @@ use backend::Bucket;
 use backend::schema::{cluster, compact_revision, consistent_index, member, term};
 use bolt::{Checksums, Writer};
 use bytes::Bytes;
+use data_dir::MemberDir;
 use env::RealDisk;
 use membership::Member;
 use std::fs::File;
@@ -17,7 +18,7 @@ use types::{RecordKey, Revision};
 use super::cluster::{NewCluster, TERM};
 use crate::database::{Database, Summary};
 use crate::error::{IoContext as _, Result, failure};
-use crate::member_dir::MemberDir;
+use crate::member_dir::OfflineMember as _;
 use crate::progress::Progress;
 
 /// The bytes to copy between updates of the progress bar.

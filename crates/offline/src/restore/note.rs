@@ -2,12 +2,13 @@
 //! displayed.
 
 use backup::layout::format_time;
+use data_dir::MemberDir;
 use data_dir::state_file::{StateFile, StateFiles};
 use env::Disk;
 use std::path::Path;
 
 use crate::error::Result;
-use crate::member_dir::MemberDir;
+use crate::member_dir::OfflineMember as _;
 
 /// Writes the file of a staged member.
 pub fn record(member: &MemberDir, now_ms: u64, point: &str) -> Result<()> {

@@ -7,6 +7,7 @@
 //! Invariant: only directories that this process created are removed, and those of a member that is
 //! still waiting to join, which hold no data.
 
+use data_dir::{MemberDir, RESTORING_EXTENSION};
 use env::{Disk as _, RealDisk};
 use go_format::quote;
 use std::fs::{self, DirBuilder};
@@ -17,10 +18,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::error::{IoContext as _, Result, failure};
-use crate::member_dir::MemberDir;
 
-/// Appended to the name of a directory that is being built.
-const EXTENSION: &str = "restoring";
 /// The only file of a member that waits to join.
 const JOIN_RECORD: &str = data_dir::state_file::StateFile::Join.name();
 
@@ -43,7 +41,8 @@ impl Destination {
     /// Like [`new`](Self::new), but the data directory may hold anything except a member.
     pub fn beside_other_files(data: (&str, PathBuf), wal: (&str, Option<PathBuf>)) -> Result<Self> {
         Self::checked(data, wal, |dir| {
-            Ok(fs::read_dir(dir)?.all(|entry| entry.is_ok_and(|it| it.file_name() != "member")))
+            let member = MemberDir::inside(dir);
+            Ok(fs::read_dir(dir)?.all(|entry| entry.is_ok_and(|it| it.path() != member.0)))
         })
     }
 
@@ -52,7 +51,7 @@ impl Destination {
         (wal_flag, wal): (&str, Option<PathBuf>),
         is_usable: fn(&Path) -> io::Result<bool>,
     ) -> Result<Self> {
-        let member = MemberDir(data.join("member"));
+        let member = MemberDir::inside(&data);
         let wal = wal.unwrap_or_else(|| member.wal());
         let quoted = |path: &Path| quote(path.as_os_str().as_bytes());
         let is_free = is_waiting(&member.0)
@@ -62,7 +61,7 @@ impl Destination {
         if !is_free {
             let mut message =
                 format!("{data_flag} {} not empty or could not be read", quoted(&data));
-            let staged = member.0.with_added_extension(EXTENSION);
+            let staged = member.0.with_added_extension(RESTORING_EXTENSION);
             if staged.exists() {
                 message += &format!(
                     ": {} is an unfinished restore; remove it, unless that restore is still running",
@@ -98,10 +97,13 @@ impl Staging {
     /// Creates the temporary directories.
     pub fn create(destination: &Destination) -> Result<Self> {
         let (member, wal) = (absolute(&destination.member.0)?, absolute(&destination.wal)?);
-        let staged_member = member.with_added_extension(EXTENSION);
+        let staged_member = member.with_added_extension(RESTORING_EXTENSION);
         let inside = wal.strip_prefix(&member).ok().map(|rest| staged_member.join(rest));
-        let separate =
-            if wal.is_dir() { wal.join(EXTENSION) } else { wal.with_added_extension(EXTENSION) };
+        let separate = if wal.is_dir() {
+            wal.join(RESTORING_EXTENSION)
+        } else {
+            wal.with_added_extension(RESTORING_EXTENSION)
+        };
         let mut staging = Self {
             wal: inside.clone().unwrap_or(separate),
             member: MemberDir(staged_member),

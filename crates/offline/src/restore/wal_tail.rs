@@ -4,6 +4,7 @@
 //! Invariant: the members of a new cluster start with equal data. The others may be restored from
 //! copies of the database alone, so the WAL is applied only for a cluster of one member.
 
+use data_dir::MemberDir;
 use proto::raftpb::Entry;
 use std::time::Duration;
 use types::Index;
@@ -12,7 +13,6 @@ use super::cluster::NewCluster;
 use super::state::{State, without_foreign};
 use crate::database::{Database, Summary};
 use crate::error::{Result, failure};
-use crate::member_dir::MemberDir;
 use crate::progress::{Progress, check_interrupt};
 use crate::raft_log::{RaftLog, Subject};
 

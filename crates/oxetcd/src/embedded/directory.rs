@@ -18,7 +18,7 @@ pub(super) fn lock(path: &Path) -> Result<Option<File>, ServerError> {
     let Ok(directory) = created.and_then(|()| File::open(path)) else { return Ok(None) };
     let is_held = |attempt| matches!(attempt, Err(TryLockError::WouldBlock));
     // An `etcd` process locks only the database.
-    let database = path.join("member/snap/db");
+    let database = data_dir::MemberDir::inside(path).database();
     for _ in 0..ATTEMPTS {
         if !is_held(directory.try_lock())
             && !File::open(&database).is_ok_and(|file| is_held(file.try_lock_shared()))

@@ -7,7 +7,6 @@ mod restore;
 use std::sync::Arc;
 
 use config::{Config, Join, RestoreFromBackup};
-use data_dir::Paths;
 use env::{Disk, RealClock};
 use join::{Joiner, Policy};
 use membership::{InitialCluster, Url};
@@ -39,7 +38,7 @@ pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner
         name: config.name.clone(),
         peer_urls: texts(&config.advertise_peer_urls),
         client_urls: texts(&config.advertise_client_urls),
-        paths: Paths::new(&config.data_dir, config.wal_dir.as_deref()),
+        paths: config.paths(),
         urls: join.urls.clone(),
         as_learner: join.as_learner,
         learners_max: config.max_learners,
@@ -82,7 +81,7 @@ pub async fn prepare(
     network: &Arc<dyn Network>,
     options: &mut Options,
 ) -> Result<(), StartError> {
-    if data_dir::is_first_start(&**disk, &options.paths) {
+    if node::is_first_start(&**disk, &options.paths) {
         if options.force_new_cluster {
             let dir = options.paths.wal.display();
             return Err(StartCause::DataDir.of(Error::Start(format!(

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use auth::TokenProvider;
 use config::{Config, LogOutput};
-use data_dir::Paths;
 use env::Disk;
 use node::Node;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
@@ -33,7 +32,7 @@ pub fn reload(config: &Config, disk: &dyn Disk) -> Result<(Config, String), Stri
 
 /// Why a start would fail to open the member's data or its listeners.
 pub fn errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
-    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    let paths = config.paths();
     let mut errors = Vec::new();
     for path in [&paths.data, &config.member_dir(), &paths.snap, &paths.wal, &paths.database()] {
         // An embedding program may provide a disk that the OS does not know.

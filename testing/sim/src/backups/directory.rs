@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backup::Target;
+use data_dir::MemberDir;
 use data_dir::Paths;
 use env::{Disk, OpenMode, RealDisk};
 use offline::continuous::Restore;
 use offline::database::Database;
 use offline::error::{Result, failure};
-use offline::member_dir::MemberDir;
 use offline::origin::Origin;
 use offline::restore::{Destination, NewCluster, Staging, copy_verified, publish, wal_tail};
 use simenv::SimDisk;

@@ -81,7 +81,7 @@ impl Joining {
             });
         }
         let joiner = slot.get_or_init(|| joiner);
-        if data_dir::is_first_start(&*env.disk, &options.paths) {
+        if node::is_first_start(&*env.disk, &options.paths) {
             check_database(env, &options).await?;
             joiner.first_start(&*env.network).await.map_err(|error| error.to_string())?;
         }

@@ -8,8 +8,9 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use data_dir::{Paths, is_first_start};
+use data_dir::Paths;
 use join::Policy;
+use node::is_first_start;
 use node::peer_api::Incoming;
 use node::{Node, Options, Settings};
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest};

@@ -36,8 +36,10 @@ impl RepairClient<'_> {
         // `install` would remove the segments that an interrupted attempt has replaced.
         move_files(disk, &paths.wal, &kept.wal, |it| it.ends_with(REPLACED).then_some(it))
             .map_err(failed)?;
-        move_files(disk, &paths.snap, &kept.snap, |it| (it == "db").then_some(it))
-            .map_err(failed)?;
+        move_files(disk, &paths.snap, &kept.snap, |it| {
+            (it == data_dir::DATABASE_FILE).then_some(it)
+        })
+        .map_err(failed)?;
         move_files(disk, &paths.snap, &kept.snap, |it| it.strip_suffix(".snap").map(|_| it))
             .map_err(failed)?;
         let files = paths.state_files(disk);
@@ -60,13 +62,12 @@ impl RepairClient<'_> {
 
 /// The layout of the next `member/replaced-N`. A separate WAL stays on its own file system.
 fn unused_paths(disk: &dyn Disk, paths: &Paths) -> io::Result<Paths> {
-    let (is_separate, mut number) = (*paths != Paths::new(&paths.data, None), 0);
+    let mut number = 0;
     loop {
         number += 1;
-        let name = format!("replaced-{number}");
-        let (data, wal) = (paths.snap.with_file_name(&name), paths.wal.join(&name));
+        let [data, wal] = paths.replaced_dirs(number);
         if !disk.exists(&data)? && !disk.exists(&wal)? {
-            return Ok(Paths::new(&data, is_separate.then_some(&*wal)));
+            return Ok(Paths::new(&data, paths.has_separate_wal().then_some(&*wal)));
         }
     }
 }
