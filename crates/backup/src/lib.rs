@@ -17,6 +17,7 @@ mod catalog;
 mod hash;
 pub mod layout;
 pub mod newest;
+mod restore_error;
 #[cfg(feature = "remote")]
 mod service;
 pub mod store;
@@ -24,5 +25,6 @@ pub mod upload;
 
 pub use catalog::{Catalog, Plan, Range, Target};
 pub use hash::StateHash;
+pub use restore_error::RestoreError;
 #[cfg(feature = "remote")]
 pub use service::{Monitor, Service};

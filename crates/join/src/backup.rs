@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backup::RestoreError;
 use backup::layout::{Choice, Timeline};
 use backup::newest::Listing;
 use data_dir::Paths;
@@ -77,7 +78,7 @@ pub trait BackupStore: Send + Sync {
         timeline: Timeline,
         target: Paths,
         token: String,
-    ) -> BoxFuture<'_, Result<Built, String>>;
+    ) -> BoxFuture<'_, Result<Built, RestoreError>>;
 
     /// Calls [`Choice::write`].
     fn record(&self, choice: Choice) -> BoxFuture<'_, Result<(), String>>;

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use backup::Catalog;
 use backup::layout::{Choice, Timeline};
 use backup::newest::{self, CLOCK_DIFFERENCE_MS, Listing};
+use backup::{Catalog, RestoreError};
 use data_dir::Paths;
 use display::shell_word;
 use env::Monotonic;
@@ -88,8 +88,7 @@ impl<'a> Restorer<'a> {
     }
 
     /// Delays the next attempt, and returns the reason.
-    fn failed(&mut self, cause: &str) -> String {
-        let cause = cause.replace("--identity-file", "--backup-identity-file").replace('\n', " ");
+    fn failed(&mut self, cause: &RestoreError) -> String {
         let reason = format!("the restore failed: {cause} {}", self.choices(Some(self.timeline())));
         self.retry_after = (2 * self.retry_after).clamp(RETRY_MIN, RETRY_MAX);
         let until = self.backup.clock.now() + self.retry_after;

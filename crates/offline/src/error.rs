@@ -1,5 +1,6 @@
 //! The result type of the commands, and errors of the file system in Go's wording.
 
+use backup::RestoreError;
 use cli::failure::{ERROR, Failure};
 use std::fmt::Display;
 use std::io;
@@ -11,6 +12,12 @@ pub type Result<T, E = Failure> = std::result::Result<T, E>;
 /// A failure with exit code 1.
 pub fn failure(message: impl Display) -> Failure {
     Failure::new(ERROR, message)
+}
+
+/// A failed step as part of a member's own restore, which has no exit code and no usage text.
+#[allow(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+pub fn restore_error(failure: Failure) -> RestoreError {
+    RestoreError::new(failure.message())
 }
 
 /// Adds the operation and the path to an I/O error.

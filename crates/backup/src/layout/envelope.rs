@@ -66,8 +66,17 @@ impl Recipients {
 }
 
 /// The private keys that decrypt objects.
-#[derive(Default)]
-pub struct Identities(Vec<Box<dyn age::Identity + Send + Sync>>);
+pub struct Identities {
+    keys: Vec<Box<dyn age::Identity + Send + Sync>>,
+    /// The flag that provides the keys, for errors.
+    flag: &'static str,
+}
+
+impl Default for Identities {
+    fn default() -> Self {
+        Self { keys: Vec::new(), flag: "--identity-file" }
+    }
+}
 
 impl Identities {
     /// Reads a file as `age-keygen` writes it.
@@ -84,7 +93,13 @@ impl Identities {
         if identities.is_empty() {
             return Err(corrupt("it holds no key"));
         }
-        Ok(Self(identities))
+        Ok(Self { keys: identities, ..Self::default() })
+    }
+
+    /// Has errors name `flag` as the source of the keys, in place of `--identity-file`.
+    #[must_use]
+    pub fn with_flag(self, flag: &'static str) -> Self {
+        Self { flag, ..self }
     }
 
     /// Whether these keys can read what is uploaded for `recipients`.
@@ -99,15 +114,15 @@ impl Identities {
     }
 
     fn decrypt<'a>(&self, input: Box<dyn Read + 'a>) -> io::Result<Box<dyn Read + 'a>> {
-        if self.0.is_empty() {
-            return Err(corrupt("it is encrypted, and --identity-file is not set"));
+        if self.keys.is_empty() {
+            return Err(corrupt(format!("it is encrypted, and {} is not set", self.flag)));
         }
-        let all = self.0.iter().map(|identity| &**identity as &dyn age::Identity);
+        let all = self.keys.iter().map(|identity| &**identity as &dyn age::Identity);
         match Decryptor::new_buffered(BufReader::new(input)).and_then(|it| it.decrypt(all)) {
             Ok(reader) => Ok(Box::new(reader)),
             Err(DecryptError::Io(error)) => Err(error),
             Err(DecryptError::NoMatchingKeys) => {
-                Err(corrupt("no key in --identity-file decrypts it"))
+                Err(corrupt(format!("no key in {} decrypts it", self.flag)))
             }
             Err(error) => Err(corrupt(error.to_string())),
         }

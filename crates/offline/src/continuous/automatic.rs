@@ -2,12 +2,12 @@
 
 use backup::layout::Timeline;
 use backup::store::Store;
-use backup::{Target, newest};
+use backup::{RestoreError, Target, newest};
 use membership::Member;
 
 use super::Restore;
 use super::source::Source;
-use crate::error::Result;
+use crate::error::{Result, restore_error};
 use crate::restore::{Destination, NewCluster, Staging, publish};
 
 /// Restores the newest point of `timeline`, at a revision that it reserves in `store`. Returns the
@@ -19,11 +19,15 @@ pub fn restore_newest(
     cluster: &NewCluster,
     destination: &Destination,
     now_ms: u64,
-) -> Result<Vec<Member>> {
-    let catalogs = source.catalogs(Some(&timeline.to_string()))?;
-    let mut restore = Restore::new(source, catalogs, Target::Newest)?;
-    let staging = Staging::create(destination)?;
-    let (point, summary) = restore.stage(&staging.member, now_ms)?;
-    publish(staging, summary, cluster, newest::reserve_revision(store)?.abs_diff(point.revision))?;
+) -> Result<Vec<Member>, RestoreError> {
+    let catalogs = source.catalogs(Some(&timeline.to_string())).map_err(restore_error)?;
+    let mut restore = Restore::new(source, catalogs, Target::Newest).map_err(restore_error)?;
+
+    let staging = Staging::create(destination).map_err(restore_error)?;
+    let (point, summary) = restore.stage(&staging.member, now_ms).map_err(restore_error)?;
+
+    // Clients may have seen later revisions than the backup has, which must not be used again.
+    let revision = newest::reserve_revision(store).map_err(RestoreError::new)?;
+    publish(staging, summary, cluster, revision.abs_diff(point.revision)).map_err(restore_error)?;
     Ok(restore.members)
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use backup::RestoreError;
 use backup::layout::{Choice, Identities, Recipients, Timeline};
 use backup::newest::Listing;
-use backup::store::{Location, Remote};
+use backup::store::{Guard, Location, Remote};
 use config::{Config, RestoreFromBackup};
 use data_dir::Paths;
 use env::{Clock as _, RealClock};
@@ -12,7 +13,7 @@ use futures_util::future::BoxFuture;
 use join::{Backup, BackupStore, Built, Policy};
 use offline::continuous::restore_newest;
 use offline::continuous::source::Source;
-use offline::error::{IoContext as _, Result, failure};
+use offline::error::{IoContext as _, Result, failure, restore_error};
 use offline::restore::{Destination, NewCluster};
 
 use crate::Error;
@@ -53,18 +54,11 @@ impl BackupStore for RemoteStore {
         timeline: Timeline,
         target: Paths,
         token: String,
-    ) -> BoxFuture<'_, Result<Built, String>> {
-        let (config, location) = (Arc::clone(&self.config), self.location.clone());
-        Box::pin(on_store_thread(move |guard| {
-            let cluster = NewCluster::sole(&config.name, &config.advertise_peer_urls, &token)?;
-            let reader = Box::new(Remote::for_restore(location.clone(), guard)?);
-            let source = Source::over(reader, location.clone()).with_keys(identities(&config)?);
-            let store = Remote::new(location, Box::new(|| None))?;
-            let to = Destination::new(("data-dir", target.data), ("wal-dir", Some(target.wal)))?;
-            let now_ms = RealClock::new().wall().unix_millis();
-            let members = restore_newest(source, &store, timeline, &cluster, &to, now_ms)?;
-            Ok(Built { cluster: cluster.id, members })
-        }))
+    ) -> BoxFuture<'_, Result<Built, RestoreError>> {
+        let config = Arc::clone(&self.config);
+        let location = self.location.clone();
+        let work = move |guard| Ok(restore(&config, location, guard, timeline, target, &token));
+        Box::pin(async { on_store_thread(work).await.map_err(RestoreError::new)? })
     }
 
     fn record(&self, choice: Choice) -> BoxFuture<'_, Result<(), String>> {
@@ -73,9 +67,36 @@ impl BackupStore for RemoteStore {
     }
 }
 
+/// Restores `timeline` to `target`, as a cluster of only this member. Blocks.
+fn restore(
+    config: &Config,
+    location: Location,
+    guard: Guard,
+    timeline: Timeline,
+    target: Paths,
+    token: &str,
+) -> Result<Built, RestoreError> {
+    let cluster = NewCluster::sole(&config.name, &config.advertise_peer_urls, token)
+        .map_err(restore_error)?;
+
+    let reader = Remote::for_restore(location.clone(), guard).map_err(RestoreError::new)?;
+    let keys = identities(config).map_err(restore_error)?;
+    let source = Source::over(Box::new(reader), location.clone()).with_keys(keys);
+    let store = Remote::new(location, Box::new(|| None)).map_err(RestoreError::new)?;
+
+    let destination = Destination::new(("data-dir", target.data), ("wal-dir", Some(target.wal)))
+        .map_err(restore_error)?;
+    let now_ms = RealClock::new().wall().unix_millis();
+    let members = restore_newest(source, &store, timeline, &cluster, &destination, now_ms)?;
+    Ok(Built { cluster: cluster.id, members })
+}
+
 fn identities(config: &Config) -> Result<Identities> {
-    let Some(path) = &config.backup_identity_file else { return Ok(Identities::default()) };
-    Identities::read(path).context("read --backup-identity-file", path)
+    let keys = match &config.backup_identity_file {
+        Some(path) => Identities::read(path).context("read --backup-identity-file", path)?,
+        None => Identities::default(),
+    };
+    Ok(keys.with_flag("--backup-identity-file"))
 }
 
 /// Fails if a restore could not decrypt what this member uploads.

@@ -4,10 +4,12 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use backup::RestoreError;
 use backup::layout::{Choice, Timeline};
 use backup::newest::Listing;
 use data_dir::Paths;
 use env::Disk;
+use futures_util::future::BoxFuture;
 use join::{BackupStore, Built};
 use membership::Url;
 use offline::continuous::restore_newest;
@@ -45,16 +47,22 @@ impl BackupStore for SimStore {
         self.call(|own, blocker| Ok(Listing::load(&own.bucket.client(blocker))?))
     }
 
-    fn build(&self, timeline: Timeline, target: Paths, token: String) -> Call<Built> {
-        self.call(move |Self { bucket, disk, name, peer_urls }, blocker| {
+    fn build(
+        &self,
+        timeline: Timeline,
+        target: Paths,
+        token: String,
+    ) -> BoxFuture<'_, Result<Built, RestoreError>> {
+        let built = self.call(move |Self { bucket, disk, name, peer_urls }, blocker| {
             bucket.kernel.trace(&name, format_args!("builds a restore of {timeline}"));
             let cluster = NewCluster::sole(&name, &peer_urls, &token)?;
             let (source, store) = (restore::source(bucket.client(blocker)), bucket.client(blocker));
             let members = directory::build(&*disk, &target, |to| {
-                restore_newest(source, &store, timeline, &cluster, to, bucket.now_ms())
+                Ok(restore_newest(source, &store, timeline, &cluster, to, bucket.now_ms())?)
             })?;
             Ok(Built { cluster: cluster.id, members })
-        })
+        });
+        Box::pin(async { built.await.map_err(RestoreError::new) })
     }
 
     fn record(&self, choice: Choice) -> Call<()> {
