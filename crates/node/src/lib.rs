@@ -40,6 +40,7 @@ mod raft_client;
 // Services.
 mod agreement;
 mod cluster;
+mod disk;
 mod inspection;
 mod leases;
 mod maintenance;
@@ -50,17 +51,18 @@ mod v2;
 // The automatic decisions, which act through the services.
 mod decisions;
 
-// Recovery at start-up.
-mod bootstrap;
+// The search for corruption, and the source of other members' repairs.
 mod repair;
 
 // The assembled member.
 mod handle;
+mod startup;
+
+// Its threads, or the simulator's steps.
 mod member;
 pub mod stepped;
 
 pub use agreement::AgreementService;
-pub use bootstrap::is_first_start;
 pub use cluster::ClusterService;
 pub use environment::Env;
 pub use error::{Error, Stage, WalWriterError};
@@ -79,6 +81,7 @@ pub use passwords::PasswordService;
 pub use pipeline::ApplyResult;
 pub use pipeline::THREAD_STACK_BYTES;
 pub use pipeline::watch::{WatchRequests, WatchStream};
+pub use startup::is_first_start;
 pub use state::{Leadership, Outages, RaftStatus, Reservation};
 pub use tokens::TokenService;
 pub use v2::{V2Error, V2Service};

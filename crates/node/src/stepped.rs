@@ -16,12 +16,13 @@ use types::Index;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::handle::Node;
-use crate::member::{Assembled, assemble, start_background_tasks};
+use crate::member::start_background_tasks;
 use crate::options::Options;
 use crate::pipeline::apply::{ApplyEvent, Step};
 use crate::pipeline::commit::{Begun, CommitTask, Finished};
 use crate::pipeline::wal::WalRound;
 use crate::pipeline::{Drivers, Lifecycle, Owners, Queues};
+use crate::startup::{Assembled, assemble};
 use crate::state::{Context, KnownPeers};
 
 /// The workers of a member. Each is a thread in a real server.

@@ -10,6 +10,7 @@
 //! against it; no data is discarded.
 
 mod compare;
+mod hash_check;
 mod hash_kv;
 mod history;
 mod monitor;

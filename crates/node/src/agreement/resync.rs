@@ -1,5 +1,5 @@
 //! `etcdctl member resync`: chooses the peers to copy from, and restarts the member. The start then
-//! fetches the database (`repair/client/resync.rs`).
+//! fetches the database (`startup/repair/resync.rs`).
 
 use std::time::Duration;
 

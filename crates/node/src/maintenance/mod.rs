@@ -4,8 +4,6 @@
 mod auto_defrag;
 mod compactor;
 mod defrag;
-mod disk;
-mod hash_check;
 mod index_file;
 mod purge;
 

@@ -1,10 +1,8 @@
 //! Starts and stops a member. [`open`] is the entry point: it has `assemble` build the member,
 //! then starts the threads and the `background` tasks.
 
-mod assemble;
 mod background;
 
-pub(crate) use self::assemble::{Assembled, assemble};
 pub(crate) use self::background::start_background_tasks;
 
 use std::sync::Arc;
@@ -12,13 +10,13 @@ use std::sync::Arc;
 use env::{Clock, Disk};
 use telemetry::Registry;
 
-use crate::bootstrap::copied;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::handle::Node;
 use crate::options::Options;
 use crate::peer_api::Network;
 use crate::pipeline::Threads;
+use crate::startup::{Assembled, assemble, copied};
 use crate::state::{Context, KnownPeers};
 
 /// A running member and its threads. Dropping it [stops](Self::stop) it.

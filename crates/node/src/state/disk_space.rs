@@ -1,6 +1,6 @@
 //! How many more bytes of entries the member's disks can take, for checks without a system call.
 //!
-//! The raft thread counts the bytes that it appends. `maintenance::disk` measures the disks, and
+//! The raft thread counts the bytes that it appends. `disk` measures the disks, and
 //! turns their free space into limits on that count. An entry counts as unsettled until the
 //! database has committed it, because a measurement does not show its full cost before then.
 //!

@@ -20,13 +20,13 @@ use super::{
     RepairClient, records,
 };
 use crate::agreement::{HISTORY_PREFIX, MAJORITY_LINE, Resynced};
-use crate::bootstrap::{BootContext, decode_metadata};
 use crate::database;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::Options;
 use crate::peer_api::{CopyKind, DigestRequest, routes};
 use crate::pipeline::wal::record_of;
+use crate::startup::bootstrap::{BootContext, decode_metadata};
 
 /// Performs a pending resync, and returns its outcome.
 pub(crate) async fn resync_if_requested(

@@ -1,4 +1,4 @@
-//! The start of a member without a WAL: obtains a plan from `new_cluster` or `join`, then creates
+//! The start of a member without a WAL: obtains a plan from `new_cluster` or `existing_cluster`, then creates
 //! the WAL.
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use raft::{MemoryStorage, Peer};
 use types::{ClusterId, Index, MemberId, Term};
 use wal::Wal;
 
-use super::join::join_existing_cluster;
+use super::existing_cluster::join_existing_cluster;
 use super::new_cluster::bootstrap_new_cluster;
 use super::{BootContext, Booted, encode_metadata};
 use crate::error::Error;

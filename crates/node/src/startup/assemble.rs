@@ -12,10 +12,6 @@ use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
 
 use crate::agreement::{Provenance, RecoveredLog};
-use crate::bootstrap::recovered::auth_index;
-use crate::bootstrap::{
-    BootContext, Booted, check_cluster, check_no_running_quorum, check_not_lost, discard_leftovers,
-};
 use crate::database::{self, Loaded};
 use crate::environment::Env;
 use crate::error::Error;
@@ -32,8 +28,12 @@ use crate::pipeline::raft::{
 use crate::pipeline::wal::{WalDriver, WalWriter};
 use crate::pipeline::watch::WatchDriver;
 use crate::pipeline::{Drivers, Intervals, Owners, ReadWaiter};
-use crate::repair::{register_repair_counts, resync_if_requested, with_repair};
 use crate::snapshot::Installer;
+use crate::startup::bootstrap::recovered::auth_index;
+use crate::startup::bootstrap::{
+    BootContext, Booted, check_cluster, check_no_running_quorum, check_not_lost, discard_leftovers,
+};
+use crate::startup::repair::{register_repair_counts, resync_if_requested, with_repair};
 use crate::state::{
     Context, KnownPeers, LeaseDeadlines, PublishedState, RequestIds, TokenTable, register_gauges,
 };

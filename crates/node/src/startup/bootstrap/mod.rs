@@ -5,7 +5,7 @@
 //! | WAL | flags | files |
 //! |---|---|---|
 //! | missing or blank | `--initial-cluster-state=new` | `first_start`, `new_cluster` |
-//! | missing or blank | `--initial-cluster-state=existing` | `first_start`, `join` |
+//! | missing or blank | `--initial-cluster-state=existing` | `first_start`, `existing_cluster` |
 //! | present | | `restart` |
 //! | present | `--force-new-cluster` | `restart`, `force_new_cluster` |
 //!
@@ -16,9 +16,9 @@
 mod checks;
 pub(crate) mod copied;
 mod data_loss;
+mod existing_cluster;
 mod first_start;
 mod force_new_cluster;
-mod join;
 mod leftovers;
 mod new_cluster;
 pub(crate) mod recovered;

@@ -20,7 +20,11 @@
 //! point leaves either the corrupt files, which are detected again, or the repaired ones.
 
 mod other_history;
-pub(super) mod resync;
+mod records;
+mod resync;
+
+pub(super) use self::records::register_repair_counts;
+pub(super) use self::resync::resync_if_requested;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,8 +42,6 @@ use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};
 use wal::{Contents, EntryId, Wal};
 
-use super::records;
-use crate::bootstrap::{BaseSnapshot, BootContext, decode_metadata, encode_metadata};
 use crate::environment::Env;
 use crate::error::{Certainty, CorruptFile, Error};
 use crate::options::Options;
@@ -48,6 +50,7 @@ use crate::peer_api::{
     routes,
 };
 use crate::pipeline::wal::{Append, WalTask, WalWriter, record_of};
+use crate::startup::bootstrap::{BaseSnapshot, BootContext, decode_metadata, encode_metadata};
 use crate::{database, snapshot};
 
 // Timeouts that wait for peers are given for the default election timeout, and scale with it.

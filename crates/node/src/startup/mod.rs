@@ -1,0 +1,12 @@
+//! Everything that runs before a member's threads do.
+//!
+//! [`assemble`] is the sequence. It has `bootstrap` open or create the files, and `repair` replace
+//! those that are corrupt or that an operator wants resynced.
+
+mod assemble;
+mod bootstrap;
+mod repair;
+
+pub(crate) use self::assemble::{Assembled, assemble};
+pub(crate) use self::bootstrap::copied;
+pub use self::bootstrap::is_first_start;
