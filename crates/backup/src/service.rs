@@ -244,7 +244,7 @@ impl Monitor {
             let pause = self.shared.source.sample().await;
             job.succeeded();
             tokio::time::sleep(pause).await;
-            let is_awaited = self.shared.source.node.maintenance().awaits_backup();
+            let is_awaited = self.shared.source.node.disk_guard().awaits_backup();
             if is_awaited && !self.shared.is_woken.swap(true, Ordering::SeqCst) {
                 let _ = self.events.try_send(Event::Wake);
             }

@@ -64,6 +64,7 @@ pub mod stepped;
 
 pub use agreement::AgreementService;
 pub use cluster::ClusterService;
+pub use disk::DiskGuard;
 pub use environment::Env;
 pub use error::{Error, Stage, WalWriterError};
 pub use handle::{Node, OnPanic};

@@ -9,7 +9,7 @@ use proto::error::Status;
 use service::Caller;
 use v2store::{CLUSTER_PREFIX, Code, Error, Event, Method, Request, Stats, Watcher};
 
-use crate::maintenance::MaintenanceService;
+use crate::disk::DiskGuard;
 use crate::pipeline::Owners;
 use crate::raft_client::{MEMBER, RaftClient};
 use crate::state::{Context, PublishedState};
@@ -34,17 +34,13 @@ pub struct V2Service {
     context: Arc<Context>,
     state: Arc<PublishedState>,
     raft: Arc<RaftClient>,
-    maintenance: MaintenanceService,
+    disk: DiskGuard,
 }
 
 impl V2Service {
-    pub(crate) fn new(
-        owners: &Owners,
-        raft: &Arc<RaftClient>,
-        maintenance: &MaintenanceService,
-    ) -> Self {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, disk: &DiskGuard) -> Self {
         let (context, state) = (Arc::clone(&owners.context), Arc::clone(&owners.state));
-        Self { context, state, raft: Arc::clone(raft), maintenance: maintenance.clone() }
+        Self { context, state, raft: Arc::clone(raft), disk: disk.clone() }
     }
 
     /// Whether `--enable-v2` is set and the cluster version allows it.
@@ -74,8 +70,7 @@ impl V2Service {
             Method::Put | Method::Post => (request.path.len() + request.value.len()) as u64,
             _ => 0,
         };
-        let _space =
-            self.maintenance.reserve_disk_for_v2(caller, cost).await.map_err(V2Error::Server)?;
+        let _space = self.disk.reserve_disk_for_v2(caller, cost).await.map_err(V2Error::Server)?;
         match self.raft.propose_v2(caller, request).await.map_err(V2Error::Server)?.response {
             Response::V2(result) => Ok((*result)?),
             _ => Err(Error::new(Code::RaftInternal, "the request has no result", 0).into()),

@@ -65,9 +65,7 @@ pub(crate) fn run(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<()>
     Load::default().run(sim, Duration::from_secs(1));
     free_all(sim);
     within(sim, SERVE_TIMEOUT, "the disk guard undoes its actions", |sim| {
-        !nodes(sim)
-            .iter()
-            .any(|node| has_alarm(node) || node.maintenance().disk_problem().is_some())
+        !nodes(sim).iter().any(|node| has_alarm(node) || node.disk_guard().disk_problem().is_some())
     })?;
     sim.kernel.event(event);
     wait_until_all_serve(sim).map_err(|violation| sim.oracles.report(violation)).ok()

@@ -41,7 +41,7 @@ pub(crate) async fn status(
     let (raft, sizes) = (server.node.raft(), server.node.maintenance().sizes());
     let mut errors = Vec::from_iter((raft.leader == MemberId(0)).then_some(StatusError::NoLeader));
     errors.extend(server.node.outages().all().map(StatusError::Outage));
-    let disk = server.node.maintenance().disk_problem().filter(|it| !errors.contains(it));
+    let disk = server.node.disk_guard().disk_problem().filter(|it| !errors.contains(it));
     errors.extend(disk);
     errors.extend(raft.has_conflict.then_some(StatusError::LogConflict));
     errors.extend(view.alarms.of_kind(AlarmType::None.into()).into_iter().map(StatusError::Alarm));

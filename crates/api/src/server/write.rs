@@ -168,7 +168,7 @@ impl Server {
 
         let mut disk_space = None;
         if cost > 0 {
-            disk_space = Some(self.node.maintenance().reserve_disk(&principal.caller, cost).await?);
+            disk_space = Some(self.node.disk_guard().reserve_disk(&principal.caller, cost).await?);
         }
         Ok(Admission { node: &self.node, principal, refreshed, quotas, _disk_space: disk_space })
     }
@@ -192,7 +192,7 @@ impl Server {
             if !self.has_room(cost) {
                 return Err(refusal.into());
             }
-            drop(self.node.maintenance().reserve_disk(&principal.caller, cost).await?);
+            drop(self.node.disk_guard().reserve_disk(&principal.caller, cost).await?);
         }
 
         let Principal { identity, .. } = self.linearize(principal).await?;
@@ -206,7 +206,7 @@ impl Server {
         env::cover!("quota: no room for a proposal");
         let has_room_for_charge = charge.is_some_and(|charge| self.has_room(charge + SPARE_BYTES));
         if !has_room_for_charge {
-            self.node.maintenance().raise_no_space().await;
+            self.node.disk_guard().raise_no_space().await;
         }
         EtcdError::NoSpace.into()
     }

@@ -174,8 +174,8 @@ impl Source {
             Quota::Bytes(quota) => quota.saturating_sub(referenced),
             Quota::Unlimited => referenced.max(ROOM_BYTES_MIN),
         };
-        let is_tight =
-            size.saturating_sub(referenced) > room / 2 || maintenance.disk_problem().is_some();
+        let is_tight = size.saturating_sub(referenced) > room / 2
+            || self.node.disk_guard().disk_problem().is_some();
         let has_grown = size > self.pinned_at_bytes.load(Ordering::Relaxed);
         let reason = "the store is so slow that the database file grew during the upload";
         (has_grown && is_tight).then(|| reason.to_owned())

@@ -386,7 +386,7 @@ impl Uploader {
             && self.finder.predecessor(&self.context, timeline).is_some()
         {
             Some("it does not know which timeline this one continues")
-        } else if self.context.source.node.maintenance().awaits_backup() {
+        } else if self.context.source.node.disk_guard().awaits_backup() {
             Some("this member must trim its WAL")
         } else {
             self.has_better_clock.then_some("its clock has jumped")
@@ -506,7 +506,7 @@ impl Uploader {
     }
 
     fn observe(&mut self, timeline: Timeline, head: &Head) {
-        self.context.source.node.maintenance().keep_wal_from(types::Index(head.link.index));
+        self.context.source.node.disk_guard().keep_wal_from(types::Index(head.link.index));
         self.context.source.marks().forget_through(head.link.index);
         let (source, ledger, now) = (&self.context.source, &self.finder.ledger, self.now());
         self.retention.observe(timeline, &ledger.ages, now);

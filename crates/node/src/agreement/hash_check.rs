@@ -4,20 +4,24 @@
 //! Pure functions evaluate the hashes. Only hashes with the same compact revision are comparable.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::Tasks;
 use jobs::Job;
 use membership::Member;
 use mvcc::{KvHash, ReadView};
+use proto::error::{Code, Error as EtcdError, Status};
 use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use types::{ClusterId, MemberId};
 
-use super::MaintenanceService;
 use crate::peer_api::{HashRequest, Network, PeerClient, PeerHash, routes};
 use crate::pipeline::own_proposals::AlarmChange;
+use crate::pipeline::{Lifecycle, Owners};
+use crate::raft_client::RaftClient;
 use crate::runtime::blocking;
+use crate::state::{Context, PublishedState};
 
 /// The members to raise a CORRUPT alarm for. `MemberId(0)` stands for the whole cluster.
 type Corrupt = Vec<MemberId>;
@@ -69,20 +73,20 @@ impl HashClient<'_> {
         let hashed = blocking(self.tasks, move || view.hash(0)).await;
         let mine = hashed.ok_or(InitialError::Stopped)?.map_err(InitialError::Unreadable)?;
         let reported = self.fetch(others, mine.revision).await;
-        let different = reported.iter().filter(|(id, hash)| {
-            let differs = hash.is_some_and(|hash| {
-                hash.hash != mine.hash && hash.compact_revision == mine.compact_revision
-            });
-            if differs {
+
+        let mut is_different = false;
+        for (id, hash) in &reported {
+            if is_comparable(*hash, mine) && hash.is_some_and(|hash| hash.hash != mine.hash) {
                 tracing::warn!("remote-peer-id" = %id, "local-member-hash" = mine.hash,
                     "local-member-revision" = mine.revision,
                     "found different hash values from remote peer");
+                is_different = true;
             }
-            differs
-        });
-        if different.count() > 0 {
+        }
+        if is_different {
             return Err(InitialError::Different);
         }
+
         for (id, hash) in &reported {
             if !is_comparable(*hash, mine) {
                 tracing::warn!("remote-peer-id" = %id,
@@ -105,7 +109,42 @@ pub(crate) enum InitialError {
     Stopped,
 }
 
-impl MaintenanceService {
+/// The hash checks of a running member.
+#[derive(Clone)]
+pub(crate) struct HashChecks {
+    context: Arc<Context>,
+    state: Arc<PublishedState>,
+    lifecycle: Arc<Lifecycle>,
+    raft: Arc<RaftClient>,
+}
+
+impl HashChecks {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>) -> Self {
+        Self {
+            context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
+            lifecycle: Arc::clone(&owners.lifecycle),
+            raft: Arc::clone(raft),
+        }
+    }
+
+    /// The result of `HashKV` at `revision`.
+    pub(crate) async fn hash_at(&self, revision: i64) -> Result<KvHash, Status> {
+        let view = self.state.view();
+        let hashed = self.context.blocking(move || view.read.hash_kv(revision)).await;
+        let hashed = hashed.ok_or_else(|| Status::from(EtcdError::Stopped))?;
+        hashed.map_err(|error| self.read_failed(&error))
+    }
+
+    /// Converts a store read error to a status. An unreadable database also fails the member: its
+    /// responses can no longer be trusted, and its peers have the data.
+    fn read_failed(&self, error: &mvcc::Error) -> Status {
+        if error.client_error().is_none() {
+            self.lifecycle.fail(format!("read the database: {error}"));
+        }
+        Status::new(Code::Unknown, error.to_string())
+    }
+
     /// Compares the whole store periodically while this member leads.
     pub(crate) async fn check_periodically(self, period: Duration, job: Job) {
         tracing::info!(interval = ?period, "enabled corruption checking");

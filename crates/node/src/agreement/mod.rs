@@ -4,9 +4,10 @@
 //! `compare` and `respond` are the two sides of one comparison, and `round` is its result.
 //! `monitor` repeats comparisons for the `fitness` core, and `hash_kv` covers the peers that have no
 //! digest. `report` and `resync` serve operators.
-//! `history` checks beforehand that the members share a raft log at all.
+//! `history` checks beforehand that the members share a raft log at all. `hash_check` has etcd's own
+//! corruption checks, which run beside all this and raise the CORRUPT alarm.
 //!
-//! Invariants: a member decides only about itself; a peer without a comparable digest never counts
+//! Invariants: apart from that alarm, a member decides only about itself; a peer without a comparable digest never counts
 //! against it; no data is discarded.
 
 mod compare;
@@ -20,6 +21,7 @@ mod resync;
 mod round;
 mod sample;
 
+pub(crate) use self::hash_check::{HashChecks, HashClient, InitialError};
 pub(crate) use self::history::RecoveredLog;
 pub(crate) use self::resync::{HISTORY_PREFIX, MAJORITY_LINE};
 

@@ -17,7 +17,7 @@ use types::Index;
 
 use crate::agreement::AgreementService;
 use crate::cluster::ClusterService;
-use crate::maintenance::MaintenanceService;
+use crate::disk::DiskGuard;
 use crate::options::Options;
 use crate::pipeline::{Lifecycle, Owners};
 use crate::raft_client::RaftClient;
@@ -33,7 +33,7 @@ pub(crate) struct Decisions {
     raft: Arc<RaftClient>,
     agreement: AgreementService,
     cluster: ClusterService,
-    maintenance: MaintenanceService,
+    disk: DiskGuard,
 }
 
 /// The result of a job.
@@ -60,7 +60,7 @@ impl Decisions {
         options: &Options,
         agreement: &AgreementService,
         cluster: &ClusterService,
-        maintenance: &MaintenanceService,
+        disk: &DiskGuard,
     ) -> Arc<Self> {
         Arc::new(Self {
             settings: fitness::Settings {
@@ -70,7 +70,7 @@ impl Decisions {
                 priority: options.settings.leader_priority,
                 enforces_agreement: options.enforce_agreement,
                 has_hash_checks: options.checks.period.or(options.checks.compaction).is_some(),
-                guards_disk: maintenance.guards_disk(),
+                guards_disk: disk.guards_disk(),
             },
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
@@ -79,7 +79,7 @@ impl Decisions {
             raft: Arc::clone(raft),
             agreement: agreement.clone(),
             cluster: cluster.clone(),
-            maintenance: maintenance.clone(),
+            disk: disk.clone(),
         })
     }
 
@@ -112,11 +112,11 @@ impl Decisions {
             Job::Poll(id) => return self.poll(id).await,
             Job::HandOver(to, cause) => return outcome(self.cluster.hand_over(to, cause).await),
             Job::CatchUp => return outcome(self.raft.linearize().await.is_ok()),
-            Job::ReleasePages => self.maintenance.release_compacted_pages().await,
-            Job::RaiseAlarm => self.maintenance.raise_alarm().await,
-            Job::DisarmAlarm => self.maintenance.disarm_alarm().await,
-            Job::DisarmAbandoned(owner, at) => self.maintenance.disarm_abandoned(owner, at).await,
-            Job::SyncClaim => self.maintenance.sync_claim().await,
+            Job::ReleasePages => self.disk.release_compacted_pages().await,
+            Job::RaiseAlarm => self.disk.raise_alarm().await,
+            Job::DisarmAlarm => self.disk.disarm_alarm().await,
+            Job::DisarmAbandoned(owner, at) => self.disk.disarm_abandoned(owner, at).await,
+            Job::SyncClaim => self.disk.sync_claim().await,
             Job::Resync => self.agreement.restart_for_resync().await,
         }
         Outcome::Done
@@ -128,7 +128,7 @@ impl Driver {
         let (member, signals) = (&self.member, self.member.context.signals());
         let mut own = member.own();
         signals.deliver(&mut own);
-        own.disk.has_demand = member.maintenance.take_demand();
+        own.disk.has_demand = member.disk.take_demand();
         member.update_peers(&mut self.peers);
         let actions = self.core.step(member.context.now(), &own, &self.peers);
         let conclusions = self.core.conclusions();
@@ -144,7 +144,7 @@ impl Driver {
         for action in actions {
             match action {
                 Action::Outage(outage, applies) => member.context.outages().set(outage, applies),
-                Action::Standing(verdict) => member.maintenance.set_verdict(verdict),
+                Action::Standing(verdict) => member.disk.set_verdict(verdict),
                 Action::Window(bytes) => member.context.disk_space().set_window(bytes),
                 Action::Successor(to) => signals.announce_successor(to),
                 Action::Start(job) => {

@@ -18,8 +18,8 @@ impl Decisions {
             is_stopping: self.lifecycle.is_stopping(),
             data: self.agreement.admission(),
             is_superseded,
-            disk: self.maintenance.disk_state(),
-            alarms: self.maintenance.alarm_state(),
+            disk: self.disk.disk_state(),
+            alarms: self.disk.alarm_state(),
             ..Own::default()
         }
     }

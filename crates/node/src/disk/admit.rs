@@ -9,13 +9,13 @@ use proto::error::{Error as EtcdError, Status};
 use proto::outage::Outage;
 use service::Caller;
 
-use crate::maintenance::MaintenanceService;
+use super::DiskGuard;
 use crate::state::{DiskSpace, Reservation, Standing};
 
-/// How long a rejected request waits for the alarm, or for the member to go out of service.
+/// How long a rejected request waits for the alarm, or for the member to go out of guard.
 const ALARM_WAIT: Duration = Duration::from_secs(2);
 
-impl MaintenanceService {
+impl DiskGuard {
     /// Reserves disk space for a request that adds `cost` bytes.
     ///
     /// # Errors
@@ -78,7 +78,7 @@ impl MaintenanceService {
     fn disk_refusal(&self, cost: u64, waited: Duration) -> Option<Status> {
         let is_late = waited >= ALARM_WAIT;
         // A trim that has failed may still complete.
-        let is_too_large = is_late && cost > self.disk.request_max.load(Ordering::Relaxed);
+        let is_too_large = is_late && cost > self.shared.request_max.load(Ordering::Relaxed);
         match self.space().standing() {
             _ if self.context.outages().has(Outage::DiskFull) => Some(Outage::DiskFull.into()),
             Standing::Paused => is_late.then(DiskSpace::paused_error),
@@ -88,7 +88,7 @@ impl MaintenanceService {
                 Some(EtcdError::NoSpace.into())
             }
             Standing::Deciding | Standing::Majority => {
-                self.disk.has_demand.store(true, Ordering::Relaxed);
+                self.shared.has_demand.store(true, Ordering::Relaxed);
                 None
             }
         }

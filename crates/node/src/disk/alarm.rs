@@ -13,7 +13,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use tokio::sync::Mutex;
 use types::{Index, MemberId, locked};
 
-use crate::maintenance::MaintenanceService;
+use super::DiskGuard;
 use crate::pipeline::own_proposals::AlarmChange;
 use crate::state::Standing;
 
@@ -33,7 +33,7 @@ pub(super) struct Claim {
     stored: Mutex<Option<u64>>,
 }
 
-impl MaintenanceService {
+impl DiskGuard {
     pub(super) fn is_alarm_active(&self) -> bool {
         self.state.view().alarms.is_active(AlarmType::Nospace)
     }
@@ -47,7 +47,7 @@ impl MaintenanceService {
     /// Raises the NOSPACE alarm for this member's quota, and waits until it is applied or has failed.
     /// Only an operator disarms it.
     pub async fn raise_no_space(&self) {
-        self.disk.claim.index.store(NO_CLAIM, Relaxed);
+        self.shared.claim.index.store(NO_CLAIM, Relaxed);
         if !self.state.view().alarms.is_raised_by(self.context.member_id(), AlarmType::Nospace) {
             self.propose_alarm(AlarmAction::Activate).await;
         }
@@ -55,10 +55,10 @@ impl MaintenanceService {
 
     /// Raises the alarm for lack of disk space.
     pub(crate) async fn raise_alarm(&self) {
-        let claim = &self.disk.claim;
+        let claim = &self.shared.claim;
         let stored = &mut *claim.stored.lock().await;
         if self.is_alarm_active()
-            || locked(&self.disk.volumes).iter().any(|volume| volume.available < ALARM_BYTES)
+            || locked(&self.shared.volumes).iter().any(|volume| volume.available < ALARM_BYTES)
         {
             return;
         }
@@ -76,7 +76,7 @@ impl MaintenanceService {
 
     /// The alarms and this member's claim, for the core.
     pub(crate) fn alarm_state(&self) -> fitness::Alarms {
-        let (view, claim, has_claim) = (self.state.view(), &self.disk.claim, self.check_claim());
+        let (view, claim, has_claim) = (self.state.view(), &self.shared.claim, self.check_claim());
         let no_space = view.alarms.of_kind(AlarmType::Nospace.into());
         let is_unsynced = |stored: &Option<u64>| *stored != Some(claim.index.load(Relaxed));
         fitness::Alarms {
@@ -102,14 +102,14 @@ impl MaintenanceService {
 
     /// Drops a claim that has become void. Returns whether one is left.
     fn check_claim(&self) -> bool {
-        let (index, changed_at) = (&self.disk.claim.index, self.space().alarm_changed_at().get());
+        let (index, changed_at) = (&self.shared.claim.index, self.space().alarm_changed_at().get());
         let unless_void = |claimed| (claimed < changed_at).then_some(NO_CLAIM);
         index.fetch_update(Relaxed, Relaxed, unless_void).is_err_and(|kept| kept != NO_CLAIM)
     }
 
     /// Disarms the alarm that `owner` had claimed at the applied index `claimed_at`.
     pub(crate) async fn disarm_abandoned(&self, owner: MemberId, claimed_at: Index) {
-        if self.quota().has_room(self.sizes().size(), 1)
+        if self.context.settings().quota.has_room(self.state.sizes().size(), 1)
             && self.raft.linearize().await.is_ok()
             && self.alarm_raised_at() <= claimed_at
         {
@@ -123,7 +123,7 @@ impl MaintenanceService {
 
     /// Disarms the alarm that [`raise_alarm`](Self::raise_alarm) raised, in this run or an earlier one.
     pub(crate) async fn disarm_alarm(&self) {
-        let _stored = self.disk.claim.stored.lock().await;
+        let _stored = self.shared.claim.stored.lock().await;
         if self.space().standing() == Standing::Paused && self.check_claim() {
             tracing::warn!("disarming the NOSPACE alarm, because the other voters have room");
             let change = AlarmChange::no_space(AlarmAction::Deactivate, self.context.member_id());
@@ -132,13 +132,13 @@ impl MaintenanceService {
         if self.raft.linearize().await.is_err() || !self.check_claim() {
             return;
         }
-        if self.quota().has_room(self.sizes().size(), 1) {
+        if self.context.settings().quota.has_room(self.state.sizes().size(), 1) {
             tracing::warn!("disarming the NOSPACE alarm, because a quorum has disk space again");
             if self.propose_alarm(AlarmAction::Deactivate).await.is_none() {
                 return;
             }
         }
-        self.disk.claim.index.store(NO_CLAIM, Relaxed);
+        self.shared.claim.index.store(NO_CLAIM, Relaxed);
     }
 
     /// Returns the entry's index once it is applied.
@@ -152,18 +152,18 @@ impl MaintenanceService {
     }
 
     fn state_files(&self) -> StateFiles<'_> {
-        self.disk.paths.state_files(self.context.disk())
+        self.shared.paths.state_files(self.context.disk())
     }
 
     /// Reads the file after a start, and later brings it up to date. The core repeats a failure.
     pub(crate) async fn sync_claim(&self) {
-        let (claim, service) = (&self.disk.claim, self.clone());
+        let (claim, guard) = (&self.shared.claim, self.clone());
         let stored = &mut *claim.stored.lock().await;
         if stored.is_some() {
             self.store_claim(stored).await;
             return;
         }
-        let read = move || service.state_files().numbers(StateFile::DiskAlarm);
+        let read = move || guard.state_files().numbers(StateFile::DiskAlarm);
         let index = match self.context.blocking(read).await {
             Some(Ok(numbers)) => numbers.map_or(NO_CLAIM, |[index]| index),
             Some(Err(error)) => {
@@ -181,12 +181,13 @@ impl MaintenanceService {
 
     /// Brings the file up to date, or returns why that failed.
     async fn store_claim(&self, stored: &mut Option<u64>) -> Option<state_file::Error> {
-        let index = Some(self.disk.claim.index.load(Relaxed)).filter(|it| Some(*it) != *stored)?;
-        let service = self.clone();
+        let index =
+            Some(self.shared.claim.index.load(Relaxed)).filter(|it| Some(*it) != *stored)?;
+        let guard = self.clone();
         let write = move || {
-            service.context.write_gate().run(|| match index {
-                NO_CLAIM => service.state_files().remove(StateFile::DiskAlarm),
-                _ => service.state_files().write_numbers(StateFile::DiskAlarm, &[index]),
+            guard.context.write_gate().run(|| match index {
+                NO_CLAIM => guard.state_files().remove(StateFile::DiskAlarm),
+                _ => guard.state_files().write_numbers(StateFile::DiskAlarm, &[index]),
             })
         };
         self.context.blocking(write).await??.map(|()| *stored = Some(index)).err()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use types::{Index, locked};
 
-use crate::maintenance::MaintenanceService;
+use super::DiskGuard;
 
 /// How long a trim waits for the backup to advance.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -43,21 +43,21 @@ impl BackupHold {
     }
 }
 
-impl MaintenanceService {
+impl DiskGuard {
     /// Records that the backup needs the WAL from `index` on.
     pub fn keep_wal_from(&self, index: Index) {
-        locked(&self.disk.backup).needed = Some(index);
+        locked(&self.shared.backup).needed = Some(index);
     }
 
     /// Whether the backup should upload now, because the disk needs the WAL's space.
     #[must_use]
     pub fn awaits_backup(&self) -> bool {
-        locked(&self.disk.backup).lagging_at().is_some()
+        locked(&self.shared.backup).lagging_at().is_some()
     }
 
     /// Waits until the backup needs no entry before `index`, or has lost its hold.
     pub(super) async fn backup_reaches(&self, index: Index) {
-        locked(&self.disk.backup).awaited = index;
+        locked(&self.shared.backup).awaited = index;
         tokio::select! {
             biased;
             () = self.follow_backup() => {}
@@ -70,7 +70,7 @@ impl MaintenanceService {
     }
 
     async fn follow_backup(&self) {
-        let lagging_at = || locked(&self.disk.backup).lagging_at();
+        let lagging_at = || locked(&self.shared.backup).lagging_at();
         let (mut reached, mut since) = (Index(0), self.context.now());
         while let Some(at) = lagging_at() {
             if at > reached {
@@ -84,7 +84,7 @@ impl MaintenanceService {
                     "trimming WAL entries that are not \
                     backed up, because the disk is short of space and the backup makes no progress"
                 );
-                locked(&self.disk.backup).abandoned = Some(at);
+                locked(&self.shared.backup).abandoned = Some(at);
                 return;
             }
             self.context.sleep(POLL_INTERVAL).await;

@@ -7,7 +7,7 @@ use fitness::Volume;
 use proto::error::Status;
 use types::{Revision, locked};
 
-use crate::maintenance::MaintenanceService;
+use super::DiskGuard;
 use crate::state::Standing;
 
 /// The pause between two steps of repacking, in which readers let go of the previous pages.
@@ -16,14 +16,14 @@ const STEP_PAUSE: Duration = Duration::from_millis(2);
 const SETTLE_ROUNDS: usize = 10;
 const SETTLE_PAUSE: Duration = Duration::from_millis(100);
 
-impl MaintenanceService {
+impl DiskGuard {
     fn database_volume(&self) -> Option<Volume> {
-        locked(&self.disk.volumes).first().copied()
+        locked(&self.shared.volumes).first().copied()
     }
 
     /// The disk space that a defragmentation must leave: it must neither cause the alarm nor, if
     /// the disk is already nearly full, a failed write.
-    pub(in crate::maintenance) fn defrag_reserve(&self) -> u64 {
+    pub(crate) fn defrag_reserve(&self) -> u64 {
         self.database_volume().map_or(0, |volume| match volume.is_low(0, false) {
             true => volume.floor(),
             false => volume.threshold + volume.reserve / 8,
@@ -31,14 +31,14 @@ impl MaintenanceService {
     }
 
     fn copy_fits(&self) -> bool {
-        let copy = self.sizes().referenced();
+        let copy = self.state.sizes().referenced();
         let needed = copy + backend::space_to_leave(copy, self.defrag_reserve());
         self.database_volume().is_none_or(|volume| volume.available >= needed)
     }
 
     /// Frees space until a copy of the database fits. Returns `false` if it does not, and the free
     /// space has been released in place instead.
-    pub(in crate::maintenance) async fn make_room_for_copy(&self) -> Result<bool, Status> {
+    pub(crate) async fn make_room_for_copy(&self) -> Result<bool, Status> {
         if !self.guards_disk() {
             return Ok(true);
         }
@@ -55,7 +55,7 @@ impl MaintenanceService {
         }
         self.repack().await?;
         // The apply thread lets go of the last step's pages before it serves this request.
-        self.committed_snapshot().await?;
+        self.commit.committed_snapshot().await?;
         let released = self.release_free_pages().await?;
         if self.copy_fits() {
             return Ok(true);
@@ -71,7 +71,8 @@ impl MaintenanceService {
     async fn repack(&self) -> Result<(), Status> {
         let (mut next, reserve) = (Some(Revision::default()), self.defrag_reserve());
         while let Some(from) = next {
-            let step = self.commit_with(move |committer| committer.repack(from, reserve)).await?;
+            let step =
+                self.commit.commit_with(move |committer| committer.repack(from, reserve)).await?;
             next = step
                 .inspect_err(|error| tracing::warn!(%error, "stopped repacking"))
                 .ok()
@@ -84,7 +85,7 @@ impl MaintenanceService {
     /// Returns the free pages to the file system, and their bytes; `None` if it cannot take them.
     async fn release_free_pages(&self) -> Result<Option<u64>, Status> {
         let release = |committer: &mut Committer| committer.release_free_pages().map(Ok);
-        let released = self.on_committer(release).await?;
+        let released = self.commit.on_committer(release).await?;
         self.measure().await;
         Ok(released
             .inspect_err(|error| tracing::warn!(%error, "failed to release free pages"))
@@ -93,7 +94,7 @@ impl MaintenanceService {
 
     /// Releases the pages that compactions have freed, if they matter. That may avert the alarm.
     pub(crate) async fn release_compacted_pages(&self) {
-        let free = self.sizes().committed().saturating_sub(self.sizes().referenced());
+        let free = self.state.sizes().committed().saturating_sub(self.state.sizes().referenced());
         let matters = |volume: Volume| volume.is_short() && free >= volume.reserve / 8;
         if self.database_volume().is_some_and(matters)
             && let Ok(Some(bytes)) = self.release_free_pages().await
@@ -106,8 +107,11 @@ impl MaintenanceService {
     }
 
     /// Measures after a defragmentation, so that its caller finds the new standing.
-    pub(in crate::maintenance) async fn measure_after_defrag(&self) {
-        for _ in (0..SETTLE_ROUNDS).filter(|_| self.guards_disk()) {
+    pub(crate) async fn measure_after_defrag(&self) {
+        if !self.guards_disk() {
+            return;
+        }
+        for _ in 0..SETTLE_ROUNDS {
             self.measure().await;
             if self.space().standing() == Standing::Room {
                 return;

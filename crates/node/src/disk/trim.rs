@@ -13,7 +13,7 @@ use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
 use tokio::sync::oneshot;
 use types::{Index, locked};
 
-use crate::maintenance::MaintenanceService;
+use super::DiskGuard;
 use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::raft::RaftEvent;
 use crate::pipeline::wal::{Shrink, WalTask};
@@ -56,14 +56,14 @@ impl Trims {
     }
 }
 
-impl MaintenanceService {
+impl DiskGuard {
     /// Trims the WAL whenever a measurement calls for it.
     pub(crate) async fn trim_wal_when_due(self) {
         loop {
-            self.disk.trim_due.notified().await;
+            self.shared.trim_due.notified().await;
             let is_due = || {
-                let (trims, appended) = (*locked(&self.disk.trims), self.space().appended());
-                locked(&self.disk.volumes).iter().any(|volume| trims.is_due(volume, appended))
+                let (trims, appended) = (*locked(&self.shared.trims), self.space().appended());
+                locked(&self.shared.volumes).iter().any(|volume| trims.is_due(volume, appended))
             };
             if !self.trim_wal(is_due).await {
                 self.context.sleep(RETRY_INTERVAL).await;
@@ -73,17 +73,17 @@ impl MaintenanceService {
 
     /// Forgets the WAL's size once its disk has so much room that segments are preallocated again.
     pub(super) fn note_wal_volume(&self, volumes: &[Volume]) {
-        let roomy = wal::PREALLOCATION_SEGMENTS * self.disk.segment_bytes;
+        let roomy = wal::PREALLOCATION_SEGMENTS * self.shared.segment_bytes;
         if volumes.last().is_some_and(|wal| wal.available >= roomy && !wal.is_short()) {
-            let trims = &mut *locked(&self.disk.trims);
+            let trims = &mut *locked(&self.shared.trims);
             *trims = Trims::new(trims.is_allowed);
         }
     }
 
     /// Shrinks the WAL, step by step while `is_needed`. Returns `false` if a step failed.
     pub(super) async fn trim_wal(&self, is_needed: impl Fn() -> bool) -> bool {
-        let _trimming = self.disk.trimming.lock().await;
-        if !locked(&self.disk.trims).is_allowed || !is_needed() {
+        let _trimming = self.shared.trimming.lock().await;
+        if !locked(&self.shared.trims).is_allowed || !is_needed() {
             return true;
         }
         if let Some((needed_by_raft, _)) = self.shrink(Shrink::Purge).await {
@@ -95,9 +95,10 @@ impl MaintenanceService {
             return true;
         }
         self.state.wait_for_leader().await;
-        let available = locked(&self.disk.volumes).iter().map(|it| it.available).min().unwrap_or(0);
+        let available =
+            locked(&self.shared.volumes).iter().map(|it| it.available).min().unwrap_or(0);
         let appended = self.space().appended();
-        let has_inodes = locked(&self.disk.volumes).iter().all(Volume::can_create_files);
+        let has_inodes = locked(&self.shared.volumes).iter().all(Volume::can_create_files);
         let first =
             if available >= TRIM_BYTES && has_inodes { self.release_all().await } else { None };
         match first {
@@ -109,7 +110,7 @@ impl MaintenanceService {
             None => tracing::warn!("available-bytes" = available, "failed to trim the WAL"),
         }
         {
-            let trims = &mut *locked(&self.disk.trims);
+            let trims = &mut *locked(&self.shared.trims);
             trims.has_failed = first.is_none();
             trims.last = first.map(|first| (appended, first)).or(trims.last);
         }
@@ -165,7 +166,7 @@ impl MaintenanceService {
 
     /// Waits for the connected followers, except those that the last trim has left behind.
     async fn followers_reach(&self, index: Index) {
-        let kept = locked(&self.disk.trims).last.map_or(Index(0), |(_, first)| first);
+        let kept = locked(&self.shared.trims).last.map_or(Index(0), |(_, first)| first);
         while let Ok(Some(progress)) = self.raft.progress().await
             && progress.iter().any(|(id, matched)| {
                 (kept..index).contains(matched)
@@ -180,7 +181,7 @@ impl MaintenanceService {
     /// member is stopping.
     async fn shrink(&self, how: Shrink) -> Option<(Index, Index)> {
         let (sender, receiver) = oneshot::channel();
-        let keep_from = locked(&self.disk.backup).first();
+        let keep_from = locked(&self.shared.backup).first();
         self.queues.wal().push(WalTask::Shrink(how, keep_from, sender));
         receiver.await.ok()
     }

@@ -18,9 +18,10 @@ use proto::etcdserverpb::InternalRaftRequest;
 use service::{Caller, ConnectionId};
 use types::{ClusterId, Index, MemberId, Term};
 
-use crate::agreement::{AgreementService, Provenance};
+use crate::agreement::{AgreementService, HashChecks, Provenance};
 use crate::cluster::ClusterService;
 use crate::decisions::Decisions;
+use crate::disk::DiskGuard;
 use crate::inspection::InspectionService;
 use crate::leases::LeaseService;
 use crate::maintenance::MaintenanceService;
@@ -55,6 +56,8 @@ struct Inner {
     leases: LeaseService,
     agreement: AgreementService,
     cluster: ClusterService,
+    hash_checks: HashChecks,
+    disk_guard: DiskGuard,
     maintenance: MaintenanceService,
     inspection: InspectionService,
     tokens: TokenService,
@@ -75,7 +78,8 @@ impl Node {
         provenance: Provenance,
     ) -> Self {
         let raft = Arc::new(RaftClient::new(owners));
-        let maintenance = MaintenanceService::new(owners, &raft, options);
+        let disk_guard = DiskGuard::new(owners, &raft, options);
+        let maintenance = MaintenanceService::new(owners, &raft, &disk_guard);
         let agreement = AgreementService::new(owners, options, provenance);
         let cluster = ClusterService::new(owners, &raft);
         Self(Arc::new(Inner {
@@ -84,14 +88,16 @@ impl Node {
             lifecycle: Arc::clone(&owners.lifecycle),
             streams: Arc::clone(&owners.streams),
             leases: LeaseService::new(owners, &raft),
-            decisions: Decisions::new(owners, &raft, options, &agreement, &cluster, &maintenance),
+            decisions: Decisions::new(owners, &raft, options, &agreement, &cluster, &disk_guard),
             agreement,
             cluster,
             inspection: InspectionService::new(owners, &raft, options),
             tokens: TokenService::new(owners, &raft),
             passwords: PasswordService::new(&owners.context),
-            v2: V2Service::new(owners, &raft, &maintenance),
-            repair: RepairSource::new(owners, &raft, &maintenance),
+            v2: V2Service::new(owners, &raft, &disk_guard),
+            repair: RepairSource::new(owners, &raft),
+            hash_checks: HashChecks::new(owners, &raft),
+            disk_guard,
             maintenance,
             raft,
             auth_index,
@@ -100,6 +106,16 @@ impl Node {
 
     pub(crate) fn decisions(&self) -> Arc<Decisions> {
         Arc::clone(&self.0.decisions)
+    }
+
+    pub(crate) fn hash_checks(&self) -> &HashChecks {
+        &self.0.hash_checks
+    }
+
+    /// The free disk space: reservations, the NOSPACE alarm, and the backup's hold on the WAL.
+    #[must_use]
+    pub fn disk_guard(&self) -> &DiskGuard {
+        &self.0.disk_guard
     }
 
     /// Lease renewal and time to live.

@@ -64,7 +64,7 @@ impl Handler for Node {
         }
         let revision = self.view().read.revision();
         let KvHash { hash, compact_revision, revision: hash_revision } =
-            self.maintenance().hash_at(request.0).await.map_err(refuse)?;
+            self.hash_checks().hash_at(request.0).await.map_err(refuse)?;
         Ok(PeerHash { revision, hash, compact_revision, hash_revision })
     }
 

@@ -10,7 +10,6 @@ use proto::oxetcd::v1::event::Kind as EventKind;
 use tokio::sync::{oneshot, watch};
 
 use super::MaintenanceService;
-use crate::pipeline::commit::{CommitTask, Finished};
 
 /// How many copies are attempted when compactions keep making them stale.
 const ATTEMPTS: usize = 5;
@@ -41,7 +40,8 @@ impl MaintenanceService {
         let (sender, receiver) = oneshot::channel();
         let service = self.clone();
         self.context.tasks().spawn(Box::pin(async move {
-            let (start, size) = (service.context.now(), service.sizes().reported());
+            let start = service.context.now();
+            let size = service.sizes().reported();
             let in_flight = service.context.metrics().storage.defragmentation();
             service.reported_defrag.send_replace(is_reported);
             let done =
@@ -65,7 +65,7 @@ impl MaintenanceService {
                 Ok(()) => service.committed_snapshot().await.map(drop),
                 failed => failed,
             };
-            service.measure_after_defrag().await;
+            service.disk.measure_after_defrag().await;
             service.record_event(size, &done);
             drop(guard);
             // The caller may have left.
@@ -75,7 +75,8 @@ impl MaintenanceService {
     }
 
     fn record_event(&self, size_before: u64, result: &Result<(), Status>) {
-        let (before, after) = (display::size(size_before), display::size(self.sizes().committed()));
+        let before = display::size(size_before);
+        let after = display::size(self.sizes().committed());
         let text = match result {
             Ok(()) => format!("defragmented the database from {before} to {after}"),
             Err(status) => format!("failed to defragment the database: {}", status.message),
@@ -84,14 +85,14 @@ impl MaintenanceService {
     }
 
     async fn rewrite(&self) -> Result<(), Status> {
-        if !self.make_room_for_copy().await? {
+        if !self.disk.make_room_for_copy().await? {
             let text = "no room for a copy of the database; released its free pages in place";
             self.state.events().record(self.context.clock(), EventKind::Defragmentation, text);
             return Ok(());
         }
         // Buffered writes would leave free pages in the new file.
         self.committed_snapshot().await?;
-        let reserve = self.defrag_reserve();
+        let reserve = self.disk.defrag_reserve();
         for _ in 0..ATTEMPTS {
             let finished = match self.copy(reserve).await? {
                 Ok(defrag) => self.swap(|committer| committer.finish_defrag(defrag)).await?,
@@ -116,7 +117,8 @@ impl MaintenanceService {
 
     /// Builds a copy that is nearly up to date, because commits wait while the remainder is copied.
     async fn copy(&self, reserve: u64) -> Result<Result<Defrag, BackendError>, Status> {
-        let started = self.on_committer(|committer| committer.start_defrag().map(Ok)).await?;
+        let started =
+            self.commit.on_committer(|committer| committer.start_defrag().map(Ok)).await?;
         let copying = move || {
             let mut defrag = started?.leaving(reserve);
             while defrag.step()? == DefragProgress::More {}
@@ -125,7 +127,8 @@ impl MaintenanceService {
         let mut copied = self.off_thread(copying).await?;
         for _ in 0..ROUNDS {
             let Ok(mut defrag) = copied else { break };
-            let state = self.on_committer(|committer| Ok(Ok(committer.state().clone()))).await?;
+            let state =
+                self.commit.on_committer(|committer| Ok(Ok(committer.state().clone()))).await?;
             let following = move || {
                 let transactions = defrag.catch_up(&state?)?;
                 Ok((defrag, transactions))
@@ -146,65 +149,12 @@ impl MaintenanceService {
         self.context.blocking(work).await.ok_or_else(|| EtcdError::Stopped.into())
     }
 
-    /// Waits for a result from the commit thread. If that thread has failed, the failure is
-    /// recorded before this returns.
-    async fn receive<T>(&self, receiver: oneshot::Receiver<T>) -> Result<T, Status> {
-        match receiver.await {
-            Ok(result) => Ok(result),
-            Err(_) => {
-                self.lifecycle.stopped().await;
-                Err(EtcdError::Stopped.into())
-            }
-        }
-    }
-
-    /// Runs `work`, which must not commit, on the commit thread.
-    pub(super) async fn on_committer<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Committer) -> Result<Result<T, BackendError>, BackendError>
-        + Send
-        + 'static,
-    ) -> Result<Result<T, BackendError>, Status> {
-        let (sender, receiver) = oneshot::channel();
-        self.queues.commit().push(CommitTask::Maintain(Box::new(move |committer, _| {
-            let result = match work(committer) {
-                Err(error @ (BackendError::Defrag(_) | BackendError::Stale)) => Err(error),
-                other => other?,
-            };
-            // The caller may have left.
-            let _ = sender.send(result);
-            Ok(Finished::Nothing)
-        })));
-        self.receive(receiver).await
-    }
-
     /// Runs `work`, which replaces the database file, on the commit thread.
     async fn swap(
         &self,
         work: impl FnOnce(&mut Committer) -> Result<Done, BackendError> + Send + 'static,
     ) -> Result<Result<(), BackendError>, Status> {
-        self.commit_with(|committer| Ok((work(committer)?, ()))).await
-    }
-
-    /// Runs `work`, which yields a new committed state, on the commit thread.
-    pub(super) async fn commit_with<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Committer) -> Result<(Done, T), BackendError> + Send + 'static,
-    ) -> Result<Result<T, BackendError>, Status> {
-        let (sender, receiver) = oneshot::channel();
-        self.queues.commit().push(CommitTask::Maintain(Box::new(move |committer, _| {
-            let (result, finished) = match work(committer) {
-                Ok((done, value)) => (Ok(value), Finished::Committed(done)),
-                Err(error @ (BackendError::Defrag(_) | BackendError::Stale)) => {
-                    (Err(error), Finished::Nothing)
-                }
-                Err(error) => return Err(error),
-            };
-            // The caller may have left.
-            let _ = sender.send(result);
-            Ok(finished)
-        })));
-        self.receive(receiver).await
+        self.commit.commit_with(|committer| Ok((work(committer)?, ()))).await
     }
 }
 

@@ -59,7 +59,7 @@ impl MaintenanceService {
 
     async fn replace_index(&self, saver: &Arc<IndexSaver>) -> Result<(), Error> {
         let view = self.state.view();
-        let reserve = self.defrag_reserve();
+        let reserve = self.disk.defrag_reserve();
         let (saver, lifecycle) = (Arc::clone(saver), Arc::clone(&self.lifecycle));
         let write = move || saver.write(view, reserve, &|| lifecycle.is_stopping());
         let mut draft = self.context.blocking(write).await.ok_or(Error::Cancelled)??;
@@ -68,7 +68,7 @@ impl MaintenanceService {
         let draft = self.context.blocking(catch_up).await.ok_or(Error::Cancelled)??;
         // The lifecycle owns the queue in which the task waits.
         let lifecycle = Arc::downgrade(&self.lifecycle);
-        let attached = self.on_committer(move |committer| {
+        let attached = self.commit.on_committer(move |committer| {
             // A failed member has removed its file on purpose, and a stop reuses the draft's path.
             let is_late = lifecycle.upgrade().is_none_or(|lifecycle| lifecycle.is_stopping());
             Ok(Ok(if is_late { Err(Error::Cancelled) } else { committer.attach_index(draft) }))
@@ -77,7 +77,7 @@ impl MaintenanceService {
     }
 
     async fn discard_index(&self) {
-        let discarded = self.on_committer(|committer| {
+        let discarded = self.commit.on_committer(|committer| {
             committer.discard_index();
             Ok(Ok(()))
         });

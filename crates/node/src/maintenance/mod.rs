@@ -1,5 +1,4 @@
-//! Maintenance of the database: snapshots, hashes, compaction, defragmentation, old files and free
-//! disk space.
+//! Maintenance of the database: snapshots, compaction, defragmentation, old files and the index file.
 
 mod auto_defrag;
 mod compactor;
@@ -7,24 +6,18 @@ mod defrag;
 mod index_file;
 mod purge;
 
-pub(crate) use self::disk::MEASUREMENT_JOB;
-pub(crate) use self::hash_check::{HashClient, InitialError};
-
 use std::sync::Arc;
 
 use backend::{CommittedSnapshot, Sizes};
-use bytes::Bytes;
 use jobs::{Job, JobSpec};
-use mvcc::KvHash;
-use proto::error::{Code, Error as EtcdError, Status};
-use tokio::sync::{oneshot, watch};
+use proto::error::{Error as EtcdError, Status};
+use tokio::sync::watch;
 
-use self::disk::DiskGuard;
-use crate::options::Options;
-use crate::pipeline::apply::ApplyEvent;
+use crate::disk::DiskGuard;
+use crate::pipeline::commit::CommitClient;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::raft_client::RaftClient;
-use crate::state::{Context, KnownPeers, PublishedState, needs_held_pages};
+use crate::state::{Context, PublishedState, needs_held_pages};
 
 /// Inspects and maintains this member's database.
 #[derive(Clone)]
@@ -34,8 +27,8 @@ pub struct MaintenanceService {
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
     raft: Arc<RaftClient>,
-    peers: Arc<KnownPeers>,
-    disk: Arc<DiskGuard>,
+    commit: CommitClient,
+    disk: DiskGuard,
     /// Held by the running defragmentation.
     defragmenting: Arc<tokio::sync::Mutex<()>>,
     defrag_job: Job,
@@ -44,29 +37,19 @@ pub struct MaintenanceService {
 }
 
 impl MaintenanceService {
-    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, options: &Options) -> Self {
-        let service = Self {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, disk: &DiskGuard) -> Self {
+        Self {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
             raft: Arc::clone(raft),
-            peers: Arc::clone(&owners.peers),
-            disk: Arc::new(DiskGuard::new(options)),
+            commit: CommitClient::new(owners),
+            disk: disk.clone(),
             defragmenting: Arc::default(),
             defrag_job: owners.context.jobs().get(JobSpec::on_demand("defrag")),
             reported_defrag: watch::Sender::new(false),
-        };
-        // The limits must be in place before the first entry arrives.
-        if service.guards_disk() {
-            service.context.disk_space().set_window(fitness::FIRST_WINDOW_BYTES);
-            if service.state.v2().lock().has_data() {
-                let bytes = service.state.v2().lock().save().len();
-                service.context.disk_space().set_snapshot_bytes(bytes);
-            }
-            service.measure_now();
         }
-        service
     }
 
     /// The sizes of the database file.
@@ -93,16 +76,7 @@ impl MaintenanceService {
     /// # Errors
     /// If the member is stopping.
     pub async fn committed_snapshot(&self) -> Result<CommittedSnapshot, Status> {
-        Ok(self.committed_snapshot_with_data().await?.0)
-    }
-
-    /// Like [`committed_snapshot`](Self::committed_snapshot), with the data of a raft snapshot.
-    pub(crate) async fn committed_snapshot_with_data(
-        &self,
-    ) -> Result<(CommittedSnapshot, Bytes), Status> {
-        let (sender, receiver) = oneshot::channel();
-        self.queues.apply().push(ApplyEvent::CommittedSnapshot(sender));
-        receiver.await.map_err(|_| EtcdError::Stopped.into())
+        self.commit.committed_snapshot().await
     }
 
     /// Waits until the physical compaction to `revision` has finished.
@@ -118,22 +92,5 @@ impl MaintenanceService {
             }
             () = self.lifecycle.stopped() => Err(EtcdError::Stopped.into()),
         }
-    }
-
-    /// The result of `HashKV` at `revision`.
-    pub(crate) async fn hash_at(&self, revision: i64) -> Result<KvHash, Status> {
-        let view = self.state.view();
-        let hashed = self.context.blocking(move || view.read.hash_kv(revision)).await;
-        let hashed = hashed.ok_or_else(|| Status::from(EtcdError::Stopped))?;
-        hashed.map_err(|error| self.read_failed(&error))
-    }
-
-    /// Converts a store read error to a status. An unreadable database also fails the member: its
-    /// responses can no longer be trusted, and its peers have the data.
-    fn read_failed(&self, error: &mvcc::Error) -> Status {
-        if error.client_error().is_none() {
-            self.lifecycle.fail(format!("read the database: {error}"));
-        }
-        Status::new(Code::Unknown, error.to_string())
     }
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use jobs::JobSpec;
 
+use crate::disk::MEASUREMENT_JOB;
 use crate::handle::Node;
 use crate::handle::OnPanic::{Restart, StopMember};
-use crate::maintenance::MEASUREMENT_JOB;
 use crate::options::{Options, Retention};
 use crate::pipeline::Owners;
 use crate::pipeline::watch::{notify_progress, tick_hub};
@@ -83,23 +83,23 @@ fn start_cluster_jobs(node: &Node, options: &Options) {
 fn start_storage_jobs(node: &Node, owners: &Owners, options: &Options) {
     if let Some(period) = options.checks.period {
         node.spawn_job(JobSpec::periodic("corruption-check"), Restart, move |node, job| {
-            node.maintenance().clone().check_periodically(period, job)
+            node.hash_checks().clone().check_periodically(period, job)
         });
     }
     if let Some(interval) = options.checks.compaction {
         node.spawn_job(JobSpec::periodic("compaction-check"), Restart, move |node, job| {
-            node.maintenance().clone().check_compactions(interval, job)
+            node.hash_checks().clone().check_compactions(interval, job)
         });
         node.spawn_job(JobSpec::on_demand("compaction-hash"), Restart, |node, _| {
-            node.maintenance().clone().hash_compactions()
+            node.hash_checks().clone().hash_compactions()
         });
     }
-    if node.maintenance().guards_disk() {
+    if node.disk_guard().guards_disk() {
         node.spawn_job(MEASUREMENT_JOB, Restart, |node, job| {
-            node.maintenance().clone().watch_disk(job)
+            node.disk_guard().clone().watch_disk(job)
         });
         node.spawn_job(JobSpec::on_demand("wal-trim"), StopMember, |node, _| {
-            node.maintenance().clone().trim_wal_when_due()
+            node.disk_guard().clone().trim_wal_when_due()
         });
     }
     if owners.index_saver.is_enabled() {

@@ -19,9 +19,9 @@ use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use proto::raftpb::{ConfState, Entry};
 use types::{Index, MemberId, locked};
 
-use crate::maintenance::MaintenanceService;
 use crate::options::Settings;
 use crate::peer_api::{CopyKind, DbCopy, RepairError};
+use crate::pipeline::commit::CommitClient;
 use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::pipeline::{Lifecycle, Owners};
 use crate::raft_client::RaftClient;
@@ -62,22 +62,18 @@ pub(crate) struct RepairSource {
     state: Arc<PublishedState>,
     lifecycle: Arc<Lifecycle>,
     raft: Arc<RaftClient>,
-    maintenance: MaintenanceService,
+    commit: CommitClient,
     transfer: Arc<Mutex<Option<DbTransfer>>>,
 }
 
 impl RepairSource {
-    pub(crate) fn new(
-        owners: &Owners,
-        raft: &Arc<RaftClient>,
-        maintenance: &MaintenanceService,
-    ) -> Self {
+    pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>) -> Self {
         Self {
             context: Arc::clone(&owners.context),
             state: Arc::clone(&owners.state),
             lifecycle: Arc::clone(&owners.lifecycle),
             raft: Arc::clone(raft),
-            maintenance: maintenance.clone(),
+            commit: CommitClient::new(owners),
             transfer: Arc::default(),
         }
     }
@@ -94,7 +90,7 @@ impl RepairSource {
         if kind == CopyKind::Settled {
             self.settle().await.map_err(unavailable)?;
         }
-        let committed = self.maintenance.committed_snapshot_with_data().await;
+        let committed = self.commit.committed_snapshot_with_data().await;
         let (committed, data) = committed.map_err(unavailable)?;
         let mut snapshot = snapshot::of_committed(&committed, data);
         // Until its first entry, a restored database has the old cluster's configuration.

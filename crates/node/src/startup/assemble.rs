@@ -11,13 +11,12 @@ use snap::Snapshots;
 use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
 
-use crate::agreement::{Provenance, RecoveredLog};
+use crate::agreement::{HashClient, InitialError, Provenance, RecoveredLog};
 use crate::database::{self, Loaded};
 use crate::environment::Env;
 use crate::error::Error;
 use crate::handle::Node;
 use crate::index_saver::IndexSaver;
-use crate::maintenance::{HashClient, InitialError};
 use crate::options::{Checks, Options};
 use crate::peer_api::Identity;
 use crate::pipeline::apply::{ApplyCore, ApplyDriver};

@@ -54,7 +54,7 @@ impl Alarmed {
     pub(super) fn is_still(self, now: DisarmRequests, handle: &ServerHandle) -> bool {
         self.0.sent == now.sent
             && handle.node.view().alarms.is_active(AlarmType::Nospace)
-            && handle.node.maintenance().alarm_raised_at() <= self.1
+            && handle.node.disk_guard().alarm_raised_at() <= self.1
     }
 }
 
