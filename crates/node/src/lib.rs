@@ -66,7 +66,7 @@ pub use agreement::AgreementService;
 pub use cluster::ClusterService;
 pub use disk::DiskGuard;
 pub use environment::Env;
-pub use error::{Error, Stage, WalWriterError};
+pub use error::{Error, Failure, Stage, WalWriterError};
 pub use handle::{Node, OnPanic};
 pub use inspection::InspectionService;
 pub use jobs::{Job, JobSpec, Jobs};

@@ -8,7 +8,7 @@ use diagnostics::Tracer;
 use env::{Disk, RealClock};
 use futures_util::FutureExt as _;
 use httpd::{Availability, Limits};
-use node::{JobSpec, Jobs, Member, Node};
+use node::{Failure, JobSpec, Jobs, Member, Node};
 use service::Outage;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
@@ -37,12 +37,8 @@ pub enum ExitReason {
     Requested,
     /// The member was removed from its cluster.
     Removed,
-    /// The member's data is corrupt, and a restart can repair it from a peer.
-    Corrupt(String),
-    /// An operator has requested a resync, which the next start performs.
-    Resync,
-    /// Any other fatal error.
-    Failed(String),
+    /// The member has stopped by itself.
+    Failed(Failure),
 }
 
 /// A running member with its listeners.
@@ -183,13 +179,7 @@ impl Instance {
         };
         tokio::select! {
             biased;
-            reason = node.failed() => if node.is_repairable() && node.outages().has(Outage::Repairing) {
-                ExitReason::Resync
-            } else if node.is_repairable() {
-                ExitReason::Corrupt(reason)
-            } else {
-                ExitReason::Failed(reason)
-            },
+            failure = node.failed() => ExitReason::Failed(failure),
             () = node.removed() => ExitReason::Removed,
             () = stop_requested => ExitReason::Requested,
             never = report_ready => never,

@@ -11,6 +11,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use config::Config;
+use node::Failure;
 use tokio::sync::{SetOnce, watch};
 
 use crate::handle::Status;
@@ -169,16 +170,16 @@ impl Supervisor {
                 }
                 return next;
             }
-            ExitReason::Corrupt(reason) if may_restart(&self.config) => {
+            ExitReason::Failed(Failure::Repair(reason)) if may_restart(&self.config) => {
                 tracing::error!(error = %reason,
                     "the data is corrupt; restarting to repair it from another member");
                 self.restart_for_repair(&mut instance).await
             }
-            ExitReason::Resync => {
+            ExitReason::Failed(Failure::Resync) => {
                 tracing::warn!("restarting to copy another member's database, as requested");
                 self.restart_for_repair(&mut instance).await
             }
-            ExitReason::Corrupt(reason) | ExitReason::Failed(reason) => {
+            ExitReason::Failed(Failure::Repair(reason) | Failure::Fatal(reason)) => {
                 self.fail(Error::Fatal(reason))
             }
         };

@@ -120,7 +120,7 @@ impl AgreementService {
         let (sender, committed) = oneshot::channel();
         self.queues.apply().push(ApplyEvent::CommittedSnapshot(sender));
         drop(committed.await);
-        self.lifecycle.fail_for_repair("an operator requested a resync".to_owned());
+        self.lifecycle.stop_for_resync();
     }
 
     /// Records the outcome of the resync that preceded this start, for the report.

@@ -1,8 +1,10 @@
 //! The errors that keep a member from starting or running.
 
 mod corruption;
+mod failure;
 
 pub(crate) use self::corruption::{Certainty, CorruptFile};
+pub use self::failure::Failure;
 
 use std::io;
 use std::path::{Path, PathBuf};

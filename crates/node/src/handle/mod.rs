@@ -22,6 +22,7 @@ use crate::agreement::{AgreementService, HashChecks, Provenance};
 use crate::cluster::ClusterService;
 use crate::decisions::Decisions;
 use crate::disk::DiskGuard;
+use crate::error::Failure;
 use crate::inspection::InspectionService;
 use crate::leases::LeaseService;
 use crate::maintenance::MaintenanceService;
@@ -419,16 +420,21 @@ impl Node {
         self.0.lifecycle.failure()
     }
 
-    /// Resolves with the fatal error once the member has failed.
-    pub async fn failed(&self) -> String {
-        self.0.lifecycle.failed().await
-    }
+    /// Resolves once the member has failed, with what should follow.
+    pub async fn failed(&self) -> Failure {
+        let failure = self.0.lifecycle.failed().await;
 
-    /// Whether the member has corrupt data that the next start could repair from a peer.
-    #[must_use]
-    pub fn is_repairable(&self) -> bool {
+        // Both a repair and a resync copy the data of a peer.
+        if self.0.state.other_members().is_empty() {
+            return Failure::Fatal(failure.to_string());
+        }
+
+        // Whichever read finds a corrupt page marks the database, and fails with its own error.
         let is_corrupt =
             self.view().read.committed().is_damaged() || self.0.lifecycle.has_corrupt_file();
-        is_corrupt && !self.0.state.other_members().is_empty()
+        match failure {
+            Failure::Fatal(reason) if is_corrupt => Failure::Repair(reason),
+            failure => failure,
+        }
     }
 }

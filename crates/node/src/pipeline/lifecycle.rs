@@ -10,6 +10,7 @@ use tokio::sync::watch::Sender;
 
 use super::pending::PendingRequests;
 use super::queues::Queues;
+use crate::error::Failure;
 use crate::state::Outages;
 
 /// The lifecycle flags. Each is set once and never cleared. A failure also closes the queues.
@@ -21,8 +22,8 @@ pub(crate) struct Lifecycle {
     /// The member was removed from the cluster.
     removed: Sender<bool>,
     stopping: Sender<bool>,
-    /// The first fatal error.
-    failure: Sender<Option<String>>,
+    /// The first failure. `Node::failed` decides whether a peer can repair a fatal one.
+    failure: Sender<Option<Failure>>,
     /// The WAL or a received database is corrupt.
     has_corrupt_file: Arc<AtomicBool>,
     index_file: IndexFile,
@@ -106,6 +107,15 @@ impl Lifecycle {
     /// Also removes the index file. The next start then reads the whole database, which is how it
     /// finds the corruption to repair.
     pub(crate) fn fail(&self, reason: String) {
+        self.stop_with(Failure::Fatal(reason));
+    }
+
+    /// Stops the member like a fatal error, so that it restarts and replaces its database.
+    pub(crate) fn stop_for_resync(&self) {
+        self.stop_with(Failure::Resync);
+    }
+
+    fn stop_with(&self, reason: Failure) {
         self.index_file.remove();
         self.failure.send_if_modified(|failure| {
             if failure.is_none() {
@@ -130,7 +140,7 @@ impl Lifecycle {
     }
 
     pub(crate) fn failure(&self) -> Option<String> {
-        self.failure.borrow().clone()
+        self.failure.borrow().as_ref().map(Failure::to_string)
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -138,14 +148,14 @@ impl Lifecycle {
     }
 
     /// Resolves with the first fatal error.
-    pub(crate) async fn failed(&self) -> String {
+    pub(crate) async fn failed(&self) -> Failure {
         let mut failure = self.failure.subscribe();
         loop {
             if let Some(reason) = failure.borrow_and_update().clone() {
                 return reason;
             }
             if failure.changed().await.is_err() {
-                return "the member is gone".to_owned();
+                return Failure::Fatal("the member is gone".to_owned());
             }
         }
     }

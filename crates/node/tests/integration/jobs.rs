@@ -107,7 +107,7 @@ async fn panic_in_a_vital_job_stops_the_member() {
         let member = open(&folder).await;
         job(member.node(), name).inject_panic();
 
-        let failure = soon(name, member.node().failed()).await;
+        let failure = soon(name, member.node().failed()).await.to_string();
         assert_eq!(failure, format!("the job {name} panicked: injected by a test"));
     }
 }

@@ -49,7 +49,7 @@ async fn wiped_member_that_reached_no_peer_exits_at_the_leaders_heartbeat() {
     cluster.wire.isolate(&url(wiped));
     cluster.start(wiped).unwrap();
     cluster.wire.restore();
-    let reason: String = soon("the failure", cluster.node(wiped).failed()).await;
+    let reason = soon("the failure", cluster.node(wiped).failed()).await.to_string();
     assert!(reason.contains("etcdctl member remove"), "{reason}");
     cluster.stop(wiped);
     cluster.wire.isolate(&url(wiped));
@@ -208,7 +208,7 @@ async fn wiped_first_member_votes_for_no_later_member() {
     assert!(put(cluster.node(unknowing), "k", "other").await.is_err());
     assert_eq!(cluster.node(unknowing).raft().leader, MemberId(0));
     cluster.start(holder).unwrap();
-    let reason: String = soon("the failure", cluster.node(first).failed()).await;
+    let reason = soon("the failure", cluster.node(first).failed()).await.to_string();
     assert!(reason.contains("unknown member"), "{reason}");
     let value = get(cluster.node(unknowing), "k").await;
     assert_eq!(value.as_deref(), Some("acknowledged"));
@@ -235,7 +235,7 @@ async fn wiped_first_member_serves_nothing_before_it_detects_the_leader() {
     cluster.start(1).unwrap();
     let served = put(cluster.node(1), "k", "lost").await;
     assert!(served.is_err(), "{served:?}");
-    let reason: String = soon("the failure", cluster.node(1).failed()).await;
+    let reason = soon("the failure", cluster.node(1).failed()).await.to_string();
     assert!(reason.contains("unknown member"), "{reason}");
     cluster.stop_all();
 }
