@@ -3,10 +3,303 @@
 //! Validates requests, applies the authorization table, fills response headers and returns etcd's
 //! error texts. Does not know gRPC or HTTP.
 //!
+//! [`Service`] is implemented from [`service::table`]: each method checks the rule of its row and
+//! then calls the row's handler, so no RPC is served without a rule or past the audit log.
+//!
 //! Invariants: a method without a row in the authorization table does not compile; a response is
 //! sent only after the node has returned the result.
 
-mod server;
+mod auditing;
+mod auth;
+mod authorize;
+mod availability;
+mod browse;
+mod cluster;
+mod downgrade;
+mod header;
+mod inspect;
+mod kv;
+mod large_response;
+mod lease;
+mod lease_use;
+mod maintenance;
+mod prefix_quota;
+mod producer;
+mod read;
+mod recipes;
+mod response_budget;
+mod snapshot;
+mod stream_login;
+mod watch;
+mod watch_keys;
+mod write;
 
-pub use server::availability::is_for_operators;
-pub use server::{Deployment, LeaseKeys, Quotas, Server, Settings};
+pub use self::availability::is_for_operators;
+pub use self::browse::LeaseKeys;
+pub use self::inspect::Deployment;
+pub use self::prefix_quota::Quotas;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::auth::password::Cost;
+use flow::{Capacity, MemoryPlan, Pool};
+use node::Node;
+use service::stream::Boxed;
+use service::table::types::*;
+use service::{Caller, Error, Health, Method, Read, Reply, Rule, Service, Versions, WatchStream};
+
+use crate::response_budget::ResponseBudget;
+use crate::watch_keys::WatchKeys;
+
+/// The flags that configure the API.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// `--max-txn-ops`.
+    pub txn_ops_max: usize,
+    /// `--max-request-bytes`.
+    pub request_bytes_max: usize,
+    /// `--bcrypt-cost`.
+    pub bcrypt_cost: Cost,
+    /// `--election-timeout`.
+    pub election: Duration,
+}
+
+/// A member's API. Cheap to clone.
+#[derive(Clone)]
+pub struct Server {
+    node: Node,
+    settings: Settings,
+    /// Limits the reads that are too large for the network threads.
+    large_reads: Arc<Pool>,
+    /// Limits the reads of a single key that wait for the disk.
+    key_reads: Arc<Pool>,
+    /// The memory for responses that are not sent yet.
+    responses: Arc<ResponseBudget>,
+    watch_keys: Arc<WatchKeys>,
+    /// Turns true when a graceful shutdown begins.
+    is_draining: tokio::sync::watch::Sender<bool>,
+    /// Absent for a member without listeners.
+    deployment: Option<Arc<dyn Deployment>>,
+    /// One permit, so that a file system that hangs holds only one thread.
+    self_checks: Arc<Pool>,
+    /// Absent without `--quota-file`.
+    quotas: Option<Arc<Quotas>>,
+    grants: Arc<lease_use::Grants>,
+}
+
+impl Server {
+    /// Whether authentication is enabled in this member's applied state.
+    #[must_use]
+    pub fn is_auth_enabled(&self) -> bool {
+        self.node.view().auth.is_enabled()
+    }
+
+    /// Where the transports count this member's requests.
+    #[must_use]
+    pub fn counters(&self) -> Arc<::activity::Activity> {
+        Arc::clone(self.node.activity())
+    }
+
+    /// Creates the API of a member.
+    #[must_use]
+    pub fn new(node: Node, settings: Settings) -> Self {
+        // Its metric must exist before the first stream.
+        node.jobs().get(producer::PRODUCER_JOB);
+        let plan = node.memory();
+        Self {
+            settings,
+            large_reads: read::large_reads(plan),
+            key_reads: plan.pool(None, Capacity::of(read::KEY_READS_MAX)),
+            responses: Arc::new(ResponseBudget::new(plan)),
+            watch_keys: Arc::new(WatchKeys::new(plan)),
+            is_draining: tokio::sync::watch::Sender::new(false),
+            deployment: None,
+            quotas: None,
+            grants: Arc::default(),
+            self_checks: plan.pool(None, Capacity::of(1)),
+            node,
+        }
+    }
+
+    /// Sizes the budget for responses by other memory than the member's. For tests.
+    #[must_use]
+    pub fn with_memory(self, bytes: u64) -> Self {
+        Self { responses: Arc::new(ResponseBudget::new(&MemoryPlan::new(bytes))), ..self }
+    }
+
+    /// The bytes that large responses keep in memory, of what they could read again.
+    #[must_use]
+    pub fn response_cache_bytes(&self) -> usize {
+        self.responses.memory.kept()
+    }
+
+    /// Adds the listeners and certificates to the member's reports.
+    #[must_use]
+    pub fn with_deployment(self, deployment: impl Deployment) -> Self {
+        Self { deployment: Some(Arc::new(deployment)), ..self }
+    }
+
+    /// Enforces quotas on key prefixes.
+    #[must_use]
+    pub fn with_quotas(self, quotas: Option<Arc<Quotas>>) -> Self {
+        Self { quotas, ..self }
+    }
+
+    /// Begins a graceful shutdown: aborts endless streams and lock waits. Other calls continue.
+    pub fn drain(&self) {
+        self.is_draining.send_replace(true);
+    }
+
+    /// Resolves when the server drains or the member stops.
+    async fn draining(&self) {
+        let mut is_draining = self.is_draining.subscribe();
+        tokio::select! {
+            biased;
+            () = self.node.stopped() => {}
+            _ = is_draining.wait_for(|is_draining| *is_draining) => {}
+        }
+    }
+}
+
+/// The future of one call: admits the caller, evaluates `$serve`, and audits the result.
+macro_rules! call {
+    ($server:ident, $caller:ident, $method:ident, $request:ident, |$principal:ident| $serve:expr) => {
+        Box::pin(async move {
+            let audited = $server.audit($caller, Method::$method, &$request);
+            let admitted = $server.admit(audited.caller(), Method::$method).await;
+            let result = match admitted {
+                Ok(ref $principal) => $serve,
+                Err(error) => Err(error),
+            };
+            audited.finish($server, result.as_ref().err());
+            result
+        })
+    };
+}
+
+macro_rules! serve {
+    ($($service:literal { $(
+        $method:ident $columns:tt
+        $(=> $name:ident($request:ty) -> $reply:ty, $handler:path, $proxy:ident)?;
+    )* })*) => {
+        $($($(
+            fn $name<'a>(&'a self, caller: &'a Caller, request: $request)
+                -> Boxed<'a, Result<$reply, Error>>
+            {
+                call!(self, caller, $method, request, |principal| {
+                    $handler(self, principal, request).await
+                })
+            }
+        )?)*)*
+    };
+}
+
+macro_rules! chunked {
+    ($name:ident: $method:ident($request:ty) -> $reply:ty, $handler:path) => {
+        fn $name<'a>(
+            &'a self,
+            caller: &'a Caller,
+            request: $request,
+        ) -> Boxed<'a, Result<Reply<$reply>, Error>> {
+            call!(self, caller, $method, request, |principal| {
+                $handler(self, principal, request).await.map(|outcome| self.reply(outcome))
+            })
+        }
+    };
+}
+
+impl Service for Server {
+    service::with_rpc_table!(serve);
+
+    chunked!(range_chunked: Range(pb::RangeRequest) -> raw::RangeResponse, kv::serve_range);
+    chunked!(put_chunked: Put(pb::PutRequest) -> raw::PutResponse, kv::serve_put);
+    chunked!(delete_range_chunked:
+        DeleteRange(pb::DeleteRangeRequest) -> raw::DeleteRangeResponse, kv::serve_delete_range);
+    chunked!(txn_chunked: Txn(pb::TxnRequest) -> raw::TxnResponse, kv::serve_txn);
+
+    fn txn_ops_max(&self) -> usize {
+        self.settings.txn_ops_max
+    }
+
+    fn lease_keep_alive<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: pb::LeaseKeepAliveRequest,
+    ) -> Boxed<'a, Result<pb::LeaseKeepAliveResponse, Error>> {
+        Box::pin(async move {
+            let audited = self.audit(caller, Method::LeaseKeepAlive, &request);
+            let result = match self.admit_renewals(audited.caller()).await {
+                Ok(principal) => lease::keep_alive(self, &principal, request).await,
+                Err(error) => Err(error),
+            };
+            audited.finish(self, result.as_ref().err());
+            result
+        })
+    }
+
+    fn lease_keep_alives<'a>(
+        &'a self,
+        caller: &'a Caller,
+        requests: Vec<pb::LeaseKeepAliveRequest>,
+    ) -> Boxed<'a, Vec<Result<pb::LeaseKeepAliveResponse, Error>>> {
+        Box::pin(async move {
+            let audited = self.audit(caller, Method::LeaseKeepAlive, &requests);
+            let results = match self.admit_renewals(audited.caller()).await {
+                Ok(principal) => lease::keep_alives(self, &principal, requests).await,
+                Err(error) => vec![Err(error)],
+            };
+            audited.finish(self, results.iter().find_map(|result| result.as_ref().err()));
+            results
+        })
+    }
+
+    fn watch<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Result<WatchStream, Error>> {
+        Box::pin(async move {
+            self.wait_until_in_service().await?;
+            watch::open(self, caller)
+        })
+    }
+
+    fn check_stream(&self, caller: &Caller) -> Result<(), Error> {
+        if self.outage().is_some_and(service::Outage::is_startup) {
+            // The call waits until the member is ready, and is checked then.
+            return Ok(());
+        }
+        self.check_in_service()?;
+        self.log_stream_in(caller);
+        self.check_member(caller, Rule::Stream)
+    }
+
+    fn stream_aborted<'a>(&'a self, caller: &'a Caller) -> Boxed<'a, Error> {
+        Box::pin(self.wait_for_abort(caller))
+    }
+
+    fn health(&self) -> Health {
+        maintenance::health(self)
+    }
+
+    fn wait_for_election(&self) -> Boxed<'_, ()> {
+        Box::pin(self.node.wait_for_election())
+    }
+
+    fn wait_for_defragmenting(&self, is_defragmenting: bool) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            let mut reported = self.node.maintenance().reported_defrag();
+            // The node owns the sender.
+            let _ = reported.wait_for(|now| *now == is_defragmenting).await;
+        })
+    }
+
+    fn try_read(&self, read: Read) -> Boxed<'_, Result<(), Error>> {
+        Box::pin(kv::try_read(self, read))
+    }
+
+    fn versions(&self) -> Versions {
+        maintenance::versions(self)
+    }
+
+    fn raft_json(&self) -> Boxed<'_, Option<String>> {
+        Box::pin(self.node.raft_json())
+    }
+}

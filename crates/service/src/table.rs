@@ -12,7 +12,7 @@
 //! | rule | the [`Rule`](crate::Rule) that a member checks before it calls the handler |
 //! | retry | a [`Retry`](crate::Retry), for the gRPC proxy |
 //! | method | the method of `Service` |
-//! | handler | a member's function, under `crates/api/src/server` |
+//! | handler | a member's function, under `crates/api/src` |
 //! | proxy | `forward` to a member unchanged, or `intercept` |
 //!
 //! The gRPC proxy intercepts an RPC with the function of the method's name in its `proxy.rs`, for

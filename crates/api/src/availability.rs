@@ -1,0 +1,149 @@
+//! What a member serves while it is out of service, and during an election.
+//!
+//! | calls | not ready | unconfirmed | other reasons |
+//! |---|---|---|---|
+//! | reports on the member | served | served | served |
+//! | other calls of operators | wait | served | served, except changes of the cluster if diverged |
+//! | all others | wait | wait | refused |
+//!
+//! Invariants: a member that is out of service returns no value and no lease; a call that fails
+//! with an [`Outage`] has not been executed, or is a waiter that can be repeated; a starting member
+//! checks no caller against rights that it had already revoked.
+
+use proto::error::Error as EtcdError;
+use service::{Caller, Error, Method, Outage};
+
+use crate::Server;
+use crate::authorize::Principal;
+
+impl Server {
+    /// Why the member is out of service, if it is.
+    #[must_use]
+    pub fn outage(&self) -> Option<Outage> {
+        self.node.outages().current()
+    }
+
+    /// Whether the member has not caught up with a quorum yet.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.node.outages().has(Outage::NotReady)
+    }
+
+    /// For an operator's request that must not wait.
+    ///
+    /// # Errors
+    /// If the member has not caught up with a quorum yet.
+    pub fn check_ready(&self) -> Result<(), Error> {
+        if self.is_starting() { Err(Outage::NotReady.into()) } else { Ok(()) }
+    }
+
+    /// For a request for data that must not wait.
+    ///
+    /// # Errors
+    /// If the member is out of service.
+    pub fn check_in_service(&self) -> Result<(), Error> {
+        self.outage().map_or(Ok(()), |outage| Err(outage.into()))
+    }
+
+    /// Waits until the member has caught up with a quorum.
+    pub(crate) async fn wait_until_ready(&self) -> Result<(), Error> {
+        self.unless_draining(self.node.outages().wait_for(|_| !self.is_starting())).await.map(drop)
+    }
+
+    /// Waits for the member's start to finish.
+    ///
+    /// # Errors
+    /// If the member is out of service for another reason, or the server stops first.
+    pub async fn wait_until_in_service(&self) -> Result<(), Error> {
+        let outage = self.unless_draining(self.node.outages().started()).await?;
+        outage.map_or(Ok(()), |outage| Err(outage.into()))
+    }
+
+    /// Resolves when calls that can last without limit must move to another member.
+    pub(crate) async fn leaves_service(&self) -> Error {
+        let outages = self.node.outages();
+        let outage = async {
+            outages.started().await;
+            outages.wait_for(|now| now.is_some()).await
+        };
+        let outage = self.unless_draining(outage).await.ok().flatten();
+        outage.map_or_else(|| EtcdError::Stopped.into(), Error::from)
+    }
+
+    async fn unless_draining<T>(&self, event: impl Future<Output = T>) -> Result<T, Error> {
+        tokio::select! {
+            biased;
+            value = event => Ok(value),
+            () = self.draining() => Err(EtcdError::Stopped.into()),
+        }
+    }
+
+    /// Waits until the member can serve `method`, then checks the caller against its rule.
+    pub(crate) async fn admit(&self, caller: &Caller, method: Method) -> Result<Principal, Error> {
+        if self.outage().is_some() || caller.requires_leader && !self.node.has_leader() {
+            // Boxed, so that the future of every call does not grow.
+            Box::pin(self.wait_until_served(caller, method)).await?;
+        }
+        self.authorize(caller, method.rule()).await
+    }
+
+    /// Admits the requests of an open keep-alive stream. Go's client gives its leases up on
+    /// `no leader`, so they wait for a leader until the stream is aborted.
+    pub(crate) async fn admit_renewals(&self, caller: &Caller) -> Result<Principal, Error> {
+        let caller = Caller { requires_leader: false, ..caller.clone() };
+        self.admit(&caller, Method::LeaseKeepAlive).await
+    }
+
+    async fn wait_until_served(&self, caller: &Caller, method: Method) -> Result<(), Error> {
+        // A status is how clients find out about an election.
+        if caller.requires_leader && method != Method::Status {
+            self.node.wait_for_election().await;
+        }
+        if !is_for_operators(method) {
+            return self.wait_until_in_service().await;
+        }
+        // It has no leader to wait for.
+        let needs_leader = caller.requires_leader || !is_report(method);
+        let is_outside_raft = |it: &Outage| matches!(it, Outage::Removed | Outage::Superseded);
+        if needs_leader && let Some(outage) = self.node.outages().all().find(is_outside_raft) {
+            return Err(outage.into());
+        }
+        // With a leader the auth state is about to be recovered, so waiting beats a refusal.
+        if !is_report(method) || self.node.has_leader() && !self.node.has_recovered_auth() {
+            self.wait_until_ready().await?;
+        }
+        // Only this member would check the caller, against users that may not be the cluster's.
+        if changes_cluster(method) && self.node.outages().has(Outage::Diverged) {
+            return Err(Outage::Diverged.into());
+        }
+        Ok(())
+    }
+
+    /// Refuses every caller while the auth state may be outdated.
+    pub(crate) fn check_auth_recovered(&self) -> Result<(), Error> {
+        self.check_ready()
+            .or_else(|error| self.node.has_recovered_auth().then_some(()).ok_or(error))
+    }
+}
+
+/// Whether operators need `method` to examine a member or to bring it back.
+#[must_use]
+pub fn is_for_operators(method: Method) -> bool {
+    matches!(method, Method::Authenticate | Method::AuthStatus | Method::Compact)
+        || matches!(method.service(), "etcdserverpb.Maintenance" | "etcdserverpb.Cluster")
+        || is_extension(method)
+}
+
+fn changes_cluster(method: Method) -> bool {
+    matches!(method, Method::Compact | Method::Downgrade)
+        || method.service() == "etcdserverpb.Cluster" && method != Method::MemberList
+}
+
+/// Whether `method` needs only the member's own state, however old.
+fn is_report(method: Method) -> bool {
+    matches!(method, Method::Status | Method::MemberList | Method::HashKv)
+        || is_extension(method) && method != Method::BackupNow
+}
+
+fn is_extension(method: Method) -> bool {
+    method.service().starts_with("oxetcd.")
+}
