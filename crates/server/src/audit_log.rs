@@ -14,7 +14,7 @@ use proto::oxetcd::v1;
 use telemetry::Registry;
 use tokio::sync::Mutex;
 
-use crate::transport_security::TransportSecurity;
+use crate::listen::transport_security::TransportSecurity;
 use crate::{Error, StartCause, StartError, go_error_text};
 
 /// The log leaves a quarter of a data volume free, within these bounds. That is at least twice the

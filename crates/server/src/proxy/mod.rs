@@ -14,9 +14,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use v2proxy::{ClusterFile, Dialer, Proxy, Refresher, Timeouts};
 
-use crate::listeners::{Bound, Listeners};
-use crate::transport_security::{TransportSecurity, has_certificate};
-use crate::{Error, metrics};
+use crate::Error;
+use crate::listen::listeners::{Bound, Listeners};
+use crate::listen::transport_security::{TransportSecurity, has_certificate};
+use crate::report::metrics;
 pub use role::Role;
 use routes::Routes;
 

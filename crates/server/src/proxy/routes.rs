@@ -13,7 +13,7 @@ use hyper::service::{Service, service_fn};
 use telemetry::Registry;
 use v2proxy::{Proxy, ResponseBody};
 
-use crate::access::{self, AccessControl};
+use crate::listen::access::{self, AccessControl};
 
 /// The state that all connections share.
 pub struct Routes {

@@ -16,8 +16,9 @@ use snap::Snapshots;
 use telemetry::Registry;
 use tokio::runtime::Handle;
 
-use crate::peers::PeerNetwork;
-use crate::{Error, StartError, memory, startup_log, threads};
+use crate::listen::peers::PeerNetwork;
+use crate::start::{memory, startup_log, threads};
+use crate::{Error, StartError};
 
 /// Whether the member has no WAL yet.
 pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
@@ -54,7 +55,7 @@ pub async fn start(
     let network = Arc::new(network);
     let as_trait: Arc<dyn Network> = network.clone();
     if let Some(joiner) = joiner {
-        crate::joining::prepare(joiner, disk, &as_trait, &mut options).await?;
+        crate::start::joining::prepare(joiner, disk, &as_trait, &mut options).await?;
     }
     let mut started = node::open(disk.clone(), clock.clone(), &as_trait, registry, &options).await;
     // An empty WAL is left by an interrupted first start, which has not stored the cluster.

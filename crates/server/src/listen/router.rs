@@ -25,10 +25,12 @@ use service::Remote;
 use telemetry::Registry;
 use v2http::V2Api;
 
-use crate::access::{self, AccessControl};
-use crate::console_source::ConsoleSource;
-use crate::gateway_metrics::GatewayMetrics;
-use crate::{Environment, http2_debug, metrics};
+use crate::Environment;
+use crate::listen::access::{self, AccessControl};
+use crate::listen::gateway_metrics::GatewayMetrics;
+use crate::listen::http2_debug;
+use crate::report::console_source::ConsoleSource;
+use crate::report::metrics;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type ResponseBody = UnsyncBoxBody<Bytes, BoxError>;

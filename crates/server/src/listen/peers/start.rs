@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::PeerService;
-use crate::listeners::{self, ClientListeners, Listeners};
+use crate::listen::listeners::{self, ClientListeners, Listeners};
 
 /// Bound peer listeners, from before the member exists.
 pub struct StartingPeers {

@@ -54,7 +54,7 @@ impl TransportSecurity {
         let mut peer = effective_options(config, &**disk, "peer", &config.peer_tls, peer_urls)?;
         // Only a first start takes its peers from DNS.
         peer.server_name = discovery::peer_server_name(config)
-            .filter(|_| crate::member::is_first_start(config, &**disk));
+            .filter(|_| crate::start::member::is_first_start(config, &**disk));
         check_peer_urls(&peer, peer_urls)?;
         log_settings("peer", &peer);
         let peer = load(peer, "peer", &config.peer_tls, peer_urls)?;
@@ -89,7 +89,7 @@ impl TransportSecurity {
 
     /// Dials peers.
     pub fn peer_connector(&self, config: &Config) -> peer::Secure {
-        peer::Secure::new(&self.peer).with_source(crate::peers::local_address(config))
+        peer::Secure::new(&self.peer).with_source(crate::listen::peers::local_address(config))
     }
 
     /// Whether the common name of a client's certificate identifies a user.

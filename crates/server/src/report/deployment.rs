@@ -16,12 +16,12 @@ use proto::oxetcd::v1::{
 use service::stream::Boxed;
 
 use crate::audit_log::AuditLog;
-use crate::joining::Rehearsal;
-use crate::listeners::{Bound, ClientListeners, Listeners};
-use crate::peers::PeerConnections;
-use crate::transport_security::TransportSecurity;
-use crate::trial::Trials;
-use crate::unrestored::Unrestored;
+use crate::backup::unrestored::Unrestored;
+use crate::listen::listeners::{Bound, ClientListeners, Listeners};
+use crate::listen::peers::PeerConnections;
+use crate::listen::transport_security::TransportSecurity;
+use crate::report::trial::Trials;
+use crate::start::joining::Rehearsal;
 
 /// The sockets as they were bound, and the TLS files as they are reloaded.
 pub struct Deployment {
@@ -163,10 +163,12 @@ impl api::Deployment for Deployment {
         if let Some(trials) = &self.trials {
             let trial = check.trial.get_or_insert_default();
             trials.check(trial);
-            let mut lists = self.contexts.iter().map(|context| crate::trial::revocations(context));
+            let mut lists =
+                self.contexts.iter().map(|context| crate::report::trial::revocations(context));
             trial.peer_revocations = lists.next_back();
             trial.client_revocations = lists.next();
-            let mut sides = self.contexts.iter().map(|context| crate::trial::authorities(context));
+            let mut sides =
+                self.contexts.iter().map(|context| crate::report::trial::authorities(context));
             trial.peer_authorities = sides.next_back();
             trial.client_authorities = sides.next();
         }
@@ -180,8 +182,9 @@ impl api::Deployment for Deployment {
         check.unsafe_no_fsync = self.unsafe_no_fsync;
         check.join_as_learner = self.join_as_learner;
         check.ignored_settings.clone_from(&self.ignored_settings);
-        check.unoptimized = crate::startup_log::IS_UNOPTIMIZED;
-        (check.open_files, check.open_files_max) = crate::metrics::open_files().unwrap_or_default();
+        check.unoptimized = crate::start::startup_log::IS_UNOPTIMIZED;
+        (check.open_files, check.open_files_max) =
+            crate::report::metrics::open_files().unwrap_or_default();
     }
 
     fn authors(&self, revisions: Vec<i64>) -> Boxed<'_, Result<Vec<Author>, String>> {

@@ -17,7 +17,7 @@ use offline::error::{IoContext as _, Result, failure, restore_error};
 use offline::restore::{Destination, NewCluster};
 
 use crate::Error;
-use crate::continuous_backup::{log_interval, on_store_thread};
+use crate::backup::continuous_backup::{log_interval, on_store_thread};
 
 /// Sends no request.
 pub fn backup(config: &Config, policy: Policy) -> Result<Backup, Error> {

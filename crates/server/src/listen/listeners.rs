@@ -17,10 +17,11 @@ use tls::ListenerKind;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::peers::PeerService;
-use crate::router::{Routes, Traffic};
-use crate::transport_security::TransportSecurity;
-use crate::{Error, StartCause, StartError, descriptors, go_error_text};
+use crate::listen::descriptors;
+use crate::listen::peers::PeerService;
+use crate::listen::router::{Routes, Traffic};
+use crate::listen::transport_security::TransportSecurity;
+use crate::{Error, StartCause, StartError, go_error_text};
 
 /// How long client connections stay in the backlog of a member that is not ready. Most starts take
 /// less, so a script's first health check succeeds, as with Go etcd.

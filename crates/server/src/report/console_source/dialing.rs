@@ -7,7 +7,7 @@ use config::Config;
 use membership::Url;
 use proto::etcdserverpb::Member;
 
-use crate::transport_security::has_certificate;
+use crate::listen::transport_security::has_certificate;
 
 /// Dials with the client listener's files, as Go's gateway does. `None` if they are unusable, which
 /// stops the start unless no listener needs them.

@@ -19,7 +19,7 @@ use types::MemberId;
 
 use self::host::GrpcHost;
 pub use self::rehearsal::Rehearsal;
-use crate::listeners::unless_stopped;
+use crate::listen::listeners::unless_stopped;
 use crate::{Error, StartCause, StartError};
 
 /// The join state of a member with `--join`, or of a sole member that may restore itself.

@@ -188,7 +188,7 @@ async fn jobs_of_the_start_finish_after_a_panic() {
 
     let mut config = fixture.config.clone();
     config.restore_from_backup = config::RestoreFromBackup::Auto;
-    let joiner = crate::joining::joiner(&config, &disk).unwrap();
+    let joiner = crate::start::joining::joiner(&config, &disk).unwrap();
     let (_close, closed) = watch::channel(false);
     let mut tasks = JoinSet::new();
     fixture.node().jobs().get(JobSpec::on_demand("promotion")).inject_panic();

@@ -15,9 +15,9 @@ use node::Failure;
 use tokio::sync::{SetOnce, watch};
 
 use crate::handle::Status;
-use crate::instance::{ExitReason, Instance};
 use crate::proxy::{self, Role};
-use crate::runtimes::Runtimes;
+use crate::start::instance::{ExitReason, Instance};
+use crate::start::runtimes::Runtimes;
 use crate::{Environment, Error, Handle, StartError};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
@@ -111,7 +111,7 @@ impl Supervisor {
     }
 
     fn run_instance(&self) -> Next {
-        let memory_bytes = crate::memory::planned_bytes(self.config.max_memory_bytes);
+        let memory_bytes = crate::start::memory::planned_bytes(self.config.max_memory_bytes);
         let runtimes = match Runtimes::start(memory_bytes) {
             Ok(runtimes) => runtimes,
             Err(error) => return self.fail(Error::Fatal(format!("start the runtime: {error}"))),
@@ -194,7 +194,7 @@ impl Supervisor {
     }
 
     async fn rejoin(&self, removed: types::MemberId) -> Next {
-        let rejoins = crate::joining::rejoins(&self.config, &self.environment.disk, removed);
+        let rejoins = crate::start::joining::rejoins(&self.config, &self.environment.disk, removed);
         tokio::select! {
             biased;
             () = self.stop_requested() => Next::Exit,

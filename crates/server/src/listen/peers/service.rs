@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use types::ClusterId;
 
 use super::guard::{Guard, MemberAddresses, Verdict};
-use crate::trial::MEMBER_ID_HEADER;
+use crate::report::trial::MEMBER_ID_HEADER;
 
 /// The limit on a request body, in bytes.
 const BODY_BYTES_MAX: usize = 64 << 10;

@@ -18,7 +18,7 @@ use node::{JobSpec, Node, OnPanic};
 use offline::origin::Origin;
 use types::locked;
 
-use crate::continuous_backup::guard_until_dropped;
+use crate::backup::continuous_backup::guard_until_dropped;
 
 /// The wait between two looks at the store doubles from the first to the second.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);

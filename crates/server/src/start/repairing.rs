@@ -13,8 +13,8 @@ use tls::ListenerKind;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
-use crate::data_paths::is_data_path;
-use crate::listeners::{ClientListeners, Listeners, START_GRACE, unless_stopped};
+use crate::listen::data_requests::is_data_path;
+use crate::listen::listeners::{ClientListeners, Listeners, START_GRACE, unless_stopped};
 
 /// How long connections may take to close before and after a repair.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);

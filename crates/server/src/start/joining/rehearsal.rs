@@ -8,7 +8,7 @@ use node::Node;
 use node::peer_api::Network;
 
 use super::restore::check_keys;
-use crate::continuous_backup::on_store_thread;
+use crate::backup::continuous_backup::on_store_thread;
 
 /// What a member with `auto` would decide with.
 pub struct Rehearsal {

@@ -14,22 +14,22 @@ use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 
 use crate::audit_log::AuditLog;
-use crate::continuous_backup::{self, BackupFlags};
-use crate::deployment::Deployment;
-use crate::joining::{Rehearsal, promote};
-use crate::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
-use crate::peers::{PeerConnections, StartingPeers};
+use crate::backup::continuous_backup::{self, BackupFlags};
+use crate::backup::restored_alarms::disarm_when_ready;
+use crate::backup::unrestored::Unrestored;
+use crate::listen::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
+use crate::listen::peers::{PeerConnections, StartingPeers};
+use crate::listen::router::{OptionalHandlers, Routes};
+use crate::listen::transport_security::TransportSecurity;
 use crate::quota_file::QuotaFile;
-use crate::restored_alarms::disarm_when_ready;
-use crate::root_password::warn_if_auth_is_off;
-use crate::router::{OptionalHandlers, Routes};
-use crate::runtimes::within;
-use crate::transport_security::TransportSecurity;
-use crate::trial::Trials;
-use crate::unrestored::Unrestored;
-use crate::{
-    Environment, Error, StartCause, StartError, go_error_text, member, metrics, repairing,
-};
+use crate::report::deployment::Deployment;
+use crate::report::metrics;
+use crate::report::trial::Trials;
+use crate::start::joining::{Rehearsal, promote};
+use crate::start::root_password::warn_if_auth_is_off;
+use crate::start::runtimes::within;
+use crate::start::{member, repairing};
+use crate::{Environment, Error, StartCause, StartError, go_error_text};
 
 /// The reason that a running instance has to exit.
 pub enum ExitReason {
@@ -96,7 +96,7 @@ impl Instance {
 
         // Start the member.
         let connector = Arc::new(security.peer_connector(config));
-        let joiner = crate::joining::joiner(config, disk)?;
+        let joiner = crate::start::joining::joiner(config, disk)?;
         let is_first_start = member::is_first_start(config, &**disk);
         let deployment = Deployment::new(config, disk, &clients, &peers, &metrics, &security);
         let (close_others, others_closed) = watch::channel(false);
@@ -130,7 +130,7 @@ impl Instance {
         let api = api::Server::new(node.clone(), member::api_settings(config)).with_quotas(quotas);
         let (api, ready) = (Arc::new(api.with_deployment(deployment)), Arc::new(SetOnce::new()));
         let v2 = member::v2_api(config, &node, &api, &transport, &registry);
-        let console = crate::console_source::console(config, &node, &api);
+        let console = crate::report::console_source::console(config, &node, &api);
         let optional = OptionalHandlers { v2, console, tracer: tracer.clone() };
         let cert_auth = security.common_names_are_users();
         let routes = Routes::new(config, environment, &node, &api, optional, cert_auth, &registry);
@@ -254,7 +254,7 @@ async fn bind(
 
 fn client_limits(config: &Config, node: &Node) -> Limits {
     let availability =
-        Availability::new(node.outages().subscribe(), crate::data_paths::is_data_path);
+        Availability::new(node.outages().subscribe(), crate::listen::data_requests::is_data_path);
     Limits { drain_timeout: config.request_timeout(), availability, ..listeners::limits(config) }
 }
 

@@ -21,7 +21,7 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 use types::{ClusterId, MemberId, locked};
 
-use crate::descriptors::Budgeted;
+use crate::listen::descriptors::Budgeted;
 
 /// The limit on a peer's response, which may list all keys of a lease.
 const RESPONSE_BYTES_MAX: usize = 100 << 20;

@@ -23,7 +23,7 @@ use node::Node;
 use proto::oxetcd::v1::{Dial, Trial};
 use proto::self_check::Timeouts;
 
-use crate::transport_security::TransportSecurity;
+use crate::listen::transport_security::TransportSecurity;
 
 /// What a member was started with.
 pub struct Trials {

@@ -1,0 +1,18 @@
+//! From a configuration to a running member, and from there to its exit or its restart.
+//!
+//! `supervisor` runs one `instance` after another. `Instance::start` lists the `steps` of a start, and
+//! the optional `features` hang off those steps. `member` opens the member, after `joining` if it has
+//! `--join` or restores itself. `repairing` serves the listeners while that repairs its data.
+
+pub mod error;
+pub mod instance;
+pub mod joining;
+pub mod member;
+pub mod memory;
+pub mod repairing;
+pub mod root_password;
+pub mod runtimes;
+pub mod start_error;
+pub mod startup_log;
+pub mod supervisor;
+pub mod threads;
