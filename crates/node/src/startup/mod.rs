@@ -5,8 +5,10 @@
 
 mod assemble;
 mod bootstrap;
+mod first_start_check;
 mod repair;
 
 pub(crate) use self::assemble::{Assembled, assemble};
 pub(crate) use self::bootstrap::copied;
 pub use self::bootstrap::is_first_start;
+pub use self::first_start_check::check_first_start;

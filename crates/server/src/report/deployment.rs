@@ -27,71 +27,55 @@ use crate::start::joining::Rehearsal;
 pub struct Deployment {
     listeners: Vec<Listener>,
     contexts: Arc<[Arc<tls::Context>]>,
-    /// Set once the member runs.
-    peer_connections: Option<PeerConnections>,
-    unrestored: Option<Arc<Unrestored>>,
-    /// `None` until the member has started.
-    trials: Option<Trials>,
+    peer_connections: PeerConnections,
+    trials: Trials,
+    features: FeatureReports,
     disk: Arc<dyn Disk>,
     paths: Paths,
     force_new_cluster: bool,
     unsafe_no_fsync: bool,
     join_as_learner: bool,
     ignored_settings: Vec<String>,
-    backup: Option<backup::Monitor>,
-    rehearsal: Option<Rehearsal>,
-    audit_log: Option<Arc<AuditLog>>,
+}
+
+/// The parts of a running server that a [`Deployment`] reports on.
+pub struct Sources {
+    /// From [`describe_listeners`].
+    pub listeners: Vec<Listener>,
+    pub peer_connections: PeerConnections,
+    pub trials: Trials,
+    pub features: FeatureReports,
+}
+
+/// The parts that exist only with their flags.
+pub struct FeatureReports {
+    pub backup: Option<backup::Monitor>,
+    pub rehearsal: Option<Rehearsal>,
+    pub unrestored: Option<Arc<Unrestored>>,
+    pub audit_log: Option<Arc<AuditLog>>,
 }
 
 impl Deployment {
     pub fn new(
         config: &Config,
         disk: &Arc<dyn Disk>,
-        clients: &ClientListeners,
-        peers: &Listeners,
-        metrics: &Listeners,
         security: &TransportSecurity,
+        sources: Sources,
     ) -> Self {
-        let clients = clients.sockets().flat_map(|bound| describe(Kind::Client, bound));
-        let peers = peers.0.iter().flat_map(|bound| describe(Kind::Peer, bound));
-        let metrics = metrics.0.iter().flat_map(|bound| describe(Kind::Metrics, bound));
-        let listeners = clients.chain(peers).chain(metrics).collect();
+        let Sources { listeners, peer_connections, trials, features } = sources;
         Self {
             listeners,
             contexts: security.contexts(),
-            peer_connections: None,
-            unrestored: None,
-            join_as_learner: config.join.as_ref().is_some_and(|join| join.as_learner),
-            ignored_settings: config.file.iter().flat_map(|it| it.ignored().to_vec()).collect(),
-            trials: None,
+            peer_connections,
+            trials,
+            features,
             disk: Arc::clone(disk),
             paths: config.paths(),
             force_new_cluster: config.force_new_cluster,
             unsafe_no_fsync: config.unsafe_no_fsync,
-            backup: None,
-            rehearsal: None,
-            audit_log: None,
+            join_as_learner: config.join.as_ref().is_some_and(|join| join.as_learner),
+            ignored_settings: config.file.iter().flat_map(|it| it.ignored().to_vec()).collect(),
         }
-    }
-
-    pub fn with_backup(
-        self,
-        backup: Option<&backup::Service>,
-        rehearsal: Option<Rehearsal>,
-    ) -> Self {
-        Self { backup: backup.map(backup::Service::monitor), rehearsal, ..self }
-    }
-
-    pub fn with_watches(self, peers: PeerConnections, unrestored: Option<Arc<Unrestored>>) -> Self {
-        Self { peer_connections: Some(peers), unrestored, ..self }
-    }
-
-    pub fn with_audit_log(self, audit_log: Option<Arc<AuditLog>>) -> Self {
-        Self { audit_log, ..self }
-    }
-
-    pub fn with_trials(self, trials: Trials) -> Self {
-        Self { trials: Some(trials), ..self }
     }
 
     fn volume(&self, directory: &Path) -> Volume {
@@ -132,7 +116,7 @@ impl api::Deployment for Deployment {
     }
 
     fn unconnected_peers(&self) -> Vec<String> {
-        self.peer_connections.as_ref().map(PeerConnections::missing).unwrap_or_default()
+        self.peer_connections.missing()
     }
 
     fn certificates(&self) -> Vec<Certificate> {
@@ -146,10 +130,7 @@ impl api::Deployment for Deployment {
     }
 
     fn dial_peers(&self) -> Boxed<'_, Vec<Dial>> {
-        match &self.trials {
-            Some(trials) => Box::pin(trials.dial_peers()),
-            None => Box::pin(async { Vec::new() }),
-        }
+        Box::pin(self.trials.dial_peers())
     }
 
     fn check(&self, check: &mut SelfCheckResponse) {
@@ -159,20 +140,20 @@ impl api::Deployment for Deployment {
             not_after_unix: expiry.not_after,
         }));
         check.unrestored_timelines =
-            self.unrestored.as_ref().map(|it| it.timelines().clone()).unwrap_or_default();
-        if let Some(trials) = &self.trials {
-            let trial = check.trial.get_or_insert_default();
-            trials.check(trial);
-            let mut lists =
-                self.contexts.iter().map(|context| crate::report::trial::revocations(context));
-            trial.peer_revocations = lists.next_back();
-            trial.client_revocations = lists.next();
-            let mut sides =
-                self.contexts.iter().map(|context| crate::report::trial::authorities(context));
-            trial.peer_authorities = sides.next_back();
-            trial.client_authorities = sides.next();
-        }
-        check.audit_log = self.audit_log.as_deref().map(AuditLog::report);
+            self.features.unrestored.as_ref().map(|it| it.timelines().clone()).unwrap_or_default();
+
+        let trial = check.trial.get_or_insert_default();
+        self.trials.check(trial);
+        let mut lists =
+            self.contexts.iter().map(|context| crate::report::trial::revocations(context));
+        trial.peer_revocations = lists.next_back();
+        trial.client_revocations = lists.next();
+        let mut sides =
+            self.contexts.iter().map(|context| crate::report::trial::authorities(context));
+        trial.peer_authorities = sides.next_back();
+        trial.client_authorities = sides.next();
+
+        check.audit_log = self.features.audit_log.as_deref().map(AuditLog::report);
         check.restored = note::load(&*self.disk, self.paths.member()).unwrap_or_default();
         check.data_dir = absolute(&self.paths.data);
         check.database_volume = Some(self.volume(&self.paths.snap));
@@ -188,23 +169,35 @@ impl api::Deployment for Deployment {
     }
 
     fn authors(&self, revisions: Vec<i64>) -> Boxed<'_, Result<Vec<Author>, String>> {
-        match self.audit_log.clone() {
+        match self.features.audit_log.clone() {
             Some(audit_log) => Box::pin(audit_log.authors(revisions)),
             None => Box::pin(async { Ok(Vec::new()) }),
         }
     }
 
     fn backup(&self) -> Option<Backup> {
-        self.backup.as_ref().map(backup::Monitor::status)
+        self.features.backup.as_ref().map(backup::Monitor::status)
     }
 
     fn rehearse_restore(&self) -> Option<Boxed<'_, Option<String>>> {
-        Some(Box::pin(self.rehearsal.as_ref()?.obstacle(self.backup.as_ref()?)))
+        Some(Box::pin(self.features.rehearsal.as_ref()?.obstacle(self.features.backup.as_ref()?)))
     }
 
     fn backup_now(&self) -> Option<Boxed<'_, Result<(), String>>> {
-        Some(Box::pin(self.backup.as_ref()?.upload_full()))
+        Some(Box::pin(self.features.backup.as_ref()?.upload_full()))
     }
+}
+
+/// Describes the sockets while they are at hand: serving them consumes them.
+pub fn describe_listeners(
+    clients: &ClientListeners,
+    peers: &Listeners,
+    metrics: &Listeners,
+) -> Vec<Listener> {
+    let clients = clients.sockets().flat_map(|bound| describe(Kind::Client, bound));
+    let peers = peers.0.iter().flat_map(|bound| describe(Kind::Peer, bound));
+    let metrics = metrics.0.iter().flat_map(|bound| describe(Kind::Metrics, bound));
+    clients.chain(peers).chain(metrics).collect()
 }
 
 /// One listener for each URL of a socket. A host name counts as the address that it resolved to.

@@ -3,13 +3,17 @@
 
 use harness::poll::until_async;
 use harness::{Folder, Port, http_get};
-use node::Job;
+use node::{Job, JobSpec, Node};
 use offline::origin::Origin;
 use proto::etcdserverpb::{RangeRequest, SnapshotRequest};
 use proto::oxetcd::v1::{BackupNowRequest, SelfCheckRequest};
 use service::{Caller, Service};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::*;
+use crate::backup::unrestored::Unrestored;
+use crate::start::joining::promote;
 
 /// A sole member with every optional job.
 struct Fixture {
@@ -181,7 +185,7 @@ async fn jobs_of_the_start_finish_after_a_panic() {
     until_async("the member has looked at the store", has_looked).await;
 
     fixture.job("unrestored-backup").inject_panic();
-    let backup = fixture.instance.backup.as_ref();
+    let backup = fixture.instance.features.backup.as_ref();
     Unrestored::new(&fixture.config, &disk, backup, true, None).unwrap().spawn(fixture.node());
     fixture.wait_for_report("unrestored-backup").await;
     until_async("it has looked again", has_looked).await;

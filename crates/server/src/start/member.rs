@@ -17,7 +17,7 @@ use telemetry::Registry;
 use tokio::runtime::Handle;
 
 use crate::listen::peers::PeerNetwork;
-use crate::start::{memory, startup_log, threads};
+use crate::start::{joining, memory, startup_log, threads};
 use crate::{Error, StartError};
 
 /// Whether the member has no WAL yet.
@@ -40,6 +40,7 @@ pub async fn start(
     repair_began: &Arc<tokio::sync::SetOnce<()>>,
 ) -> Result<(Member, Transport, Arc<dyn Network>), StartError> {
     startup_log::log(config, &**disk);
+
     let mut options = options(config);
     options.repair_began = Arc::clone(repair_began);
     options.settings.memory_bytes = memory::resolve(config.max_memory_bytes);
@@ -48,39 +49,65 @@ pub async fn start(
     if config.discovery.is_some() {
         options.initial_cluster = discover(config, &**disk).await?.to_string();
     }
+
     let clock = Arc::new(RealClock::new());
     let snapshots = Snapshots::new(disk.clone(), clock.clone(), &options.paths.snap);
-    let network =
-        PeerNetwork::new(config, snapshots, clock.clone(), connector, registry, peer_runtime);
-    let network = Arc::new(network);
-    let as_trait: Arc<dyn Network> = network.clone();
+    let peer_network = Arc::new(PeerNetwork::new(
+        config,
+        snapshots,
+        clock.clone(),
+        connector,
+        registry,
+        peer_runtime,
+    ));
+    let network: Arc<dyn Network> = peer_network.clone();
+
+    // A member without data waits here until it has joined, may bootstrap, or has been restored.
     if let Some(joiner) = joiner {
-        crate::start::joining::prepare(joiner, disk, &as_trait, &mut options).await?;
+        joining::prepare(joiner, disk, &network, &mut options).await?;
     }
-    let mut started = node::open(disk.clone(), clock.clone(), &as_trait, registry, &options).await;
-    // An empty WAL is left by an interrupted first start, which has not stored the cluster.
-    let has_empty_wal = matches!(started, Err(node::Error::OtherBeginning { .. }));
-    if has_empty_wal && config.discovery.is_some() {
-        options.initial_cluster = Box::pin(discovery::rejoin(config)).await?.to_string();
-        started = node::open(disk.clone(), clock, &as_trait, registry, &options).await;
-    }
-    let member = started.inspect_err(|error| {
-        if error.stage() == node::Stage::Bootstrap {
-            tracing::error!(%error, "bootstrap failed");
-        }
-    })?;
+
+    let member = open(config, disk, clock, &network, registry, options).await?;
     if let Some(Err(error)) = joiner.map(join::Joiner::started) {
         tokio::task::block_in_place(|| member.stop());
         return Err(error.into());
     }
-    let transport = network.attach(member.node());
+    let transport = peer_network.attach(member.node());
+
     if let Some(threshold) = config.bootstrap_defrag
         && let Err(error) = defragment_at_bootstrap(member.node(), threshold).await
     {
         tokio::task::block_in_place(|| member.stop());
         return Err(error.into());
     }
-    Ok((member, transport, as_trait))
+    Ok((member, transport, network))
+}
+
+/// Opens the member. No other function of the server does.
+async fn open(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    clock: Arc<RealClock>,
+    network: &Arc<dyn Network>,
+    registry: &Registry,
+    mut options: Options,
+) -> Result<Member, StartError> {
+    let mut opened = node::open(disk.clone(), clock.clone(), network, registry, &options).await;
+
+    // An empty WAL is left by an interrupted first start, which has not stored the cluster. The
+    // discovery service still has it.
+    let has_empty_wal = matches!(opened, Err(node::Error::OtherBeginning { .. }));
+    if has_empty_wal && config.discovery.is_some() {
+        options.initial_cluster = Box::pin(discovery::rejoin(config)).await?.to_string();
+        opened = node::open(disk.clone(), clock, network, registry, &options).await;
+    }
+
+    if let Err(error) = &opened
+        && error.stage() == node::Stage::Bootstrap
+    {
+        tracing::error!(%error, "bootstrap failed");
+    }
+    Ok(opened?)
 }
 
 /// The initial cluster by discovery. A member with a WAL knows its cluster and contacts no service.
@@ -100,7 +127,8 @@ async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, St
 /// Defragments the database if that frees at least `threshold` bytes. A failure of the member is
 /// not an error here: the caller handles it like any later one, which may lead to a repair.
 async fn defragment_at_bootstrap(node: &Node, threshold: u64) -> Result<(), Error> {
-    let (size, in_use) = (node.maintenance().sizes().size(), node.maintenance().sizes().in_use());
+    let size = node.maintenance().sizes().size();
+    let in_use = node.maintenance().sizes().in_use();
     if size.saturating_sub(in_use) < threshold {
         tracing::info!(
             "current-db-size-bytes" = size,
@@ -129,24 +157,6 @@ pub fn api_settings(config: &Config) -> api::Settings {
     }
 }
 
-/// The v2 API, with `--enable-v2`.
-pub fn v2_api(
-    config: &Config,
-    node: &Node,
-    v3: &Arc<api::Server>,
-    transport: &Transport,
-    registry: &Registry,
-) -> Option<v2http::V2Api<api::Server>> {
-    config.enable_v2.then(|| {
-        let options = v2http::Options {
-            name: config.name.clone(),
-            bcrypt_cost: api_settings(config).bcrypt_cost,
-            statistics: transport.statistics(),
-        };
-        v2http::V2Api::new(node.clone(), Arc::clone(v3), options, registry)
-    })
-}
-
 /// Names every field, so that a new option does not compile until its flag is connected.
 fn options(config: &Config) -> Options {
     let files =
@@ -165,7 +175,7 @@ fn options(config: &Config) -> Options {
             ClusterState::New => node::ClusterState::New,
             ClusterState::Existing => node::ClusterState::Existing,
         },
-        // `start` sets it.
+        // `joining::prepare` sets it.
         admission: None,
         client_urls: config.advertise_client_urls.iter().map(ToString::to_string).collect(),
         tick: config.heartbeat,

@@ -5,6 +5,7 @@
 //! `--join` or restores itself. `repairing` serves the listeners while that repairs its data.
 
 pub mod error;
+mod features;
 pub mod instance;
 pub mod joining;
 pub mod member;
@@ -14,5 +15,6 @@ pub mod root_password;
 pub mod runtimes;
 pub mod start_error;
 pub mod startup_log;
+mod steps;
 pub mod supervisor;
 pub mod threads;

@@ -27,6 +27,15 @@ pub fn is_first_start(disk: &dyn Disk, paths: &Paths) -> bool {
     matches!(wal::exists(disk, &paths.wal), Ok(false))
 }
 
+/// Refuses a database with entries, whose WAL must be somewhere else.
+pub(crate) fn check_database_is_unused(backend: &Backend, paths: &Paths) -> Result<(), Error> {
+    let index = backend.last_committed().position().index;
+    if index != Index(0) {
+        return Err(Error::LogMissing { index, dir: paths.wal.clone() });
+    }
+    Ok(())
+}
+
 /// The `--initial-*` flags of a first start.
 pub(super) struct InitialFlags<'a> {
     pub(super) name: &'a str,
@@ -49,18 +58,17 @@ pub(super) struct BootstrapPlan {
 }
 
 impl BootContext<'_> {
-    /// Starts a member that has no WAL: bootstraps or joins a cluster, then creates the WAL.
+    /// Starts a member that has no WAL, like Go's `startNode`: bootstraps or joins a cluster, then
+    /// creates the WAL.
     pub(super) async fn first_start(
         &self,
         backend: Backend,
         committer: Committer,
     ) -> Result<Booted, Error> {
         let options = self.options;
-        let index = backend.last_committed().position().index;
-        if index != Index(0) {
-            return Err(Error::LogMissing { index, dir: self.wal_dir() });
-        }
+        check_database_is_unused(&backend, &options.paths)?;
         let plan = self.plan().await?;
+
         self.discard_snapshots_after(Index(0))?;
         let wal = Wal::create(
             Arc::clone(&self.env.disk),
@@ -68,6 +76,7 @@ impl BootContext<'_> {
             &encode_metadata((plan.cluster_id, plan.member_id)),
             self.wal_options(),
         )?;
+
         let members = Members::open(&backend)?;
         Ok(Booted {
             cluster_id: plan.cluster_id,

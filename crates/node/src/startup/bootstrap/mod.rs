@@ -30,6 +30,7 @@ mod stored_members;
 mod takeover;
 
 pub(crate) use self::checks::{check_cluster, check_not_lost};
+pub(super) use self::first_start::check_database_is_unused;
 pub use self::first_start::is_first_start;
 pub(crate) use self::leftovers::discard_leftovers;
 pub(crate) use self::restart::BaseSnapshot;

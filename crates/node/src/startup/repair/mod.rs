@@ -489,7 +489,7 @@ fn is_member(conf_state: &ConfState, id: MemberId) -> bool {
 }
 
 /// Completes a WAL replacement that a crash interrupted.
-fn finish_wal_replacement(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+pub(super) fn finish_wal_replacement(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     // Earlier releases swapped directories, and could stop with `<dir>.new` not yet renamed.
     let (new, damaged) = (dir.with_added_extension("new"), dir.with_added_extension("damaged"));
     let has_wal = |dir: &Path| matches!(wal::exists(disk, dir), Ok(true));

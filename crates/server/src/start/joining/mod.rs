@@ -1,4 +1,8 @@
 //! Connects `--join` and `--restore-from-backup` to the start of a member.
+//!
+//! An automatic restore runs inside [`prepare`]: `Joiner::first_start` decides on it, has `restore`
+//! build it with `offline::continuous::restore_newest`, and moves the files into place. The member
+//! then has a WAL, so `node::open` treats it as a restart.
 
 mod host;
 mod rehearsal;
@@ -11,8 +15,7 @@ use env::{Disk, RealClock};
 use join::{Joiner, Policy};
 use membership::{InitialCluster, Url};
 use node::peer_api::Network;
-use node::{ClusterState, JobSpec, Node, Options};
-use telemetry::Registry;
+use node::{JobSpec, Node, Options};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use types::MemberId;
@@ -89,7 +92,16 @@ pub async fn prepare(
                  --data-dir, or drop the flag to join"
             ))));
         }
-        check_database(disk, network, options).await?;
+
+        // Joining removes the member's former self from the cluster, so a start that would fail
+        // afterwards, as with a wrong `--wal-dir`, has to fail now.
+        let clock = Arc::new(RealClock::new());
+        Box::pin(node::check_first_start(disk.clone(), clock, network, options)).await?;
+        if !node::is_first_start(&**disk, &options.paths) {
+            let reason = "another process created a WAL in the data directory".to_owned();
+            return Err(StartCause::DataDir.of(Error::Start(reason)));
+        }
+
         Box::pin(joiner.first_start(&**network)).await?;
     }
     joiner.configure(options);
@@ -108,8 +120,10 @@ pub fn promote(
     tasks: &mut JoinSet<()>,
 ) -> impl Future<Output = ()> + use<> {
     let (running, finished) = oneshot::channel::<()>();
-    let (node, stop, timeout) = (node.clone(), stop.clone(), config.request_timeout());
+    let timeout = config.request_timeout();
     if let Some(joiner) = joiner {
+        let node = node.clone();
+        let stop = stop.clone();
         let job = node.jobs().get(JobSpec::on_demand("promotion"));
         tasks.spawn(async move {
             let promoted = async {
@@ -122,28 +136,4 @@ pub fn promote(
         });
     }
     async move { _ = tokio::time::timeout(timeout, finished).await }
-}
-
-/// Refuses a database that has entries, as with a wrong `--wal-dir`, before its member is removed
-/// from the cluster. A start without any initial member makes that check, and then fails.
-async fn check_database(
-    disk: &Arc<dyn Disk>,
-    network: &Arc<dyn Network>,
-    options: &Options,
-) -> Result<(), StartError> {
-    if !disk.exists(&options.paths.database()).unwrap_or(true) {
-        return Ok(());
-    }
-    let (initial_cluster, cluster_state) = (String::new(), ClusterState::Existing);
-    let options = Options { initial_cluster, cluster_state, ..options.clone() };
-    let (clock, registry) = (Arc::new(RealClock::new()), Registry::new());
-    match Box::pin(node::open(disk.clone(), clock, network, &registry, &options)).await {
-        Err(node::Error::InitialCluster(_)) => Ok(()),
-        Err(error) => Err(error.into()),
-        Ok(member) => {
-            tokio::task::block_in_place(|| member.stop());
-            let reason = "another process created a WAL in the data directory".to_owned();
-            Err(StartCause::DataDir.of(Error::Start(reason)))
-        }
-    }
 }

@@ -1,0 +1,281 @@
+//! The six steps of `Instance::start`, in their order. [`Startup`] carries what the first three share,
+//! and [`Started`] what the last three do.
+
+use std::io;
+use std::sync::Arc;
+
+use config::Config;
+use env::{Disk, RealClock};
+use httpd::{Availability, Limits};
+use node::{JobSpec, Jobs, Member, Node};
+use peer::Transport;
+use service::Outage;
+use telemetry::Registry;
+use tokio::runtime::Handle;
+use tokio::sync::{SetOnce, watch};
+use tokio::task::JoinSet;
+
+use super::features::{FeatureFlags, Features};
+use super::runtimes::within;
+use super::{joining, member, repairing};
+use crate::listen::data_requests::is_data_path;
+use crate::listen::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
+use crate::listen::peers::{PeerConnections, StartingPeers};
+use crate::listen::router::Routes;
+use crate::listen::transport_security::TransportSecurity;
+use crate::report::deployment::{self, Deployment, Sources};
+use crate::report::metrics;
+use crate::report::trial::Trials;
+use crate::{Environment, Error, StartCause, StartError, go_error_text};
+
+/// A start whose flags and files are valid.
+pub struct Startup<'a> {
+    config: &'a Config,
+    environment: &'a Environment,
+    peer_runtime: &'a Handle,
+    repair_began: &'a Arc<SetOnce<()>>,
+    registry: Registry,
+    /// The jobs that start before the member.
+    jobs: Jobs,
+    security: TransportSecurity,
+    features: FeatureFlags,
+}
+
+/// The bound sockets, which nothing serves yet.
+pub struct Sockets {
+    pub peers: Listeners,
+    pub clients: ClientListeners,
+    pub metrics: Listeners,
+}
+
+/// The peer listeners of a member that has started. With `--join`, they already serve its report.
+pub struct Peers {
+    listeners: StartingPeers,
+    transport: Transport,
+    close: watch::Sender<bool>,
+}
+
+/// A running member with the handlers of its listeners.
+pub struct Started<'a> {
+    config: &'a Config,
+    routes: Routes,
+    pub member: Member,
+    pub api: Arc<api::Server>,
+    pub features: Features,
+    /// Set once clients are served.
+    pub ready: Arc<SetOnce<()>>,
+}
+
+/// Tasks that finish once `close` turns true.
+pub struct Tasks {
+    pub close: watch::Sender<bool>,
+    pub running: JoinSet<()>,
+}
+
+impl Tasks {
+    pub async fn finished(&mut self) {
+        while self.running.join_next().await.is_some() {}
+    }
+}
+
+impl<'a> Startup<'a> {
+    /// Checks the flags and loads the files that they name, before any socket is bound.
+    pub fn validate(
+        config: &'a Config,
+        environment: &'a Environment,
+        peer_runtime: &'a Handle,
+        repair_began: &'a Arc<SetOnce<()>>,
+    ) -> Result<Self, StartError> {
+        let disk = &environment.disk;
+        let registry = metrics::registry(config);
+        let jobs = Jobs::new(Arc::new(RealClock::new()));
+
+        check_data_dir(config, &**disk)?;
+        let mut features = FeatureFlags::parse(config, &**disk)?;
+
+        let mut security =
+            TransportSecurity::load(config, disk).map_err(|it| StartCause::Tls.of(it))?;
+        security.monitor(&registry, &jobs);
+
+        // Before the listeners are bound, since they log the certificates that they refuse.
+        features.open_outputs(config, &registry, &mut security, &jobs)?;
+
+        Ok(Self {
+            config,
+            environment,
+            peer_runtime,
+            repair_began,
+            registry,
+            jobs,
+            security,
+            features,
+        })
+    }
+
+    /// Binds the listeners, like Go's `configurePeerListeners` and `configureClientListeners`.
+    pub async fn bind(&self) -> Result<Sockets, StartError> {
+        let Self { config, security, peer_runtime, .. } = self;
+        let peers = within(peer_runtime, Listeners::for_peers(config, security)).await?;
+        let clients = ClientListeners::bind(config, security).await?;
+        let metrics = Listeners::for_metrics(config, security).await?;
+        Ok(Sockets { peers, clients, metrics })
+    }
+
+    /// Opens the member, starts the features that need it, and builds the handlers. This is where Go
+    /// calls `NewServer` and `EtcdServer.Start`.
+    pub async fn start_member(
+        self,
+        peers: Listeners,
+        clients: &ClientListeners,
+        metrics: &Listeners,
+    ) -> Result<(Started<'a>, Peers), StartError> {
+        let Self {
+            config,
+            environment,
+            peer_runtime,
+            repair_began,
+            registry,
+            jobs,
+            security,
+            features,
+        } = self;
+        let disk = &environment.disk;
+        let connector = Arc::new(security.peer_connector(config));
+        let joiner = joining::joiner(config, disk)?;
+        let is_first_start = member::is_first_start(config, &**disk);
+        let bound = deployment::describe_listeners(clients, &peers, metrics);
+
+        // A join, a restore or a repair can take minutes, so the listeners respond meanwhile.
+        let (close, closed) = watch::channel(false);
+        let mut listeners =
+            StartingPeers::new(config, peers, joiner.clone(), closed, peer_runtime, &jobs);
+        let start = member::start(
+            config,
+            disk,
+            connector,
+            &registry,
+            peer_runtime,
+            joiner.as_deref(),
+            repair_began,
+        );
+        let start = repairing::serve_during(start, repair_began, clients, metrics);
+        let (member, transport, network) =
+            listeners.during(Box::pin(start), is_first_start, clients, metrics).await?;
+
+        let (member, mut features) =
+            features.attach(member, config, disk, &registry, joiner, is_first_start)?;
+        let node = member.node();
+        node.jobs().adopt(&jobs);
+        node.jobs().adopt(diagnostics::log_jobs());
+        // Until `serve_clients` finds that the member has caught up.
+        node.outages().set(Outage::NotReady, true);
+
+        let sources = Sources {
+            listeners: bound,
+            trials: Trials::start(config, disk, &security, node),
+            peer_connections: PeerConnections::new(node, &transport),
+            features: features.reports(config, network, node),
+        };
+        let api = api::Server::new(node.clone(), member::api_settings(config))
+            .with_quotas(features.start_quotas(node, &registry))
+            .with_deployment(Deployment::new(config, disk, &security, sources));
+        let api = Arc::new(api);
+
+        let optional = features.handlers(config, node, &api, &transport, &registry);
+        let cert_auth = security.common_names_are_users();
+        let routes = Routes::new(config, environment, node, &api, optional, cert_auth, &registry);
+
+        let started = Started { config, routes, member, api, features, ready: Arc::default() };
+        Ok((started, Peers { listeners, transport, close }))
+    }
+}
+
+impl Started<'_> {
+    /// Serves raft and the other peer routes, like Go's `servePeers`.
+    pub fn serve_peers(&self, peers: Peers) -> Tasks {
+        let running = peers.listeners.serve(self.member.node().clone(), peers.transport);
+        Tasks { close: peers.close, running }
+    }
+
+    /// Serves clients once the member is ready, like Go's `serveClients`.
+    pub fn serve_clients(&self, clients: ClientListeners) -> Tasks {
+        let node = self.member.node();
+        let (close, closed) = watch::channel(false);
+        let mut running = JoinSet::new();
+
+        let job = node.jobs().get(JobSpec::on_demand("client-listener"));
+        let limits = client_limits(self.config, node);
+        let serve = clients.serve(self.routes.clone(), limits, closed.clone(), job);
+
+        let started = self.features.finish_start(self.config, node, &closed, &mut running);
+        let ready = Arc::clone(&self.ready);
+        running.spawn(serve_when_ready(node.clone(), started, serve, ready, closed));
+        Tasks { close, running }
+    }
+
+    /// Serves `--listen-metrics-urls`, like Go's `serveMetrics`, as long as the peers' `tasks` run.
+    pub fn serve_metrics(&self, metrics: Listeners, tasks: &mut Tasks) {
+        let job = self.member.node().jobs().get(JobSpec::on_demand("metrics-listener"));
+        let limits = listeners::limits(self.config);
+        let closed = tasks.close.subscribe();
+        tasks.running.spawn(metrics.serve_metrics(self.routes.clone(), limits, closed, job));
+    }
+}
+
+/// Refuses a data directory that exists but cannot be listed, and a link to a missing directory,
+/// which is what an unmounted disk looks like.
+fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
+    for dir in [&config.data_dir].into_iter().chain(&config.wal_dir) {
+        if let (Ok(target), Ok(false)) = (disk.read_link(dir), disk.exists(dir)) {
+            let dir = dir.display();
+            let target = target.display();
+            let reason = format!("{dir} is a symbolic link to {target}, which does not exist");
+            return Err(StartCause::DataDir.of(Error::Start(reason)));
+        }
+    }
+
+    match disk.list(&config.data_dir) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::Fatal(format!(
+            "readdirent {}: {}",
+            config.data_dir.display(),
+            go_error_text(&error)
+        ))
+        .into()),
+        _ => Ok(()),
+    }
+}
+
+fn client_limits(config: &Config, node: &Node) -> Limits {
+    let availability = Availability::new(node.outages().subscribe(), is_data_path);
+    Limits { drain_timeout: config.request_timeout(), availability, ..listeners::limits(config) }
+}
+
+/// Sets `ready` once the member has `started`, and its data is confirmed.
+/// Runs `serve` from then on, or after [`START_GRACE`].
+async fn serve_when_ready(
+    node: Node,
+    started: impl Future<Output = ()>,
+    serve: impl Future<Output = ()>,
+    ready: Arc<SetOnce<()>>,
+    closed: watch::Receiver<bool>,
+) {
+    let set_ready = async {
+        started.await;
+        if let Some(log) = node.audit_log() {
+            log.start(node.view().read.revision());
+        }
+
+        node.outages().set(Outage::NotReady, false);
+        node.outages().wait_for(|_| !node.outages().has(Outage::Unconfirmed)).await;
+
+        // Before the line, because a probe that follows it must succeed.
+        let _ = ready.set(());
+        tracing::info!("ready to serve client requests");
+    };
+    let serve = async {
+        if unless_stopped(closed.clone(), tokio::time::timeout(START_GRACE, ready.wait())).await {
+            serve.await;
+        }
+    };
+    tokio::join!(unless_stopped(closed.clone(), set_ready), serve);
+}
