@@ -5,7 +5,18 @@ use crate::workspace::{DependencyKind, Package};
 /// The crates, layer by layer. A crate may depend only on lower layers, except that every crate may
 /// use layer 0. A new crate must be added here.
 const LAYERS: [&[&str]; 10] = [
-    &["types", "proto", "go-format", "display", "env", "telemetry", "activity", "dial", "stdio"],
+    &[
+        "types",
+        "proto",
+        "go-format",
+        "display",
+        "env",
+        "telemetry",
+        "activity",
+        "dial",
+        "stdio",
+        "data-dir",
+    ],
     &[
         "raft",
         "wal",
@@ -23,7 +34,6 @@ const LAYERS: [&[&str]; 10] = [
         "fitness",
         "audit",
         "jobs",
-        "data-dir",
     ],
     &["backend", "snap", "service", "kv-cli"],
     &["mvcc", "lease", "auth", "membership"],

@@ -114,7 +114,7 @@ fn revive(member: &Member, down: Down) -> String {
     match (down, member.info.peer_urls.first()) {
         (Down::Hangs, _) => member.on_host("ps -C etcd -o pid,stat,wchan,args"),
         (_, None) => member.on_host(&member.etcd("")),
-        (Down::CutOff, Some(url)) => format!("curl -m 5 {}", shell_word(&format!("{url}/version"))),
+        (Down::CutOff, Some(url)) => format!("curl -m 5 {}", shell_word(format!("{url}/version"))),
         (Down::Stopped, _) => {
             let join =
                 if member.info.name.is_empty() { " --initial-cluster-state=existing" } else { "" };
@@ -282,8 +282,7 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
             evidence.push(format!("{}: {reason}", member.label()));
             if matches!(cause, Cause::Unresolved | Cause::DropsDials) {
                 is_network = true;
-                let check =
-                    |url| format!("curl -v -m 30 {}", shell_word(&format!("{url}/version")));
+                let check = |url| format!("curl -v -m 30 {}", shell_word(format!("{url}/version")));
                 commands.extend(member.info.client_urls.iter().map(check));
             } else {
                 commands.push(member.on_host("ss -ltnp"));

@@ -1,7 +1,10 @@
 //! The continuous backup: its findings, and its description for `etcdctl` and the console.
 
+use std::path::Path;
+
 use std::time::Duration;
 
+use data_dir::MemberDir;
 use display::shell_word;
 use proto::oxetcd::v1::Backup;
 
@@ -109,7 +112,8 @@ fn fork(facts: &Facts, evidence: fn(&Backup) -> &String) -> Finding {
     };
     let moves = facts.observed().map(|(member, observation)| {
         let known = Some(&*observation.check.data_dir).filter(|dir| !dir.is_empty());
-        let dir = shell_word(&format!("{}/member", known.unwrap_or("DATA_DIR")));
+        let member_dir = MemberDir::inside(Path::new(known.unwrap_or("DATA_DIR")));
+        let dir = shell_word(member_dir.0.as_os_str().as_encoded_bytes());
         member.on_host(&format!("mv {dir} {dir}.replaced-$(date +%s)"))
     });
     Finding {
@@ -137,7 +141,7 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
     let voters = || facts.members.iter().map(|it| &it.info).filter(|it| !it.is_learner);
     let pairs =
         voters().flat_map(|it| it.peer_urls.iter().map(move |url| format!("{}={url}", it.name)));
-    let initial = shell_word(&pairs.collect::<Vec<_>>().join(","));
+    let initial = shell_word(pairs.collect::<Vec<_>>().join(","));
     let mut flags = format!("--initial-cluster={initial} --initial-cluster-state=new");
     if voters().count() > 1 {
         let urls: Vec<_> = voters().flat_map(|it| it.client_urls.clone()).collect();

@@ -29,7 +29,7 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
                 name(url)
             ));
             commands.push(
-                from.on_host(&format!("curl -v -m 5 {}", shell_word(&format!("{url}/version")))),
+                from.on_host(&format!("curl -v -m 5 {}", shell_word(format!("{url}/version")))),
             );
             // A follower forwards lease renewals to the leader's URL.
             let leads = from.observation().is_some_and(|it| it.status.leader == target.info.id);

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use backup::newest::REVISION_BUMP;
+use data_dir::MemberDir;
 use membership::{Member, Url};
 use offline::error::{Result, failure};
 use proto::version;
@@ -108,7 +109,7 @@ fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<Strin
         flags.push(("bump-revision", REVISION_BUMP.to_string()));
         flags.push(("mark-compacted", String::new()));
     }
-    let database = format!("{}/member/snap/db", absolute(best)?);
+    let database = MemberDir::inside(absolute(best)?.as_ref()).database().display().to_string();
     command(&["etcdutl", "snapshot", "restore", &database], &flags)
 }
 

@@ -43,7 +43,7 @@ impl BootContext<'_> {
     pub(super) fn check_has_data_to_bump(&self) -> Result<(), Error> {
         let options = self.options;
         let is_takeover = options.force_new_cluster && options.force_new_cluster_bump > 0;
-        if is_takeover && node::is_first_start(&*self.env.disk, &options.paths) {
+        if is_takeover && super::is_first_start(&*self.env.disk, &options.paths) {
             return Err(Error::NothingToBump { dir: self.wal_dir() });
         }
         Ok(())
