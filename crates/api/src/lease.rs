@@ -18,14 +18,14 @@ pub(crate) async fn grant(
     principal: &Principal,
     mut request: pb::LeaseGrantRequest,
 ) -> Result<pb::LeaseGrantResponse, Error> {
-    let mut admission = server.admit_write(principal, Write::LeaseGrant).await?;
+    let mut admitted = server.admit_write(principal, Write::LeaseGrant).await?;
     while request.id == 0 {
         request.id = (server.node.next_id() & (u64::MAX >> 1)) as i64;
     }
     let request =
         InternalRaftRequest { lease_grant: Some(request), ..InternalRaftRequest::default() };
-    let result = admission.propose(request).await;
-    let ApplyResult { revision, response, .. } = admission.finish(result)?;
+    let result = admitted.propose(request).await;
+    let ApplyResult { revision, response, .. } = admitted.finish(result)?;
     let Response::Lease(lease) = response else { unreachable!("{response:?}") };
     server.grants.record(lease.id, principal, &server.node.view().leases);
     Ok(pb::LeaseGrantResponse {
@@ -42,11 +42,11 @@ pub(crate) async fn revoke(
     request: pb::LeaseRevokeRequest,
 ) -> Result<pb::LeaseRevokeResponse, Error> {
     let write = Write::LeaseRevoke(LeaseId(request.id));
-    let mut admission = server.admit_write(principal, write).await?;
+    let mut admitted = server.admit_write(principal, write).await?;
     let request =
         InternalRaftRequest { lease_revoke: Some(request), ..InternalRaftRequest::default() };
-    let result = admission.propose(request).await;
-    let applied = admission.finish(result)?;
+    let result = admitted.propose(request).await;
+    let applied = admitted.finish(result)?;
     Ok(pb::LeaseRevokeResponse { header: server.header(applied.revision) })
 }
 

@@ -99,7 +99,7 @@ fn check_lease_and_key(view: &View, put: &PutRequest) -> Result<(), EtcdError> {
 }
 
 /// A write that may be proposed, with the room that is reserved for it.
-pub(crate) struct Admission<'a> {
+pub(crate) struct AdmittedWrite<'a> {
     node: &'a Node,
     principal: &'a Principal,
     /// Replaces the principal's identity, if the checks have needed a newer view.
@@ -108,7 +108,7 @@ pub(crate) struct Admission<'a> {
     _disk_space: Option<Reservation<'a>>,
 }
 
-impl<'a> Admission<'a> {
+impl<'a> AdmittedWrite<'a> {
     /// Proposes the write. Pass the result to [`finish`](Self::finish).
     pub(crate) fn propose(
         &mut self,
@@ -139,7 +139,7 @@ impl Server {
         &'a self,
         principal: &'a Principal,
         write: Write<'_>,
-    ) -> Result<Admission<'a>, Error> {
+    ) -> Result<AdmittedWrite<'a>, Error> {
         if write.entry_bytes_min() > self.settings.request_bytes_max {
             return Err(EtcdError::RequestTooLarge.into());
         }
@@ -170,7 +170,13 @@ impl Server {
         if cost > 0 {
             disk_space = Some(self.node.disk_guard().reserve_disk(&principal.caller, cost).await?);
         }
-        Ok(Admission { node: &self.node, principal, refreshed, quotas, _disk_space: disk_space })
+        Ok(AdmittedWrite {
+            node: &self.node,
+            principal,
+            refreshed,
+            quotas,
+            _disk_space: disk_space,
+        })
     }
 
     fn has_room(&self, cost: u64) -> bool {

@@ -73,7 +73,7 @@ struct Member {
 
 /// The effect of a request on its connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Admission {
+pub(crate) enum Reception {
     /// The handler responds, or refuses.
     Serve,
     /// The handler waits for the start, and [`Availability::start_timeout`] resets the connection.
@@ -108,26 +108,26 @@ impl Availability {
     }
 
     /// The treatment of a request for `path`.
-    pub(crate) fn admit(&self, path: &[u8]) -> Admission {
+    pub(crate) fn admit(&self, path: &[u8]) -> Reception {
         let is_probe = || PROBE_PATHS.iter().any(|it| path.starts_with(it.as_bytes()));
         let member = match &self.0 {
             Source::Member(member) => member,
-            Source::Full if !is_probe() => return Admission::Reset,
-            Source::Full | Source::Always => return Admission::Serve,
+            Source::Full if !is_probe() => return Reception::Reset,
+            Source::Full | Source::Always => return Reception::Serve,
         };
         let outage = *member.outage.borrow();
         match outage.filter(|_| (member.is_data_path)(path)) {
-            None => Admission::Serve,
-            Some(outage) if outage.is_startup() => Admission::Wait,
-            Some(_) => Admission::Reset,
+            None => Reception::Serve,
+            Some(outage) if outage.is_startup() => Reception::Wait,
+            Some(_) => Reception::Reset,
         }
     }
 
     /// The same for an HTTP/2 connection that has never found the server in service.
-    pub(crate) fn admit_http2<M>(&self, head: Head<'_, M>) -> Admission {
+    pub(crate) fn admit_http2<M>(&self, head: Head<'_, M>) -> Reception {
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
         if !self.is_full() && is_from_oxetcd_client(head) {
-            Admission::Serve
+            Reception::Serve
         } else {
             self.admit(path)
         }

@@ -22,7 +22,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::availability::{Admission, Availability};
+use crate::availability::{Availability, Reception};
 use crate::connection::{Connection, Security};
 use crate::descriptors::Descriptors;
 use crate::limits;
@@ -373,10 +373,10 @@ async fn serve_http1(
     let on_request = Arc::clone(&has_request);
     let service = service_fn(move |request: Request<Incoming>| {
         on_request.store(true, Ordering::Relaxed);
-        let admission = availability.admit(request.uri().path().as_bytes());
-        let waiting = (admission == Admission::Wait).then(|| (availability.clone(), reset.clone()));
+        let reception = availability.admit(request.uri().path().as_bytes());
+        let waiting = (reception == Reception::Wait).then(|| (availability.clone(), reset.clone()));
         // hyper drops the stream without a response if its service fails.
-        let response = if admission == Admission::Reset {
+        let response = if reception == Reception::Reset {
             Err(reset.arm())
         } else {
             Ok(service(request.map(|body| RequestBody::http1(body, request_end.clone()))))

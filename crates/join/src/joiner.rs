@@ -133,8 +133,8 @@ impl Joiner {
 
     /// Sets the identity that the cluster gave to this data directory, if it joined.
     pub fn configure(&self, options: &mut Options) {
-        options.admission = self.record().as_ref().and_then(Record::admission);
-        if options.admission.is_some() {
+        options.added = self.record().as_ref().and_then(Record::added);
+        if options.added.is_some() {
             options.cluster_state = ClusterState::Existing;
         }
     }
@@ -372,7 +372,7 @@ impl Joiner {
         }
     }
 
-    /// Adds the local member and stores its admission, or returns the reason to try again.
+    /// Adds the local member and stores the response, or returns the reason to try again.
     async fn add(
         &self,
         client: &dyn Connection,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use data_dir::state_file::{Error, StateFile, StateFiles};
 use membership::Member;
-use node::Admission;
+use node::AddedMember;
 use serde::{Deserialize, Serialize};
 use types::{ClusterId, MemberId};
 
@@ -71,10 +71,10 @@ impl Record {
     }
 
     /// What a start with a blank WAL needs to reach the cluster.
-    pub fn admission(&self) -> Option<Admission> {
+    pub fn added(&self) -> Option<AddedMember> {
         let Self::Joined { cluster, member, members } = self else { return None };
         let members = Member::list_from_json(members.as_bytes()).ok()?;
-        Some(Admission { cluster: ClusterId(*cluster), member: MemberId(*member), members })
+        Some(AddedMember { cluster: ClusterId(*cluster), member: MemberId(*member), members })
     }
 }
 

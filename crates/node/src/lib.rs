@@ -75,7 +75,7 @@ pub use maintenance::MaintenanceService;
 pub use member::{Member, open, start};
 pub use metrics::{Metrics, ReadKind, Requests, Sent, Slow, Storage, Store, Watches};
 pub use options::{
-    Admission, Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
+    AddedMember, Checks, ClusterState, Gates, Keep, Limits, MaxClusterVersion, Options, Retention,
     SCRUB_INTERVAL, Settings, WatchLimits,
 };
 pub use passwords::PasswordService;

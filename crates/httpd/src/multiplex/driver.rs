@@ -16,7 +16,7 @@ use tokio::time::Sleep;
 use super::bridge::{Bridge, HttpService};
 use super::scheduler::{Handler, Scheduler, earlier};
 use super::wakers::{KeyedWaker, WokenList};
-use crate::availability::{Admission, Availability};
+use crate::availability::{Availability, Reception};
 use crate::limits::LINGER_TIMEOUT;
 use crate::linger::Lingering;
 use crate::listener::Stream;
@@ -199,15 +199,15 @@ impl<E: Exchange> Driver<E> {
                     self.is_silent = false;
                     let head = self.connection.head();
                     match self.in_service.as_ref().map(|_| self.availability.admit_http2(head)) {
-                        Some(Admission::Reset) if self.availability.is_full() => {
+                        Some(Reception::Reset) if self.availability.is_full() => {
                             self.connection.reset(stream, ErrorCode::REFUSED_STREAM);
                             continue;
                         }
-                        Some(Admission::Reset) => {
+                        Some(Reception::Reset) => {
                             self.must_reset = true;
                             return;
                         }
-                        Some(Admission::Wait) if self.start_timeout.is_none() => {
+                        Some(Reception::Wait) if self.start_timeout.is_none() => {
                             let timeout = self.availability.clone().start_timeout();
                             self.start_timeout = Some(Box::pin(timeout));
                             self.control.get().wake_by_ref();

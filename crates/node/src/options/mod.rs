@@ -16,7 +16,7 @@ use tokio::sync::SetOnce;
 /// The response to a member's own `MemberAdd`. A lagging peer could still list the member that had
 /// the same peer URLs before, so the ID must not be looked up by URL.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Admission {
+pub struct AddedMember {
     /// The cluster's ID.
     pub cluster: types::ClusterId,
     /// The local member's ID.
@@ -43,7 +43,7 @@ pub struct Options {
     /// `--initial-cluster-state`.
     pub cluster_state: ClusterState,
     /// With [`ClusterState::Existing`], replaces `initial_cluster` and the query of its peers.
-    pub admission: Option<Admission>,
+    pub added: Option<AddedMember>,
     /// `--advertise-client-urls`.
     pub client_urls: Vec<String>,
     /// `--heartbeat-interval`.
@@ -122,7 +122,7 @@ impl Default for Options {
             peer_urls: vec!["http://localhost:2380".parse().expect("a valid URL")],
             listen_peer_urls: vec!["http://localhost:2380".parse().expect("a valid URL")],
             initial_cluster_token: "etcd-cluster".to_owned(),
-            admission: None,
+            added: None,
             cluster_state: ClusterState::New,
             client_urls: vec!["http://localhost:2379".to_owned()],
             tick: Duration::from_millis(100),

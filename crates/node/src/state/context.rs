@@ -1,4 +1,5 @@
-//! What stays fixed while a member runs: its identity, settings, environment and metrics.
+//! What every part of a running member shares. Its identity, settings, environment and metrics are
+//! fixed. The outages, the fence, the signals and the disk ledger change, each under its own lock.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -25,7 +26,8 @@ use crate::runtime::blocking;
 /// The number of wake-ups from which [`Context::wake_each`] hands them to the runtime together.
 const WAKES_TOGETHER_MIN: usize = 3;
 
-/// A member's identity and configuration, and its access to time, tasks and the network.
+/// A member's identity and configuration, its access to time, tasks and the network, and the state
+/// that both its threads and its services change.
 pub(crate) struct Context {
     cluster_id: ClusterId,
     member_id: MemberId,

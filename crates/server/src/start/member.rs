@@ -176,7 +176,7 @@ fn options(config: &Config) -> Options {
             ClusterState::Existing => node::ClusterState::Existing,
         },
         // `joining::prepare` sets it.
-        admission: None,
+        added: None,
         client_urls: config.advertise_client_urls.iter().map(ToString::to_string).collect(),
         tick: config.heartbeat,
         election_ticks: u32::try_from(config.election_ticks()).unwrap_or(u32::MAX),

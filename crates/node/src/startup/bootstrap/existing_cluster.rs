@@ -14,7 +14,7 @@ use super::{data_loss, resolve};
 use crate::cluster::old_members;
 use crate::environment::Env;
 use crate::error::Error;
-use crate::options::Admission;
+use crate::options::AddedMember;
 use crate::peer_api::{Network, NoBody, PeerClient, routes};
 
 /// How long a joining member waits for each URL, at the default election timeout.
@@ -25,11 +25,11 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn join_existing_cluster(
     env: &Env,
     flags: &InitialFlags<'_>,
-    admission: Option<Admission>,
+    added: Option<AddedMember>,
 ) -> Result<BootstrapPlan, Error> {
     let network = &*env.network;
-    let (cluster_id, member_id, existing) = match admission {
-        Some(Admission { cluster, member, members }) => (cluster, member, members),
+    let (cluster_id, member_id, existing) = match added {
+        Some(AddedMember { cluster, member, members }) => (cluster, member, members),
         None => find_self(env, flags).await?,
     };
     let timeout = flags.settings.peer_timeout();

@@ -140,7 +140,7 @@ impl BootContext<'_> {
         match options.cluster_state {
             ClusterState::New => bootstrap_new_cluster(self.env, &flags).await,
             ClusterState::Existing => {
-                join_existing_cluster(self.env, &flags, options.admission.clone()).await
+                join_existing_cluster(self.env, &flags, options.added.clone()).await
             }
         }
     }
