@@ -24,7 +24,7 @@ use env::Disk;
 use server::{Environment, read_config_file};
 
 /// Reads the process's arguments and environment, and runs a subcommand, or the server on `disk`,
-/// until it exits.
+/// until it exits. The counterpart of Go's `etcdmain.Main`.
 #[must_use]
 pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     #[cfg(feature = "failpoints")]

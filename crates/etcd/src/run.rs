@@ -16,7 +16,8 @@ const PANIC_EXIT_CODE: u8 = 101;
 
 static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 
-/// Runs the server until it exits.
+/// Runs the server until it exits. With the server's `Supervisor::serve`, which chooses between member
+/// and proxy, this is Go's `startEtcdOrProxyV2`.
 pub fn run(config: Config, environment: Environment, signals: StopSignals) -> ExitCode {
     if let Err(reason) = server::check_backup_flags(&config) {
         return crate::refuse(&[], &reason);

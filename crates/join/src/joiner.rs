@@ -291,12 +291,20 @@ impl Joiner {
         earlier: &mut Earlier,
     ) -> Result<Option<String>, Error> {
         tracing::warn!(point, "all initial members are empty; restoring the backup");
-        (earlier.built, earlier.is_staged) = (None, false);
+        earlier.built = None;
+        earlier.is_staged = false;
         self.discard_staged()?;
+
         let token = format!("restored-{:x}", self.endpoints.host.random());
-        let built = restorer.build(token).await;
-        earlier.is_staged = built.is_ok();
-        Ok(built.map(|all| (earlier.built, earlier.backup_members) = (Some(point), all)).err())
+        match restorer.build(token).await {
+            Ok(members) => {
+                earlier.built = Some(point);
+                earlier.backup_members = members;
+                earlier.is_staged = true;
+                Ok(None)
+            }
+            Err(reason) => Ok(Some(reason)),
+        }
     }
 
     fn discard_staged(&self) -> Result<(), Error> {

@@ -45,7 +45,7 @@ pub(crate) fn is_in_use(disk: &dyn Disk, options: &Options) -> bool {
     matches!(file.and_then(|file| file.try_lock(Lock::FlockShared)), Ok(false))
 }
 
-/// Opens the database, waiting while another process holds its lock.
+/// Opens the database like Go's `openBackend`, waiting while another process holds its lock.
 pub(crate) async fn open(env: &Env, options: &Options) -> Result<(Backend, Committer), Error> {
     let config = backend_options(options);
     let open = || backend::open(Arc::clone(&env.disk), config.clone());

@@ -1,4 +1,4 @@
-//! Starts and stops a member. [`open`] is the entry point: it has `assemble` build the member,
+//! Starts and stops a member. [`open`] is the entry point: it has `startup` build the member,
 //! then starts the threads and the `background` tasks.
 
 mod background;
@@ -69,7 +69,8 @@ pub fn start(
     tokio::runtime::Handle::current().block_on(open(disk, clock, network, registry, options))
 }
 
-/// Opens or creates a member's files and starts it. The current tokio runtime runs its timers.
+/// Opens or creates a member's files and starts it, like Go's `NewServer` and `EtcdServer.Start`. The
+/// current tokio runtime runs its timers.
 ///
 /// Disk I/O blocks the polling thread. Dropping the future is as safe as a crash.
 ///
@@ -86,8 +87,11 @@ pub async fn open(
     let assembled = Box::pin(assemble(&env, registry, options)).await;
     let Assembled { node, owners, drivers } =
         assembled.inspect_err(|error| copied::log_way_out(&*env.disk, options, error))?;
+
+    // Only a start that has succeeded marks the directory.
     data_dir::record_format(&*env.disk, &options.paths);
     copied::stamp(&*env.disk, &options.paths);
+
     let threads = Threads::start(drivers, &owners).map_err(|source| {
         // Stops the threads that have started.
         owners.lifecycle.abort();

@@ -50,12 +50,16 @@ pub(crate) async fn assemble(
     registry: &Registry,
     options: &Options,
 ) -> Result<Assembled, Error> {
+    // A forced start that is refused must leave the files as they are.
     Box::pin(check_no_running_quorum(env, options)).await?;
     discard_leftovers(&*env.disk, &options.paths)?;
+
     let resynced = Box::pin(resync_if_requested(env, options)).await?;
     // The peers that are next to be resynced still differ, and after a failure this member does.
     let checks = Checks { initial: options.checks.initial && resynced.is_none(), ..options.checks };
     let options = &Options { checks, ..options.clone() };
+
+    // Each corrupt file that an attempt finds is repaired, and the attempt is repeated.
     let assembled =
         with_repair(env, options, || Box::pin(assemble_once(env, registry, options))).await?;
     register_repair_counts(&*env.disk, &options.paths, registry);
@@ -64,6 +68,7 @@ pub(crate) async fn assemble(
     Ok(assembled)
 }
 
+/// One attempt: opens the files, loads the state, starts the transport, and builds the drivers.
 async fn assemble_once(
     env: &Env,
     registry: &Registry,
@@ -72,9 +77,11 @@ async fn assemble_once(
     let Env { disk, clock, .. } = env;
     let mut tokens = TokenProvider::new(&options.auth_token, options.auth_token_ttl, &**disk)
         .map_err(|error| Error::AuthToken(error.to_string()))?;
+
     let snapshots = Snapshots::new(Arc::clone(disk), Arc::clone(clock), &options.paths.snap);
     let booted = Box::pin(boot(env, options, &snapshots)).await?;
-    let (member_id, cluster_id) = (booted.member_id, booted.cluster_id);
+    let member_id = booted.member_id;
+    let cluster_id = booted.cluster_id;
     let records_loss = check_not_lost(env, options, &booted)?;
     tracing::info!("cluster-id" = %cluster_id, "local-member-id" = %member_id,
         "applied-index" = booted.applied.get(), "starting member");
@@ -93,17 +100,19 @@ async fn assemble_once(
     let view = applier.view();
     tokens.reset(view.auth.is_enabled());
     check_data(env, options, cluster_id, member_id, &view).await?;
+
     let markers = options.paths.state_files(&**disk);
     let log = RecoveredLog::new(&booted.storage, &view, env);
     let provenance = Provenance::load(markers, &view, applier.digest_log(), is_alone, log)?;
 
     let peers = start_transport(env, options, (cluster_id, member_id), &view, booted.joined);
     peers.join(&booted.remotes);
+
     let context = Arc::new(Context::new((cluster_id, member_id), options, env, registry));
     let state =
         PublishedState::new(Arc::clone(&context), view, booted.v2, applier.sizes(), booted.joined);
-    let (deadlines, saver) =
-        (LeaseDeadlines::new(options), IndexSaver::new(env, options, applier.sizes()));
+    let deadlines = LeaseDeadlines::new(options);
+    let saver = IndexSaver::new(env, options, applier.sizes());
     let owners = Owners::new(context, state, peers, deadlines, TokenTable::new(tokens), saver);
     register_gauges(registry, &owners.state);
 
@@ -121,7 +130,9 @@ async fn assemble_once(
         .batching_for(options.batch_age, options.settings.quota)
         .slow_beyond(options.settings.warning_apply)
         .compacting_index_by(options.limits.compacted_leaves);
-    let (intervals, now) = (Intervals::new(options), clock.now());
+
+    let intervals = Intervals::new(options);
+    let now = clock.now();
     let data_loss = DataLossGuard::new(records_loss, &options.paths, &owners);
     let drivers = Drivers {
         raft: RaftDriver::new(raft, intervals, data_loss, &owners, now),
@@ -140,8 +151,11 @@ async fn boot(env: &Env, options: &Options, snapshots: &Snapshots) -> Result<Boo
         let context = BootContext { env, options: &options, snapshots };
         let booted = context.boot().await?;
         check_cluster(env, &options, &booted).await?;
+
+        // The takeover is a forced start with a revision bump. Its marker outlasts a crash.
         let Some(takeover) = context.unfinished_takeover(&booted.wal)? else { return Ok(booted) };
         context.finish_takeover(booted, takeover)?;
+        // The other members are removed now, so the second round is a plain restart.
         options.force_new_cluster = false;
     }
 }
@@ -201,12 +215,14 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     config.pre_vote = options.pre_vote;
     config.step_down_on_stalled_append = true;
     config.logger = Arc::new(RaftLogger);
+
     let wrong = |error: raft::Error| Error::Raft(error.to_string());
     let mut raw = RawNode::new(config, booted.storage.clone()).map_err(wrong)?;
     raw.set_requester_confirms_reads(true);
     if !booted.initial_members.is_empty() {
         raw.bootstrap(&booted.initial_members).map_err(wrong)?;
     }
+
     let ids = RequestIds::new(booted.member_id, env.clock.wall());
     let initial_members = booted.initial_members.len();
     let is_abandoned = ReadWaiter::is_closed;

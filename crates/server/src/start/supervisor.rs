@@ -124,12 +124,15 @@ impl Supervisor {
         next
     }
 
+    /// Starts a member or a proxy, like Go's `startEtcdOrProxyV2`, and runs it until it has to exit or
+    /// to restart.
     async fn serve(&self, runtimes: &Runtimes) -> Next {
         let role = match Role::choose(&self.config, &*self.environment.disk) {
             Ok(Role::Proxy) => return self.serve_proxy().await,
             Ok(role) => role,
             Err(error) => return self.fail(error),
         };
+
         let starting = Instance::start(
             &self.config,
             &self.environment,
@@ -147,11 +150,13 @@ impl Supervisor {
             Err(failed) if role.falls_back(&failed.error) => return self.serve_proxy().await,
             Err(error) => return self.fail(error),
         };
+
         // Only the first instance has a receiver.
         let _ = self.started.try_send(());
         let set_ready = |is_ready| self.status.send_modify(|status| status.is_ready = is_ready);
         let reason = instance.run(self.stop_requested(), || set_ready(true)).await;
         set_ready(false);
+
         let next = match reason {
             ExitReason::Requested if self.is_aborted.load(Ordering::SeqCst) => Next::Exit,
             ExitReason::Requested | ExitReason::Removed => {

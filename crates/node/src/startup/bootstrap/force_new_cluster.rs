@@ -23,7 +23,8 @@ use super::takeover::Takeover;
 use crate::error::Error;
 
 impl BootContext<'_> {
-    /// Commits the whole raft log and appends the removal of all other members.
+    /// Commits the whole raft log and appends the removal of all other members, like Go's
+    /// `restartAsStandaloneNode`.
     pub(super) fn force_new_cluster(
         &self,
         wal: &mut Wal,

@@ -115,15 +115,20 @@ pub(crate) struct BootContext<'a> {
 impl BootContext<'_> {
     /// Opens or creates the member's files, by the path that applies.
     pub(crate) async fn boot(&self) -> Result<Booted, Error> {
-        let (disk, paths) = (&*self.env.disk, &self.options.paths);
+        let disk = &*self.env.disk;
+        let paths = &self.options.paths;
+
         if !database::is_in_use(disk, self.options) {
             // Leftover temporary files may fill the disk. The directory may not exist yet.
             let _ = self.snapshots.clean();
             IndexFile::new(Arc::clone(&self.env.disk), paths.index(), Sizes::default())
                 .remove_draft();
         }
+
         self.check_has_data_to_bump()?;
         data_dir::create(disk, paths)?;
+
+        // Side files that do not describe this database must go before it is opened.
         let has_wal = wal::exists(disk, &paths.wal)?;
         if has_wal {
             data_dir::check_log(disk, paths)?;
@@ -131,15 +136,20 @@ impl BootContext<'_> {
         }
         let is_copy = has_wal && copied::is_sole_voters_copy(disk, self.options);
         let is_live_copy = is_copy && copied::discard_newer_files(disk, paths)?;
+
+        // Opening creates a missing database, so look for it first.
         let has_database = disk
             .exists(&paths.database())
             .map_err(|source| Error::io("look for", &paths.database(), source))?;
         let (backend, committer) = database::open(self.env, self.options).await?;
         self.snapshots.clean()?;
+
         if !has_wal {
             data_dir::sync_names(disk, paths)?;
             return self.first_start(backend, committer).await;
         }
+
+        // This includes a start with `--force-new-cluster`, and the first one after a restore.
         let booted = self.restart(backend, committer, has_database, is_copy).await?;
         if is_live_copy {
             copied::warn_of_missing_writes(booted.storage.last_index());
@@ -181,8 +191,7 @@ impl BootContext<'_> {
 
 /// Encodes the metadata record that starts each WAL segment.
 pub(crate) fn encode_metadata((cluster, member): (ClusterId, MemberId)) -> Vec<u8> {
-    let (node_id, cluster_id) = (Some(member.get()), Some(cluster.get()));
-    Metadata { node_id, cluster_id }.encode_to_vec()
+    Metadata { node_id: Some(member.get()), cluster_id: Some(cluster.get()) }.encode_to_vec()
 }
 
 /// Decodes the cluster and member IDs from a WAL metadata record.

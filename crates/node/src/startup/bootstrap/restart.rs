@@ -26,8 +26,9 @@ use crate::store_loader::StoreLoader;
 use crate::{database, snapshot};
 
 impl BootContext<'_> {
-    /// Restarts from the existing WAL. `has_database` is whether the database file existed before
-    /// this start opened it, and `is_copy` whether the directory is a sole voter's copy.
+    /// Restarts from the existing WAL, like Go's `restartNode`. `has_database` is whether the database
+    /// file existed before this start opened it, and `is_copy` whether the directory is a sole voter's
+    /// copy.
     pub(super) async fn restart(
         &self,
         mut backend: Backend,
@@ -36,8 +37,12 @@ impl BootContext<'_> {
         is_copy: bool,
     ) -> Result<Booted, Error> {
         check_schema(&backend)?;
-        let (disk, paths) = (&self.env.disk, &self.options.paths);
+        let disk = &self.env.disk;
+        let paths = &self.options.paths;
+
+        // A large store loads on other threads while the WAL is recovered.
         let mut store_loader = StoreLoader::start(&backend, disk, paths);
+
         let applied = backend.last_committed().position().index;
         let mut base = self.base_snapshot_of(&backend)?;
         // A snapshot that was taken during the copy has only its WAL record, and the WAL still has
@@ -45,6 +50,9 @@ impl BootContext<'_> {
         if is_copy && applied.get() < base.metadata.index && !self.options.force_new_cluster {
             base = self.base_snapshot(true, applied)?;
         }
+
+        // The member stopped after it had adopted a received snapshot, and before it had installed the
+        // database that came with it.
         let index = Index(base.metadata.index);
         if applied < index {
             drop((store_loader, backend, committer));
@@ -52,6 +60,7 @@ impl BootContext<'_> {
             check_schema(&backend)?;
             store_loader = StoreLoader::start(&backend, disk, paths);
         }
+
         if !has_database && base.metadata.index == 0 {
             tracing::warn!("the database is missing; rebuilding it from the WAL");
         }
@@ -100,10 +109,12 @@ impl BootContext<'_> {
             tracing::warn!(path = %repaired.file.display(), offset = repaired.offset,
                 backup = %repaired.broken.display(), "repaired a torn write at the end of the WAL");
         }
+
         let (cluster_id, member_id) = decode_metadata(&contents.metadata)?;
         let (members, conf_state, v2) = self.members(&mut backend, base, &wal, applied)?;
         self.check_origin(members.cluster(), base, member_id)?;
         self.discard_snapshots_after(applied.max(Index(contents.hard_state.commit)))?;
+
         if self.options.force_new_cluster {
             self.check_bump(&backend)?;
             let at = (members.cluster(), &conf_state, applied);
