@@ -195,7 +195,9 @@ pub(crate) async fn authenticate(
             tracing::warn!(user = %request.name, %error, "invalid authentication was requested");
             EtcdError::from(error)
         })?;
-        principal.caller.audit.iter().for_each(|call| call.identify(&request.name));
+        if let Some(call) = &principal.caller.audit {
+            call.identify(&request.name);
+        }
         let login = pb::InternalAuthenticateRequest {
             name: request.name.clone(),
             password: String::new(),

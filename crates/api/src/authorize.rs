@@ -121,7 +121,9 @@ impl Server {
         if let Some(source) = &caller.source {
             source.identify(&identity.user);
         }
-        caller.audit.iter().for_each(|call| call.identify(&identity.user));
+        if let Some(call) = &caller.audit {
+            call.identify(&identity.user);
+        }
         Ok(identity)
     }
 

@@ -180,9 +180,13 @@ impl Listeners {
                 )
             }));
         }
+
         // Tools take these lines for a sign of readiness.
-        let is_ready = unless_stopped(stop, limits.availability.in_service()).await;
-        all_urls.iter().filter(|_| is_ready).for_each(|url| log_serving(traffic, url));
+        if unless_stopped(stop, limits.availability.in_service()).await {
+            for url in &all_urls {
+                log_serving(traffic, url);
+            }
+        }
         while tasks.join_next().await.is_some() {}
     }
 }

@@ -108,14 +108,17 @@ impl TransportSecurity {
         tls::register_metrics(registry, &contexts);
         let job = jobs.get(JobSpec::periodic("tls-reload"));
         // Returns the pause before the next refresh. After a panic, the last good files stay in use.
-        let refresh =
-            move || match job.attempt_blocking(|| contexts.iter().for_each(|it| it.refresh())) {
-                Ok(()) => {
-                    job.succeeded();
-                    REFRESH_INTERVAL
-                }
-                Err(panic) => panic.pause.max(REFRESH_INTERVAL),
-            };
+        let refresh = move || match job.attempt_blocking(|| {
+            for context in &*contexts {
+                context.refresh();
+            }
+        }) {
+            Ok(()) => {
+                job.succeeded();
+                REFRESH_INTERVAL
+            }
+            Err(panic) => panic.pause.max(REFRESH_INTERVAL),
+        };
         tokio::spawn(async move {
             while let Ok(pause) = tokio::task::spawn_blocking(refresh.clone()).await {
                 tokio::time::sleep(pause).await;

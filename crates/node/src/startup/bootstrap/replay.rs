@@ -129,7 +129,9 @@ pub(super) fn each(
     mut visit: impl FnMut(&Entry) -> Result<(), Error>,
 ) -> Result<(), Error> {
     while !range.is_empty() {
-        read(wal, &mut range)?.iter().try_for_each(&mut visit)?;
+        for entry in &read(wal, &mut range)? {
+            visit(entry)?;
+        }
     }
     Ok(())
 }
