@@ -13,7 +13,6 @@ use membership::Member;
 
 use crate::backup::{Backup, Holding};
 use crate::decide::Identity;
-use crate::files;
 
 /// A listing is reused for this many times its duration, since a large one takes many requests.
 const REUSE_FACTOR: u32 = 10;

@@ -107,12 +107,14 @@ impl TransportSecurity {
         let contexts = self.contexts();
         tls::register_metrics(registry, &contexts);
         let job = jobs.get(JobSpec::periodic("tls-reload"));
-        // Returns the pause before the next refresh. After a panic, the last good files stay in use.
-        let refresh = move || match job.attempt_blocking(|| {
+        let refresh_all = move || {
             for context in &*contexts {
                 context.refresh();
             }
-        }) {
+        };
+
+        // Returns the pause before the next refresh. After a panic, the last good files stay in use.
+        let refresh = move || match job.attempt_blocking(&refresh_all) {
             Ok(()) => {
                 job.succeeded();
                 REFRESH_INTERVAL
