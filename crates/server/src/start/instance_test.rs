@@ -8,7 +8,6 @@ use client::{Client, Problem, Safety, StreamExt};
 use futures_util::future::join_all;
 use harness::poll::{DEADLINE, until_async};
 use harness::{Folder, Port, http_get_at};
-use node::Node;
 use proto::etcdserverpb::RangeRequest;
 use proto::grpc::health::v1::HealthCheckRequest;
 
