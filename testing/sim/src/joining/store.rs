@@ -9,7 +9,6 @@ use backup::layout::{Choice, Timeline};
 use backup::newest::Listing;
 use data_dir::Paths;
 use env::Disk;
-use futures_util::future::BoxFuture;
 use join::{BackupStore, Built};
 use membership::Url;
 use offline::continuous::restore_newest;
@@ -19,7 +18,7 @@ use offline::restore::NewCluster;
 use crate::backups::{Bucket, directory, restore};
 use crate::blocking::{self, Blocker};
 
-type Call<T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send>>;
+type Call<T, E = String> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
 /// The [`BackupStore`] of a simulated process.
 #[derive(Clone)]
@@ -47,12 +46,7 @@ impl BackupStore for SimStore {
         self.call(|own, blocker| Ok(Listing::load(&own.bucket.client(blocker))?))
     }
 
-    fn build(
-        &self,
-        timeline: Timeline,
-        target: Paths,
-        token: String,
-    ) -> BoxFuture<'_, Result<Built, RestoreError>> {
+    fn build(&self, timeline: Timeline, target: Paths, token: String) -> Call<Built, RestoreError> {
         let built = self.call(move |Self { bucket, disk, name, peer_urls }, blocker| {
             bucket.kernel.trace(&name, format_args!("builds a restore of {timeline}"));
             let cluster = NewCluster::sole(&name, &peer_urls, &token)?;
