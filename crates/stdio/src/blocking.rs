@@ -1,24 +1,24 @@
 //! Blocking reads and writes on a descriptor that may be in non-blocking mode.
 
 use std::io::{self, BufRead, ErrorKind, Read, Write};
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsFd, BorrowedFd};
 
-use mio::unix::SourceFd;
-use mio::{Events, Interest, Poll, Token};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::Errno;
 
 /// A stream whose calls wait instead of failing with `WouldBlock`.
 pub struct Blocking<S>(pub S);
 
-impl<S: AsRawFd> Blocking<S> {
+impl<S: AsFd> Blocking<S> {
     fn when_ready<T>(
         &mut self,
-        interest: Interest,
+        interest: PollFlags,
         mut call: impl FnMut(&mut S) -> io::Result<T>,
     ) -> io::Result<T> {
         loop {
             match call(&mut self.0) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    wait(self.0.as_raw_fd(), interest)?;
+                    wait(self.0.as_fd(), interest)?;
                 }
                 result => return result,
             }
@@ -26,44 +26,43 @@ impl<S: AsRawFd> Blocking<S> {
     }
 }
 
-/// Returns when the descriptor is ready or closed, or a signal arrives.
-fn wait(descriptor: RawFd, interest: Interest) -> io::Result<()> {
-    let mut poll = Poll::new()?;
-    poll.registry().register(&mut SourceFd(&descriptor), Token(0), interest)?;
-    match poll.poll(&mut Events::with_capacity(1), None) {
-        Err(error) if error.kind() == ErrorKind::Interrupted => Ok(()),
-        result => result,
+/// Returns when the descriptor is ready or closed, or a signal arrives. Unlike epoll, `poll` needs
+/// no descriptor of its own, so it also works at the open-file limit.
+fn wait(descriptor: BorrowedFd<'_>, interest: PollFlags) -> io::Result<()> {
+    match poll(&mut [PollFd::new(&descriptor, interest)], None) {
+        Ok(_) | Err(Errno::INTR) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 
 /// Writes and flushes all of `bytes`, and returns their number.
-pub fn write_whole(stream: impl Write + AsRawFd, bytes: &[u8]) -> io::Result<usize> {
+pub fn write_whole(stream: impl Write + AsFd, bytes: &[u8]) -> io::Result<usize> {
     let mut stream = Blocking(stream);
     stream.write_all(bytes)?;
     stream.flush()?;
     Ok(bytes.len())
 }
 
-impl<S: Write + AsRawFd> Write for Blocking<S> {
+impl<S: Write + AsFd> Write for Blocking<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.when_ready(Interest::WRITABLE, |stream| stream.write(bytes))
+        self.when_ready(PollFlags::OUT, |stream| stream.write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.when_ready(Interest::WRITABLE, S::flush)
+        self.when_ready(PollFlags::OUT, S::flush)
     }
 }
 
-impl<S: Read + AsRawFd> Read for Blocking<S> {
+impl<S: Read + AsFd> Read for Blocking<S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.when_ready(Interest::READABLE, |stream| stream.read(buffer))
+        self.when_ready(PollFlags::IN, |stream| stream.read(buffer))
     }
 }
 
-impl<S: BufRead + AsRawFd> BufRead for Blocking<S> {
+impl<S: BufRead + AsFd> BufRead for Blocking<S> {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         let is_at_end =
-            self.when_ready(Interest::READABLE, |stream| Ok(stream.fill_buf()?.is_empty()))?;
+            self.when_ready(PollFlags::IN, |stream| Ok(stream.fill_buf()?.is_empty()))?;
         // A terminal reports its end only once, so it must not be read again.
         if is_at_end { Ok(&[]) } else { self.0.fill_buf() }
     }

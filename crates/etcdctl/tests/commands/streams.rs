@@ -7,6 +7,7 @@ use std::time::Duration;
 use harness::poll::{until, within};
 use harness::{Folder, Port};
 use rustix::io::ioctl_fionbio;
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use crate::fixture::{Background, Member, command, run};
 use crate::running::program;
@@ -79,6 +80,35 @@ fn tools_print_everything_to_a_full_pipe() {
         assert_eq!(error.join().unwrap(), expected.err(), "{line}");
         assert_eq!(process.0.wait().unwrap().code(), Some(expected.code), "{line}");
     }
+}
+
+#[test]
+fn waiting_for_a_pipe_needs_no_descriptor() {
+    let member = Member::go();
+    member.txn((0..100).map(|key| format!("put key/{key} {}", "v".repeat(2000))));
+    let line = "get --prefix key/";
+    let expected = run(member.command(&program("etcdctl"), line));
+
+    let (mut reader, writer) = full_pipe();
+    let mut command = member.command(&program("etcdctl"), line);
+    command.stdout(writer);
+    let mut process = start(command);
+
+    // The first byte of the output shows that the response has arrived.
+    let mut byte = [0];
+    while byte == [0] {
+        reader.read_exact(&mut byte).unwrap();
+    }
+    let limit = Rlimit { current: Some(3), maximum: Some(3) };
+    prlimit(Some(Pid::from_child(&process.0)), Resource::Nofile, limit).unwrap();
+
+    // Small reads let the pipe fill up again and again.
+    let mut output = byte.to_vec();
+    while reader.read(&mut byte).unwrap() == 1 {
+        output.push(byte[0]);
+    }
+    assert!(output == expected.out().as_bytes());
+    assert!(process.0.wait().unwrap().success());
 }
 
 #[test]
