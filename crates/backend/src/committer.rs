@@ -154,9 +154,7 @@ impl Committer {
         env::fail_point!("beforeStartDBTxn");
         self.pass_footprint();
         env::fail_point!("afterStartDBTxn");
-        for (key, value) in frozen.records.iter() {
-            self.writer.put(Bucket::Key.as_bytes(), stored_key(*key), value.clone())?;
-        }
+        self.writer.put_all(Bucket::Key.as_bytes(), stored_rows(&frozen.records))?;
         for (bucket, key, value) in frozen.rows.iter() {
             match value {
                 Some(value) => self.writer.put(bucket.as_bytes(), key.clone(), value.clone())?,
@@ -294,6 +292,21 @@ impl Committer {
     pub(crate) fn maintenance_done(&self) -> Done {
         Done { state: self.state.clone(), frozen: None, requests: Vec::new() }
     }
+}
+
+/// The records as rows of the `key` bucket. Their keys share one allocation.
+fn stored_rows(records: &Prefix) -> Vec<(Bytes, Bytes)> {
+    let mut keys = Vec::with_capacity(records.len() * RecordKey::TOMBSTONE_LEN);
+    for (key, _) in records.iter() {
+        keys.extend_from_slice(&key.to_bytes()[..key.len()]);
+    }
+
+    let mut keys = Bytes::from(keys);
+    let mut rows = Vec::with_capacity(records.len());
+    for (key, value) in records.iter() {
+        rows.push((keys.split_to(key.len()), value.clone()));
+    }
+    rows
 }
 
 /// A record's key as stored.

@@ -164,7 +164,7 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
     free_pages::forget_released(base.file(), freelist);
     let mut transaction = Transaction::new(&base, freelist);
     let mut buckets = base.buckets().clone();
-    let mut root_edits = Vec::new();
+    let mut root_values = Vec::new();
     for (name, change) in &writer.changes {
         let fill = writer.fills.get(name).copied().unwrap_or(Fill::HALF);
         transaction.repacks = change.repacks;
@@ -173,9 +173,12 @@ fn build(writer: &mut Writer) -> Result<Option<(NewState, Vec<DirtyRun>)>> {
             Some((_, bucket)) => buckets.insert(name.clone(), Arc::clone(bucket)),
             None => buckets.remove(name),
         };
-        let value = value.map(|(value, _)| value);
-        root_edits.push(Edit { key: name.clone(), value, is_bucket: true });
+        root_values.push((name, value.map(|(value, _)| value)));
     }
+    let root_edits: Vec<_> = root_values
+        .iter()
+        .map(|(key, value)| Edit { key, value: value.as_ref(), is_bucket: true })
+        .collect();
     transaction.repacks = false;
     let top = base.load(base.meta().root)?;
     let Some(node) = transaction.update(Some(&top), &root_edits, Fill::HALF)? else {
@@ -214,12 +217,11 @@ fn rebuild(
         Some(_) => base.top(name)?,
         None => None,
     };
-    let edit = |(key, value): (&Bytes, &Option<Bytes>)| Edit {
-        key: key.clone(),
-        value: value.clone(),
-        is_bucket: false,
-    };
-    let edits: Vec<Edit> = change.edits.iter().map(edit).collect();
+    let edits: Vec<_> = change
+        .edits
+        .iter()
+        .map(|(key, value)| Edit { key, value: value.as_ref(), is_bucket: false })
+        .collect();
     let Some(node) = transaction.update(top, &edits, fill)? else { return Ok(None) };
     if node.fits_inline(base.page_size()) {
         let value = node.encode_inline(sequence);

@@ -33,11 +33,11 @@ const FRAGMENTED_PART: u64 = 32;
 const FRAGMENTED_PAGES_MIN: u64 = 64;
 
 /// A put or delete of one key.
-#[derive(Clone, Debug)]
-pub(crate) struct Edit {
-    pub(crate) key: Bytes,
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Edit<'a> {
+    pub(crate) key: &'a Bytes,
     /// `None` deletes.
-    pub(crate) value: Option<Bytes>,
+    pub(crate) value: Option<&'a Bytes>,
     pub(crate) is_bucket: bool,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Transaction<'a> {
     pub(crate) fn update(
         &mut self,
         top: Option<&Arc<Page>>,
-        edits: &[Edit],
+        edits: &[Edit<'_>],
         fill: Fill,
     ) -> Result<Option<Node>> {
         let Some(top) = top else {
@@ -113,7 +113,7 @@ impl<'a> Transaction<'a> {
         &mut self,
         page: &Arc<Page>,
         path: &mut Vec<Frame<Arc<Page>>>,
-        edits: &[Edit],
+        edits: &[Edit<'_>],
         fill: Fill,
     ) -> Result<Option<Rebuilt>> {
         if page.is_leaf() {
@@ -124,7 +124,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Merges sorted edits into a leaf.
-    fn apply_leaf(&mut self, page: &Page, edits: &[Edit]) -> Option<Rebuilt> {
+    fn apply_leaf(&mut self, page: &Page, edits: &[Edit<'_>]) -> Option<Rebuilt> {
         let mut items = Vec::with_capacity(page.count() + edits.len());
         let (mut changed, mut shrunk) = (self.repacks && !edits.is_empty(), false);
         let mut index = 0;
@@ -156,7 +156,7 @@ impl<'a> Transaction<'a> {
         &mut self,
         page: &Arc<Page>,
         path: &mut Vec<Frame<Arc<Page>>>,
-        edits: &[Edit],
+        edits: &[Edit<'_>],
         fill: Fill,
     ) -> Result<Option<Rebuilt>> {
         if path.len() >= DEPTH_MAX {
@@ -195,7 +195,7 @@ impl<'a> Transaction<'a> {
         child: PageId,
         index: usize,
         path: &mut Vec<Frame<Arc<Page>>>,
-        edits: &[Edit],
+        edits: &[Edit<'_>],
         fill: Fill,
     ) -> Result<Option<Rebuilt>> {
         if edits.is_empty() {
@@ -298,14 +298,14 @@ impl<'a> Transaction<'a> {
     }
 }
 
-impl Edit {
+impl Edit<'_> {
     fn item(&self) -> Option<Item> {
-        let value = self.value.clone()?;
+        let value = self.value?.clone();
         Some(Item { key: self.key.clone(), value, is_bucket: self.is_bucket })
     }
 }
 
 /// How many of the sorted edits are below a key.
-fn below(edits: &[Edit], key: &[u8]) -> usize {
+fn below(edits: &[Edit<'_>], key: &[u8]) -> usize {
     edits.partition_point(|edit| edit.key[..] < *key)
 }

@@ -144,11 +144,26 @@ impl Writer {
     /// [`Error::BucketNotFound`], [`Error::KeySize`], [`Error::ValueSize`], which change nothing;
     /// [`Error::Poisoned`].
     pub fn put(&mut self, bucket: &[u8], key: Bytes, value: Bytes) -> Result<()> {
-        check_key(&key)?;
-        if value.len() > VALUE_BYTES_MAX {
-            return Err(Error::ValueSize(value.len()));
-        }
+        check_row(&key, &value)?;
         self.change(bucket)?.edits.insert(key, Some(value));
+        Ok(())
+    }
+
+    /// Like a [`put`](Self::put) of each row in turn. It takes time in proportion to these rows and
+    /// the bucket's earlier edits, and searches for no key if the rows ascend.
+    ///
+    /// # Errors
+    /// As [`put`](Self::put). If one row is refused, none is put.
+    pub fn put_all(&mut self, bucket: &[u8], rows: Vec<(Bytes, Bytes)>) -> Result<()> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        for (key, value) in &rows {
+            check_row(key, value)?;
+        }
+
+        let mut edits = rows.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        self.change(bucket)?.edits.append(&mut edits);
         Ok(())
     }
 
@@ -281,6 +296,14 @@ impl Writer {
             Phase::Committing => Err(Error::Poisoned),
         }
     }
+}
+
+fn check_row(key: &[u8], value: &[u8]) -> Result<()> {
+    check_key(key)?;
+    if value.len() > VALUE_BYTES_MAX {
+        return Err(Error::ValueSize(value.len()));
+    }
+    Ok(())
 }
 
 fn check_key(key: &[u8]) -> Result<()> {

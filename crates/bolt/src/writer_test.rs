@@ -130,3 +130,21 @@ fn a_footprint_of_another_state_is_not_used() {
     writer.find_free_pages().unwrap();
     assert_eq!(writer.check_invariants().unwrap(), []);
 }
+
+#[test]
+fn put_all_keeps_the_last_value_of_each_key_or_refuses_all_rows() {
+    let folder = Folder::new("put-all");
+    let (mut writer, _) = folder.open();
+    writer.create_bucket(b"key").unwrap();
+    writer.put(b"key", key(1), "kept".into()).unwrap();
+    writer.put(b"key", key(2), "replaced".into()).unwrap();
+
+    let rows = vec![(key(3), "first".into()), (key(2), "new".into()), (key(3), "last".into())];
+    writer.put_all(b"key", rows).unwrap();
+    let refused = vec![(key(4), "valid".into()), (Bytes::new(), "no key".into())];
+    assert!(matches!(writer.put_all(b"key", refused), Err(Error::KeySize(0))));
+
+    let view = writer.commit().unwrap();
+    let values = [1, 2, 3, 4].map(|number| view.get(b"key", &key(number)).unwrap());
+    assert_eq!(values, [Some("kept".into()), Some("new".into()), Some("last".into()), None]);
+}
