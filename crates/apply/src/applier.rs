@@ -253,16 +253,17 @@ impl Applier {
         kind: &mut Option<RequestKind>,
         effects: &mut Vec<Effect>,
     ) -> Result<(u64, Result<Response, EtcdError>), Error> {
-        let Ok(request) = proto::decode::<InternalRaftRequest>(data.clone()) else {
+        // The request is borrowed from the result, because its struct is too large to move.
+        let Ok(request) = &proto::decode::<InternalRaftRequest>(data.clone()) else {
             // A v2 request does not decode as this message.
             let (id, entry) =
                 V2Entry::parse(data).map_err(|reason| Error::Entry { index, reason })?;
             return Ok((id, Ok(self.v2_request(entry, effects))));
         };
-        *kind = Some(RequestKind::of(&request));
+        *kind = Some(RequestKind::of(request));
         let header_id = request.header.as_ref().map_or(0, |header| header.id);
         let id = if request.id == 0 { header_id } else { request.id };
-        let outcome = self.request(index, &request, waiter(id), effects)?;
+        let outcome = self.request(index, request, waiter(id), effects)?;
         Ok((id, outcome))
     }
 

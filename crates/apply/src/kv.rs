@@ -18,7 +18,7 @@ impl Applier {
         effects: &mut Vec<Effect>,
     ) -> Result<Option<Outcome>, Error> {
         let (store, backend) = (&mut self.store, &mut self.backend);
-        let leases = self.leases.view().clone();
+        let leases = self.leases.view();
         let is_lease = |id| leases.lookup(id).is_some();
         let done = if let Some(put) = &request.put {
             store
