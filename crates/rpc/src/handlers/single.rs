@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::{Message, Name};
 use proto::error::Status;
 use service::dispatch::{AnyRequest, Api, Encode};
+use service::stream::Boxed;
 use service::{Chunked, Method};
 
 use super::channel::Channel;
@@ -32,10 +33,7 @@ impl Request {
     {
         let request: Q = decode(self.message.clone())?;
         let stats = Stats::begin(self.scope, self.method, &request, self.message);
-        Ok(Box::pin(async move {
-            let reply = api(stats.scope.service(), &stats.scope.caller, request).await?;
-            respond(stats, reply).await
-        }))
+        Ok(serve(stats, move |scope| api(scope.service(), &scope.caller, request)))
     }
 
     /// Serves any unary call or response stream, with its message types erased.
@@ -44,10 +42,7 @@ impl Request {
         match AnyRequest::decode(method, message.clone()).map_err(unreadable)? {
             AnyRequest::Unary(request) => {
                 let stats = Stats::begin(scope, method, request.message().as_any(), message);
-                Ok(Box::pin(async move {
-                    let reply = request.call(stats.scope.service(), &stats.scope.caller).await?;
-                    respond(stats, reply).await
-                }))
+                Ok(serve(stats, move |scope| request.call(scope.service(), &scope.caller)))
             }
             AnyRequest::ServerStream(request) => {
                 StreamMeter::new(&scope.source).received(request.message().as_any(), message.len());
@@ -66,20 +61,29 @@ impl Request {
     }
 }
 
-/// Encodes a response that is in memory. A large one is sent while it is read.
-async fn respond(mut stats: Stats, reply: service::Reply<impl Encode>) -> Result<Reply, Status> {
-    match reply {
-        service::Reply::Whole(response, share) => {
-            stats.replied(response.as_any());
-            let framed = encode(response).await?;
-            stats.succeed(framed.len() - PREFIX_BYTES);
-            Ok(Reply::Message(share.attach(framed)))
+/// Calls the API, and encodes a response that is in memory. A large one is sent while it is read.
+///
+/// This is a single `async` block, because each nested `async fn` would add copies of its arguments
+/// to the future of every call.
+fn serve<R: Encode>(
+    mut stats: Stats,
+    call: impl FnOnce(&Scope) -> Boxed<'_, Result<service::Reply<R>, Status>> + Send + 'static,
+) -> ReplyFuture {
+    Box::pin(async move {
+        let reply = call(&stats.scope).await?;
+        match reply {
+            service::Reply::Whole(response, share) => {
+                stats.replied(response.as_any());
+                let framed = encode(response).await?;
+                stats.succeed(framed.len() - PREFIX_BYTES);
+                Ok(Reply::Message(share.attach(framed)))
+            }
+            service::Reply::Chunked(message) => {
+                stats.replied(&message);
+                Ok(Reply::finite(Pieces { message, has_begun: false, stats: Some(stats) }))
+            }
         }
-        service::Reply::Chunked(message) => {
-            stats.replied(&message);
-            Ok(Reply::finite(Pieces { message, has_begun: false, stats: Some(stats) }))
-        }
-    }
+    })
 }
 
 /// One encoded message that arrives in pieces.

@@ -1,6 +1,9 @@
 //! Encodes and decodes messages with prost, guarded against deep nesting.
 
+use std::future::ready;
+
 use bytes::Bytes;
+use futures_util::future::Either;
 use prost::{Message, Name};
 use proto::DecodeError;
 use proto::error::{Code, Error as EtcdError, Status};
@@ -24,10 +27,14 @@ pub(crate) fn prefix(len: usize) -> Result<[u8; PREFIX_BYTES], Status> {
     Ok([0, first, second, third, fourth])
 }
 
-/// Encodes a response message with its prefix.
-pub(crate) async fn encode(reply: impl Encode) -> Result<Bytes, Status> {
+/// Encodes a response message with its prefix. This is no `async fn`, whose future would hold
+/// several copies of the message's struct.
+pub(crate) fn encode(reply: impl Encode) -> impl Future<Output = Result<Bytes, Status>> {
     let len = reply.size();
-    let prefix = prefix(len)?;
+    let prefix = match prefix(len) {
+        Ok(prefix) => prefix,
+        Err(error) => return Either::Left(ready(Err(error))),
+    };
     let encode = move || {
         let mut framed = Vec::with_capacity(PREFIX_BYTES + len);
         framed.extend_from_slice(&prefix);
@@ -35,10 +42,13 @@ pub(crate) async fn encode(reply: impl Encode) -> Result<Bytes, Status> {
         Bytes::from(framed)
     };
     if len < LARGE_BYTES {
-        return Ok(encode());
+        return Either::Left(ready(Ok(encode())));
     }
-    // Boxed, so that tokio's task code is not compiled for each type of message.
-    let encode: Box<dyn FnOnce() -> Bytes + Send> = Box::new(encode);
+    Either::Right(encode_blocking(Box::new(encode)))
+}
+
+/// Takes a box, so that tokio's task code is not compiled for each type of message.
+async fn encode_blocking(encode: Box<dyn FnOnce() -> Bytes + Send>) -> Result<Bytes, Status> {
     // The task fails only if the runtime is shutting down.
     tokio::task::spawn_blocking(encode).await.map_err(|_| EtcdError::Stopped.into())
 }
