@@ -21,7 +21,7 @@ macro_rules! changes {
         $(
             pub(crate) async fn $name(
                 server: &Server,
-                principal: &Principal,
+                principal: &Principal<'_>,
                 request: $request,
             ) -> Result<pb::$reply, Error> {
                 let request =
@@ -54,7 +54,7 @@ macro_rules! names {
         $(
             pub(crate) async fn $name(
                 server: &Server,
-                principal: &Principal,
+                principal: &Principal<'_>,
                 request: $request,
             ) -> Result<pb::$reply, Error> {
                 let request =
@@ -76,7 +76,7 @@ names! {
 
 pub(crate) async fn role_add(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::AuthRoleAddRequest,
 ) -> Result<pb::AuthRoleAddResponse, Error> {
     check_name(&request.name)?;
@@ -88,7 +88,7 @@ pub(crate) async fn role_add(
 
 pub(crate) async fn role_get(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::AuthRoleGetRequest,
 ) -> Result<pb::AuthRoleGetResponse, Error> {
     let request =
@@ -103,7 +103,7 @@ pub(crate) async fn role_get(
 /// length.
 async fn propose_if_permitted(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: InternalRaftRequest,
 ) -> Result<ApplyResult, Error> {
     let check = || server.node.view().auth.check_request(&principal.identity, &request);
@@ -117,7 +117,7 @@ async fn propose_if_permitted(
 
 pub(crate) async fn status(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     _: pb::AuthStatusRequest,
 ) -> Result<pb::AuthStatusResponse, Error> {
     server.node.linearize().await?;
@@ -127,7 +127,7 @@ pub(crate) async fn status(
 
 pub(crate) async fn user_add(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     mut request: pb::AuthUserAddRequest,
 ) -> Result<pb::AuthUserAddResponse, Error> {
     check_name(&request.name)?;
@@ -145,7 +145,7 @@ pub(crate) async fn user_add(
 
 pub(crate) async fn user_change_password(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     mut request: pb::AuthUserChangePasswordRequest,
 ) -> Result<pb::AuthUserChangePasswordResponse, Error> {
     // As in Go, an empty password leaves the user without one.
@@ -164,7 +164,7 @@ pub(crate) async fn user_change_password(
 /// Hashes a password for a proposal, so that the plain text never enters the raft log.
 async fn hash_password(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     password: String,
 ) -> Result<String, Error> {
     let cost = server.settings.bcrypt_cost;
@@ -172,14 +172,14 @@ async fn hash_password(
     server
         .node
         .passwords()
-        .run(&principal.caller, hashing)
+        .run(principal.caller, hashing)
         .await?
         .map_err(|error| Error::new(proto::error::Code::Unknown, error.to_string()))
 }
 
 pub(crate) async fn authenticate(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::AuthenticateRequest,
 ) -> Result<pb::AuthenticateResponse, Error> {
     server.node.linearize().await?;
@@ -190,7 +190,7 @@ pub(crate) async fn authenticate(
             .map_err(EtcdError::from)?;
         let password = request.password.clone();
         let checked =
-            server.node.passwords().run(&principal.caller, move || check.run(&password)).await?;
+            server.node.passwords().run(principal.caller, move || check.run(&password)).await?;
         let revision = checked.map_err(|error| {
             tracing::warn!(user = %request.name, %error, "invalid authentication was requested");
             EtcdError::from(error)
@@ -220,10 +220,10 @@ impl Server {
     /// Proposes a request on behalf of the principal and waits for the result of applying it.
     pub(crate) fn propose<'a>(
         &'a self,
-        principal: &'a Principal,
+        principal: &'a Principal<'a>,
         request: InternalRaftRequest,
     ) -> impl Future<Output = Result<ApplyResult, Error>> + Send + 'a {
-        self.node.propose_for(&principal.caller, principal.identity.clone(), request)
+        self.node.propose_for(principal.caller, principal.identity.clone(), request)
     }
 }
 

@@ -5,8 +5,6 @@
 //! recipe does so in each API call that it makes. Permissions on keys are checked where the keys
 //! are known.
 
-use std::sync::Arc;
-
 use ::auth::Identity;
 use apply::View;
 use proto::error::{Code, Error as EtcdError};
@@ -18,16 +16,16 @@ use service::{Caller, ClientApi, Error, Rule};
 
 /// A caller that has met the RPC's rule.
 #[derive(Clone, Debug)]
-pub(crate) struct Principal {
+pub(crate) struct Principal<'a> {
     /// The credentials that the transport extracted.
-    pub(crate) caller: Arc<Caller>,
+    pub(crate) caller: &'a Caller,
     /// The default for a caller with neither token nor certificate.
     pub(crate) identity: Identity,
     /// Whether auth was enabled or an alarm was active when the caller was authorized.
     pub(crate) has_auth_or_alarm: bool,
 }
 
-impl Principal {
+impl Principal<'_> {
     /// Lets the transport find the entry of a write that turns out slow.
     pub(crate) fn note_applied(&self, index: types::Index) {
         if let Some(source) = &self.caller.source {
@@ -38,7 +36,11 @@ impl Principal {
 
 impl Server {
     /// Checks the caller against a rule.
-    pub(crate) async fn authorize(&self, caller: &Caller, rule: Rule) -> Result<Principal, Error> {
+    pub(crate) async fn authorize<'a>(
+        &self,
+        caller: &'a Caller,
+        rule: Rule,
+    ) -> Result<Principal<'a>, Error> {
         self.check_auth_recovered()?;
         self.check_member(caller, rule)?;
         let identity = self.identify(caller, rule).await?;
@@ -70,7 +72,7 @@ impl Server {
         let has_auth_or_alarm = auth.is_enabled()
             || view.alarms.is_active(AlarmType::Nospace)
             || view.alarms.is_active(AlarmType::Corrupt);
-        Ok(Principal { caller: Arc::new(caller.clone()), identity, has_auth_or_alarm })
+        Ok(Principal { caller, identity, has_auth_or_alarm })
     }
 
     /// A JWT and a certificate outlive their user, and some calls need no permission. Monitors and
@@ -150,9 +152,9 @@ impl Server {
     pub(crate) fn identity_in(
         &self,
         view: &View,
-        principal: &Principal,
+        principal: &Principal<'_>,
     ) -> Result<Identity, Error> {
-        let of_stream = self.stream_identity(view, &principal.caller).map_err(EtcdError::from)?;
+        let of_stream = self.stream_identity(view, principal.caller).map_err(EtcdError::from)?;
         if let Some(identity) = of_stream {
             return Ok(identity);
         }
@@ -162,13 +164,16 @@ impl Server {
             Some(token) => {
                 Ok(self.node.tokens().identify_again(view, token).map_err(EtcdError::from)?)
             }
-            None => Ok(certificate_user(view, &principal.caller)),
+            None => Ok(certificate_user(view, principal.caller)),
         }
     }
 
     /// Waits until a read is linearizable. Returns the principal with its identity in the state
     /// that is then read.
-    pub(crate) async fn linearize(&self, principal: &Principal) -> Result<Principal, Error> {
+    pub(crate) async fn linearize<'a>(
+        &self,
+        principal: &Principal<'a>,
+    ) -> Result<Principal<'a>, Error> {
         // A member that goes out of service may never apply the read index.
         tokio::select! {
             biased;
@@ -179,13 +184,13 @@ impl Server {
         }
         let identity = match self.has_verified_jwt(principal) {
             true => self.identity_in(&self.node.view(), principal)?,
-            false => self.identity(&principal.caller).await.map_err(EtcdError::from)?,
+            false => self.identity(principal.caller).await.map_err(EtcdError::from)?,
         };
-        Ok(Principal { caller: Arc::clone(&principal.caller), identity, ..*principal })
+        Ok(Principal { identity, ..*principal })
     }
 
     /// True if the identity comes from a JWT, whose signature is then not checked a second time.
-    fn has_verified_jwt(&self, principal: &Principal) -> bool {
+    fn has_verified_jwt(&self, principal: &Principal<'_>) -> bool {
         principal.caller.token.is_some()
             && principal.identity.revision != 0
             && self.node.tokens().has_signed_tokens()

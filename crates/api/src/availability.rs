@@ -78,7 +78,11 @@ impl Server {
     }
 
     /// Waits until the member can serve `method`, then checks the caller against its rule.
-    pub(crate) async fn admit(&self, caller: &Caller, method: Method) -> Result<Principal, Error> {
+    pub(crate) async fn admit<'a>(
+        &self,
+        caller: &'a Caller,
+        method: Method,
+    ) -> Result<Principal<'a>, Error> {
         if self.outage().is_some() || caller.requires_leader && !self.node.has_leader() {
             // Boxed, so that the future of every call does not grow.
             Box::pin(self.wait_until_served(caller, method)).await?;
@@ -87,10 +91,14 @@ impl Server {
     }
 
     /// Admits the requests of an open keep-alive stream. Go's client gives its leases up on
-    /// `no leader`, so they wait for a leader until the stream is aborted.
-    pub(crate) async fn admit_renewals(&self, caller: &Caller) -> Result<Principal, Error> {
-        let caller = Caller { requires_leader: false, ..caller.clone() };
-        self.admit(&caller, Method::LeaseKeepAlive).await
+    /// `no leader`, so they wait for a leader until the stream is aborted: this clears the
+    /// caller's requirement of one.
+    pub(crate) async fn admit_renewals<'a>(
+        &self,
+        caller: &'a mut Caller,
+    ) -> Result<Principal<'a>, Error> {
+        caller.requires_leader = false;
+        self.admit(caller, Method::LeaseKeepAlive).await
     }
 
     async fn wait_until_served(&self, caller: &Caller, method: Method) -> Result<(), Error> {

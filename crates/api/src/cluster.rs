@@ -12,14 +12,14 @@ use service::{Error, Method};
 
 pub(crate) async fn list(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::MemberListRequest,
 ) -> Result<pb::MemberListResponse, Error> {
     if request.linearizable {
         if server.is_starting() {
             server.wait_until_ready().await?;
             // The caller's rights may have changed in the meantime.
-            server.admit(&principal.caller, Method::MemberList).await?;
+            server.admit(principal.caller, Method::MemberList).await?;
         }
         server.node.linearize().await?;
     }
@@ -29,7 +29,7 @@ pub(crate) async fn list(
 
 pub(crate) async fn add(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: pb::MemberAddRequest,
 ) -> Result<pb::MemberAddResponse, Error> {
     let urls = Url::parse_all(&request.peer_urls).map_err(|_| EtcdError::MemberBadUrls)?;
@@ -46,7 +46,7 @@ pub(crate) async fn add(
 
 pub(crate) async fn remove(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: pb::MemberRemoveRequest,
 ) -> Result<pb::MemberRemoveResponse, Error> {
     let members = change(server, Change::Remove(MemberId(request.id))).await?;
@@ -55,7 +55,7 @@ pub(crate) async fn remove(
 
 pub(crate) async fn update(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: pb::MemberUpdateRequest,
 ) -> Result<pb::MemberUpdateResponse, Error> {
     // Go proposes the URLs unchecked, and an invalid one crashes every member.
@@ -72,7 +72,7 @@ pub(crate) async fn update(
 
 pub(crate) async fn promote(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::MemberPromoteRequest,
 ) -> Result<pb::MemberPromoteResponse, Error> {
     let token = principal.caller.token.clone();

@@ -14,7 +14,7 @@ use service::Error;
 
 pub(crate) async fn downgrade(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::DowngradeRequest,
 ) -> Result<pb::DowngradeResponse, Error> {
     match DowngradeAction::try_from(request.action) {
@@ -45,12 +45,12 @@ async fn validate(server: &Server, target: &str) -> Result<Version, Error> {
     Ok(target)
 }
 
-async fn enable(server: &Server, principal: &Principal, target: &str) -> Result<(), Error> {
+async fn enable(server: &Server, principal: &Principal<'_>, target: &str) -> Result<(), Error> {
     let target = validate(server, target).await?;
     set(server, principal, DowngradeInfoSetRequest { enabled: true, ver: target.to_string() }).await
 }
 
-async fn cancel(server: &Server, principal: &Principal) -> Result<(), Error> {
+async fn cancel(server: &Server, principal: &Principal<'_>) -> Result<(), Error> {
     server.node.linearize().await?;
     if !server.node.view().cluster.downgrade().is_enabled {
         return Err(EtcdError::NoInflightDowngrade.into());
@@ -60,7 +60,7 @@ async fn cancel(server: &Server, principal: &Principal) -> Result<(), Error> {
 
 async fn set(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     info: DowngradeInfoSetRequest,
 ) -> Result<(), Error> {
     let request =

@@ -58,7 +58,7 @@ pub trait Deployment: Send + Sync + 'static {
 
 pub(crate) async fn report(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     _: v1::ReportRequest,
 ) -> Result<v1::ReportResponse, Error> {
     // Boxed, because few calls get here and the queries of the peers make a large future.
@@ -78,7 +78,7 @@ pub(crate) async fn report(
 
 pub(crate) async fn self_check(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     _: v1::SelfCheckRequest,
 ) -> Result<v1::SelfCheckResponse, Error> {
     let check = Box::pin(server.node.inspection().self_check());
@@ -109,7 +109,7 @@ pub(crate) async fn self_check(
 
 pub(crate) async fn resync(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: v1::ResyncRequest,
 ) -> Result<v1::ResyncResponse, Error> {
     let response = Box::pin(server.node.agreement().resync(request)).await?;
@@ -118,7 +118,7 @@ pub(crate) async fn resync(
 
 pub(crate) async fn authors(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: v1::AuthorsRequest,
 ) -> Result<v1::AuthorsResponse, Error> {
     if request.revisions.len() > audit::REVISIONS_MAX {
@@ -136,7 +136,7 @@ pub(crate) async fn authors(
 
 pub(crate) async fn backup_status(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     _: v1::BackupStatusRequest,
 ) -> Result<v1::BackupResponse, Error> {
     let backup = server.deployment.as_deref().and_then(Deployment::backup);
@@ -145,7 +145,7 @@ pub(crate) async fn backup_status(
 
 pub(crate) async fn backup_now(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     _: v1::BackupNowRequest,
 ) -> Result<v1::BackupResponse, Error> {
     let refuse = |message| Error::new(proto::error::Code::FailedPrecondition, message);
@@ -162,7 +162,7 @@ pub(crate) async fn backup_now(
 /// Each step of the scan is a large read of its own, so the scan stops when its caller leaves.
 pub(crate) async fn space(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: v1::SpaceRequest,
 ) -> Result<v1::SpaceResponse, Error> {
     if request.prefix.len() > PREFIX_BYTES_MAX {
@@ -196,7 +196,7 @@ pub(crate) async fn space(
 
 pub(crate) async fn activity(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: v1::ActivityRequest,
 ) -> Result<v1::ActivityResponse, Error> {
     let report = server.node.activity_report(request.limit).await;

@@ -15,7 +15,7 @@ use service::Error;
 
 pub(crate) async fn grant(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     mut request: pb::LeaseGrantRequest,
 ) -> Result<pb::LeaseGrantResponse, Error> {
     let mut admitted = server.admit_write(principal, Write::LeaseGrant).await?;
@@ -38,7 +38,7 @@ pub(crate) async fn grant(
 
 pub(crate) async fn revoke(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::LeaseRevokeRequest,
 ) -> Result<pb::LeaseRevokeResponse, Error> {
     let write = Write::LeaseRevoke(LeaseId(request.id));
@@ -54,7 +54,7 @@ pub(crate) async fn revoke(
 /// revision (etcd `v3rpc/lease.go`).
 pub(crate) async fn keep_alive(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::LeaseKeepAliveRequest,
 ) -> Result<pb::LeaseKeepAliveResponse, Error> {
     let id = LeaseId(request.id);
@@ -72,7 +72,7 @@ pub(crate) async fn keep_alive(
 /// Renews the leases together if possible, and the others concurrently as in [`keep_alive`].
 pub(crate) async fn keep_alives(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     requests: Vec<pb::LeaseKeepAliveRequest>,
 ) -> Vec<Result<pb::LeaseKeepAliveResponse, Error>> {
     if let [request] = requests[..] {
@@ -115,7 +115,7 @@ fn check_keys(view: &View, user: &Identity, id: LeaseId, access: KeyAccess) -> R
 
 pub(crate) async fn time_to_live(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::LeaseTimeToLiveRequest,
 ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
     let id = LeaseId(request.id);
@@ -145,7 +145,7 @@ pub(crate) async fn time_to_live(
 
 pub(crate) async fn leases(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     _: pb::LeaseLeasesRequest,
 ) -> Result<pb::LeaseLeasesResponse, Error> {
     let view = server.node.view();

@@ -25,7 +25,7 @@ const RECORD_OVERHEAD: usize = 8 + 16;
 pub(crate) struct Grants(Mutex<Vec<(LeaseId, String)>>);
 
 impl Grants {
-    pub(crate) fn record(&self, id: LeaseId, principal: &Principal, leases: &View) {
+    pub(crate) fn record(&self, id: LeaseId, principal: &Principal<'_>, leases: &View) {
         let name = client_name(principal);
         let mut grants = locked(&self.0);
         if grants.len() >= GRANTS_MAX {
@@ -80,7 +80,7 @@ fn keyless(leases: &View, id: LeaseId) -> Option<Lease> {
 }
 
 /// Leaves the port out, so that a client that reconnects for each grant has one name.
-fn client_name(principal: &Principal) -> String {
+fn client_name(principal: &Principal<'_>) -> String {
     let source = principal.caller.source.as_deref();
     let (address, certificate) = source.map_or(("", ""), |it| (it.address(), it.certificate()));
     let (kind, name) = match (&*principal.identity.user, certificate) {

@@ -229,7 +229,8 @@ impl Service for Server {
     ) -> Boxed<'a, Result<pb::LeaseKeepAliveResponse, Error>> {
         Box::pin(async move {
             let audited = self.audit(caller, Method::LeaseKeepAlive, &request);
-            let result = match self.admit_renewals(audited.caller()).await {
+            let mut caller = audited.caller().clone();
+            let result = match self.admit_renewals(&mut caller).await {
                 Ok(principal) => lease::keep_alive(self, &principal, request).await,
                 Err(error) => Err(error),
             };
@@ -245,7 +246,8 @@ impl Service for Server {
     ) -> Boxed<'a, Vec<Result<pb::LeaseKeepAliveResponse, Error>>> {
         Box::pin(async move {
             let audited = self.audit(caller, Method::LeaseKeepAlive, &requests);
-            let results = match self.admit_renewals(audited.caller()).await {
+            let mut caller = audited.caller().clone();
+            let results = match self.admit_renewals(&mut caller).await {
                 Ok(principal) => lease::keep_alives(self, &principal, requests).await,
                 Err(error) => vec![Err(error)],
             };

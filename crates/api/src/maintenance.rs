@@ -17,7 +17,7 @@ use service::{Error, Health, Versions};
 
 pub(crate) async fn alarm(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::AlarmRequest,
 ) -> Result<pb::AlarmResponse, Error> {
     if request.action != i32::from(AlarmAction::Get) {
@@ -31,7 +31,7 @@ pub(crate) async fn alarm(
 
 pub(crate) async fn status(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     _: pb::StatusRequest,
 ) -> Result<pb::StatusResponse, Error> {
     let view = server.node.view();
@@ -90,7 +90,7 @@ fn schema_version(server: &Server) -> Option<Version> {
 
 pub(crate) async fn defragment(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     _: pb::DefragmentRequest,
 ) -> Result<pb::DefragmentResponse, Error> {
     tracing::info!("starting defragment");
@@ -102,7 +102,7 @@ pub(crate) async fn defragment(
 
 pub(crate) async fn hash(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     _: pb::HashRequest,
 ) -> Result<pb::HashResponse, Error> {
     let ticket = server.node.maintenance().committed_snapshot().await?;
@@ -115,7 +115,7 @@ pub(crate) async fn hash(
 
 pub(crate) async fn hash_kv(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: pb::HashKvRequest,
 ) -> Result<pb::HashKvResponse, Error> {
     let header = server.header_now();
@@ -134,7 +134,7 @@ pub(crate) async fn hash_kv(
 
 pub(crate) async fn move_leader(
     server: &Server,
-    _: &Principal,
+    _: &Principal<'_>,
     request: pb::MoveLeaderRequest,
 ) -> Result<pb::MoveLeaderResponse, Error> {
     if !server.node.raft().is_leader {

@@ -100,7 +100,7 @@ impl Server {
     /// Serves a read-only request from the newest view.
     pub(crate) async fn read<Q: Query>(
         &self,
-        principal: &Principal,
+        principal: &Principal<'_>,
         request: &Arc<Q>,
     ) -> Result<Outcome<Q::Response>, Error> {
         let result = match self.read_inline(principal, &**request) {
@@ -117,7 +117,7 @@ impl Server {
     /// for the disk, or if the budget has no room for its response.
     fn read_inline<Q: Query>(
         &self,
-        principal: &Principal,
+        principal: &Principal<'_>,
         request: &Q,
     ) -> Option<Result<Outcome<Q::Response>, Error>> {
         let keys = keys_visited(&self.node.view().read, request.op());
@@ -150,7 +150,7 @@ impl Server {
     /// Reads on a blocking thread. A single key does not queue behind large reads.
     async fn read_off_thread<Q: Query>(
         &self,
-        principal: &Principal,
+        principal: &Principal<'_>,
         request: &Arc<Q>,
     ) -> Result<Outcome<Q::Response>, Error> {
         if keys_visited(&self.node.view().read, request.op()) <= 1 {
@@ -171,7 +171,7 @@ impl Server {
     /// turned out to need it.
     async fn read_large<Q: Query>(
         &self,
-        principal: &Principal,
+        principal: &Principal<'_>,
         request: &Arc<Q>,
     ) -> Result<Outcome<Q::Response>, Error> {
         let connection = principal.caller.connection;
@@ -185,7 +185,7 @@ impl Server {
                     Ok((server.measure(connection, draft, place, Origin::Read)?, counts))
                 })
             };
-            if let Some(result) = self.spawn_read_for(&principal.caller, read).await? {
+            if let Some(result) = self.spawn_read_for(principal.caller, read).await? {
                 return result;
             }
             place = Some(self.responses.places(connection, PLACE_BYTES).await);
@@ -256,7 +256,7 @@ impl Server {
 
     /// Fails if the auth revision changed during a read, because the caller may have lost
     /// permission to see the result.
-    pub(crate) fn check_unchanged(&self, principal: &Principal) -> Result<(), Error> {
+    pub(crate) fn check_unchanged(&self, principal: &Principal<'_>) -> Result<(), Error> {
         let revision = principal.identity.revision;
         if revision != 0 && revision != self.node.view().auth.revision() {
             return Err(EtcdError::AuthOldRevision.into());

@@ -12,10 +12,10 @@ macro_rules! recipe {
         $(
             pub(crate) async fn $name(
                 server: &Server,
-                principal: &Principal,
+                principal: &Principal<'_>,
                 request: $request,
             ) -> Result<$reply, Error> {
-                recipes::$name(server, &principal.caller, request).await
+                recipes::$name(server, principal.caller, request).await
             }
         )*
     };

@@ -38,7 +38,7 @@ type Sender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;
 
 pub(crate) async fn open(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     _: pb::SnapshotRequest,
 ) -> Result<Replies<pb::SnapshotResponse>, Error> {
     let state = server.node.maintenance().committed_snapshot().await?.state;
@@ -48,7 +48,7 @@ pub(crate) async fn open(
     let version = version.map_or_else(String::new, |version| version.to_string());
     let mut identity = principal.identity.clone();
     if identity.user.is_empty() {
-        certificate_name(&principal.caller).clone_into(&mut identity.user);
+        certificate_name(principal.caller).clone_into(&mut identity.user);
     }
     let transfer = Transfer {
         server: server.clone(),

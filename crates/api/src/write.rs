@@ -101,7 +101,7 @@ fn check_lease_and_key(view: &View, put: &PutRequest) -> Result<(), EtcdError> {
 /// A write that may be proposed, with the room that is reserved for it.
 pub(crate) struct AdmittedWrite<'a> {
     node: &'a Node,
-    principal: &'a Principal,
+    principal: &'a Principal<'a>,
     /// Replaces the principal's identity, if the checks have needed a newer view.
     refreshed: Option<Identity>,
     quotas: Option<Box<Admitted<'a>>>,
@@ -118,7 +118,7 @@ impl<'a> AdmittedWrite<'a> {
             quotas.mark_proposed();
         }
         let identity = self.refreshed.take().unwrap_or_else(|| self.principal.identity.clone());
-        self.node.propose_for(&self.principal.caller, identity, request)
+        self.node.propose_for(self.principal.caller, identity, request)
     }
 
     /// Releases the reserved room, and returns `result`.
@@ -137,7 +137,7 @@ impl Server {
     /// Runs the checks on a valid write.
     pub(crate) async fn admit_write<'a>(
         &'a self,
-        principal: &'a Principal,
+        principal: &'a Principal<'a>,
         write: Write<'_>,
     ) -> Result<AdmittedWrite<'a>, Error> {
         if write.entry_bytes_min() > self.settings.request_bytes_max {
@@ -168,7 +168,7 @@ impl Server {
 
         let mut disk_space = None;
         if cost > 0 {
-            disk_space = Some(self.node.disk_guard().reserve_disk(&principal.caller, cost).await?);
+            disk_space = Some(self.node.disk_guard().reserve_disk(principal.caller, cost).await?);
         }
         Ok(AdmittedWrite {
             node: &self.node,
@@ -188,7 +188,7 @@ impl Server {
     /// disarmed alarm through another member. Returns the caller's identity if the write may pass.
     async fn check_again(
         &self,
-        principal: &Principal,
+        principal: &Principal<'_>,
         write: Write<'_>,
         refusal: EtcdError,
     ) -> Result<Identity, Error> {
@@ -198,7 +198,7 @@ impl Server {
             if !self.has_room(cost) {
                 return Err(refusal.into());
             }
-            drop(self.node.disk_guard().reserve_disk(&principal.caller, cost).await?);
+            drop(self.node.disk_guard().reserve_disk(principal.caller, cost).await?);
         }
 
         let Principal { identity, .. } = self.linearize(principal).await?;

@@ -34,7 +34,7 @@ macro_rules! whole {
         $(
             pub(crate) async fn $name(
                 server: &Server,
-                principal: &Principal,
+                principal: &Principal<'_>,
                 request: $request,
             ) -> Result<$reply, Error> {
                 server.whole($serve(server, principal, request).await?).await
@@ -52,11 +52,11 @@ whole! {
 
 pub(crate) async fn serve_range(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::RangeRequest,
 ) -> Result<Outcome<raw::RangeResponse>, Error> {
     if !request.serializable {
-        server.check_member(&principal.caller, Rule::Keys)?;
+        server.check_member(principal.caller, Rule::Keys)?;
     }
     check::range(&request)?;
     let start = server.node.now();
@@ -102,7 +102,7 @@ fn count_abandoned(server: &Server, kind: ReadKind, start: Monotonic, request: &
 
 async fn read_range(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: &Arc<pb::RangeRequest>,
 ) -> Result<Outcome<raw::RangeResponse>, Error> {
     let refreshed = match request.serializable {
@@ -114,7 +114,7 @@ async fn read_range(
 
 pub(crate) async fn serve_put(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::PutRequest,
 ) -> Result<Outcome<raw::PutResponse>, Error> {
     check::put(&request)?;
@@ -134,7 +134,7 @@ pub(crate) async fn serve_put(
 
 pub(crate) async fn serve_delete_range(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::DeleteRangeRequest,
 ) -> Result<Outcome<raw::DeleteRangeResponse>, Error> {
     check::delete_range(&request)?;
@@ -156,7 +156,7 @@ pub(crate) async fn serve_delete_range(
 
 pub(crate) async fn serve_txn(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::TxnRequest,
 ) -> Result<Outcome<raw::TxnResponse>, Error> {
     check::txn(&request, server.settings.txn_ops_max)?;
@@ -181,16 +181,16 @@ pub(crate) async fn serve_txn(
 /// Completes the response to a write that apply has left as a draft. Boxed, because few are.
 fn complete<'a, T: Send + 'static>(
     server: &'a Server,
-    principal: &'a Principal,
+    principal: &'a Principal<'a>,
     response: Response,
 ) -> Boxed<'a, Result<Outcome<T>, Error>> {
     let Response::Draft(draft) = response else { unreachable!("{response:?}") };
-    Box::pin(server.complete(&principal.caller, draft))
+    Box::pin(server.complete(principal.caller, draft))
 }
 
 async fn read_txn(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::TxnRequest,
 ) -> Result<Outcome<raw::TxnResponse>, Error> {
     let refreshed = match is_serializable(&request) {
@@ -241,7 +241,7 @@ fn summarize_txn(outcome: &Outcome<raw::TxnResponse>) -> String {
 
 pub(crate) async fn compact(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::CompactionRequest,
 ) -> Result<pb::CompactionResponse, Error> {
     let pb::CompactionRequest { revision, physical } = request;

@@ -7,6 +7,7 @@
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
+use ::auth::Identity;
 use mvcc::{Counts, RangeStream};
 use node::ReadKind;
 use proto::access::Op;
@@ -21,7 +22,7 @@ use crate::read::read_error;
 use crate::response_budget::SMALL_BYTES_MAX;
 use crate::{Server, stream_login};
 use service::stream::ReplySource;
-use service::{Error, Replies, Share, check, stream};
+use service::{Caller, Error, Replies, Share, check, stream};
 
 /// The most chunks buffered for the caller. One chunk can be twice `--max-request-bytes`.
 const CHUNKS_MAX: usize = 1;
@@ -30,28 +31,36 @@ type Slots = mpsc::Sender<Result<raw::RangeStreamResponse, Error>>;
 
 pub(crate) async fn open(
     server: &Server,
-    principal: &Principal,
+    principal: &Principal<'_>,
     request: pb::RangeRequest,
 ) -> Result<Replies<raw::RangeStreamResponse>, Error> {
     check::range_stream(&request)?;
-    let mut principal = match request.serializable {
+    let Principal { caller, identity, has_auth_or_alarm } = match request.serializable {
         true => principal.clone(),
         false => server.linearize(principal).await?,
     };
     let view = server.node.view();
     let op = Op::from(&request);
     view.auth
-        .check_op(&principal.identity, op, |id, from| view.leases.seek_key(id, from))
+        .check_op(&identity, op, |id, from| view.leases.seek_key(id, from))
         .map_err(EtcdError::from)?;
-    principal.caller = principal.caller.for_stream().into();
-    stream_login::record(&view, &principal.caller, &principal.identity);
+    let caller = caller.for_stream();
+    stream_login::record(&view, &caller, &identity);
     drop(view);
     let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
     let chunks = RangeStream::new(request, server.settings.request_bytes_max);
     let (slots, replies) = stream::replies_of(CHUNKS_MAX);
     let places = Arc::default();
     let queue = Queue { replies, _places: Arc::clone(&places) };
-    let producer = ChunkProducer { server: server.clone(), principal, keys, chunks, places };
+    let producer = ChunkProducer {
+        server: server.clone(),
+        caller,
+        identity,
+        has_auth_or_alarm,
+        keys,
+        chunks,
+        places,
+    };
     server.spawn_producer(slots.clone(), Box::pin(producer.run(slots)));
     Ok(Replies::new(queue))
 }
@@ -82,7 +91,10 @@ enum Step {
 /// The state of the task that produces a stream's chunks.
 struct ChunkProducer {
     server: Server,
-    principal: Principal,
+    /// With the next two fields, the [`Principal`] of the call, which the task outlives.
+    caller: Caller,
+    identity: Identity,
+    has_auth_or_alarm: bool,
     keys: KeyRange,
     chunks: RangeStream,
     places: Arc<OnceLock<Share>>,
@@ -104,7 +116,7 @@ impl ChunkProducer {
                 Ok(Step::NeedsPlaces) => {
                     // The transport holds a chunk too.
                     let bytes = self.chunks.chunk_bytes_max().saturating_mul(CHUNKS_MAX + 1);
-                    let connection = self.principal.caller.connection;
+                    let connection = self.caller.connection;
                     tokio::select! {
                         biased;
                         () = slots.closed() => break,
@@ -117,14 +129,23 @@ impl ChunkProducer {
         }
     }
 
+    fn principal(&self) -> Principal<'_> {
+        Principal {
+            caller: &self.caller,
+            identity: self.identity.clone(),
+            has_auth_or_alarm: self.has_auth_or_alarm,
+        }
+    }
+
     /// Reads the next chunk, if the caller still has permission.
     async fn next(mut self) -> Result<(Self, Result<Step, Error>), Error> {
         let server = self.server.clone();
         let reading = move || {
             let view = self.server.node.view();
-            let permitted = self.server.identity_in(&view, &self.principal).and_then(|identity| {
-                Ok(view.auth.access(&identity).read(&self.keys).map_err(EtcdError::from)?)
-            });
+            let permitted =
+                self.server.identity_in(&view, &self.principal()).and_then(|identity| {
+                    Ok(view.auth.access(&identity).read(&self.keys).map_err(EtcdError::from)?)
+                });
             let chunk = match permitted {
                 Ok(()) => {
                     let chunks = &mut self.chunks;

@@ -114,7 +114,7 @@ impl Server {
     /// Admits a valid and permitted write to its quotas. Returns `None` if it has none.
     pub(crate) async fn admit_to_quotas(
         &self,
-        principal: &Principal,
+        principal: &Principal<'_>,
         op: Op<'_>,
     ) -> Result<Option<Box<Admitted<'_>>>, Error> {
         let Some(quotas) = &self.quotas else { return Ok(None) };
@@ -131,7 +131,7 @@ impl Server {
     async fn charge<'a>(
         &self,
         quotas: &'a Arc<Quotas>,
-        principal: &Principal,
+        principal: &Principal<'_>,
         write: Chargeable<'_>,
     ) -> Result<Admitted<'a>, Error> {
         let keys = tokio::select! {
@@ -178,7 +178,7 @@ impl Server {
     async fn charges(
         &self,
         quotas: &Quotas,
-        principal: &Principal,
+        principal: &Principal<'_>,
         write: &Chargeable<'_>,
     ) -> Result<Vec<Charge>, Error> {
         let mut sizes = RecordSizes::new();
@@ -202,7 +202,7 @@ impl Server {
     /// Reads records from the disk, on a blocking thread.
     async fn read_record_sizes(
         &self,
-        principal: &Principal,
+        principal: &Principal<'_>,
         keys: Vec<Bytes>,
     ) -> Result<RecordSizes, Error> {
         let node = self.node.clone();
@@ -215,7 +215,7 @@ impl Server {
             }
             Ok(sizes)
         };
-        let sizes = self.spawn_read_for(&principal.caller, read).await?;
+        let sizes = self.spawn_read_for(principal.caller, read).await?;
         sizes.map_err(|error| read_error(&self.node, error))
     }
 }
