@@ -1,6 +1,7 @@
 //! Tests of the API on a member with real files, without a transport.
 #![allow(clippy::unwrap_used)]
 
+mod allocations;
 mod auth;
 mod cluster;
 mod fixture;
