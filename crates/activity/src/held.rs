@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn heavy_client_stays_among_many_until_it_expires() {
-        let (mut table, now) = (HeldBackTable::default(), Monotonic::default());
+        let mut table = HeldBackTable::default();
+        let now = Monotonic::default();
         let heavy = "heavy".into();
         table.count(now, &heavy, Cause::Proposals, Outcome::Delayed);
         table.count(now, &heavy, Cause::Proposals, Outcome::Refused);

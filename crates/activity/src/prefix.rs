@@ -15,7 +15,8 @@ const WORD_BYTES_MAX: usize = 24;
 pub(crate) fn of(key: &[u8]) -> (&[u8], usize) {
     let key = &key[..key.len().min(BYTES_MAX)];
     let start = usize::from(key.first() == Some(&b'/'));
-    let (mut end, mut segments) = (start, 0);
+    let mut end = start;
+    let mut segments = 0;
     while segments < LEVELS
         && let Some(slash) = memchr::memchr(b'/', &key[end..])
     {

@@ -93,14 +93,16 @@ impl Tally {
     }
 
     pub(crate) fn usage(&self) -> Usage<'_> {
-        let (counts, partner) = (&self.counts, self.partner.name());
+        let counts = &self.counts;
+        let partner = self.partner.name();
         // A partner that is level with the others still speaks against having none.
         let votes = self.votes.max(u64::from(!partner.bytes.is_empty()));
         Usage { counts, weight: counts::weight(counts), partner, votes }
     }
 
     fn clear(&mut self) {
-        (self.counts, self.votes) = (Counts::default(), 0);
+        self.counts = Counts::default();
+        self.votes = 0;
         self.partner.set(Name::EMPTY);
     }
 }

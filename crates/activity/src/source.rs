@@ -117,7 +117,8 @@ impl Source {
     #[must_use]
     pub fn begin(&self, request: &dyn Any, bytes: usize) -> Call {
         let (kind, key) = message::of_request(request);
-        let (key, start) = (key.cloned(), self.now());
+        let key = key.cloned();
+        let start = self.now();
         Call { kind, key, received_bytes: bytes, start, sending: None, index: 0 }
     }
 

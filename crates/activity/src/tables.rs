@@ -54,7 +54,8 @@ impl Tables {
 
     /// Starts counting `second` from zero.
     pub(crate) fn reset(&mut self, second: u64) {
-        (self.second, self.total) = (second, Counts::default());
+        self.second = second;
+        self.total = Counts::default();
         let sketches = [&mut self.clients, &mut self.users].into_iter().chain(&mut self.prefixes);
         sketches.for_each(Sketch::clear);
     }

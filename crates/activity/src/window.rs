@@ -93,7 +93,8 @@ impl Activity {
             let second = shard.tables.second;
             self.flush(&mut shard, second);
         }
-        let (now, limit) = (self.clock.now(), row_limit(limit));
+        let now = self.clock.now();
+        let limit = row_limit(limit);
         let first = (now.0 / SECOND_NANOS).saturating_sub(WINDOW_SECONDS);
         let mut report = Report::default();
         // One second at a time, so that no request waits for the whole report.

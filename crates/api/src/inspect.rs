@@ -64,7 +64,8 @@ pub(crate) async fn report(
     // Boxed, because few calls get here and the queries of the peers make a large future.
     let report = Box::pin(server.node.inspection().report()).await;
     let status = maintenance::status(server, principal, StatusRequest {}).await?;
-    let (view, deployment) = (server.node.view(), server.deployment.as_deref());
+    let view = server.node.view();
+    let deployment = server.deployment.as_deref();
     Ok(v1::ReportResponse {
         header: status.header,
         status: Some(status),
@@ -93,12 +94,13 @@ pub(crate) async fn self_check(
     }
     check.header = server.header_now();
     let users = server.node.view().auth.user_list();
-    (check.users, check.has_root_user) = (users.len() as u64, users.iter().any(|it| it == "root"));
+    check.users = users.len() as u64;
+    check.has_root_user = users.iter().any(|it| it == "root");
     let Some(deployment) = server.deployment.clone() else { return Ok(check) };
     check.trial.get_or_insert_default().dials = dials.unwrap_or_default();
     check.backup = deployment.backup();
-    let (grants, leases) =
-        (std::sync::Arc::clone(&server.grants), server.node.view().leases.clone());
+    let grants = std::sync::Arc::clone(&server.grants);
+    let leases = server.node.view().leases.clone();
     let work = move || {
         check.leases = Some(grants.report(&leases));
         deployment.check(&mut check);
@@ -172,7 +174,8 @@ pub(crate) async fn space(
     let bounded = |value: u32, default, max| if value == 0 { default } else { value.min(max) };
     let depth = bounded(request.depth, DEPTH, DEPTH_MAX) as usize;
     let limit = bounded(request.limit, PREFIXES, PREFIXES_MAX) as usize;
-    let (mut scan, mut has_more) = (UsageScan::new(request.prefix, depth, limit), true);
+    let mut scan = UsageScan::new(request.prefix, depth, limit);
+    let mut has_more = true;
     while has_more {
         let node = server.node.clone();
         let step = move || scan.step(&node.view().read).map(|has_more| (scan, has_more));

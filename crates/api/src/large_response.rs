@@ -83,7 +83,8 @@ impl Server {
         let mut place = self.responses.try_place(connection);
         loop {
             let turn = self.turn_following(Some(caller), |view| draft.follow(view)).await;
-            let (server, copy) = (self.clone(), Draft::clone(&draft));
+            let server = self.clone();
+            let copy = Draft::clone(&draft);
             let measure = move || server.measure(connection, copy, place, Origin::Write);
             match run_holding(&self.node, turn, measure).await? {
                 Err(mvcc::Error::TooMuch) => {}
@@ -120,8 +121,9 @@ impl Server {
     }
 
     fn start(&self, response: Box<LargeResponse>, share: Share, origin: Origin) -> Chunked {
-        let (count, succeeded, bytes) =
-            (response.count, response.succeeded, response.encoded_len());
+        let count = response.count;
+        let succeeded = response.succeeded;
+        let bytes = response.encoded_len();
         let (slots, chunks) = stream::replies_of(1);
         let server = self.clone();
         self.spawn_producer(
@@ -204,7 +206,8 @@ async fn wait<T>(
     event: impl Future<Output = T>,
     mut follow: impl FnMut(Duration) -> bool,
 ) -> Option<T> {
-    let (mut event, mut idle) = (pin!(event), Duration::ZERO);
+    let mut event = pin!(event);
+    let mut idle = Duration::ZERO;
     loop {
         if let Ok(value) = timeout(FOLLOW_INTERVAL, &mut event).await {
             return Some(value);

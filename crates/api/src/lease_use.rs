@@ -63,7 +63,8 @@ impl Grants {
             let client = clients.entry(name).or_insert_with_key(|name| {
                 let mut client = LeaseClient::default();
                 client.name.clone_from(name);
-                (client.latest_id, client.latest_ttl) = (id.get(), lease.ttl);
+                client.latest_id = id.get();
+                client.latest_ttl = lease.ttl;
                 client
             });
             client.count += 1;

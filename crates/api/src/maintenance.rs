@@ -38,7 +38,8 @@ pub(crate) async fn status(
     if view.auth.is_enabled() && principal.identity.revision == 0 {
         return Err(EtcdError::UserEmpty.into());
     }
-    let (raft, sizes) = (server.node.raft(), server.node.maintenance().sizes());
+    let raft = server.node.raft();
+    let sizes = server.node.maintenance().sizes();
     let mut errors = Vec::from_iter((raft.leader == MemberId(0)).then_some(StatusError::NoLeader));
     errors.extend(server.node.outages().all().map(StatusError::Outage));
     let disk = server.node.disk_guard().disk_problem().filter(|it| !errors.contains(it));

@@ -154,8 +154,10 @@ impl Server {
         request: &Arc<Q>,
     ) -> Result<Outcome<Q::Response>, Error> {
         if keys_visited(&self.node.view().read, request.op()) <= 1 {
-            let (server, identity) = (self.clone(), principal.identity.clone());
-            let (connection, request) = (principal.caller.connection, Arc::clone(request));
+            let server = self.clone();
+            let identity = principal.identity.clone();
+            let connection = principal.caller.connection;
+            let request = Arc::clone(request);
             // The range may gain keys before it is read.
             let limit = |view: &ReadView| view.with_read_limit(MEDIUM_BYTES_MAX);
             let read = move || server.read_whole((&identity, connection), &*request, limit);
@@ -177,7 +179,8 @@ impl Server {
         let connection = principal.caller.connection;
         let mut place = self.responses.try_place(connection);
         loop {
-            let (server, identity) = (self.clone(), principal.identity.clone());
+            let server = self.clone();
+            let identity = principal.identity.clone();
             let request = Arc::clone(request);
             let read = move || {
                 server.read_now(&identity, &*request, |view| {

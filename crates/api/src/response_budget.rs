@@ -36,7 +36,8 @@ pub(crate) struct ResponseBudget {
 impl ResponseBudget {
     pub(crate) fn new(plan: &MemoryPlan) -> Self {
         let pool = |budget, connection_max: usize| {
-            let (shared, own) = (plan.bytes(budget), OWN_PLACES * PLACE_BYTES);
+            let shared = plan.bytes(budget);
+            let own = OWN_PLACES * PLACE_BYTES;
             let per_connection = (shared / 2).min(connection_max - own);
             plan.pool(Some(budget), Capacity { per_connection, own, ..Capacity::of(shared) })
         };

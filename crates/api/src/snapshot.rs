@@ -145,7 +145,8 @@ async fn send(
 ) -> Result<Client, Error> {
     let version = version.to_owned();
     let message = pb::SnapshotResponse { header: None, remaining_bytes, blob, version };
-    let (mut sending, mut idle) = (pin!(sender.send(Ok(message))), Duration::ZERO);
+    let mut sending = pin!(sender.send(Ok(message)));
+    let mut idle = Duration::ZERO;
     while idle < SEND_TIMEOUT {
         if let Ok(sent) = tokio::time::timeout(CHECK_INTERVAL, &mut sending).await {
             return Ok(sent.map_or(Client::Disconnected, |()| Client::Connected));

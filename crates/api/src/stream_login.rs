@@ -28,7 +28,8 @@ impl Server {
     /// A token whose check may have to wait for apply is left to that request.
     pub(crate) fn log_stream_in(&self, caller: &Caller) {
         let (Some(token), Some(login)) = (&caller.token, &caller.stream_login) else { return };
-        let (view, tokens) = (self.node.view(), self.node.tokens());
+        let view = self.node.view();
+        let tokens = self.node.tokens();
         if login.get().is_none()
             && view.auth.is_enabled()
             && tokens.has_signed_tokens()

@@ -218,7 +218,8 @@ mod tests {
     use super::*;
 
     fn range(key: &'static str, range_end: &'static str) -> KeyRange {
-        let (key, range_end) = (key.into(), range_end.into());
+        let key = key.into();
+        let range_end = range_end.into();
         to_create(WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() }).range
     }
 

@@ -16,7 +16,8 @@ impl Applier {
         effects: &mut Vec<Effect>,
     ) -> Result<Response, Error> {
         let member = MemberId(request.member_id);
-        let (alarms, backend) = (&mut self.alarms, &mut self.backend);
+        let alarms = &mut self.alarms;
+        let backend = &mut self.backend;
         let changed = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => return Ok(Response::Alarms(alarms.of_kind(request.alarm))),
             Ok(AlarmAction::Activate) if request.alarm != i32::from(AlarmType::None) => {

@@ -229,7 +229,8 @@ impl Applier {
         self.index = index;
         self.term = Term(entry.term);
         self.log_digests();
-        let (revision, counts) = (self.store.revision(), self.counts);
+        let revision = self.store.revision();
+        let counts = self.counts;
         let made_revision = revision != revision_before;
         Ok(Applied {
             index,

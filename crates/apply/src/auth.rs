@@ -59,7 +59,8 @@ impl Applier {
         request: &InternalRaftRequest,
         index: Index,
     ) -> Option<Result<auth::Effect, auth::Error>> {
-        let (auth, backend) = (&mut self.auth, &mut self.backend);
+        let auth = &mut self.auth;
+        let backend = &mut self.backend;
         let changed = if request.auth_enable.is_some() {
             auth.enable(backend)
         } else if request.auth_disable.is_some() {

@@ -116,7 +116,8 @@ impl Applier {
     /// Logs the digests of the current state, in O(1).
     pub(crate) fn log_digests(&self) {
         let (key_count, keys) = self.store.live_keys();
-        let (leases, auth) = (self.leases.view().digest(), self.auth.view().digest());
+        let leases = self.leases.view().digest();
+        let auth = self.auth.view().digest();
         let data = Digest { revision: self.store.revision(), key_count, keys, leases, auth };
         self.digest_log.push(self.index(), Digests { data, members: self.members_digest });
     }
@@ -149,7 +150,8 @@ impl View {
         let mut keys = 0_u64;
         // The newest revision is always readable.
         let _ = self.read.visit_key_hashes(0, &mut |_, hash| keys = keys.wrapping_add(hash));
-        let (leases, auth) = (self.leases.recompute_digest(), self.auth.recompute_digest());
+        let leases = self.leases.recompute_digest();
+        let auth = self.auth.recompute_digest();
         Digest { keys, leases, auth, ..self.digest() }
     }
 }

@@ -17,7 +17,8 @@ impl Applier {
         waiter: Waiter,
         effects: &mut Vec<Effect>,
     ) -> Result<Option<Outcome>, Error> {
-        let (store, backend) = (&mut self.store, &mut self.backend);
+        let store = &mut self.store;
+        let backend = &mut self.backend;
         let leases = self.leases.view();
         let is_lease = |id| leases.lookup(id).is_some();
         let done = if let Some(put) = &request.put {

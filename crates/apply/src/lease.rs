@@ -41,7 +41,8 @@ impl Applier {
     ) -> Outcome {
         let rule = Checkpoints::rule(self.settings.persist_checkpoints, self.cluster_version());
         for checkpoint in &request.checkpoints {
-            let (id, left) = (LeaseId(checkpoint.id), checkpoint.remaining_ttl);
+            let id = LeaseId(checkpoint.id);
+            let left = checkpoint.remaining_ttl;
             if self.leases.checkpoint(&mut self.backend, id, left, rule).is_some() {
                 effects.push(Effect::LeaseCheckpointed { id, remaining_ttl: left });
             }

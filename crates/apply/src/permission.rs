@@ -15,7 +15,8 @@ impl Applier {
         identity: &Identity,
         request: &InternalRaftRequest,
     ) -> Result<(), EtcdError> {
-        let (auth, leases) = (self.auth.view(), self.leases.view());
+        let auth = self.auth.view();
+        let leases = self.leases.view();
         if !auth.is_enabled() {
             return Ok(());
         }

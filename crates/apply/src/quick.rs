@@ -23,7 +23,8 @@ impl Applier {
         let Ok(mut request) = proto::decode::<InternalRaftRequest>(entry.data.clone()) else {
             return false;
         };
-        let (put, txn) = (request.put.take(), request.txn.take());
+        let put = request.put.take();
+        let txn = request.txn.take();
         request.header = None;
         request == InternalRaftRequest::default()
             && match (put, txn) {

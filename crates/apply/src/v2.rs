@@ -95,7 +95,8 @@ impl V2 {
     /// The data of a raft snapshot. Its membership is exactly that of `cluster`.
     #[must_use]
     pub fn snapshot_data(&self, cluster: &Cluster) -> Bytes {
-        let (mut store, membership) = (self.lock(), membership(cluster));
+        let mut store = self.lock();
+        let membership = membership(cluster);
         if !Self::is_supported(cluster.version()) && !store.has_data() {
             return Store::of_membership(&membership).save().into();
         }

@@ -92,13 +92,15 @@ impl Call {
         let mut client = String::with_capacity(address.len() + certificate.len() + 32);
         push_text(&mut client, "certificate", certificate);
         push_text(&mut client, "address", address);
-        let (log, state) = (Arc::clone(log), Mutex::default());
+        let log = Arc::clone(log);
+        let state = Mutex::default();
         Guard::new(Shared { log, method, client, parent: None, state })
     }
 
     /// Begins a call that is a step of this one.
     pub fn child(&self, method: &'static str) -> Guard {
-        let (log, client) = (Arc::clone(&self.0.log), self.0.client.clone());
+        let log = Arc::clone(&self.0.log);
+        let client = self.0.client.clone();
         let state = Mutex::new(State { user: self.user(), ..State::default() });
         Guard::new(Shared { log, method, client, parent: Some(self.clone()), state })
     }
@@ -125,7 +127,8 @@ impl Call {
     pub fn proposed(&self, id: u64) {
         let mut state = locked(&self.0.state);
         if state.request.is_logged {
-            (state.proposal, state.applied) = (Some(id), None);
+            state.proposal = Some(id);
+            state.applied = None;
             drop(state);
             self.0.log.add_proposal(id, self.clone());
         }
@@ -134,7 +137,8 @@ impl Call {
     /// Records the result of the call's entry, and the revision if the entry made one.
     pub fn applied(&self, revision: Option<i64>, outcome: Outcome) {
         let mut state = locked(&self.0.state);
-        (state.proposal, state.revision) = (None, revision);
+        state.proposal = None;
+        state.revision = revision;
         if state.is_detached {
             self.write(&state, &outcome);
         }

@@ -154,7 +154,8 @@ impl Log {
     /// Counts lines that did not reach the destination.
     pub fn lose(&self, lines: u64, cause: &str) {
         let mut loss = locked(&self.loss);
-        (loss.lines, loss.time) = (loss.lines + lines, self.clock.now());
+        loss.lines += lines;
+        loss.time = self.clock.now();
         cause.clone_into(&mut loss.cause);
     }
 
@@ -170,9 +171,11 @@ impl Log {
     /// The losses so far, without the destination's name.
     #[must_use]
     pub fn report(&self) -> AuditLog {
-        let (mut report, loss) = (AuditLog::default(), locked(&self.loss));
+        let mut report = AuditLog::default();
+        let loss = locked(&self.loss);
         if loss.lines > 0 {
-            (report.lost_lines, report.loss_cause) = (loss.lines, loss.cause.clone());
+            report.lost_lines = loss.lines;
+            report.loss_cause = loss.cause.clone();
             report.loss_age_ms = self.clock.now().since(loss.time).as_millis() as u64;
         }
         report

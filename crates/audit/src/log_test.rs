@@ -64,7 +64,8 @@ fn memory_is_bounded_and_each_call_is_logged_or_counted() {
 
 #[test]
 fn any_keys_make_one_bounded_line() {
-    let (log, long) = (log(), "𝄞".repeat(5000));
+    let log = log();
+    let long = "𝄞".repeat(5000);
     let guard = put(&log, b"\"}\n\x1b\xff\\");
     guard.call().identify(&long);
     for _ in 0..100 {

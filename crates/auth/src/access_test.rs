@@ -20,7 +20,8 @@ use crate::view::State;
 const REVISION: u64 = 7;
 
 fn permission(kind: Type, key: &str, range_end: &str) -> Permission {
-    let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
+    let key = key.to_owned().into();
+    let range_end = range_end.to_owned().into();
     Permission { perm_type: kind.into(), key, range_end }
 }
 

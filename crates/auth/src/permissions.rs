@@ -24,7 +24,8 @@ impl Permissions {
     /// Merges permissions given in any order.
     #[must_use]
     pub fn merge<'a>(permissions: impl IntoIterator<Item = &'a Permission>) -> Self {
-        let (mut read, mut write) = (Vec::new(), Vec::new());
+        let mut read = Vec::new();
+        let mut write = Vec::new();
         for permission in permissions {
             let Some(interval) = Interval::of(permission) else { continue };
             match Type::try_from(permission.perm_type) {

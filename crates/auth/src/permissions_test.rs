@@ -98,7 +98,8 @@ fn random_bounds(rng: &mut SeededRng) -> (Vec<u8>, Vec<u8>) {
     let letters = [0_u8, b'a', b'b', b'c'];
     let mut key =
         || -> Vec<u8> { (0..=rng.below(2)).map(|_| letters[rng.below(4) as usize]).collect() };
-    let (start, end) = (key(), key());
+    let start = key();
+    let end = key();
     match rng.below(4) {
         0 => (start, Vec::new()),
         1 => (start, vec![0]),

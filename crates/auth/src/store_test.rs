@@ -67,7 +67,8 @@ impl Fixture {
     }
 
     fn change_password(&mut self, name: &str, hashed_password: &str) -> Outcome {
-        let (name, hashed_password) = (name.to_owned(), hashed_password.to_owned());
+        let name = name.to_owned();
+        let hashed_password = hashed_password.to_owned();
         let password = String::new();
         let request = AuthUserChangePasswordRequest { name, password, hashed_password };
         self.call(|store, backend| store.user_change_password(backend, &request, Index(1)))

@@ -129,7 +129,8 @@ impl View {
     /// Whether authentication is on, and the revision; the header is not filled.
     #[must_use]
     pub fn status(&self) -> AuthStatusResponse {
-        let (enabled, auth_revision) = (self.is_enabled(), self.revision());
+        let enabled = self.is_enabled();
+        let auth_revision = self.revision();
         AuthStatusResponse { header: None, enabled, auth_revision }
     }
 

@@ -66,8 +66,11 @@ impl Committer {
         let keys: Vec<_> = upcoming.copied().map(RecordKey::revision_bytes).collect();
         self.state().pages().read_ahead(Bucket::Key.as_bytes(), &keys)?;
         let mut cursor = self.state().record_cursor()?;
-        let (mut visited, mut to_delete) = (0, Vec::new());
-        let (mut leaf, mut read_bytes, mut deleted_bytes) = (None, 0, 0);
+        let mut visited = 0;
+        let mut to_delete = Vec::new();
+        let mut leaf = None;
+        let mut read_bytes = 0;
+        let mut deleted_bytes = 0;
         for &revision in step.revisions.iter().take(step.batch_records.max(1)) {
             assert!(revision.main <= step.compact_revision, "{revision:?} is not compacted");
             if read_bytes - deleted_bytes >= STEP_WRITE_BYTES || read_bytes >= STEP_READ_BYTES {

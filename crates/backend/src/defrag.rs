@@ -181,7 +181,8 @@ impl Committer {
         };
         env::fail_point!("defragBeforeRename");
         let path = Arc::clone(self.state().path());
-        let (disk, checksums) = (Arc::clone(self.disk()), self.checksums());
+        let disk = Arc::clone(self.disk());
+        let checksums = self.checksums();
         let staged = checksums.as_ref().map_or(Ok(()), |at| writer.stage_checksums(&*disk, at));
         if let Err(error) = staged.map_err(failed).and_then(|()| defrag.file.rename_to(&path)) {
             if let Some(at) = &checksums {
@@ -240,7 +241,8 @@ fn copy_changed_rows(
     earlier: &View,
     state: &View,
 ) -> Result<()> {
-    let (mut old, mut new) = (earlier.cursor(bucket)?, state.cursor(bucket)?);
+    let mut old = earlier.cursor(bucket)?;
+    let mut new = state.cursor(bucket)?;
     old.first()?;
     new.first()?;
     loop {
@@ -294,7 +296,8 @@ impl Batch<'_> {
     }
 
     fn commit(&mut self) -> Result<()> {
-        (self.rows, self.bytes) = (0, 0);
+        self.rows = 0;
+        self.bytes = 0;
         self.writer.commit()?;
         self.transactions += 1;
         Ok(())

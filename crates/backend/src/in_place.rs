@@ -46,7 +46,9 @@ impl Committer {
             return Err(Error::Defrag("no space left on device to repack pages".to_owned()));
         }
         let state = self.state().clone();
-        let (bucket, mut bytes, mut next) = (Bucket::Key.as_bytes(), 0, None);
+        let bucket = Bucket::Key.as_bytes();
+        let mut bytes = 0;
+        let mut next = None;
         for record in state.records_from(from)? {
             let (key, value) = record?;
             if bytes >= STEP_BYTES {

@@ -171,7 +171,8 @@ fn remove<K: Ord + Clone, V: Clone>(link: &mut Link<K, V>, key: &K) {
             }
             _ => {
                 let (key, value) = pop_first(&mut node.right).expect("the right subtree has nodes");
-                (node.key, node.value) = (key, value);
+                node.key = key;
+                node.value = value;
             }
         },
     }
@@ -194,7 +195,8 @@ fn pop_first<K: Clone, V: Clone>(link: &mut Link<K, V>) -> Option<(K, V)> {
 impl<K: Clone, V: Clone> Node<K, V> {
     /// Restores size and balance after one insertion into or removal from a subtree.
     fn balance(&mut self) {
-        let (left, right) = (weight(&self.left), weight(&self.right));
+        let left = weight(&self.left);
+        let right = weight(&self.right);
         if right > DELTA * left {
             self.rebalance_left();
         } else if left > DELTA * right {
@@ -255,7 +257,8 @@ mod tests {
 
     fn check<K: Ord, V>(link: &Link<K, V>) {
         let Some(node) = link else { return };
-        let (left, right) = (weight(&node.left), weight(&node.right));
+        let left = weight(&node.left);
+        let right = weight(&node.right);
         assert!(left <= DELTA * right && right <= DELTA * left, "{left} beside {right}");
         assert_eq!(node.size, size(&node.left) + size(&node.right) + 1);
         check(&node.left);

@@ -80,7 +80,8 @@ impl Prefix {
 
     /// The position of the first record at or after a revision; [`len`](Self::len) if none is.
     pub(crate) fn position(&self, from: Revision) -> usize {
-        let (mut low, mut high) = (0, self.len);
+        let mut low = 0;
+        let mut high = self.len;
         while low < high {
             let middle = low + (high - low) / 2;
             match self.at(middle) {

@@ -254,7 +254,8 @@ impl RecordReader<'_> {
         if self.announced > 0 || misses == self.misses || !self.view.is_blocking {
             return Ok(());
         }
-        (self.announced, self.misses) = (READ_AHEAD_RECORDS, misses);
+        self.announced = READ_AHEAD_RECORDS;
+        self.misses = misses;
         self.view.read_ahead(upcoming.take(READ_AHEAD_RECORDS))
     }
 

@@ -98,7 +98,8 @@ impl Catalog {
 
     fn new(timeline: Timeline, head: Result<Head, String>, objects: BTreeMap<Object, u64>) -> Self {
         let newest = objects.keys().next_back().map_or(0, |object| object.link.index);
-        let (fulls, reached) = (Vec::new(), BTreeMap::new());
+        let fulls = Vec::new();
+        let reached = BTreeMap::new();
         let mut catalog = Self { timeline, head, objects, fulls, reached, newest };
         catalog.connect();
         catalog
@@ -313,17 +314,24 @@ mod tests {
     /// An object that ends at `index`, whose revision equals the index and whose time is ten times it.
     fn object(after: Option<u64>, index: u64) -> Object {
         let link = |index| Link { index, digest: index };
-        let (time_ms, revision) = (index * 10, index.cast_signed());
+        let time_ms = index * 10;
+        let revision = index.cast_signed();
         Object { link: link(index), time_ms, revision, after: after.map(link), encrypted: false }
     }
 
     fn catalog(fulls: &[u64], logs: &[(u64, u64)]) -> Catalog {
         let fulls: Vec<_> = fulls.iter().map(|index| object(None, *index)).collect();
         let logs: Vec<_> = logs.iter().map(|(after, index)| object(Some(*after), *index)).collect();
-        let (log, full) = (logs.last().copied(), fulls.last().copied());
+        let log = logs.last().copied();
+        let full = fulls.last().copied();
         let Object { link, revision, time_ms, .. } = log.unwrap();
-        let (cluster, member, root, applied, hash) = (1, 1, 0, link.index, None);
-        let (time_ms, continues) = (time_ms + 100, None);
+        let cluster = 1;
+        let member = 1;
+        let root = 0;
+        let applied = link.index;
+        let hash = None;
+        let time_ms = time_ms + 100;
+        let continues = None;
         let head = Head {
             cluster,
             member,

@@ -69,11 +69,13 @@ impl Service {
     /// # Errors
     /// If a thread cannot be started. The store is not contacted yet.
     pub fn start(source: Source, location: Location) -> io::Result<Self> {
-        let (source, runtime, deadline) = (Arc::new(source), Handle::current(), OnceLock::new());
+        let source = Arc::new(source);
+        let runtime = Handle::current();
+        let deadline = OnceLock::new();
         let (is_ready, is_woken) = Default::default();
         let shared = Arc::new(Shared { source, location, runtime, is_ready, is_woken, deadline });
-        let ((events, inbox), (jobs, queue)) =
-            (mpsc::sync_channel(EVENTS_MAX), mpsc::sync_channel::<Job>(1));
+        let (events, inbox) = mpsc::sync_channel(EVENTS_MAX);
+        let (jobs, queue) = mpsc::sync_channel::<Job>(1);
         let (alive, running) = mpsc::sync_channel(0);
         let finished = events.clone();
         let node = shared.source.node.clone();
@@ -142,7 +144,9 @@ impl Shared {
         alive: SyncSender<()>,
         run: impl FnOnce(Context, &Self) + Send + 'static,
     ) -> io::Result<()> {
-        let (shared, guarded, waiting) = (Arc::clone(self), Arc::clone(self), Arc::clone(self));
+        let shared = Arc::clone(self);
+        let guarded = Arc::clone(self);
+        let waiting = Arc::clone(self);
         let guard = Box::new(move || guarded.interruption(is_job));
         let store =
             Remote::for_uploads(self.location.clone(), guard, self.source.settings.log_interval)?;
@@ -156,7 +160,8 @@ impl Shared {
     }
 
     fn wait(&self, task: env::Task, limit: Duration, is_job: bool) {
-        let ((alive, running), start) = (mpsc::sync_channel::<()>(0), Instant::now());
+        let (alive, running) = mpsc::sync_channel::<()>(0);
+        let start = Instant::now();
         let task = self.runtime.spawn(async move {
             task.await;
             drop(alive);

@@ -71,7 +71,8 @@ impl Compaction {
         let (writer, _) = open(disk, path, &unsynced)?;
         let names = source.buckets().keys().rev().cloned().collect();
         let footprint = Footprint::new(&source);
-        let (sync, unsynced) = (options.sync, 0);
+        let sync = options.sync;
+        let unsynced = 0;
         Ok(Self { source, writer, sync, unsynced, names, current: None, footprint })
     }
 
@@ -80,14 +81,16 @@ impl Compaction {
     /// # Errors
     /// If the source cannot be read or is corrupt, or the copy cannot be written.
     pub fn step(&mut self) -> Result<Progress> {
-        let (mut keys, mut bytes) = (0, 0);
+        let mut keys = 0;
+        let mut bytes = 0;
         while keys < KEYS_PER_STEP && bytes < BYTES_PER_STEP {
             let Some((name, leaf)) = self.next_leaf()? else {
                 self.writer.commit()?;
                 return Ok(Progress::Done);
             };
             for index in 0..leaf.count() {
-                let (key, value) = (leaf.shared_key(index), leaf.shared_value(index));
+                let key = leaf.shared_key(index);
+                let value = leaf.shared_value(index);
                 self.writer.put(&name, key, value)?;
             }
             keys += leaf.count();

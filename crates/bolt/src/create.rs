@@ -41,7 +41,8 @@ fn first_pages(page_size: usize) -> Vec<u8> {
         Header { id, kind, count: 0, overflow: 0 }.write(&mut page);
         page
     };
-    let (freelist, root) = (empty(FREELIST_PAGE, Kind::Freelist), empty(ROOT_PAGE, Kind::Leaf));
+    let freelist = empty(FREELIST_PAGE, Kind::Freelist);
+    let root = empty(ROOT_PAGE, Kind::Leaf);
     [meta(0).page(), meta(1).page(), freelist, root].concat()
 }
 

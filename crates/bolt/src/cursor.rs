@@ -101,7 +101,8 @@ impl<'a> Entry<'a> {
 
 impl Cursor {
     pub(crate) fn new(view: View, root: Option<Arc<Page>>, over_buckets: bool) -> Self {
-        let (frames, edge) = (Vec::new(), Edge::BeforeFirst);
+        let frames = Vec::new();
+        let edge = Edge::BeforeFirst;
         Self { view, over_buckets, root, frames, edge, wait: Wait::Allowed, misses: 0 }
     }
 
@@ -276,7 +277,8 @@ impl Cursor {
 
     fn push_child(&mut self, direction: Direction) -> Result<()> {
         let Some(parent) = self.frames.last() else { return Ok(()) };
-        let (file, id) = (self.view.file(), parent.page.child(parent.index));
+        let file = self.view.file();
+        let id = parent.page.child(parent.index);
         let child = match file.cached(id)? {
             Some(child) => child,
             None => {
@@ -301,7 +303,8 @@ impl Cursor {
 /// Moves to the first key at or after `key`, if that is known to be later in the same leaf. Seeks
 /// in ascending order mostly are, and often for the very next key.
 fn seek_ahead_in_leaf(leaf: &mut Frame<Arc<Page>>, key: &[u8]) -> bool {
-    let (page, next) = (&leaf.page, leaf.index + 1);
+    let page = &leaf.page;
+    let next = leaf.index + 1;
     if next == page.count() {
         return false;
     }

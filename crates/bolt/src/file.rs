@@ -59,7 +59,8 @@ impl PageFile {
         cache_bytes: usize,
         sums: Option<PageChecksums>,
     ) -> Self {
-        let (cache, corruption) = (Cache::new(cache_bytes), OnceLock::new());
+        let cache = Cache::new(cache_bytes);
+        let corruption = OnceLock::new();
         let (leaf_pages, live) = Default::default();
         Self { file, path, page_size, cache, leaf_pages, live, sums, corruption }
     }
@@ -196,7 +197,8 @@ impl PageFile {
 
     /// Has the OS start reading the runs at `ids`. Adjacent runs share a request.
     pub(crate) fn read_ahead(&self, ids: impl Iterator<Item = PageId>, high_water: u64) {
-        let (pages, mut pending) = (self.leaf_pages.get(), 0..0);
+        let pages = self.leaf_pages.get();
+        let mut pending = 0..0;
         for PageId(id) in ids.filter(|id| id.0 < high_water) {
             if !(pending.start..=pending.end).contains(&id) {
                 self.read_pages_ahead(std::mem::replace(&mut pending, id..id));
@@ -208,7 +210,8 @@ impl PageFile {
 
     /// Has the OS start reading pages below the high-water mark.
     pub(crate) fn read_pages_ahead(&self, pages: Range<u64>) {
-        let (start, end) = (self.offset(PageId(pages.start)), self.offset(PageId(pages.end)));
+        let start = self.offset(PageId(pages.start));
+        let end = self.offset(PageId(pages.end));
         if start < end {
             self.file.read_ahead(start, end - start);
         }
@@ -304,7 +307,8 @@ impl PageFile {
 
     /// Returns the disk space of a run of free pages to the file system.
     pub(crate) fn punch_hole(&self, pages: Range<u64>) -> Result<()> {
-        let (start, end) = (self.offset(PageId(pages.start)), self.offset(PageId(pages.end)));
+        let start = self.offset(PageId(pages.start));
+        let end = self.offset(PageId(pages.end));
         let punched = self.file.punch_hole(start, end - start);
         punched.map_err(|source| Error::io(&self.path, "release the free pages of", source))
     }

@@ -63,7 +63,8 @@ pub fn open_verified(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<V
     let file = open(path)?;
     lock(&*file, path, Lock::FlockShared)?;
     let raw = RawFile::of(&*file, path)?;
-    let (meta, page_size) = (raw.meta, raw.meta.page_size as usize);
+    let meta = raw.meta;
+    let page_size = raw.meta.page_size as usize;
     // After an interrupted swap, either checksum file may be the database's.
     let is_swapping = disk.exists(&checksum_swap::staged_path(checksums)).unwrap_or(false);
     let sums = match PageChecksums::load(&*open(checksums)?, checksums, &meta)? {
@@ -153,7 +154,8 @@ fn read(
 ) -> Result<View> {
     let error_path = options.reported_path.as_deref().unwrap_or(path);
     let raw = RawFile::of(&*file, error_path)?;
-    let (meta, page_size) = (raw.meta, raw.meta.page_size as usize);
+    let meta = raw.meta;
+    let page_size = raw.meta.page_size as usize;
     let sums = match (disk, &options.checksums) {
         (Some(disk), Checksums::At(side_path)) if options.sync == Sync::Required => {
             checksum_swap::recover(disk, path, side_path, &raw)?;

@@ -31,7 +31,8 @@ impl Packing {
     /// The end of the piece that starts at entry `start`. It takes the last piece of the node with
     /// it if that saves a page.
     pub(crate) fn piece_end(self, leaf: &Node, start: usize) -> usize {
-        let (end, len) = (self.first_dense_end(leaf, start), leaf.len());
+        let end = self.first_dense_end(leaf, start);
+        let len = leaf.len();
         if end == len || len - start > ELEMENTS_MAX || self.first_dense_end(leaf, end) < len {
             return end;
         }
@@ -98,7 +99,8 @@ mod tests {
         };
         let leaf = Node::Leaf(entry_bytes.iter().map(item).collect());
         let packing = Packing { page_size: PAGE, split_bytes: PAGE * 9 / 10, pages_max };
-        let (mut pieces, mut start) = (Vec::new(), 0);
+        let mut pieces = Vec::new();
+        let mut start = 0;
         while start < leaf.len() {
             let end = packing.piece_end(&leaf, start);
             pieces.push((end - start, leaf.piece_pages(start..end, PAGE)));

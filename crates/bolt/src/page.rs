@@ -298,7 +298,8 @@ impl Page {
 
     /// Binary search: the index of the key, or the index at which it would be inserted.
     pub(crate) fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        let (mut low, mut high) = (0, self.count());
+        let mut low = 0;
+        let mut high = self.count();
         while low < high {
             let middle = low + (high - low) / 2;
             match self.key(middle).cmp(key) {

@@ -199,7 +199,8 @@ impl PageChecksums {
                 ChecksumState::Stale
             };
         }
-        let (mut known, mut missing) = (self.known_mut(), Vec::new());
+        let mut known = self.known_mut();
+        let mut missing = Vec::new();
         for (number, sector) in sectors {
             let is_intact = is_intact(number, sector);
             // A power loss may persist a sector but not its header. The sector then describes pages
@@ -300,7 +301,8 @@ impl PageChecksums {
     }
 
     fn record(&self, first: u64, sums: &[u32]) {
-        let (first, end) = (first as usize, first as usize + sums.len());
+        let first = first as usize;
+        let end = first + sums.len();
         let mut known = self.known_mut();
         if known.len() < end {
             known.resize(end, UNKNOWN);

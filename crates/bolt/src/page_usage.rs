@@ -115,7 +115,8 @@ impl Prepared {
         let ranges = |runs: &[Run]| {
             merged(runs.iter().map(|run| run.start.0..run.start.0 + run.pages).collect())
         };
-        let (allocated, freed) = (ranges(&state.allocated), ranges(&state.freed));
+        let allocated = ranges(&state.allocated);
+        let freed = ranges(&state.freed);
         encode(writer.file.sums()?, state.meta.state_id(), &allocated, &freed)
     }
 }
@@ -185,9 +186,11 @@ mod tests {
     /// Commits random changes with values of `byte`, while old views hold pages. Returns the
     /// reopened file and its records.
     fn written(byte: u8) -> (Writer, Vec<Vec<u8>>) {
-        let (disk, mut rng) = (SimDisk::new(), SeededRng::new(1));
+        let disk = SimDisk::new();
+        let mut rng = SeededRng::new(1);
         let mut writer = open(&disk);
-        let (mut records, mut views) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut views = Vec::new();
         writer.create_bucket(b"key").unwrap();
         for round in 0..30 {
             for _ in 0..20 {
@@ -228,7 +231,8 @@ mod tests {
 
     #[test]
     fn records_of_another_file_with_the_same_meta_page_do_not_match() {
-        let ((writer, _), (_, records)) = (written(1), written(2));
+        let (writer, _) = written(1);
+        let (_, records) = written(2);
         let usage = replayed(&writer, &records);
         assert!(usage.has_reached(writer.view()) && !usage.matches(writer.view()));
     }

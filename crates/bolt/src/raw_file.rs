@@ -48,8 +48,8 @@ impl<'a> RawFile<'a> {
     /// Reads the given pages, up to the high-water mark, in batches. Passes each batch's first page
     /// ID and bytes to `visit`.
     pub(crate) fn read(&self, pages: Range<u64>, mut visit: impl FnMut(u64, &[u8])) -> Result<()> {
-        let (page_size, end) =
-            (u64::from(self.meta.page_size), pages.end.min(self.meta.high_water));
+        let page_size = u64::from(self.meta.page_size);
+        let end = pages.end.min(self.meta.high_water);
         let mut buffer = Vec::new();
         for first in (pages.start..end).step_by(PAGES_AT_ONCE) {
             let count = (end - first).min(PAGES_AT_ONCE as u64);

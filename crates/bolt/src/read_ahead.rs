@@ -72,7 +72,8 @@ impl LeafPages {
     /// Concurrent calls may lose a step.
     pub(crate) fn observe(&self, leaf: &Page, page_size: usize) {
         let pages = (leaf.len().min(Self::BYTES_MAX) / page_size).max(1) as u32;
-        let (before, seen) = (self.steps.load(Ordering::Relaxed), pages * Self::STEPS_PER_PAGE);
+        let before = self.steps.load(Ordering::Relaxed);
+        let seen = pages * Self::STEPS_PER_PAGE;
         let after = match before {
             0 => seen,
             _ if seen >= before => seen.min(before + Self::STEPS_UP),

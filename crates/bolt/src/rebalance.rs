@@ -140,8 +140,10 @@ impl Transaction<'_> {
 
     /// Grafts the lower of two siblings into the subtree of the higher one.
     fn graft_slots(&mut self, left: Slot, right: Slot, fill: Fill) -> Result<Slot> {
-        let (left_by, right_by) = (left.lower_by(), right.lower_by());
-        let (left, right) = (self.open(left)?, self.open(right)?);
+        let left_by = left.lower_by();
+        let right_by = right.lower_by();
+        let left = self.open(left)?;
+        let right = self.open(right)?;
         let node = if left_by < right_by {
             self.graft(left, right, right_by - left_by, Edge::Last, fill)?
         } else {

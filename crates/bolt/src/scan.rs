@@ -156,7 +156,8 @@ impl LeafScan {
         let mut order: Vec<usize> = (0..self.ahead.len()).collect();
         order.sort_by_key(|index| self.ahead[*index].id);
         let reads = self.plan_reads(&order, leaf_pages, window as u64 * leaf_pages)?;
-        let (file, page_size) = (self.view.file(), self.view.page_size());
+        let file = self.view.file();
+        let page_size = self.view.page_size();
         if reads.len() > SEQUENTIAL_READS_MAX {
             reads.iter().for_each(|(pages, _)| file.read_pages_ahead(pages.clone()));
         }
@@ -193,7 +194,8 @@ impl LeafScan {
                 Some((pages, leaves))
                     if id.0 < pages.end + GAP_PAGES_MAX && id.0 - pages.start < read_pages_max =>
                 {
-                    (pages.end, leaves.end) = (end, at + 1);
+                    pages.end = end;
+                    leaves.end = at + 1;
                 }
                 _ => reads.push((id.0..end, at..at + 1)),
             }

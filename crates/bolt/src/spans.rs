@@ -44,7 +44,8 @@ impl Spans {
         }
         let mut joined = run.clone();
         if let Some((start, length)) = self.by_start.range(..run.end).next_back() {
-            let (start, end) = (*start, start + length);
+            let start = *start;
+            let end = start + length;
             if end > run.start {
                 return Err(PageId(run.start.max(start)));
             }

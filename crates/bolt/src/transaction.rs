@@ -126,7 +126,8 @@ impl<'a> Transaction<'a> {
     /// Merges sorted edits into a leaf.
     fn apply_leaf(&mut self, page: &Page, edits: &[Edit<'_>]) -> Option<Rebuilt> {
         let mut items = Vec::with_capacity(page.count() + edits.len());
-        let (mut changed, mut shrunk) = (self.repacks && !edits.is_empty(), false);
+        let mut changed = self.repacks && !edits.is_empty();
+        let mut shrunk = false;
         let mut index = 0;
         for edit in edits {
             while index < page.count() && page.key(index) < &edit.key[..] {
@@ -217,7 +218,8 @@ impl<'a> Transaction<'a> {
             let pieces = node.pieces(page_size, split_bytes).into_iter();
             return pieces.map(|piece| self.write_piece(node, piece)).collect();
         }
-        let (mut links, mut start) = (Vec::new(), 0);
+        let mut links = Vec::new();
+        let mut start = 0;
         while start < node.len() {
             let pages_max = self.run_pages_max(node.piece_pages(start..start + 1, page_size));
             let end = Packing { page_size, split_bytes, pages_max }.piece_end(node, start);

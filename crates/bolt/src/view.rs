@@ -248,7 +248,8 @@ impl View {
     /// # Errors
     /// If a page cannot be read or is corrupt.
     pub fn scrub(&self, from: PageId, pages: u64) -> Result<Option<PageId>> {
-        let (file, page_size) = (self.file(), self.page_size() as u64);
+        let file = self.file();
+        let page_size = self.page_size() as u64;
         let first = from.0.max(2);
         let end = self.meta().high_water.min(first.saturating_add(pages));
         if first < end {

@@ -252,7 +252,8 @@ impl Writer {
     /// commit.
     pub fn stage_checksums(&self, disk: &dyn Disk, checksums: &Path) -> Result<()> {
         let Some(sums) = self.file.sums() else { return Ok(()) };
-        let (raw, meta) = (self.file.raw()?, self.view.meta());
+        let raw = self.file.raw()?;
+        let meta = self.view.meta();
         if raw.meta.state_id() != meta.state_id() {
             let fault = Fault::new(0, "the meta page of the last commit", "another meta page");
             return Err(self.file.corrupted(meta.page_id(), fault));

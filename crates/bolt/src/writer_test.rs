@@ -84,7 +84,8 @@ fn dropping_the_last_clone_unregisters_a_view() {
 #[test]
 fn corruption_of_free_pages_is_ignored() {
     let folder = Folder::new("unreached");
-    let (path, checksums) = (folder.0.join("db"), Checksums::InMemory);
+    let path = folder.0.join("db");
+    let checksums = Checksums::InMemory;
     let options = Options { checksums, ..Options::default() };
     let (mut writer, _) = crate::open(&RealDisk, &path, &options).unwrap();
     writer.create_bucket(b"key").unwrap();
@@ -106,7 +107,8 @@ fn corruption_of_free_pages_is_ignored() {
     assert!(corrupted > 5, "{corrupted} pages are free");
     let view = writer.view();
     assert_eq!(view.scrub(PageId(0), u64::from(u32::MAX)).unwrap(), None);
-    let (mut image, mut piece) = (view.image(), vec![0; 1 << 20]);
+    let mut image = view.image();
+    let mut piece = vec![0; 1 << 20];
     while image.read(&mut piece).unwrap() > 0 {}
 }
 

@@ -51,7 +51,8 @@ pub fn run(root: &Spec, arguments: &Arguments) -> Result<(), Failure> {
         return Err(invalid(format!("accepts 1 arg(s), received {count}")));
     };
     let Some((_, shell)) = SHELLS.iter().find(|(known, _)| known.as_bytes() == &name[..]) else {
-        let (name, program) = (quote(name), root.name);
+        let name = quote(name);
+        let program = root.name;
         return Err(invalid(format!("invalid argument {name} for \"{program} {NAME}\"")));
     };
     let mut script = Vec::new();
@@ -65,7 +66,8 @@ pub fn handle_callback(root: &Spec, words: &[OsString]) -> Option<Result<(), Fai
     if name != "__complete" && name != "__completeNoDesc" {
         return None;
     }
-    let (mut spec, mut flags) = (root, Vec::from_iter(&root.inherited));
+    let mut spec = root;
+    let mut flags = Vec::from_iter(&root.inherited);
     for word in before {
         if let Some(command) = spec.commands.iter().find(|command| word == command.name) {
             spec = command;

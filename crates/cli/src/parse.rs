@@ -75,7 +75,8 @@ pub fn parse(root: &Spec, words: Vec<OsString>) -> Result<Parsed<'_>, Failure> {
 fn commands_first(root: &Spec, mut words: Vec<OsString>) -> Vec<OsString> {
     let mut spec = root;
     let mut known = vec![HELP];
-    let (mut named, mut next) = (0, 0);
+    let mut named = 0;
+    let mut next = 0;
     known.extend(&root.inherited);
     while let Some(word) = words.get(next).map(|word| word.to_string_lossy()) {
         let names = |flag: &FlagSpec| {

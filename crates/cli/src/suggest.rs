@@ -33,7 +33,8 @@ pub fn unknown_command(code: u8, line: &str, group: &Spec, word: &str) -> Failur
 
 /// The hint for an unknown long flag of the command at `path`.
 pub(crate) fn flag(root: &Spec, path: &[&str], name: &str) -> Option<String> {
-    let (mut spec, mut flags) = (root, root.inherited.clone());
+    let mut spec = root;
+    let mut flags = root.inherited.clone();
     for command in path {
         spec = spec.command(command)?;
         flags.extend(&spec.inherited);

@@ -277,7 +277,8 @@ async fn dial_plain(
     let endpoint = configure(endpoint, options, &tuning);
     let dial_timeout = options.dial_timeout;
     let connector = tower::service_fn(move |_: Uri| {
-        let (route, tuning) = (route.clone(), tuning.clone());
+        let route = route.clone();
+        let tuning = tuning.clone();
         async move { route.open(dial_timeout).await.map(|it| TokioIo::new(tuning.monitor(it))) }
     });
     endpoint.connect_with_connector(connector).await
@@ -296,7 +297,9 @@ async fn dial_tls(
     let (sender, mut verdict) = watch::channel(None);
     let tls = tls.clone();
     let connector = tower::service_fn(move |_: Uri| {
-        let (route, tls, sender) = (route.clone(), tls.clone(), sender.clone());
+        let route = route.clone();
+        let tls = tls.clone();
+        let sender = sender.clone();
         let tuning = tuning.clone();
         async move {
             let stream = route.open(Duration::MAX).await.inspect_err(|error| {

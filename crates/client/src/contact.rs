@@ -90,7 +90,8 @@ async fn attempt_on(
         let connector = tls.connector(tls::Protocol::Http1);
         let (presented, is_untrusted) = connector.presented(route.target.host(), socket).await;
         contact.validities = presented.iter().map(validity).collect();
-        (contact.presented, contact.is_untrusted) = (certificates(presented), is_untrusted);
+        contact.presented = certificates(presented);
+        contact.is_untrusted = is_untrusted;
         if !contact.presented.is_empty() {
             contact.own = certificates(tls.context.expiries());
         }

@@ -43,7 +43,8 @@ pub async fn fetch_path(
 }
 
 async fn fetch(route: Route, path: &str, tls: Option<&Tls>) -> Result<Bytes, FetchError> {
-    let (mut socket, target) = (route.open(Duration::MAX).await?, route.target);
+    let mut socket = route.open(Duration::MAX).await?;
+    let target = route.target;
     if let Some(tls) = tls {
         let secured = tls.connector(tls::Protocol::Http1).connect(target.host(), socket).await?;
         socket = Box::new(secured);

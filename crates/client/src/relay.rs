@@ -268,7 +268,8 @@ impl Relay {
     }
 
     fn check_size(&self, message: &Bytes) -> Result<(), Status> {
-        let (size, limit) = (message.len(), self.config.send_bytes_max);
+        let size = message.len();
+        let limit = self.config.send_bytes_max;
         if size > limit {
             // grpc-go's text.
             let text = format!("trying to send message larger than max ({size} vs. {limit})");

@@ -63,14 +63,16 @@ impl Session {
         let ttl = if ttl > 0 { ttl } else { SESSION_TTL };
         let sent_at = Instant::now();
         let granted = client.lease_grant(ttl).await?;
-        let (id, ttl) = (LeaseId(granted.id), Duration::from_secs(granted.ttl.unsigned_abs()));
+        let id = LeaseId(granted.id);
+        let ttl = Duration::from_secs(granted.ttl.unsigned_abs());
         let mut keep_alive = KeepAlive::new(client.clone(), id).after_grant().with_initial_ttl(ttl);
         match sent_at.elapsed() {
             elapsed if elapsed < ttl / 3 => keep_alive = keep_alive.with_initial_ttl(ttl - elapsed),
             // The grant waited for a member, so only a renewal shows how long the lease lasts.
             _ => _ = keep_alive.next().await?,
         }
-        let (store, state) = (ClientStore::for_session(&client), watch::Sender::new(State::Alive));
+        let store = ClientStore::for_session(&client);
+        let state = watch::Sender::new(State::Alive);
         let lease = Arc::new(Lease { id, store, runtime: Handle::current(), ttl, state });
         tokio::spawn(Renewal(Arc::clone(&lease)).run(keep_alive));
         let renewal = Arc::new(Renewal(Arc::clone(&lease)));

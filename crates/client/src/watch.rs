@@ -244,7 +244,8 @@ impl Watch {
                 .await
             {
                 Ok(((requests, responses), _slot)) => {
-                    let (idle, is_tracking) = (None, false);
+                    let idle = None;
+                    let is_tracking = false;
                     self.stream = Some(OpenStream {
                         requests,
                         responses,

@@ -94,7 +94,8 @@ impl<W: Send> Observer<W> {
     /// Creates an observer of the election `name`. It sends no request before [`next`](Self::next).
     #[must_use]
     pub fn new(name: Bytes) -> Self {
-        let (events, header) = (VecDeque::new(), ResponseHeader::default());
+        let events = VecDeque::new();
+        let header = ResponseHeader::default();
         Self { name, state: State::Unknown, events, header }
     }
 
@@ -164,7 +165,8 @@ impl<W: Send> Observer<W> {
         header: ResponseHeader,
         kv: KeyValue,
     ) -> Result<(ResponseHeader, KeyValue), S::Error> {
-        let (key, start_revision) = (kv.key.clone(), header.revision + 1);
+        let key = kv.key.clone();
+        let start_revision = header.revision + 1;
         let request = WatchCreateRequest { key, start_revision, ..Default::default() };
         self.set_state(State::Leader(store.watch(request).await?));
         Ok((header, kv))

@@ -91,7 +91,8 @@ impl QueueEntry {
         store: &S,
         request: Request,
     ) -> Result<TxnResponse, S::Error> {
-        let (compare, success) = (vec![self.is_unchanged()], vec![op(request)]);
+        let compare = vec![self.is_unchanged()];
+        let success = vec![op(request)];
         store.txn(TxnRequest { compare, success, failure: Vec::new() }).await
     }
 
@@ -100,7 +101,8 @@ impl QueueEntry {
     }
 
     pub(crate) fn put(&self, value: Bytes) -> Request {
-        let (key, lease) = (self.key.clone(), self.lease);
+        let key = self.key.clone();
+        let lease = self.lease;
         Request::RequestPut(PutRequest { key, value, lease, ..PutRequest::default() })
     }
 

@@ -89,7 +89,8 @@ impl std::fmt::Debug for Password {
 
 impl Discovery {
     pub(crate) fn from_flags(flags: &Flags) -> Option<Self> {
-        let (url, domain) = (flags.discovery.clone(), flags.discovery_srv.clone());
+        let url = flags.discovery.clone();
+        let domain = flags.discovery_srv.clone();
         if !url.is_empty() {
             let falls_back_to_proxy = falls_back_to_proxy(flags);
             Some(Self::V2 { url, proxy: flags.discovery_proxy.clone(), falls_back_to_proxy })
@@ -136,7 +137,8 @@ fn endpoints(flags: &Flags) -> Vec<String> {
 }
 
 fn credentials(flags: &Flags) -> (String, String) {
-    let (user, password) = (flags.discovery_user.clone(), flags.discovery_password.clone());
+    let user = flags.discovery_user.clone();
+    let password = flags.discovery_password.clone();
     match user.split_once(':') {
         Some((name, own)) if password.is_empty() => (name.to_owned(), own.to_owned()),
         _ => (user, password),

@@ -160,7 +160,8 @@ impl Reader<'_> {
     ) -> Result<(), FileError> {
         for (key, node) in entries {
             let path = format!("{prefix}{}", key.value.to_ascii_lowercase());
-            let (line, inner) = (key.referenced.line(), format!("{path}."));
+            let line = key.referenced.line();
+            let inner = format!("{path}.");
             let wrong_shape = |expected: &str| {
                 let message = format!("invalid value for {path} on line {line}");
                 let name = find(&path).map_or("", |flag| flag.name);
@@ -270,7 +271,8 @@ fn find(path: &str) -> Option<&'static Flag> {
 }
 
 fn set(flags: &mut Flags, setting: &Setting) -> Result<(), FileError> {
-    let (name, text) = (setting.flag.name, setting.text.as_str());
+    let name = setting.flag.name;
+    let text = setting.text.as_str();
     match setting.flag.kind {
         // The v2 store's stage is fixed. Marking the flag only triggers the deprecation warning.
         Kind::Choices(_) => {

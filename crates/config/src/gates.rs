@@ -158,7 +158,8 @@ pub fn parse_pairs(text: &str) -> Result<Vec<(String, bool)>, String> {
         let Some((name, value)) = pair.split_once('=') else {
             return Err(format!("missing bool value for {}", pair.trim()));
         };
-        let (name, value) = (name.trim(), value.trim());
+        let name = name.trim();
+        let value = value.trim();
         let on = parse_bool(value)
             .map_err(|error| format!("invalid value of {name}={value}, err: {error}"))?;
         pairs.push((name.to_owned(), on));

@@ -14,14 +14,16 @@ pub const GO_VERSION: &str = concat!("none (Rust ", env!("CARGO_PKG_RUST_VERSION
 /// The output of `etcd --version`: etcd's four lines, then oxetcd's version and build.
 #[must_use]
 pub fn version_text() -> String {
-    let (go, build) = (go_version_text(), Build::current());
+    let go = go_version_text();
+    let build = Build::current();
     format!("{go}oxetcd Version: {VERSION}\noxetcd Build: {build}\n")
 }
 
 /// Only etcd's four lines, for installers whose search for "etcd Version" also finds oxetcd's.
 pub fn go_version_text() -> String {
     let os = if cfg!(target_os = "macos") { "darwin" } else { std::env::consts::OS };
-    let (architecture, build) = (go_architecture(), Build::current());
+    let architecture = go_architecture();
+    let build = Build::current();
     format!(
         "etcd Version: {ETCD_VERSION}\n\
          Git SHA: {}\n\

@@ -16,13 +16,15 @@ pub fn beside_file(
     file: &Flags,
     config: &Config,
 ) -> Vec<String> {
-    let (data_dir, initial_cluster) = (config.data_dir.clone(), config.initial_cluster.clone());
+    let data_dir = config.data_dir.clone();
+    let initial_cluster = config.initial_cluster.clone();
     let derived = Flags { data_dir, initial_cluster, ..file.clone() };
     let differs = |flag: &Flag, given: &Flags| match given.legacy_gates.get(flag.name) {
         Some(&(gate, is_on)) => config.feature_gates.is_on(gate) != is_on,
         None => !(flag.is_equal)(given, file) && !(flag.is_equal)(given, &derived),
     };
-    let (mut ignored, mut from_variables) = (Vec::new(), Flags::new());
+    let mut ignored = Vec::new();
+    let mut from_variables = Flags::new();
     for flag in
         flag::all().filter(|it| ![Flag::config_file.name, Flag::version.name].contains(&it.name))
     {

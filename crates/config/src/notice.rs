@@ -103,7 +103,8 @@ impl Notice {
                  environment variables will be ignored if provided"
             ),
             Self::UnknownKey { key, line, hint } => {
-                let (key, hint) = (key.as_str(), hint.as_deref());
+                let key = key.as_str();
+                let hint = hint.as_deref();
                 tracing::warn!(key, line, hint, "ignored an unknown key in the configuration file");
             }
             Self::DefaultDataDir { data_dir } => tracing::warn!(

@@ -184,7 +184,8 @@ fn configure_from_file(
     notices.push(Notice::FileUsed { path: path.to_owned() });
     let ignored = ignored::beside_file(&arguments, &context.variables, flags, &config);
     notices.extend(ignored.iter().cloned().map(Notice::Warning));
-    let (path, default_host) = (path.to_owned(), context.default_host.clone());
+    let path = path.to_owned();
+    let default_host = context.default_host.clone();
     Ok(Config { file: Some(crate::ConfigFile { path, default_host, ignored }), ..config })
 }
 

@@ -360,7 +360,8 @@ fn pings_need_an_interval_and_a_timeout() {
         let timeout = format!("--grpc-keepalive-timeout={timeout}");
         config(&[&interval, &timeout]).client_pings
     };
-    let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
+    let second = Duration::from_secs(1);
+    let minute = Duration::from_secs(60);
     assert_eq!(pings("1m", "1s"), Pings { interval: minute, timeout: second });
     assert_eq!(pings("1ms", "1m"), Pings { interval: second, timeout: minute });
     for (interval, timeout) in [("0s", "1s"), ("1m", "0s"), ("-1s", "1s")] {

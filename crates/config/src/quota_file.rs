@@ -23,7 +23,8 @@ pub fn parse_quotas(content: &[u8]) -> Result<Vec<Quota>, String> {
         format!("line {line}: the text is not UTF-8")
     })?;
     let source = source.trim_start_matches('\u{feff}');
-    let (mut quotas, mut lines) = (Vec::new(), BTreeMap::new());
+    let mut quotas = Vec::new();
+    let mut lines = BTreeMap::new();
     let documents = yaml::parse_strictly(source).map_err(|error| {
         match source.lines().position(|line| line.contains('\u{a0}')) {
             Some(index) => format!("{error}; line {} has a no-break space", index + 1),
@@ -56,7 +57,8 @@ fn at<T>(node: &serde_saphyr::Spanned<T>, cause: &str) -> String {
 
 fn parse_entry(entry: &Node, source: &str) -> Result<Quota, String> {
     let Value::Map(fields) = &entry.value else { return Err(at(entry, LIST_FORM)) };
-    let (mut prefix, mut limits) = (None, Limits::default());
+    let mut prefix = None;
+    let mut limits = Limits::default();
     for (key, node) in fields {
         let name = display::name(&key.value);
         let text = yaml::spelling(node, source).filter(|_| !matches!(node.value, Value::Null));

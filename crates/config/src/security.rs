@@ -78,7 +78,8 @@ fn version(name: &str) -> Option<Version> {
 /// # Errors
 /// The first rule that is broken.
 pub fn check(flags: &Flags) -> Result<(), Error> {
-    let (min, max) = (&flags.tls_min_version, &flags.tls_max_version);
+    let min = &flags.tls_min_version;
+    let max = &flags.tls_max_version;
     for name in [min, max] {
         if !name.is_empty() && version(name).is_none() {
             let known = "must be one of: TLS1.2, TLS1.3";

@@ -241,7 +241,8 @@ impl<S: Source> Probe for Visit<'_, S> {
             source.client_urls(caller, self.info()).into_iter().map(|endpoint| async {
                 let tls = tls_for(source, &endpoint)?;
                 let contact = client::contact::attempt(&endpoint, Some(tls), CONTACT_TIMEOUT).await;
-                let (owner, certificates) = (doctor::label(self.info()), contact.presented);
+                let owner = doctor::label(self.info());
+                let certificates = contact.presented;
                 let validities = contact.validities;
                 Some((
                     Presented { owner, endpoint, certificates, validities, now_unix: now_unix() },

@@ -26,19 +26,26 @@ impl Source for Samples {
 
     async fn self_check(&self, _: &Caller) -> Result<v1::SelfCheckResponse, Error> {
         let mut check = v1::SelfCheckResponse::default();
-        let (file, reason) = (MARKUP.to_owned(), MARKUP.to_owned());
+        let file = MARKUP.to_owned();
+        let reason = MARKUP.to_owned();
         check.tls_defects.push(v1::TlsDefect { file, reason, fails_handshakes: false });
-        (check.data_dir, check.force_new_cluster) = (MARKUP.into(), true);
+        check.data_dir = MARKUP.into();
+        check.force_new_cluster = true;
         let backup = check.backup.insert(v1::Backup::default());
-        (backup.url, backup.timeline, backup.error) = (MARKUP.into(), MARKUP.into(), MARKUP.into());
-        (backup.revision, backup.age_ms) = (7, 3000);
+        backup.url = MARKUP.into();
+        backup.timeline = MARKUP.into();
+        backup.error = MARKUP.into();
+        backup.revision = 7;
+        backup.age_ms = 3000;
         check.trial.get_or_insert_default().build = MARKUP.into();
         Ok(check)
     }
 
     async fn authors(&self, _: &Caller, revisions: Vec<i64>) -> Result<v1::AuthorsResponse, Error> {
         let mut author = v1::Author::default();
-        (author.user, author.address, author.time) = (MARKUP.into(), MARKUP.into(), MARKUP.into());
+        author.user = MARKUP.into();
+        author.address = MARKUP.into();
+        author.time = MARKUP.into();
         author.revision = revisions[0];
         Ok(v1::AuthorsResponse { header: None, enabled: true, authors: vec![author] })
     }
@@ -52,7 +59,9 @@ impl Source for Samples {
     }
 
     async fn report(&self, _: &Caller) -> Result<ReportResponse, Error> {
-        let (db_size, db_size_in_use, db_size_quota) = (600_000_000, 400_000_000, 1 << 31);
+        let db_size = 600_000_000;
+        let db_size_in_use = 400_000_000;
+        let db_size_quota = 1 << 31;
         let sizes = StatusResponse { db_size, db_size_in_use, db_size_quota, ..Default::default() };
         let peer =
             |id| v1::Peer { id, connected: id == 2, version: MARKUP.into(), ..Default::default() };
@@ -109,7 +118,8 @@ impl Source for Samples {
     }
 
     async fn accounts(&self, _: &Caller) -> Result<(Vec<authpb::User>, Vec<authpb::Role>), Error> {
-        let (name, roles) = (Bytes::from(MARKUP), vec![MARKUP.to_owned(); 31]);
+        let name = Bytes::from(MARKUP);
+        let roles = vec![MARKUP.to_owned(); 31];
         let range = authpb::Permission { perm_type: 0, key: name.clone(), range_end: name.clone() };
         let role = authpb::Role { name: name.clone(), key_permission: vec![range] };
         Ok((vec![authpb::User { name, roles, ..Default::default() }], vec![role; 51]))
@@ -125,7 +135,9 @@ impl Source for Samples {
     }
 
     async fn activity(&self, _: &Caller, _: u32) -> Result<ActivityResponse, Error> {
-        let (client, user, key) = (MARKUP.to_owned(), MARKUP.to_owned(), Bytes::from(MARKUP));
+        let client = MARKUP.to_owned();
+        let user = MARKUP.to_owned();
+        let key = Bytes::from(MARKUP);
         let total = Some(v1::ActivityCounts { requests: 12_340, ..Default::default() });
         let row = v1::ActivityRow { client, user, prefix: key.clone(), counts: total };
         let slow = v1::SlowRequest { user: MARKUP.into(), key: key.clone(), ..Default::default() };

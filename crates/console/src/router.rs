@@ -118,7 +118,8 @@ impl<S: Source> Console<S> {
         cookie: &Cookie,
         remote: &Remote,
     ) -> Reply {
-        let (name, next) = (form.text("name"), form.text("next"));
+        let name = form.text("name");
+        let next = form.text("next");
         match self.source.login(&Caller::within(remote), name.clone(), form.text("password")).await
         {
             Ok(token) => {

@@ -90,7 +90,8 @@ mod tests {
     #[test]
     fn lines_reach_the_journal_or_else_the_fallback() {
         let folder = Folder::new("journal").unwrap();
-        let (path, fallback) = (folder.path().join("s"), folder.path().join("fallback"));
+        let path = folder.path().join("s");
+        let fallback = folder.path().join("fallback");
         let connect =
             || Journal::connect(&path, "etcd".into(), Box::new(File::create(&fallback).unwrap()));
         assert_eq!(connect().err().unwrap().kind(), io::ErrorKind::NotFound);

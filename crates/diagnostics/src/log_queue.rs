@@ -57,7 +57,8 @@ impl LogQueue {
     pub fn start(mut output: Box<dyn Sink>) -> io::Result<Self> {
         let state =
             State { lines: VecDeque::new(), bytes: 0, progress: Instant::now(), dropped: 0 };
-        let (queued, written) = (Condvar::new(), Condvar::new());
+        let queued = Condvar::new();
+        let written = Condvar::new();
         let queue = Self(Arc::new(Shared { state: Mutex::new(state), queued, written }));
         let writer = queue.clone();
         let job = log_jobs().get(OUTPUT_JOB);

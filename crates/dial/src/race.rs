@@ -37,7 +37,8 @@ async fn first_connection(
     if let [address] = addresses[..] {
         return connect_from(source, address).await;
     }
-    let (mut addresses, mut attempts) = (alternate_families(addresses).into_iter(), JoinSet::new());
+    let mut addresses = alternate_families(addresses).into_iter();
+    let mut attempts = JoinSet::new();
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "no such host");
     loop {
         if let Some(address) = addresses.next() {

@@ -30,7 +30,8 @@ pub async fn find(
     let name = member.map_or("", |config| &config.name);
     let own_urls = member.iter().flat_map(|config| &config.advertise_peer_urls);
     let own_urls: Vec<String> = own_urls.map(ToString::to_string).collect();
-    let (mut sets, mut errors) = ([Vec::new(), Vec::new()], Vec::new());
+    let mut sets = [Vec::new(), Vec::new()];
+    let mut errors = Vec::new();
     for (scheme, set) in ["https", "http"].into_iter().zip(&mut sets) {
         let found = dns_srv::get_cluster(dns, scheme, domain, service_name, &own_urls).await;
         let error = found.as_ref().err().map(ToString::to_string);

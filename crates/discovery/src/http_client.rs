@@ -34,7 +34,8 @@ pub struct HttpClient {
 impl HttpClient {
     /// `proxy` is a URL, `host:port`, or empty for none.
     pub fn new(proxy: &str) -> Result<Self, String> {
-        let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
+        let disk = Arc::new(RealDisk);
+        let clock = Arc::new(RealClock::new());
         let context = tls::Context::load(tls::Options::default(), disk, clock);
         let context = context.map_err(|error| error.to_string())?;
         let tls = tls::Connector::new(&context, tls::Protocol::Http1);

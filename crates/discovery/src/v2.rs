@@ -91,7 +91,8 @@ impl Token {
         let method = if form.is_some() { Method::PUT } else { Method::GET };
         let response = self.client.send(method, uri, form.unwrap_or_default()).await?;
         if response.status.is_server_error() {
-            let (origin, status) = (&self.origin, response.status);
+            let origin = &self.origin;
+            let status = response.status;
             return Err(format!("client: etcd member {origin} returns server error [{status}]"));
         }
         Ok(response)

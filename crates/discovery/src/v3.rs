@@ -35,7 +35,8 @@ struct Token {
 
 impl Token {
     async fn connect(settings: &V3Discovery) -> Result<Self, ServiceError> {
-        let (name, password) = (settings.user.clone(), settings.password.0.clone());
+        let name = settings.user.clone();
+        let password = settings.password.0.clone();
         let config = client::Config {
             endpoints: settings.endpoints.clone(),
             options: client::Options {
@@ -99,7 +100,8 @@ impl Registry for Token {
     const INVALID_URL: &str = "discovery: invalid peer URL";
 
     async fn read(&self) -> Result<State, Failure> {
-        let (size_key, prefix) = (&self.size_key, &self.members_prefix);
+        let size_key = &self.size_key;
+        let prefix = &self.members_prefix;
         let message = "failed to get cluster size from discovery service";
         let size = self.check(self.client.get(size_key).await, size_key, message).await?;
         let size = size.kvs.first().ok_or(ServiceError::SizeNotFound)?;
@@ -110,8 +112,8 @@ impl Registry for Token {
         range.kvs.sort_by_key(|kv| kv.create_revision);
         let mut members = Vec::new();
         for kv in &range.kvs {
-            let (key, value) =
-                (String::from_utf8_lossy(&kv.key), String::from_utf8_lossy(&kv.value));
+            let key = String::from_utf8_lossy(&kv.key);
+            let value = String::from_utf8_lossy(&kv.value);
             if value.contains('=') {
                 let id = key.trim().rsplit('/').next().unwrap_or_default().to_owned();
                 members.push(Registration { id, value: value.trim().to_owned() });

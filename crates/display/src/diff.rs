@@ -80,7 +80,8 @@ pub fn diff(old: &str, new: &str, deadline: Instant) -> Diff {
 
 impl Diff {
     fn push_op(&mut self, op: &DiffOp, old: &[&str], new: &[&str]) {
-        let (old, new) = (&old[op.old_range()], &new[op.new_range()]);
+        let old = &old[op.old_range()];
+        let new = &new[op.new_range()];
         if op.tag() == DiffTag::Equal {
             return old.iter().for_each(|line| self.push(Change::Same, || clip(line, None)));
         }
@@ -133,7 +134,8 @@ mod tests {
 
     #[test]
     fn changes_have_context_and_gaps_are_counted() {
-        let (old, new) = ("1\n2\n3\n4\n5\n6\n7\n8\n9\n10", "1\n2\n3\n\x1b\n5\n6\n7\n8\n9\n10\n11");
+        let old = "1\n2\n3\n4\n5\n6\n7\n8\n9\n10";
+        let new = "1\n2\n3\n\x1b\n5\n6\n7\n8\n9\n10\n11";
         let first = ["@1 unchanged line", " 2", " 3", "-4", "+\\x1b", " 5", " 6"];
         let second = ["@2 unchanged lines", " 9", " 10", "+11"];
         assert_eq!(lines(old, new), [&first[..], &second[..]].concat());
@@ -161,7 +163,8 @@ mod tests {
     #[test]
     fn large_values_without_common_order_stop_at_the_deadline() {
         let value = |step| (0..250_000_u64).map(|n| format!("{}\n", n * step % 99_991)).collect();
-        let (old, new): (String, String) = (value(1), value(7919));
+        let old: String = value(1);
+        let new: String = value(7919);
         let start = harness::thread_cpu_time();
         let diff = diff(&old, &new, Instant::now() + Duration::from_millis(50));
         assert_eq!(diff.lines.len(), LINES_MAX);

@@ -14,8 +14,11 @@ pub fn indented_json(text: &str) -> Option<String> {
         return None;
     }
     serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
-    let (mut out, mut depth, mut previous) = (String::new(), 0, ' ');
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut out = String::new();
+    let mut depth = 0;
+    let mut previous = ' ';
+    let mut in_string = false;
+    let mut is_escaped = false;
     for next in text.chars() {
         if in_string {
             in_string = is_escaped || next != '"';
@@ -23,7 +26,8 @@ pub fn indented_json(text: &str) -> Option<String> {
         } else if next.is_whitespace() {
             continue;
         } else {
-            let (opened, closes) = (matches!(previous, '{' | '['), matches!(next, '}' | ']'));
+            let opened = matches!(previous, '{' | '[');
+            let closes = matches!(next, '}' | ']');
             depth = depth + usize::from(opened) - usize::from(closes);
             if opened != closes || previous == ',' {
                 out.push('\n');
@@ -31,7 +35,8 @@ pub fn indented_json(text: &str) -> Option<String> {
             } else if previous == ':' {
                 out.push(' ');
             }
-            (in_string, previous) = (next == '"', next);
+            in_string = next == '"';
+            previous = next;
         }
         out.push(next);
     }

@@ -34,7 +34,8 @@ pub fn line(bytes: impl AsRef<[u8]>, chars_max: usize) -> String {
         });
         valid.chain(chunk.invalid().iter().map(|byte| escape([*byte])))
     });
-    let (mut out, mut chars) = (String::new(), 0);
+    let mut out = String::new();
+    let mut chars = 0;
     for piece in pieces {
         chars += piece.chars().count();
         if chars > chars_max {

@@ -67,7 +67,8 @@ pub async fn discover_endpoints(
         return Ok(found);
     }
     tracing::info!("srv-server" = domain, ?endpoints, "validating discovered SRV endpoints");
-    let (mut valid, mut errors) = (Vec::new(), Vec::new());
+    let mut valid = Vec::new();
+    let mut errors = Vec::new();
     for endpoint in &found {
         match validate(dns, endpoint).await {
             Ok(()) => valid.push(endpoint.clone()),

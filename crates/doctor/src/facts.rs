@@ -146,8 +146,8 @@ pub fn label(member: &pb::Member) -> String {
 /// clients do not discover it.
 pub fn is_hidden<'a>(member: &pb::Member, all: impl IntoIterator<Item = &'a pb::Member>) -> bool {
     let voters = all.into_iter().filter(|it| !it.is_learner);
-    let (urls, of_voters) =
-        (&member.client_urls, Vec::from_iter(voters.flat_map(|it| &it.client_urls)));
+    let urls = &member.client_urls;
+    let of_voters = Vec::from_iter(voters.flat_map(|it| &it.client_urls));
     member.is_learner && !urls.is_empty() && urls.iter().all(|url| of_voters.contains(&url))
 }
 
@@ -219,7 +219,8 @@ impl Facts {
         &self,
         mut describe: impl FnMut(&Member, &Observation) -> Vec<(String, String)>,
     ) -> (Vec<String>, String) {
-        let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+        let mut evidence = Vec::new();
+        let mut commands = Vec::new();
         for (member, observation) in self.observed() {
             for (line, command) in describe(member, observation) {
                 evidence.push(format!("{}: {line}", member.label()));

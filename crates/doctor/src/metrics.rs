@@ -28,7 +28,8 @@ impl Metrics {
             let row = labels.strip_suffix("delayed")?;
             let refused = series.iter().find(|(it, _)| it.strip_suffix("refused") == Some(row))?.1;
             let (cause, client) = row.strip_suffix("\",outcome=\"")?.split_once("\",client=\"")?;
-            let (client, cause) = (client.to_owned(), cause.to_owned());
+            let client = client.to_owned();
+            let cause = cause.to_owned();
             Some(HeldBack { client, cause, delayed: *delayed as u64, refused: refused as u64 })
         });
         let mut rows: Vec<_> = rows.collect();

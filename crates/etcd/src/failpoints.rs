@@ -111,7 +111,8 @@ fn read(reader: &mut impl BufRead) -> io::Result<Option<Request>> {
     else {
         return Err(io::ErrorKind::InvalidData.into());
     };
-    let (method, target) = (method.to_owned(), target.to_owned());
+    let method = method.to_owned();
+    let target = target.to_owned();
     let mut is_last = version == "HTTP/1.0";
     let mut length = 0;
     loop {

@@ -93,7 +93,8 @@ impl Drop for FlushOnDrop {
 /// Prints from another thread. The default hook would block on a stalled standard error, and the
 /// member would neither work nor exit. Fails if the thread cannot be created.
 fn print_panic(panic: &PanicHookInfo<'_>) -> io::Result<()> {
-    let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+    let thread = std::thread::current();
+    let backtrace = Backtrace::capture();
     let mut text = format!("\nthread '{}' {panic}\n", thread.name().unwrap_or("<unnamed>"));
     if backtrace.status() == BacktraceStatus::Captured {
         text += &format!("stack backtrace:\n{backtrace}");

@@ -49,11 +49,13 @@ fn run(
     finished: &Receiver<Infallible>,
     send: impl Fn(&str),
 ) {
-    let (mut last, mut has_status) = (Sample::default(), false);
+    let mut last = Sample::default();
+    let mut has_status = false;
     while finished.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
         let sample = Sample::take(dirs);
         send(&sample.message(last, extension));
-        (last, has_status) = (sample, true);
+        last = sample;
+        has_status = true;
     }
     if has_status {
         send("STATUS=");
@@ -87,8 +89,8 @@ impl Sample {
         if !is_resized && self.io_bytes.saturating_sub(last.io_bytes) < IO_BYTES_MIN {
             return "STATUS=Starting: waiting; the log says for what".to_owned();
         }
-        let (size, micros) =
-            (cli::human_size(self.data_bytes.cast_signed()), extension.as_micros());
+        let size = cli::human_size(self.data_bytes.cast_signed());
+        let micros = extension.as_micros();
         format!(
             "STATUS=Starting: loading or restoring data, {size} on disk\nEXTEND_TIMEOUT_USEC={micros}"
         )

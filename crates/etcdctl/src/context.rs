@@ -191,7 +191,8 @@ impl Context {
         let noted = locked(&self.failed_endpoints).clone();
         let is_general = noted.is_empty() && error.is_some();
         let endpoints = if is_general { &self.globals.endpoints } else { &noted };
-        let (tls, limit) = (self.tls.get(), self.globals.command_timeout.min(DIAGNOSIS_TIME_MAX));
+        let tls = self.tls.get();
+        let limit = self.globals.command_timeout.min(DIAGNOSIS_TIME_MAX);
         let mut problems = Box::pin(client::diagnose(endpoints, tls, limit)).await;
         if problems.is_empty() {
             let failures = tls.map(Tls::failures).unwrap_or_default();
@@ -355,6 +356,7 @@ impl Context {
 
 /// Logs an endpoint's error to standard error, as a JSON line like those of Go's client.
 pub fn warn(message: &str, endpoint: &str, error: &str) {
-    let (endpoint, error) = (quote(endpoint), quote(error));
+    let endpoint = quote(endpoint);
+    let error = quote(error);
     errln!(r#"{{"level":"warn","msg":"{message}","endpoint":{endpoint},"error":{error}}}"#);
 }

@@ -55,7 +55,8 @@ fn named(members: &[Member], name: &str, id: Option<u64>) -> Result<Option<u64>,
     let ids: Vec<u64> = found.map(|member| member.id).collect();
     if ids.len() > 1 {
         let ids: Vec<String> = ids.iter().map(|id| format!("{id:x}")).collect();
-        let (name, ids) = (quote(name), ids.join(", "));
+        let name = quote(name);
+        let ids = ids.join(", ");
         return Err(Failure::arguments(format_args!(
             "several members have the name {name}; give one of their IDs: {ids}"
         )));

@@ -82,7 +82,8 @@ pub async fn discover(context: &Context, dialer: &Dialer) -> Result<Vec<Member>,
         let message = "the endpoint is a gRPC proxy; name a member in --endpoints";
         return Err(Failure::new(BAD_CONNECTION, message));
     }
-    let (client, list) = (&client, &list);
+    let client = &client;
+    let list = &list;
     let members = list.members.iter().cloned().map(|info| async move {
         let link = link(context, dialer, Some(client), list, &info).await;
         let needs_login = link.as_ref().is_err_and(|it| it.kind == RefusalKind::NotLoggedIn);
@@ -170,7 +171,8 @@ pub async fn cluster_endpoints(
         let message = "failed to fetch endpoints from etcd cluster member list";
         Failure::new(ERROR, format!("{message}: {}", describe(&error))).with_cause(error)
     })?;
-    let (mut urls, mut gap) = (Vec::new(), None);
+    let mut urls = Vec::new();
+    let mut gap = None;
     let is_shared = |url| list.members.iter().filter(|it| it.client_urls.contains(url)).count() > 1;
     for member in &list.members {
         let mut own = member.client_urls.clone();

@@ -93,7 +93,8 @@ pub fn run(words: Vec<OsString>) -> Result<()> {
         ["snapshot", "status"] => status::run(&arguments),
         ["snapshot", "verify"] => continuous::verify::run(&arguments),
         ["version"] => {
-            let (version, api) = (proto::version::SERVER, proto::version::API);
+            let version = proto::version::SERVER;
+            let api = proto::version::API;
             write_out(format!("etcdutl version: {version}\nAPI version: {api}\n").as_bytes())
         }
         other => unreachable!("{other:?} is declared and not dispatched"),

@@ -70,7 +70,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     RealDisk.sync_dir_if_permitted(parent).context("sync", parent)?;
 
     let [keys, leases] = [input.count, header.leases.len() as u64].map(display::count);
-    let (out, revision) = (out.display(), header.revision);
+    let out = out.display();
+    let revision = header.revision;
     let created = format!("Created {out} at revision {revision} (keys: {keys}, leases: {leases}).");
     let advice = "Restore it with --bump-revision and --mark-compacted.";
     write_out(format!("{created}\n{advice}\n").as_bytes())
@@ -134,7 +135,8 @@ struct Rows {
 
 impl Rows {
     fn create(path: &Path) -> Result<Self> {
-        let (sync, cache_bytes) = (bolt::Sync::Off, CACHE_BYTES);
+        let sync = bolt::Sync::Off;
+        let cache_bytes = CACHE_BYTES;
         let options = bolt::Options { sync, cache_bytes, ..bolt::Options::default() };
         let (mut writer, _) = bolt::open(&RealDisk, path, &options)?;
         Bucket::ALL.iter().try_for_each(|bucket| writer.create_bucket(bucket.as_bytes()))?;
@@ -149,7 +151,8 @@ impl Rows {
         if self.pending_rows >= BATCH_OPERATIONS || self.pending_bytes >= BATCH_BYTES {
             check_interrupt()?;
             self.writer.commit()?;
-            (self.pending_rows, self.pending_bytes) = (0, 0);
+            self.pending_rows = 0;
+            self.pending_bytes = 0;
         }
         Ok(())
     }
@@ -159,7 +162,8 @@ impl Rows {
 fn append_digest(path: &Path, size: u64) -> io::Result<()> {
     let mut file = File::options().read(true).write(true).open(path)?;
     file.set_len(size)?;
-    let (mut hasher, mut buffer) = (Sha256::new(), vec![0; HASH_BUFFER_BYTES]);
+    let mut hasher = Sha256::new();
+    let mut buffer = vec![0; HASH_BUFFER_BYTES];
     while let len @ 1.. = file.read(&mut buffer)? {
         hasher.update(&buffer[..len]);
     }

@@ -27,7 +27,8 @@ pub fn spec() -> Spec {
 pub fn run(arguments: &Arguments) -> Result<()> {
     catch_interrupts()?;
     defragment(&member_dir(arguments)?, arguments.get(TIMEOUT)).map_err(|cause| {
-        let (dir, cause) = (arguments.display(DATA_DIR), cause.message());
+        let dir = arguments.display(DATA_DIR);
+        let cause = cause.message();
         let failed = || failure(format!("Failed to defragment etcd data[{dir}] ({cause})"));
         check_interrupt().err().unwrap_or_else(failed)
     })
@@ -46,7 +47,8 @@ fn defragment(member: &MemberDir, timeout: Duration) -> Result<()> {
 }
 
 fn rewrite(member: &MemberDir, committer: &mut Committer) -> Result<()> {
-    let (path, start) = (member.database(), Instant::now());
+    let path = member.database();
+    let start = Instant::now();
     committer.find_free_pages()?;
     let (old_size, old_in_use) = sizes(committer);
     tracing::info!(

@@ -75,7 +75,8 @@ pub fn open(source: &[u8], arguments: &mut Arguments, wanted: i64) -> Result<(Da
     };
     database.verify(Progress::new(database.state.size()), |_, _| {})?;
     let view = Store::restore(&database.state)?.store.view_of(database.state.clone().into());
-    let (oldest, revision) = (view.compact_revision().max(1), view.revision());
+    let oldest = view.compact_revision().max(1);
+    let revision = view.revision();
     if wanted != 0 && !(oldest..=revision).contains(&wanted) {
         return Err(failure(format!(
             "the source has no revision {wanted}; it has the revisions {oldest} to {revision}"
@@ -91,7 +92,8 @@ fn open_url(url: &[u8], arguments: &mut Arguments, revision: i64) -> Result<Data
     if revision > 0 && !has_point {
         arguments.set_if_valid(TO_REVISION.spec(), revision.to_string().into());
     }
-    let (target, source) = (target(arguments)?, source(url, arguments)?);
+    let target = target(arguments)?;
+    let source = source(url, arguments)?;
     let mut catalogs = catalogs(&source, arguments)?;
     // Each restore adds a timeline, and all of them have a newest point.
     if target == Target::Newest
@@ -158,7 +160,8 @@ fn print(view: &ReadView, request: RangeRequest, mut writer: RangeWriter<Stdout>
         Ok((response.more, response.count))
     };
     let RangeRequest { key, range_end, limit, revision, keys_only, .. } = request.clone();
-    let (mut more, mut count) = (false, 0);
+    let mut more = false;
+    let mut count = 0;
     if request
         == (RangeRequest { key, range_end, limit, revision, keys_only, ..Default::default() })
     {

@@ -24,7 +24,8 @@ pub struct LiveKeys {
 impl LiveKeys {
     /// Starts the first pass.
     pub fn new(fingerprints_max: usize) -> Self {
-        let (seed, fingerprints) = (RandomState::new(), HashSet::new());
+        let seed = RandomState::new();
+        let fingerprints = HashSet::new();
         Self { seed, fingerprints, fingerprints_max, partitions: 1, partition: 0 }
     }
 

@@ -47,7 +47,8 @@ pub fn spec() -> Spec {
 /// Runs the command.
 pub fn run(arguments: &Arguments) -> Result<()> {
     let target = parse_target(&arguments.get(TARGET_VERSION)).map_err(Failure::arguments)?;
-    let (member, timeout) = (member_dir(arguments)?, arguments.get(TIMEOUT));
+    let member = member_dir(arguments)?;
+    let timeout = arguments.get(TIMEOUT);
     let path = member.database();
     let checksums = member.prepare_for_writing(timeout)?.map_or(Checksums::Off, Checksums::At);
     let options = bolt::Options { checksums, ..bolt::Options::default() };

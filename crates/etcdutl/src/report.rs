@@ -35,7 +35,8 @@ impl Cell {
 impl Report {
     /// A result of several rows. `head` names the table's columns, and `keys` those in JSON.
     pub fn of_rows(head: &'static [&str], keys: &[&'static str], rows: Vec<Vec<Cell>>) -> Self {
-        let (mut fields, mut objects) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut objects = Vec::new();
         for row in &rows {
             let named = keys.iter().zip(row);
             fields.extend(named.clone().map(|(key, cell)| (*key, cell.json.to_string())));

@@ -44,7 +44,8 @@ impl Admission {
 
     /// Records that the member has started with restored data, or else empty.
     pub const fn await_confirmation(&mut self, is_restored: bool) {
-        (self.is_unconfirmed, self.is_restored) = (true, is_restored);
+        self.is_unconfirmed = true;
+        self.is_restored = is_restored;
     }
 
     /// Records that a majority has [outvoted](Votes::outvoted_by) the member, in this run or before.
@@ -54,7 +55,9 @@ impl Admission {
 
     /// Records that the digest and all values have [passed](Self::passes).
     pub const fn admit(&mut self) {
-        (self.is_restored, self.is_unconfirmed, self.is_diverged) = (false, false, false);
+        self.is_restored = false;
+        self.is_unconfirmed = false;
+        self.is_diverged = false;
         self.contested_since = None;
     }
 

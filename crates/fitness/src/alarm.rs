@@ -45,7 +45,8 @@ pub(crate) struct AlarmRules {
 
 impl AlarmRules {
     pub(crate) fn step(&mut self, step: &mut Step<'_>) {
-        let (now, own) = (step.now, step.own);
+        let now = step.now;
+        let own = step.own;
         self.recent.retain(|(_, at)| now.since(*at) < RETRY_INTERVAL);
         if own.settings.guards_disk && own.alarms.is_claim_unsynced {
             self.start(step, Job::SyncClaim);
@@ -79,7 +80,9 @@ impl AlarmRules {
 
     /// Decides whether a nearly full member is in the minority, and raises the alarm if not.
     fn raise(&mut self, step: &mut Step<'_>) {
-        let (now, own, disk) = (step.now, step.own, &step.own.disk);
+        let now = step.now;
+        let own = step.own;
+        let disk = &step.own.disk;
         let inactive = self.inactive.update(now, own.alarms.no_space.is_empty());
         let is_nearly_full = !matches!(disk.standing, Standing::Room | Standing::Paused);
         self.has_demand =
@@ -115,7 +118,8 @@ impl AlarmRules {
     }
 
     fn disarm_own(&mut self, step: &mut Step<'_>, peers: Survey<'_>) {
-        let (now, own) = (step.now, step.own);
+        let now = step.now;
+        let own = step.own;
         let has_room = if own.disk.is_low {
             peers.surely(Status::takes_writes) >= peers.quorum()
         } else {

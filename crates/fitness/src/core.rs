@@ -48,8 +48,10 @@ impl Core {
         self.pause_leases(&mut step);
         step.start_polls();
         let Step { actions, conclusions, interval, .. } = step;
-        (self.conclusions, self.interval) = (conclusions, interval);
-        (self.running, self.has_stepped) = (running, true);
+        self.conclusions = conclusions;
+        self.interval = interval;
+        self.running = running;
+        self.has_stepped = true;
         actions
     }
 

@@ -36,7 +36,8 @@ pub(crate) struct DiskOutage {
 impl DiskOutage {
     /// Returns whether the member is out of service.
     pub(crate) fn step(&mut self, step: &mut Step<'_>) -> bool {
-        let (now, disk) = (step.now, &step.own.disk);
+        let now = step.now;
+        let disk = &step.own.disk;
         let has_caught_up = std::mem::take(&mut self.has_caught_up);
         let is_full = self.is_out || !can_follow(disk, LAST_PART);
         let Some(since) = self.full.update(now, is_full) else { return false };
@@ -60,7 +61,8 @@ impl DiskOutage {
     }
 
     pub(crate) fn on_catch_up(&mut self, now: Monotonic, has_succeeded: bool) {
-        (self.has_caught_up, self.next_catch_up) = (has_succeeded, now + FAST_POLL);
+        self.has_caught_up = has_succeeded;
+        self.next_catch_up = now + FAST_POLL;
     }
 }
 
@@ -86,7 +88,8 @@ pub(crate) struct Window {
 impl Window {
     /// Needs no poll while the cluster is idle, and few while its disks have room.
     pub(crate) fn step(&mut self, step: &mut Step<'_>) {
-        let (now, appended) = (step.now, step.own.disk.appended_bytes);
+        let now = step.now;
+        let appended = step.own.disk.appended_bytes;
         let (at, before) = self.last.get_or_insert((now, 0));
         if !self.is_polling {
             let grown = appended.saturating_sub(*before);
@@ -95,7 +98,8 @@ impl Window {
             if !is_due || grown < POLL_BYTES_MIN || !step.own.settings.guards_disk {
                 return;
             }
-            (*at, *before) = (now, appended);
+            *at = now;
+            *before = appended;
         }
         let peers = step.survey(*at);
         self.is_polling = !peers.is_complete();

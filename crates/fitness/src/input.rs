@@ -184,13 +184,15 @@ impl Peer {
     pub fn set_connected(&mut self, is_connected: bool) {
         self.is_connected = is_connected;
         if !is_connected {
-            (self.polled_at, self.report) = (None, None);
+            self.polled_at = None;
+            self.report = None;
         }
     }
 
     /// Records the poll that `began` then. `matched` is the peer's match index, if this member leads.
     pub fn on_poll(&mut self, began: Monotonic, report: Option<Report>, matched: Index) {
-        (self.polled_at, self.matched) = (Some(began), matched);
+        self.polled_at = Some(began);
+        self.matched = matched;
         self.report = report.or(self.report.take());
     }
 

@@ -44,7 +44,8 @@ impl ResyncOrder {
     }
 
     fn has_turn(&mut self, step: &mut Step<'_>) -> bool {
-        let (own, mut others) = (step.own, self.others.keys().copied());
+        let own = step.own;
+        let mut others = self.others.keys().copied();
         let earlier = others.clone().find(|id| *id < own.settings.id || !own.is_voter);
         let Some(since) = self.claim.update(step.now, earlier.is_none()) else {
             step.conclusions.resync = ResyncState::Yielding;
@@ -64,7 +65,8 @@ impl ResyncOrder {
     }
 
     fn follow_peers(&mut self, step: &mut Step<'_>) {
-        let (now, peers) = (step.now, step.peers);
+        let now = step.now;
+        let peers = step.peers;
         // Two waiting members would prompt each other without a pause.
         if step.own.is_prompted && step.own.resync.is_none() {
             self.prompted_at = Some(now);

@@ -99,7 +99,8 @@ impl SlowDiskDetector {
         let persisted = raw.match_index(me)?;
         if std::mem::replace(&mut self.term, raw.steady_term()) != self.term || self.term.is_none()
         {
-            (self.sample, self.window) = (None, None);
+            self.sample = None;
+            self.window = None;
             return None;
         }
         let Some(sample) = &mut self.sample else {

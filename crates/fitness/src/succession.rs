@@ -97,7 +97,9 @@ impl Succession {
 
     /// Hands over to the best candidate. One that lags is passed over.
     fn resign(&mut self, step: &mut Step<'_>, resignation: &Resignation) {
-        let (now, own, cause) = (step.now, step.own, resignation.cause);
+        let now = step.now;
+        let own = step.own;
+        let cause = resignation.cause;
         let new = Search { cause, began: now, committed: own.committed, lagging: Since::default() };
         let search = self.search.insert(self.search.filter(|it| it.cause == cause).unwrap_or(new));
         step.poll_every(SLOW_POLL);
@@ -120,12 +122,14 @@ impl Succession {
             None if self.request.is_some() => {}
             None => return step.explain(Reason::NoSuccessor),
         }
-        (self.request, self.search) = (None, None);
+        self.request = None;
+        self.search = None;
     }
 
     /// Hands over once a voter has outranked this leader in every report for long enough.
     fn follow_priorities(&mut self, step: &mut Step<'_>) {
-        let (own, peers) = (step.own, step.peers);
+        let own = step.own;
+        let peers = step.peers;
         let steady = STEADY.saturating_mul(2_u32.saturating_pow(self.failures)).min(STEADY_MAX);
         let may_outrank = |peer: &&Peer| {
             peer.last_status().is_none_or(|it| it.rank.priority > own.settings.priority)
@@ -152,7 +156,8 @@ impl Succession {
             let is_healthy = unreached.is_none()
                 && peer.matched >= state.applied
                 && is_healthy(own, report.status.rank, state.applied);
-            (state.at, state.applied) = (Some(report.at), report.applied);
+            state.at = Some(report.at);
+            state.applied = report.applied;
             due.extend(state.healthy.has_lasted(report.at, is_healthy, steady).then_some(peer));
         }
         // Reports arrive one by one, so that of a better voter may be just about to.
@@ -227,7 +232,8 @@ mod tests {
 
     #[test]
     fn priority_counts_only_for_a_voter_without_any_trouble() {
-        let (mut leader, fit) = (Own::default(), Rank::DEFAULT);
+        let mut leader = Own::default();
+        let fit = Rank::DEFAULT;
         leader.settings.tick = Duration::from_millis(100);
         assert!(is_healthy(&leader, fit, Index(7)));
         let unfit = [0, 1, 2, 3, 99].map(|fitness| Rank { fitness, ..fit });

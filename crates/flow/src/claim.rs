@@ -109,7 +109,8 @@ impl Claim {
         match upload.grant {
             Grant::Lapsed(at) if at == self.bytes => {}
             Grant::None | Grant::Lapsed(_) => {
-                (upload.timer, upload.stalled_intervals) = (None, 0);
+                upload.timer = None;
+                upload.stalled_intervals = 0;
                 upload.grant = account.reserve(bytes).map_or_else(Grant::Waiting, Grant::Reserved);
             }
             Grant::Waiting(_) | Grant::Reserved(_) => {}
@@ -188,7 +189,8 @@ impl Claim {
 
     /// Returns all memory.
     pub fn release(&mut self) {
-        (self.bytes, self.upload) = (0, None);
+        self.bytes = 0;
+        self.upload = None;
         self.update();
     }
 
@@ -200,7 +202,8 @@ impl Claim {
             return None;
         }
         if upload.timer.is_none() {
-            (upload.timer, upload.checked_bytes) = (Some(account.sleep(duration)), self.bytes);
+            upload.timer = Some(account.sleep(duration));
+            upload.checked_bytes = self.bytes;
         }
         drop(upload.timer.take_if(|timer| timer.as_mut().poll(context).is_ready())?);
         Some(self.bytes.abs_diff(upload.checked_bytes))

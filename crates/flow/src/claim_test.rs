@@ -39,7 +39,8 @@ impl Fixture {
         let clock = Arc::clone(&ticks);
         let plan = MemoryPlan::new(MEMORY_BYTES);
         let budget = RequestBudget::new(&plan, Arc::clone(&activity), move |_| {
-            let (clock, start) = (Arc::clone(&clock), clock.load(Ordering::Relaxed));
+            let start = clock.load(Ordering::Relaxed);
+            let clock = Arc::clone(&clock);
             Box::pin(poll_fn(move |_| match clock.load(Ordering::Relaxed) > start {
                 true => Poll::Ready(()),
                 false => Poll::Pending,
@@ -85,7 +86,8 @@ fn flood(remote: &Remote) -> Vec<Claim> {
 #[test]
 fn only_the_connection_that_fills_the_budget_is_refused() {
     let fixture = Fixture::new();
-    let (heavy, light) = (fixture.connect("heavy"), fixture.connect("light"));
+    let heavy = fixture.connect("heavy");
+    let light = fixture.connect("light");
     let calls = flood(&heavy);
     assert_eq!(held(&calls), Budget::HeldRequests.of(MEMORY_BYTES));
     light.claim().hold(MIB).unwrap();
@@ -100,7 +102,8 @@ fn only_the_connection_that_fills_the_budget_is_refused() {
 #[test]
 fn many_connections_hold_a_bounded_total() {
     let fixture = Fixture::new();
-    let (limit, mut calls) = (Budget::HeldRequests.of(MEMORY_BYTES), Vec::new());
+    let limit = Budget::HeldRequests.of(MEMORY_BYTES);
+    let mut calls = Vec::new();
     for connections in 1..=100 {
         let added = flood(&fixture.connect("heavy"));
         assert!(held(&added) >= CONNECTION_HELD_BYTES_MIN, "connection {connections} is starved");

@@ -80,8 +80,9 @@ mod tests {
 
     #[test]
     fn one_waiter_checks_for_each_event_and_a_small_request_passes_a_backlog() {
-        let (condition, checks, has_room) =
-            (Condition::default(), &RefCell::new(vec![]), &Cell::new(false));
+        let condition = Condition::default();
+        let checks = &RefCell::new(vec![]);
+        let has_room = &Cell::new(false);
         let mut all =
             Box::pin(join_all([(1, 100), (1, 100), (1, 100), (2, 1)].map(|(id, cost)| {
                 condition.in_turn(Some(ConnectionId(id)), cost, move || {

@@ -94,7 +94,8 @@ impl Controller {
         let (capacity, progress, watches_lag_since, held, next_log) = Default::default();
         let pool = |bytes| plan.pool(Some(Budget::Proposals), with_reserve(bytes));
         let state = State { window, capacity, progress, watches_lag_since, held, next_log };
-        let (ordinary, priority) = (pool(window_bytes), pool(BURST_WINDOWS * WINDOW_BYTES));
+        let ordinary = pool(window_bytes);
+        let priority = pool(BURST_WINDOWS * WINDOW_BYTES);
         Self { ordinary, priority, state: Mutex::new(state) }
     }
 

@@ -168,7 +168,8 @@ impl Pool {
     /// Joins the queue, after [`try_acquire`](Self::try_acquire) has failed.
     #[must_use]
     pub fn enqueue(self: &Arc<Self>, connection: Sender, cost: usize) -> Turn {
-        let ((grant, granted), mut number) = (oneshot::channel(), 0);
+        let (grant, granted) = oneshot::channel();
+        let mut number = 0;
         self.change(connection, |state| {
             number = state.next_number;
             state.next_number += 1;
@@ -237,7 +238,8 @@ impl State {
             Some(user) if !user.waiters.is_empty() => return None,
             user => user.map_or([0; 3], |user| user.used),
         };
-        let ([shared, reserve, _], capacity) = (self.used, &self.capacity);
+        let [shared, reserve, _] = self.used;
+        let capacity = &self.capacity;
         let part = allowed(capacity, connection, used, cost)?;
         let limit = capacity.shared.max(capacity.burst);
         if part == Part::Own || self.order.is_empty() && fits(shared, cost, limit) {
@@ -327,7 +329,8 @@ impl Permit {
 
     /// Returns all but `cost`.
     pub(crate) fn shrink_to(&mut self, cost: usize) {
-        let (returned, part) = (self.cost.saturating_sub(cost), self.part as usize);
+        let returned = self.cost.saturating_sub(cost);
+        let part = self.part as usize;
         self.cost -= returned;
         self.pool.change(self.connection, |state| {
             state.used[part] -= returned;
@@ -383,7 +386,8 @@ mod tests {
 
     #[test]
     fn connections_get_equal_shares_of_the_cost() {
-        let (pool, [large, small, late]) = (Pool::new(Capacity::of(1)), connections());
+        let pool = Pool::new(Capacity::of(1));
+        let [large, small, late] = connections();
         let full = pool.try_acquire(None, 1);
         let mut turns = Vec::new();
         for (name, connection, cost, count) in
@@ -461,8 +465,8 @@ mod tests {
 
     #[test]
     fn reserve_serves_only_connections_without_a_backlog() {
-        let (pool, [heavy, light]) =
-            (Pool::new(Capacity { reserve: 10, ..Capacity::of(80) }), connections());
+        let pool = Pool::new(Capacity { reserve: 10, ..Capacity::of(80) });
+        let [heavy, light] = connections();
         let _full = pool.try_acquire(heavy, 80).unwrap();
         let _waiting = pool.enqueue(heavy, 20);
         assert!(pool.try_acquire(heavy, 1).is_none());
@@ -474,9 +478,11 @@ mod tests {
 
     #[test]
     fn waiter_that_leaves_blocks_no_other() {
-        let (pool, [first, second]) = (Pool::new(Capacity::of(10)), connections());
+        let pool = Pool::new(Capacity::of(10));
+        let [first, second] = connections();
         let mut held = pool.try_acquire(first, 10).unwrap();
-        let (large, mut small) = (pool.enqueue(first, 8), pool.enqueue(first, 2));
+        let large = pool.enqueue(first, 8);
+        let mut small = pool.enqueue(first, 2);
         held.shrink_to(8);
         assert!((&mut small).now_or_never().is_none());
         drop(large);
@@ -504,7 +510,8 @@ mod tests {
     fn connection_at_its_limit_blocks_no_other() {
         let pool = Pool::new(Capacity { per_connection: 2, ..Capacity::of(4) });
         let [heavy, light] = connections();
-        let (held, mut turn) = (pool.try_acquire(heavy, 2), pool.enqueue(heavy, 1));
+        let held = pool.try_acquire(heavy, 2);
+        let mut turn = pool.enqueue(heavy, 1);
         assert!(pool.try_acquire(light, 2).is_some());
         assert!((&mut turn).now_or_never().is_none());
         drop(held);
@@ -516,7 +523,8 @@ mod tests {
         let pool = Pool::new(Capacity { own: 2, ..Capacity::of(4) });
         let [stalled, other] = connections();
         let held = [2, 4].map(|cost| pool.try_acquire(stalled, cost).unwrap());
-        let (first, mut turn) = (pool.try_acquire(other, 1).unwrap(), pool.enqueue(other, 6));
+        let first = pool.try_acquire(other, 1).unwrap();
+        let mut turn = pool.enqueue(other, 6);
         assert!((&mut turn).now_or_never().is_none());
         drop(first);
         assert!(turn.now_or_never().is_some());

@@ -97,7 +97,8 @@ impl Account {
     /// The account of a new connection from this address.
     #[must_use]
     pub fn new(budget: &Arc<RequestBudget>, connection: ConnectionId, address: Arc<str>) -> Self {
-        let (budget, held) = (Arc::clone(budget), Default::default());
+        let budget = Arc::clone(budget);
+        let held = Default::default();
         Self { budget, connection, address, held }
     }
 
@@ -122,7 +123,8 @@ impl Account {
         if bytes <= CONNECTION_HELD_BYTES_MIN {
             return false;
         }
-        let (total, limit) = (self.budget.held_bytes(), self.budget.half_bytes);
+        let total = self.budget.held_bytes();
+        let limit = self.budget.half_bytes;
         let share = || limit / self.budget.holders.load(Relaxed).max(1).cast_unsigned();
         total > limit && (bytes > share() || total > limit + limit / 2)
     }
@@ -134,7 +136,8 @@ impl Account {
 
     /// A reservation, or else a place in the queue for one.
     pub(crate) fn reserve(&self, bytes: usize) -> Result<Permit, Turn> {
-        let (pool, connection) = (&self.budget.reservations, Some(self.connection));
+        let pool = &self.budget.reservations;
+        let connection = Some(self.connection);
         pool.try_acquire(connection, bytes).ok_or_else(|| {
             self.count(Outcome::Delayed);
             pool.enqueue(connection, bytes)

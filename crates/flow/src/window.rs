@@ -101,9 +101,11 @@ mod tests {
     /// maps such a size to the latency.
     fn sizes(memory_bytes: u64, rounds: usize, latency_ms: fn(u64) -> u64) -> Vec<usize> {
         let bytes_max = crate::Budget::Proposals.of(memory_bytes);
-        let (mut window, mut now) = (Window::new(WINDOW_BYTES, bytes_max), Monotonic::default());
+        let mut window = Window::new(WINDOW_BYTES, bytes_max);
+        let mut now = Monotonic::default();
         let round = |_| {
-            let (admitted, bytes) = (now, window.bytes(now));
+            let admitted = now;
+            let bytes = window.bytes(now);
             now = now + Duration::from_millis(latency_ms((bytes / WINDOW_BYTES) as u64));
             (0..bytes / ENTRY_BYTES).for_each(|_| window.record(admitted, now, ENTRY_BYTES));
             window.bytes(now) / WINDOW_BYTES

@@ -41,7 +41,8 @@ impl fmt::Display for GoDuration {
 /// Writes the hours and minutes, if any, then the seconds with their fraction.
 fn write_clock(f: &mut fmt::Formatter<'_>, nanos: u64) -> fmt::Result {
     let seconds = nanos / 1_000_000_000;
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     if hours > 0 {
         write!(f, "{hours}h")?;
     }

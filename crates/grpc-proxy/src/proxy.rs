@@ -57,7 +57,8 @@ pub struct Proxy {
 impl Proxy {
     /// Starts the background tasks, which run until the runtime stops.
     pub fn start(relay: Relay, settings: Settings, registry: &Registry) -> Self {
-        let (upstream, metrics) = (Arc::new(Upstream { relay }), Metrics::new(registry));
+        let upstream = Arc::new(Upstream { relay });
+        let metrics = Metrics::new(registry);
         let namespace = Namespace::default().nested(&settings.namespace);
         let store = Arc::new(Store::new(Arc::clone(&upstream), namespace, settings.is_ordered));
         let watches = Watches::new(Arc::clone(&store), metrics.clone());

@@ -30,7 +30,8 @@ pub struct Session {
 impl Session {
     /// Grants a lease of `ttl` seconds.
     pub async fn grant(upstream: &Arc<Upstream>, ttl: i64) -> Result<Self, Error> {
-        let (sent_at, request) = (Instant::now(), pb::LeaseGrantRequest { ttl, id: 0 });
+        let sent_at = Instant::now();
+        let request = pb::LeaseGrantRequest { ttl, id: 0 };
         let granted: pb::LeaseGrantResponse =
             bounded(upstream.call(Method::LeaseGrant, ANONYMOUS, &request)).await?;
         let ttl = Duration::from_secs(granted.ttl.unsigned_abs());

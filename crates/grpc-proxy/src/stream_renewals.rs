@@ -66,7 +66,8 @@ impl StreamRenewals {
         let mut slots = locked(&self.0);
         let slot = slots.entry(address).or_insert_with(|| {
             // The weak reference keeps the address from being reused.
-            let (slots, login) = (Arc::clone(&self.0), Arc::downgrade(login));
+            let slots = Arc::clone(&self.0);
+            let login = Arc::downgrade(login);
             tokio::spawn(async move {
                 while login.strong_count() > 0 {
                     tokio::time::sleep(CLOSE_POLL_INTERVAL).await;

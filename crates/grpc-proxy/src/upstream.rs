@@ -78,7 +78,8 @@ impl Upstream {
                     () = sender.closed() => return,
                 };
                 let Some(response) = response.transpose() else { return };
-                let (is_last, response) = (response.is_err(), response.map(&convert));
+                let is_last = response.is_err();
+                let response = response.map(&convert);
                 if sender.send(response).await.is_err() || is_last {
                     return;
                 }
@@ -93,7 +94,8 @@ fn relay_call(method: Method, caller: &Caller) -> RelayCall<'_> {
         Retry::Repeatable => Safety::Read,
         Retry::Once => Safety::Write,
     };
-    let (token, requires_leader) = (caller.token.as_deref(), caller.requires_leader);
+    let token = caller.token.as_deref();
+    let requires_leader = caller.requires_leader;
     RelayCall { path: method.path(), safety, token, requires_leader }
 }
 

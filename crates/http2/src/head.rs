@@ -62,7 +62,9 @@ impl<'a, M> Head<'a, M> {
         }
         const REQUIRED: u8 = bit(Class::Method) | bit(Class::Scheme) | bit(Class::Path);
         const AUTHORITY: u8 = bit(Class::Authority);
-        let (mut pseudo, mut has_regular, mut length) = (0, false, None);
+        let mut pseudo = 0;
+        let mut has_regular = false;
+        let mut length = None;
         for (at, class) in self.0.classes().enumerate() {
             match class {
                 Class::Regular => has_regular = true,

@@ -52,7 +52,8 @@ impl Output {
         if self.buffer.capacity() == 0 {
             self.buffer.reserve(self.capacity_hint);
         }
-        let ([.., high, middle, low], [a, b, c, d]) = (length.to_be_bytes(), id.to_be_bytes());
+        let [.., high, middle, low] = length.to_be_bytes();
+        let [a, b, c, d] = id.to_be_bytes();
         self.buffer.extend_from_slice(&[high, middle, low, kind, flags, a, b, c, d]);
         self.open_data = None;
         self.has_responded |= matches!(kind, DATA | HEADERS);
@@ -82,10 +83,13 @@ impl Output {
         if std::mem::take(&mut self.owes_table_update) {
             return self.headers(id, &[&[EMPTY_TABLE], block].concat(), ends_stream);
         }
-        let (mut kind, mut flags) = (HEADERS, if ends_stream { END_STREAM } else { 0 });
+        let mut kind = HEADERS;
+        let mut flags = if ends_stream { END_STREAM } else { 0 };
         while block.len() > PAYLOAD_BYTES_MAX {
             self.frame(kind, flags, id, &block[..PAYLOAD_BYTES_MAX]);
-            (kind, flags, block) = (CONTINUATION, 0, &block[PAYLOAD_BYTES_MAX..]);
+            kind = CONTINUATION;
+            flags = 0;
+            block = &block[PAYLOAD_BYTES_MAX..];
         }
         self.frame(kind, flags | END_HEADERS, id, block);
     }
@@ -115,7 +119,8 @@ impl Output {
         let start = self.buffer.len();
         self.buffer.reserve(size_hint);
         write(&mut self.buffer);
-        let (added, length) = (self.buffer.len() - start, self.buffer.len() - frame - HEADER_BYTES);
+        let added = self.buffer.len() - start;
+        let length = self.buffer.len() - frame - HEADER_BYTES;
         if added == 0 || added > window || length > PAYLOAD_BYTES_MAX {
             let data = self.buffer.split_off(start);
             self.buffer.truncate(end);
@@ -147,7 +152,8 @@ impl Output {
     /// Fills `slices` with the first unwritten bytes, and returns how many slices that took.
     pub(crate) fn slices<'a>(&'a mut self, slices: &mut [IoSlice<'a>]) -> usize {
         self.open_data = None;
-        let (buffer, mut start) = (&self.buffer, self.written);
+        let buffer = &self.buffer;
+        let mut start = self.written;
         let shared = self.shared.iter().map(|(at, data)| (*at, &data[..]));
         let parts = shared
             .chain([(buffer.len(), &[][..])])
@@ -170,7 +176,8 @@ impl Output {
             count -= *at - std::mem::replace(&mut self.written, *at);
             let taken = count.min(data.len());
             data.advance(taken);
-            (count, self.shared_length) = (count - taken, self.shared_length - taken);
+            count -= taken;
+            self.shared_length -= taken;
             if data.is_empty() {
                 self.shared.pop_front();
             }

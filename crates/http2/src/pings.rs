@@ -61,7 +61,8 @@ impl KeepaliveTimer {
     }
 
     pub(crate) const fn record_input(&mut self, now: Instant) {
-        (self.last_input, self.pinged) = (now, None);
+        self.last_input = now;
+        self.pinged = None;
     }
 
     pub(crate) fn check(&mut self, now: Instant) -> Liveness {

@@ -120,7 +120,8 @@ impl Streams {
         let stream = Stream { id: self.highest_id, slot };
         self.by_id.push(stream);
         let state = &mut self.slots[stream.slot()];
-        (state.id, state.window) = (stream.id, window);
+        state.id = stream.id;
+        state.window = window;
         (stream, state)
     }
 
@@ -134,7 +135,9 @@ impl Streams {
     }
 
     pub(crate) fn remove_all(&mut self) {
-        (self.slots, self.free, self.by_id) = (Vec::new(), Vec::new(), Vec::new());
+        self.slots = Vec::new();
+        self.free = Vec::new();
+        self.by_id = Vec::new();
     }
 
     pub(crate) fn get(&self, stream: Stream) -> Option<&State> {

@@ -62,7 +62,8 @@ impl<S: Service> Endpoints<S> {
         process: impl Fn() -> String + Send + Sync + 'static,
     ) -> Self {
         let process = Arc::new(process);
-        let (metrics, scrapes) = (Metrics::new(&registry), Scrapes::new(&registry));
+        let metrics = Metrics::new(&registry);
+        let scrapes = Scrapes::new(&registry);
         Self { service, registry, metrics, scrapes, scope: Scope::Clients, process }
     }
 
@@ -143,7 +144,8 @@ impl Scrapes {
         }
         let in_flight =
             registry.gauge("promhttp_metric_handler_requests_in_flight", "Scrapes in progress.");
-        let (page, started) = (Arc::default(), Arc::default());
+        let page = Arc::default();
+        let started = Arc::default();
         Self { page, started, in_flight, done: done.with(&["200"]) }
     }
 
@@ -151,7 +153,8 @@ impl Scrapes {
         let seen = self.started.load(Ordering::SeqCst);
         let mut page = Arc::clone(&self.page).lock_owned().await;
         if page.scrape <= seen {
-            let (started, registry) = (Arc::clone(&self.started), registry.clone());
+            let started = Arc::clone(&self.started);
+            let registry = registry.clone();
             let in_flight = self.in_flight.clone();
             // The task holds the lock until it finishes, even if the client disconnects.
             let scrape = tokio::task::spawn_blocking(move || {
@@ -235,7 +238,8 @@ mod tests {
             samples.add("", &[], 1.0);
         });
         let read = || {
-            let (scrapes, registry) = (scrapes.clone(), registry.clone());
+            let scrapes = scrapes.clone();
+            let registry = registry.clone();
             tokio::spawn(async move { scrapes.page(&registry).await })
         };
         let first = read();

@@ -70,7 +70,8 @@ pub(crate) struct Lingering {
 
 impl Lingering {
     pub(crate) fn new(stream: Stream) -> Self {
-        let (reset, half_close) = (Reset::default(), HalfClose::default());
+        let reset = Reset::default();
+        let half_close = HalfClose::default();
         Self {
             stream,
             reset,

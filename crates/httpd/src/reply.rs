@@ -72,7 +72,8 @@ pub fn error(status: StatusCode, text: &str) -> Reply {
 
 /// 503 for a request that was not executed. Its header makes the v2 proxy try another member.
 pub fn out_of_service(error: &service::Error) -> Reply {
-    let (code, message) = (error.code.number(), go_format::json::string(&error.message));
+    let code = error.code.number();
+    let message = go_format::json::string(&error.message);
     let body = format!(r#"{{"code":{code},"message":{message}}}"#);
     let mut reply = reply(StatusCode::SERVICE_UNAVAILABLE, JSON, body);
     reply.headers_mut().insert("x-etcd-out-of-service", HeaderValue::from_static("true"));

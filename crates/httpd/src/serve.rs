@@ -203,7 +203,8 @@ async fn accept_until_stopped(
                     connections.spawn(serve_probe(Arc::clone(&shared), stream, permits));
                 }
                 Ok(stream) => {
-                    let (shared, stop) = (Arc::clone(&shared), closing.subscribe());
+                    let shared = Arc::clone(&shared);
+                    let stop = closing.subscribe();
                     let availability = settings.availability.clone();
                     connections.spawn(serve_socket(shared, stream, permits, availability, stop));
                 }

@@ -36,7 +36,8 @@ fn identity() -> Identity {
 
 /// The report of an empty initial member.
 fn report(number: u64) -> Probe {
-    let (name, record) = (format!("m{number}"), Record::Empty { directory: number });
+    let name = format!("m{number}");
+    let record = Record::Empty { directory: number };
     Probe::Report(Report {
         process: number,
         name,
@@ -110,8 +111,8 @@ fn without_a_slot_a_member_joins_as_a_voter_or_removes_nothing() {
 
 #[test]
 fn the_clusters_learner_limit_overrides_a_higher_flag() {
-    let (identity, mut round) =
-        (Identity { learners_max: 2, ..identity() }, beside_a_learner(&[2, 3]));
+    let identity = Identity { learners_max: 2, ..identity() };
+    let mut round = beside_a_learner(&[2, 3]);
     assert_eq!(identity.decide(&Record::Joining, &round), Step::Add { is_learner: true });
     let View::Members(members) = round.view.clone() else { unreachable!() };
     round.earlier.refused_among = Some(members);
@@ -130,7 +131,8 @@ fn a_permanent_learner_leaves_a_restored_members_slot_to_a_voter() {
 fn beside_a_backup(restore: Option<Policy>, change: fn(&mut Round)) -> Step {
     let mut round = round(View::Silent(String::new()));
     round.holding = Some(Holding::Restorable { point: "p".to_owned(), choices: String::new() });
-    (round.earlier.built, round.earlier.is_staged) = (Some("p".to_owned()), true);
+    round.earlier.built = Some("p".to_owned());
+    round.earlier.is_staged = true;
     round.earlier.backup_members = vec![member(4)];
     change(&mut round);
     Identity { restore, ..identity() }.decide(&Record::Empty { directory: 1 }, &round)
@@ -184,7 +186,8 @@ fn of_two_members_with_separate_initial_clusters_only_the_first_restores() {
         it.earlier.backup_members = vec![member(0), member(1)];
         it.probes.insert(url(0), report(0));
         let other = report_in(it, 0);
-        (other.initial_cluster, other.restore) = (Some(2), Some(Policy::Auto));
+        other.initial_cluster = Some(2);
+        other.restore = Some(Policy::Auto);
     });
     assert_eq!(step, Step::Defer("m0".to_owned()));
 }

@@ -49,7 +49,9 @@ impl Endpoints {
     pub async fn survey(&self) -> Result<Survey, Error> {
         let urls: Vec<String> = self.urls.iter().map(Url::to_string).collect();
         let results = join_all(urls.iter().map(|url| self.list(url))).await;
-        let (mut silent, mut no_quorum, mut lists) = (Vec::new(), Vec::new(), Vec::new());
+        let mut silent = Vec::new();
+        let mut no_quorum = Vec::new();
+        let mut lists = Vec::new();
         let mut denied = None;
         for (url, result) in urls.iter().zip(results) {
             match result {

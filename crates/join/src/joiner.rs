@@ -92,7 +92,8 @@ impl Joiner {
     /// Sets `--restore-from-backup`.
     #[must_use]
     pub fn with_backup(mut self, backup: Backup) -> Self {
-        (self.identity.restore, self.backup) = (Some(backup.policy), Some(backup));
+        self.identity.restore = Some(backup.policy);
+        self.backup = Some(backup);
         self
     }
 
@@ -106,7 +107,8 @@ impl Joiner {
     #[must_use]
     pub fn report(&self) -> Option<String> {
         let Identity { process, name, initial, restore, .. } = self.identity.clone();
-        let (initial_cluster, record) = (initial.map(|it| it.cluster), self.record().clone()?);
+        let initial_cluster = initial.map(|it| it.cluster);
+        let record = self.record().clone()?;
         // `etcdutl` may have restored the directory since the last round.
         let is_waiting = self.is_waiting.load(Ordering::SeqCst) && !self.has_wal();
         let promotes = self.promotes();
@@ -162,7 +164,8 @@ impl Joiner {
 
     async fn run_rounds(&self, mut record: Record, network: &dyn Network) -> Result<(), Error> {
         let host = &*self.endpoints.host;
-        let (mut waiting, mut earlier) = (Waiting::default(), Earlier::default());
+        let mut waiting = Waiting::default();
+        let mut earlier = Earlier::default();
         let mut holding = None;
         let mut restorer =
             self.backup.as_ref().map(|it| Restorer::new(it, &self.identity, &self.paths));
@@ -251,7 +254,8 @@ impl Joiner {
     /// If the credentials are refused, or the record cannot be written.
     pub async fn rejoins(&self, removed: MemberId) -> Result<bool, Error> {
         let host = &*self.endpoints.host;
-        let (mut waiting, mut silent_rounds) = (Waiting::default(), 0);
+        let mut waiting = Waiting::default();
+        let mut silent_rounds = 0;
         let members = loop {
             host.read_credentials().map_err(Error)?;
             let reason = match self.endpoints.survey().await?.view {
@@ -314,7 +318,9 @@ impl Joiner {
 
     /// Carries out the move that the record calls for, if any.
     fn move_files(&self) -> Result<(), Error> {
-        let (disk, paths, record) = (&*self.disk, &self.paths, self.record().clone());
+        let disk = &*self.disk;
+        let paths = &self.paths;
+        let record = self.record().clone();
         let failed = |error| Error(format!("move files in {}: {error}", paths.data.display()));
         match record {
             Some(Record::Restoring) => {

@@ -30,7 +30,8 @@ pub async fn promote(endpoints: &Endpoints, node: &Node) {
 }
 
 async fn attempt(endpoints: &Endpoints, node: &Node) -> Result<(), String> {
-    let (cluster, me) = (node.view().cluster.clone(), node.ids().1);
+    let cluster = node.view().cluster.clone();
+    let me = node.ids().1;
     let name = cluster.member(me).map(|own| &own.attributes.name);
     let mut others = cluster.members().filter(|member| member.id != me);
     if let Some(twin) = others.find(|member| Some(&member.attributes.name) == name) {

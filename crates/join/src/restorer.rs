@@ -69,7 +69,8 @@ impl<'a> Restorer<'a> {
     pub async fn build(&mut self, token: String) -> Result<Vec<Member>, String> {
         let built = self.backup.store.build(self.timeline(), self.paths.staged(), token).await;
         let built = built.map_err(|cause| self.failed(&cause))?;
-        (self.holding, self.built) = (None, Some(built.cluster.get()));
+        self.holding = None;
+        self.built = Some(built.cluster.get());
         Ok(built.members)
     }
 
@@ -102,9 +103,10 @@ impl<'a> Restorer<'a> {
             Ok(None) => return Holding::Nothing,
             Err(reason) => return Holding::Blocked(format!("{reason}. {}", self.choices(None))),
         };
-        let (timeline, time_ms) =
-            (catalog.timeline, catalog.head.as_ref().map_or(0, |it| it.time_ms));
-        let (now, now_ms) = (self.backup.clock.now(), self.backup.clock.wall().unix_millis());
+        let timeline = catalog.timeline;
+        let time_ms = catalog.head.as_ref().map_or(0, |it| it.time_ms);
+        let now = self.backup.clock.now();
+        let now_ms = self.backup.clock.wall().unix_millis();
         self.chosen.take_if(|(chosen, _)| *chosen != (timeline, time_ms));
         let (_, since) = *self.chosen.get_or_insert(((timeline, time_ms), now));
         // An old head needs no watching, even if the clocks differ somewhat.

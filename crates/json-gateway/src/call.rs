@@ -153,9 +153,11 @@ impl Call {
         self.caller = self.caller.for_stream();
         self.service.check_stream(&self.caller)?;
         let requests = self.take_input().into_stream(Arc::clone(&self.metrics));
-        let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
+        let service = Arc::clone(&self.service);
+        let caller = self.caller.clone();
         let renewals = requests.map(move |request| {
-            let (service, caller) = (Arc::clone(&service), caller.clone());
+            let service = Arc::clone(&service);
+            let caller = caller.clone();
             // A task, so that a client that does not read cannot stall a renewal that others share.
             let mut task = JoinSet::new();
             task.spawn(async move { service.lease_keep_alive(&caller, request?).await });
@@ -179,8 +181,10 @@ impl Call {
         responses: impl Stream<Item = Result<(M, Share), Error>> + Send + 'static,
         failure: impl Future<Output = Error> + Send + 'static,
     ) -> Output {
-        let (service, caller) = (Arc::clone(&self.service), self.caller.clone());
-        let (deadline, is_endless) = (self.deadline, self.is_endless);
+        let service = Arc::clone(&self.service);
+        let caller = self.caller.clone();
+        let deadline = self.deadline;
+        let is_endless = self.is_endless;
         let mut abort = async move {
             tokio::select! {
                 biased;
@@ -190,7 +194,8 @@ impl Call {
             }
         }
         .boxed();
-        let (message, metrics) = (self.response.clone(), Arc::clone(&self.metrics));
+        let message = self.response.clone();
+        let metrics = Arc::clone(&self.metrics);
         let counter = Arc::clone(&metrics);
         let encode_and_count = move |(response, share): (M, Share)| {
             let encoded = encode(&response);
@@ -198,7 +203,8 @@ impl Call {
             (encoded, share)
         };
         let mut responses = responses.map_ok(encode_and_count).boxed();
-        let (mut aborted, mut is_finished) = (None, false);
+        let mut aborted = None;
+        let mut is_finished = false;
         let lines = stream::poll_fn(move |context| {
             if is_finished {
                 return Poll::Ready(None);

@@ -31,7 +31,8 @@ pub(crate) fn http_status(code: Code) -> StatusCode {
 
 /// The body of a failed unary call.
 pub(crate) fn unary_body(error: &Error) -> Bytes {
-    let (code, message) = (error.code.number(), &error.message);
+    let code = error.code.number();
+    let message = &error.message;
     json!({ "code": code, "error": message, "message": message }).to_string().into()
 }
 

@@ -65,7 +65,8 @@ impl Input {
         message_bytes_max: usize,
     ) -> Self {
         let splitter = Splitter::new(json_bytes_max(message_bytes_max));
-        let (chunks, unread) = (chunks.fuse(), Bytes::new());
+        let chunks = chunks.fuse();
+        let unread = Bytes::new();
         Self {
             chunks,
             transport,
@@ -94,7 +95,8 @@ impl Input {
         let bytes_max = json_bytes_max(self.message_bytes_max);
         self.expected_bytes = Some(self.body_bytes.unwrap_or(bytes_max).min(bytes_max));
         let encoded = self.next_encoded().await;
-        (self.splitter, self.unread) = (Splitter::new(0), Bytes::new());
+        self.splitter = Splitter::new(0);
+        self.unread = Bytes::new();
         if encoded.is_err() {
             self.claim.release();
         }

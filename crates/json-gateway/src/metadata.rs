@@ -70,7 +70,8 @@ mod tests {
             let remote = remote.for_request(["via"].into_iter());
             Metadata::parse(&HeaderMap::new(), remote).unwrap().caller.connection.unwrap()
         };
-        let (one, other) = (Remote::new("@"), Remote::new("@"));
+        let one = Remote::new("@");
+        let other = Remote::new("@");
         assert_eq!(id(&one), id(&one));
         assert_ne!(id(&one), id(&other));
     }

@@ -46,7 +46,8 @@ impl Fields {
         }
         self.take("leases");
         leases.sort_unstable();
-        let (prefix, revision) = (self.bytes("prefix")?, self.number("revision")?);
+        let prefix = self.bytes("prefix")?;
+        let revision = self.number("revision")?;
         self.finish(Header { prefix, revision, leases })
     }
 

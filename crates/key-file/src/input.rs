@@ -67,8 +67,10 @@ impl Input {
     }
 
     pub(crate) fn read(input: &mut dyn Read, check: Check<'_>) -> Result<Self, Error> {
-        let (mut header, mut has_end) = (None, false);
-        let (mut previous, mut is_ascending) = (Bytes::new(), true);
+        let mut header = None;
+        let mut has_end = false;
+        let mut previous = Bytes::new();
+        let mut is_ascending = true;
         let mut are_all_encoded = true;
         let mut sorter = Sorter::new(Order::Key, RUN_BYTES);
         let mut progress = Progress::new("Checked", None);

@@ -22,7 +22,8 @@ const VALUES_ONLY: &str = r#"{"oxetcd_export":1,"prefix":"a"}
 
 fn sample() -> Vec<KeyValue> {
     let kv = |key: &'static [u8], value: &'static [u8], lease| {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         KeyValue { key, value, lease, create_revision: 2, mod_revision: 7, version: 3 }
     };
     vec![kv(b"a", b"", 0), kv("aü".as_bytes(), b"<\"\r\n\0", 0), kv(b"a\xff", b"\x80", -2)]
@@ -40,7 +41,8 @@ fn read(text: impl AsRef<[u8]>) -> Result<(Option<Header>, Vec<KeyValue>), Strin
 #[test]
 fn export_has_the_text_of_version_1() {
     for (values_only, expected) in [(false, EXPORT), (true, VALUES_ONLY)] {
-        let (mut export, mut out) = (Export::new(values_only), Vec::new());
+        let mut export = Export::new(values_only);
+        let mut out = Vec::new();
         sample().iter().for_each(|kv| export.push(kv).unwrap());
         export.leases.values_mut().for_each(|ttl| *ttl = 60);
         export.finish(b"a", 9, &mut out).unwrap();

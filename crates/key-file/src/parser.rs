@@ -51,7 +51,8 @@ pub fn parse(input: &mut dyn Read, sink: Sink<'_>) -> Result<u64, Error> {
             let problem = r#"expected one object on each line, such as {"key":"a","value":"1"}"#;
             return Err(Error::Invalid(line, problem.into()));
         }
-        let (leases, sink) = (Vec::new(), &mut *sink);
+        let leases = Vec::new();
+        let sink = &mut *sink;
         Parser { position, sink, line, leases, has_values: false, error: None }.run(&mut reader)?;
         last_line = Some(position.line.get());
     }
@@ -87,7 +88,8 @@ impl Read for Reader<'_> {
         let (&[byte, ..], [first, ..]) = (self.input.fill_buf()?, buffer) else { return Ok(0) };
         let Position { line, object_bytes } = self.position;
         if object_bytes.replace(object_bytes.get() + 1) == OBJECT_BYTES_MAX {
-            let (line, limit) = (line.get(), display::size(OBJECT_BYTES_MAX as u64));
+            let line = line.get();
+            let limit = display::size(OBJECT_BYTES_MAX as u64);
             return Err(io::Error::other(format!("the object on line {line} exceeds {limit}")));
         }
         if byte == b'\n' {
@@ -114,7 +116,8 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn run(mut self, reader: &mut Reader<'_>) -> Result<(), Error> {
-        let (line, mut json) = (self.line, serde_json::Deserializer::from_reader(reader));
+        let line = self.line;
+        let mut json = serde_json::Deserializer::from_reader(reader);
         let fields = Object { parser: &mut self, is_top_level: true }.deserialize(&mut json);
         let fields = fields.map_err(|error| self.explain(error))?;
         let invalid = |problem| Error::Invalid(line, problem);
@@ -176,7 +179,8 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
-        let (parser, mut fields) = (self.parser, Fields::default());
+        let parser = self.parser;
+        let mut fields = Fields::default();
         parser.line = parser.position.line.get();
         parser.position.object_bytes.set(0);
         while let Some(name) = map.next_key::<String>()? {

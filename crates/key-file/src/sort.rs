@@ -151,7 +151,8 @@ mod tests {
         // More than a spool keeps in memory.
         let value = Bytes::from(vec![7; 5000]);
         let record = |line: u64| {
-            let (key, mod_revision) = (format!("{line:04}").into(), line as i64 * 7919 % 300);
+            let key = format!("{line:04}").into();
+            let mod_revision = line as i64 * 7919 % 300;
             (line, KeyValue { key, mod_revision, value: value.clone(), ..KeyValue::default() })
         };
         let mut records: Vec<_> = (0..1000).map(record).collect();

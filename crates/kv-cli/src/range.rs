@@ -19,7 +19,8 @@ const ZERO: Bytes = Bytes::from_static(b"\0");
 /// # Errors
 /// If the flags conflict with each other or with the arguments.
 pub fn key_range(arguments: &Arguments) -> Result<(Bytes, Bytes), Failure> {
-    let (prefix, from_key) = (arguments.get(PREFIX), arguments.get(FROM_KEY));
+    let prefix = arguments.get(PREFIX);
+    let from_key = arguments.get(FROM_KEY);
     let end = arguments.positional.get(1);
     if end.is_some() && (prefix || from_key) {
         let message = "too many arguments, only accept one argument when `--prefix` or \

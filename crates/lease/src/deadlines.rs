@@ -205,7 +205,9 @@ impl Deadlines {
         {
             self.queue.remove(&(deadline.due, id));
             let expiry = now + left;
-            (deadline.expiry, deadline.due, deadline.idle_expiry) = (expiry, expiry, Some(expiry));
+            deadline.expiry = expiry;
+            deadline.due = expiry;
+            deadline.idle_expiry = Some(expiry);
             self.queue.insert((expiry, id));
         }
     }

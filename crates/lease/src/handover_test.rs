@@ -27,7 +27,8 @@ fn handing_over() -> Deadlines {
 
 #[test]
 fn lease_that_is_renewed_or_granted_again_during_a_handover_is_left_out() {
-    let (mut renewed, mut granted) = (handing_over(), handing_over());
+    let mut renewed = handing_over();
+    let mut granted = handing_over();
     renewed.renew(at(6), LeaseId(2)).unwrap();
     renewed.demote();
     granted.demote();

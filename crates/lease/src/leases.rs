@@ -142,7 +142,8 @@ impl Leases {
         match self.owners.get_key_value(key) {
             Some((_, owner)) if *owner == id => return Ok(()),
             Some((shared, owner)) => {
-                let (shared, owner) = (Key::clone(shared), *owner);
+                let shared = Key::clone(shared);
+                let owner = *owner;
                 self.view.keys.remove(&(owner, Key::clone(&shared)));
                 self.view.keys.insert((id, Key::clone(&shared)), ());
                 self.owners.insert(shared, id);

@@ -155,7 +155,8 @@ impl State {
         if !detector.start_probe(self.id, is_used) {
             return;
         }
-        let (member, probe) = (Arc::downgrade(self), (self.probe)());
+        let member = Arc::downgrade(self);
+        let probe = (self.probe)();
         tokio::spawn(async move {
             let outcome = run(probe).await;
             let Some(member) = member.upgrade() else { return };
@@ -167,7 +168,8 @@ impl State {
     }
 
     fn publish(&self, detector: &Detector) {
-        let (endpoint, is_hung) = (&self.endpoint, detector.is_hung(self.id));
+        let endpoint = &self.endpoint;
+        let is_hung = detector.is_hung(self.id);
         if !self.is_hung.send_if_modified(|was| std::mem::replace(was, is_hung) != is_hung) {
             return;
         }

@@ -77,7 +77,8 @@ impl Change {
         if let Self::Update { id, peer_urls } = self
             && cluster.member(*id).is_some_and(|member| member.is_learner)
         {
-            let (id, peer_urls) = (*id, peer_urls.clone());
+            let id = *id;
+            let peer_urls = peer_urls.clone();
             let learner = Member { id, peer_urls, is_learner: true, ..Member::default() };
             change.context = learner.to_json().into();
         }

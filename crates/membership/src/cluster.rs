@@ -67,7 +67,8 @@ impl Downgrade {
     /// [`Malformed`], also if the downgrade is enabled and its target is not a version.
     pub fn from_json(text: &[u8]) -> Result<Self, Malformed> {
         let fields = Fields::parse("downgrade", text)?;
-        let (target, is_enabled) = (fields.string("target-version")?, fields.boolean("enabled")?);
+        let target = fields.string("target-version")?;
+        let is_enabled = fields.boolean("enabled")?;
         let downgrade = Self { target, is_enabled };
         if downgrade.is_enabled && downgrade.target_version().is_none() {
             return Err(Malformed::new("downgrade", "the target is not a version"));

@@ -233,11 +233,13 @@ pub fn check_equivalent_urls(
     let resolved = |urls: &[Url]| -> Result<Vec<Url>, String> {
         urls.iter().map(|url| resolved(url, resolve)).collect()
     };
-    let (one, other) = (sorted(&resolved(one)?), sorted(&resolved(other)?));
+    let one = sorted(&resolved(one)?);
+    let other = sorted(&resolved(other)?);
     match different(&one, &other) {
         None => Ok(()),
         Some((one, other)) => {
-            let (one, other) = (quote(one.to_string()), quote(other.to_string()));
+            let one = quote(one.to_string());
+            let other = quote(other.to_string());
             Err(format!("resolved urls: {one} != {other}"))
         }
     }
@@ -246,7 +248,8 @@ pub fn check_equivalent_urls(
 /// Describes, in Go etcd's wording, how a member's advertised URLs differ from its listed ones.
 fn mismatch(name: &str, advertised: &[Url], listed: &[Url], reason: &str) -> String {
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect::<BTreeSet<_>>();
-    let (listed, wanted) = (texts(listed), texts(advertised));
+    let listed = texts(listed);
+    let wanted = texts(advertised);
     let pairs = |urls: &mut dyn Iterator<Item = &String>| {
         urls.map(|url| format!("{name}={url}")).collect::<Vec<_>>().join(",")
     };
@@ -406,7 +409,8 @@ mod tests {
     #[test]
     fn names_are_resolved_only_where_texts_differ() {
         let urls = |texts: &[&str]| Url::parse_all(texts).unwrap();
-        let (one, two) = (urls(&["http://one:1"]), urls(&["http://two:1"]));
+        let one = urls(&["http://one:1"]);
+        let two = urls(&["http://two:1"]);
         assert_eq!(check_equivalent_urls(&one, &one, &no_names), Ok(()));
         assert_eq!(
             check_equivalent_urls(&one, &two, &no_names).unwrap_err(),

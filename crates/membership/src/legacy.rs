@@ -49,7 +49,8 @@ impl LegacyRequest {
     /// # Errors
     /// [`Malformed`] if it sets attributes or a version that cannot be parsed.
     pub fn of(request: &Request) -> Result<Self, Malformed> {
-        let (method, path) = (request.method(), request.path());
+        let method = request.method();
+        let path = request.path();
         if method != "PUT" {
             return Ok(Self::other(request));
         }

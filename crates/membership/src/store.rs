@@ -38,7 +38,8 @@ impl Store {
     /// from its raft snapshot and the log after it, and for recovery procedures that redefine the
     /// members.
     pub fn reset(&mut self, backend: &mut Backend, cluster: Cluster) {
-        let (old, new) = (self.cluster.contents(), cluster.contents());
+        let old = self.cluster.contents();
+        let new = cluster.contents();
         for id in old.members.keys().filter(|id| !new.members.contains_key(id)) {
             backend.delete(Bucket::Members, rows::key(*id));
         }

@@ -38,7 +38,8 @@ fn apply(
         Ok(request) => {
             if let Some(set) = request.cluster_member_attr_set {
                 let attributes = set.member_attributes.unwrap();
-                let (name, client_urls) = (attributes.name, attributes.client_urls);
+                let name = attributes.name;
+                let client_urls = attributes.client_urls;
                 let attributes = Attributes { name, client_urls };
                 assert!(store.set_attributes(backend, MemberId(set.member_id), attributes));
             }

@@ -345,7 +345,8 @@ fn parse_literal(host: &str) -> Result<String, ParseError> {
     check_port(port)?;
     let literal = &host[1..end];
     let (address, zone) = literal.split_at(literal.find("%25").unwrap_or(literal.len()));
-    let (address, zone) = (unescape(address, Component::Host)?, unescape(zone, Component::Zone)?);
+    let address = unescape(address, Component::Host)?;
+    let zone = unescape(zone, Component::Zone)?;
     match address.parse() {
         Ok(IpAddr::V6(_)) if zone != "%" => Ok(format!("[{address}{zone}]{port}")),
         Ok(IpAddr::V4(_)) if zone.is_empty() => Err("invalid IP-literal".to_owned()),

@@ -15,7 +15,8 @@ fn urls_are_parsed_printed_and_rejected_as_in_go() {
     let mut count = 0;
     for line in table.lines().filter(|line| !line.starts_with('#')) {
         let (given, expected) = line.split_once('\t').unwrap();
-        let (given, expected) = (text(given), text(expected));
+        let given = text(given);
+        let expected = text(expected);
         assert_eq!(printed(&given), expected, "{given}");
         if !expected.starts_with("refused") {
             assert_eq!(printed(&expected), expected, "a printed URL round-trips");

@@ -72,11 +72,13 @@ impl CompactionLog {
     /// A copy of the records logged so far.
     fn deleted(&self) -> impl Iterator<Item = (RecordKey, Digest)> + use<> {
         let bytes = locked(&self.deleted).bytes.clone();
-        let (mut position, mut main) = (0, 0);
+        let mut position = 0;
+        let mut main = 0;
         std::iter::from_fn(move || {
             let mut rest = &bytes[position..];
             main += varint::take(&mut rest).ok()? as i64;
-            let (sub, len) = (varint::take(&mut rest).ok()?, varint::take(&mut rest).ok()?);
+            let sub = varint::take(&mut rest).ok()?;
+            let len = varint::take(&mut rest).ok()?;
             let (crc, rest) = rest.split_first_chunk()?;
             position = bytes.len() - rest.len();
             let revision = Revision::new(main, (sub >> 1) as i64);

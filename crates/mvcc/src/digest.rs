@@ -27,7 +27,8 @@ impl ReadView {
     /// # Errors
     /// If the revision is compacted or in the future.
     pub fn visit_key_hashes(&self, revision: i64, visit: &mut dyn FnMut(&[u8], u64)) -> Result<()> {
-        let (at, mut bytes) = (self.read_at(revision)?, Vec::new());
+        let at = self.read_at(revision)?;
+        let mut bytes = Vec::new();
         self.index.visit(&KeyRange::All, at, Direction::Ascending, &mut |key, entry| {
             bytes.clear();
             key.write_range(0..key.len(), &mut bytes);
@@ -52,13 +53,15 @@ impl ReadView {
     ) -> Result<i64> {
         let at = self.read_at(revision)?;
         let [from, to] = [written.start, written.end].map(|main| Revision::new(main.max(0), 0));
-        let (mut cost, mut previous) = (0, from.main);
+        let mut cost = 0;
+        let mut previous = from.main;
         for stored in self.records.records(from, to) {
             let (key, bytes) = stored?;
             if cost >= bytes_max && key.revision.main > previous {
                 return Ok(key.revision.main);
             }
-            (cost, previous) = (cost + bytes.len() + RECORD_COST_BYTES, key.revision.main);
+            cost = cost + bytes.len() + RECORD_COST_BYTES;
+            previous = key.revision.main;
             let record = self.parse(key, &bytes)?;
             let live = self.index.get(record.key, at).filter(|_| !record.key.is_empty());
             if live.is_some_and(|entry| entry.revision == key.revision) {

@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn a_digest_hashes_like_its_record() {
-        let (mut direct, mut digested) = (Hasher::new(-1, 9, true), Hasher::new(-1, 9, true));
+        let mut direct = Hasher::new(-1, 9, true);
+        let mut digested = Hasher::new(-1, 9, true);
         for len in [0, 1, 4078, 4079, 4080, 20_000] {
             let key = RecordKey { revision: Revision::new(len, 1), tombstone: len == 1 };
             let value: Vec<u8> = (0..len).map(|at| at as u8).collect();

@@ -54,7 +54,8 @@ impl ReadView {
         drop(self.records);
         leases.sort_unstable_by_key(|(key, _)| *key);
         let mut leases = leases.into_iter().peekable();
-        let (mut frame, mut previous) = (Vec::new(), Vec::new());
+        let mut frame = Vec::new();
+        let mut previous = Vec::new();
         let written = self.index.visit_entries(&mut |key, entries| {
             while leases.next_if(|(leased, _)| *leased < key).is_some() {}
             let lease = leases.next_if(|(leased, _)| *leased == key).map(|(_, lease)| lease);
@@ -157,7 +158,8 @@ impl Load<'_> {
     ) -> Option<()> {
         while !rest.is_empty() {
             let (shared, suffix, mut entry, lease) = take_row(&mut rest)?;
-            let (replaced, revision) = (self.key.get(shared..)?, Some(entry.revision));
+            let replaced = self.key.get(shared..)?;
+            let revision = Some(entry.revision);
             let is_ordered = match order {
                 Order::Key => (replaced, self.previous) < (suffix, revision),
                 Order::Revision => self.newest < revision,
@@ -165,14 +167,16 @@ impl Load<'_> {
             is_ordered.then_some(())?;
             self.key.truncate(shared);
             self.key.extend_from_slice(suffix);
-            (self.previous, self.newest) = (revision, self.newest.max(revision));
+            self.previous = revision;
+            self.newest = self.newest.max(revision);
             if self.saved.removed().binary_search(&entry.revision).is_ok() {
                 continue;
             }
             if order == Order::Key && entry.is_live() && repeats_key(rest, self.key.len()) {
                 entry.may_have_lease = true;
             }
-            let (row, scan) = (Row { key: &self.key, entry, lease }, &mut self.scan);
+            let row = Row { key: &self.key, entry, lease };
+            let scan = &mut self.scan;
             // In the saved index, no earlier row of the key has a lease to be removed.
             if order == Order::Revision || lease.is_some() {
                 scan.set_lease(&row);
@@ -219,9 +223,13 @@ fn take_row<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8], Entry, LeaseId)
     let number = |rest: &mut &[u8]| {
         varint::take(rest).ok().filter(|number| *number < NUMBER_END).map(u64::cast_signed)
     };
-    let (shared, len) = (number(rest)? as usize, number(rest)? as usize);
+    let shared = number(rest)? as usize;
+    let len = number(rest)? as usize;
     let suffix = rest.split_off(..len)?;
-    let (main, sub, age, version) = (number(rest)?, number(rest)?, number(rest)?, number(rest)?);
+    let main = number(rest)?;
+    let sub = number(rest)?;
+    let age = number(rest)?;
+    let version = number(rest)?;
     let lease = LeaseId(varint::take(rest).ok()? as i64);
     let revision = Revision::new(main, sub >> 1);
     if sub & 1 == 1 {

@@ -60,7 +60,8 @@ impl Store {
         state: &Committed,
         mut emit: impl FnMut(IndexBatch, u64),
     ) -> backend::Result<Scanned> {
-        let (mut scan, mut bytes) = (Scan::default(), 0);
+        let mut scan = Scan::default();
+        let mut bytes = 0;
         state.scan_records(|key, value| {
             scan.record(key, value).map_err(|expected| corrupted(state, key, expected, value))?;
             bytes += value.len() as u64;
@@ -171,7 +172,8 @@ impl Scan {
     }
 
     pub(crate) fn finish(self, state: &Committed) -> backend::Result<Scanned> {
-        let (finished, scheduled) = (read_marker(state, FINISHED)?, read_marker(state, SCHEDULED)?);
+        let finished = read_marker(state, FINISHED)?;
+        let scheduled = read_marker(state, SCHEDULED)?;
         let newest = self.last.map_or(NEVER_WRITTEN, |last| last.main.max(NEVER_WRITTEN));
         Ok(Scanned { finished, scheduled, newest, leases: self.leases })
     }

@@ -88,7 +88,8 @@ impl IndexSaver {
         if is_cancelled() {
             return Err(Error::Cancelled);
         }
-        let (read, leases) = (view.read.clone(), view.leases.clone());
+        let read = view.read.clone();
+        let leases = view.leases.clone();
         drop(view);
         let reserve = self.reserve.saturating_add(reserve);
         let estimate = read.live_key_bytes() + ROW_BYTES * read.live_keys() as u64;

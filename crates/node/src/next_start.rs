@@ -12,7 +12,8 @@ use wal::SegmentName;
 
 /// Why the next start would not find the member's log, given the cluster's version.
 pub fn wal_error(disk: &dyn Disk, paths: &Paths, version: Option<Version>) -> Option<String> {
-    let (dir, segments) = (paths.wal.display(), names(disk, &paths.wal, SegmentName::parse));
+    let dir = paths.wal.display();
+    let segments = names(disk, &paths.wal, SegmentName::parse);
     let (Some(oldest), Some(newest)) = (segments.first(), segments.last()) else {
         return Some(format!("{dir} has no WAL file"));
     };

@@ -40,7 +40,8 @@ impl PasswordService {
         caller: &Caller,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let (threads, connection) = (&self.threads, caller.connection);
+        let threads = &self.threads;
+        let connection = caller.connection;
         let permit = if let Some(permit) = threads.try_acquire(connection, 1) {
             permit
         } else if threads.waiters() >= QUEUED_MAX && threads.has_backlog(connection) {

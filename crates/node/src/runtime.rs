@@ -126,7 +126,8 @@ mod tests {
     fn work_that_follows_a_delivery_runs_on_the_same_thread() {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let tasks = runtime.block_on(async { TokioTasks::current() });
-        let ((sender, threads), same_tasks) = (sync_channel(2), tasks.clone());
+        let (sender, threads) = sync_channel(2);
+        let same_tasks = tasks.clone();
         tasks.spawn_blocking(Box::new(move || {
             sender.send(thread::current().id()).unwrap();
             let next: Work = Box::new(move || {

@@ -145,7 +145,8 @@ mod tests {
         assert!(loader.thread.is_some());
         let loaded = loader.finish(&backend).unwrap().store;
         for revision in [700, 1200, 1501] {
-            let (key, range_end) = ("0".into(), ":".into());
+            let key = "0".into();
+            let range_end = ":".into();
             let request = RangeRequest { key, range_end, revision, ..RangeRequest::default() };
             let read = |store: &Store| store.view(&backend).range(&request).unwrap();
             assert_eq!(read(&loaded).count, (revision - 1).min(1000));

@@ -135,8 +135,8 @@ impl TokenService {
                 Err(EtcdError::AuthFailed.into())
             };
         };
-        let (now, identity) =
-            (self.context.clock().wall(), Identity { user: login.user, revision: login.revision });
+        let now = self.context.clock().wall();
+        let identity = Identity { user: login.user, revision: login.revision };
         let signed = self.context.blocking(move || jwt.sign(now, &identity)).await;
         let signed = signed.ok_or(EtcdError::Stopped)?;
         signed.map_err(|error| Status::new(Code::Unknown, error.to_string()))

@@ -39,7 +39,8 @@ pub struct V2Service {
 
 impl V2Service {
     pub(crate) fn new(owners: &Owners, raft: &Arc<RaftClient>, disk: &DiskGuard) -> Self {
-        let (context, state) = (Arc::clone(&owners.context), Arc::clone(&owners.state));
+        let context = Arc::clone(&owners.context);
+        let state = Arc::clone(&owners.state);
         Self { context, state, raft: Arc::clone(raft), disk: disk.clone() }
     }
 

@@ -117,7 +117,9 @@ impl Database {
         mut visit: impl FnMut(RecordKey, &[u8]),
     ) -> Result<Summary> {
         let pages = self.state.pages();
-        let (mut hash, mut revision, mut done) = (0, 0, 0);
+        let mut hash = 0;
+        let mut revision = 0;
+        let mut done = 0;
         let mut footprints = Vec::new();
         for name in pages.bucket_names() {
             hash = crc32c::crc32c_append(hash, name);

@@ -44,12 +44,14 @@ impl RaftLog {
         let count = self.wal.entries.partition_point(|entry| entry.index <= index.get());
         let entries: Vec<Entry> = self.wal.entries.drain(..count).collect();
         let Some(last) = entries.last() else { return Ok(()) };
-        let (data, now) = (self.store.save().into_bytes(), RealClock::new().wall());
+        let data = self.store.save().into_bytes();
+        let now = RealClock::new().wall();
         let cluster = snapshot_data::decode(&data)?;
         let mut state = Replayed::at(&data, cluster, self.base.conf_state.clone(), now);
         entries.iter().try_for_each(|entry| state.entry(entry, membership::LEARNERS_MAX))?;
         self.store = std::mem::take(&mut *state.v2.lock());
-        (self.base.index, self.base.term) = (last.index, last.term);
+        self.base.index = last.index;
+        self.base.term = last.term;
         Ok(())
     }
 

@@ -10,13 +10,15 @@ fn entry(index: u64, term: u64, data: Bytes) -> Entry {
 }
 
 fn append(term: u64, log_term: u64, index: u64, entries: Vec<Entry>, commit: u64) -> Message {
-    let (from, to) = (1, 2);
+    let from = 1;
+    let to = 2;
     let message_type = MessageType::App;
     Message { message_type, to, from, term, log_term, index, entries, commit, ..Message::default() }
 }
 
 fn bytes_of(messages: &[Message]) -> Vec<u8> {
-    let (mut encoder, mut out) = (Encoder::default(), Chunks::default());
+    let mut encoder = Encoder::default();
+    let mut out = Chunks::default();
     let mut bytes = Vec::new();
     for message in messages {
         encoder.encode(message, &mut out);
@@ -46,7 +48,8 @@ fn decode(bytes: &[u8], mut size: impl FnMut() -> usize) -> Result<Vec<Message>,
 /// Appends as a leader sends them: mostly contiguous, sometimes rewound or in a new term, with link
 /// heartbeats in between.
 fn random_messages(rng: &mut SeededRng) -> Vec<Message> {
-    let (mut term, mut index) = (1 + rng.below(3), rng.below(5));
+    let mut term = 1 + rng.below(3);
+    let mut index = rng.below(5);
     let mut log_term = rng.below(term + 1);
     let count = 1 + rng.below(20);
     let message = |_| {

@@ -94,7 +94,9 @@ impl Pool {
         let timeout = if is_first { timeout.max(FIRST_DIAL_TIMEOUT) } else { timeout };
         // The semaphore is never closed.
         let permit = permits.acquire_owned().await;
-        let (pool, to, (sender, dialed)) = (Arc::clone(self), url.clone(), oneshot::channel());
+        let pool = Arc::clone(self);
+        let to = url.clone();
+        let (sender, dialed) = oneshot::channel();
         tokio::spawn(async move {
             let result = connect::http(&*pool.connector, &to, timeout).await;
             if let Err(Ok(connection)) = sender.send(result) {

@@ -343,7 +343,8 @@ mod tests {
     #[tokio::test]
     async fn flooding_peer_does_not_block_other_peers_or_proposals() {
         let (inbox, mut inbound) = Inbox::new();
-        let (flood, other) = (Credits::new(), Credits::new());
+        let flood = Credits::new();
+        let other = Credits::new();
         for _ in 0..limits::INBOUND_MESSAGES_MAX {
             inbox.push(message(MessageType::App), &flood).unwrap();
         }

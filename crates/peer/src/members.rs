@@ -102,7 +102,8 @@ impl Members {
         if let Some(remote) = remote {
             remote.stop();
         }
-        let (local, removed) = (self.shared.local, id);
+        let local = self.shared.local;
+        let removed = id;
         match peer {
             Some(peer) => {
                 peer.stop();

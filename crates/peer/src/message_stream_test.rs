@@ -73,7 +73,8 @@ fn corrupt_streams_never_panic() {
             let at = rng.below(bytes.len() as u64) as usize;
             bytes[at] ^= 1 << rng.below(8);
         }
-        let (mut decoder, mut input) = (Decoder::new(), Bytes::from(bytes));
+        let mut decoder = Decoder::new();
+        let mut input = Bytes::from(bytes);
         while let Ok(Some(_)) = decoder.decode(&mut input) {}
     }
 }

@@ -35,7 +35,9 @@ pub(crate) struct SnapshotMetrics {
 
 impl Metrics {
     pub(crate) fn new(registry: &Registry) -> Self {
-        let (pair, to, from) = (&["Local", "Remote"][..], &["To"][..], &["From"][..]);
+        let pair = &["Local", "Remote"][..];
+        let to = &["To"][..];
+        let from = &["From"][..];
         Self {
             active_peers: registry.gauges(
                 "etcd_network_active_peers",

@@ -60,7 +60,8 @@ async fn work(peer_status: Arc<PeerStatus>, queue: Arc<Queue>) {
         let bytes = Bytes::from(message.encode_to_vec());
         let size = bytes.len();
         let is_snapshot = message.message_type == MessageType::Snap;
-        let (shared, inbox) = (&peer_status.shared, &peer_status.shared.inbox);
+        let shared = &peer_status.shared;
+        let inbox = &peer_status.shared.inbox;
         let timed = shared.statistics_for(&message).map(|statistics| (statistics, shared.now()));
         match post(&peer_status, &mut cached, bytes).await {
             Ok(()) => {

@@ -62,7 +62,9 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, route: Route) {
     let mut probes = tokio::time::interval(PROBE_INTERVAL);
     probes.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut next_report = Box::pin(tokio::time::sleep(REPORT_INTERVAL_UNHEALTHY));
-    let (mut state, mut cached, mut picked) = (State::default(), CachedConnection::default(), 0);
+    let mut state = State::default();
+    let mut cached = CachedConnection::default();
+    let mut picked = 0;
     loop {
         tokio::select! {
             _ = probes.tick() => {

@@ -85,7 +85,8 @@ enum ReadError {
 pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
     let failure = |action| Failure { source: kind.name(), action };
     let shared = &peer_status.shared;
-    let (mut next_dial, mut interval) = (tokio::time::sleep(Duration::ZERO), REDIAL_INTERVAL);
+    let mut next_dial = tokio::time::sleep(Duration::ZERO);
+    let mut interval = REDIAL_INTERVAL;
     let mut closed: Option<ClosedStream> = None;
     loop {
         // Until a restarted peer has this stream, it sends through its pipeline, which overflows.
@@ -98,7 +99,8 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
             () = peer_is_back => {}
         }
         let dialed_at = shared.now();
-        (next_dial, interval) = (tokio::time::sleep(interval), REDIAL_INTERVAL.min(2 * interval));
+        next_dial = tokio::time::sleep(interval);
+        interval = REDIAL_INTERVAL.min(2 * interval);
         let dialing = dial(&peer_status, kind);
         let dialed = match &closed {
             Some(closed) => closed.report_if_overdue(&peer_status, dialing).await,
@@ -189,7 +191,8 @@ async fn dial_url(
             Err(DialError::Removed)
         }
         StatusCode::NOT_FOUND => {
-            let (peer, local) = (peer_status.id.to_string(), shared.local.to_string());
+            let peer = peer_status.id.to_string();
+            let local = shared.local.to_string();
             Err(DialError::Unknown { peer, local })
         }
         StatusCode::PRECONDITION_FAILED => {
@@ -257,14 +260,17 @@ impl Decoder {
 async fn read(peer_status: &PeerStatus, kind: StreamKind, mut stream: Stream) -> ReadError {
     let mut decoder = Decoder::new(peer_status, kind);
     let half = peer_status.shared.read_timeout / 2;
-    let (mut silent_halves, mut replacement) = (0, None);
+    let mut silent_halves = 0;
+    let mut replacement = None;
     loop {
         let frame = tokio::select! {
             biased;
             frame = stream.body.frame() => frame,
             opened = opened(&mut replacement) => {
-                (stream, replacement) = (opened, None);
-                (decoder, silent_halves) = (Decoder::new(peer_status, kind), 0);
+                stream = opened;
+                replacement = None;
+                decoder = Decoder::new(peer_status, kind);
+                silent_halves = 0;
                 continue;
             }
             () = tokio::time::sleep(half) => {
@@ -338,7 +344,8 @@ fn deliver(peer_status: &PeerStatus, message: Message) -> Result<(), ReadError> 
         return Ok(());
     }
     let shared = &peer_status.shared;
-    let (kind, from) = (message.message_type, message.from);
+    let kind = message.message_type;
+    let from = message.from;
     if shared.admit(&message).is_err() {
         return Ok(());
     }

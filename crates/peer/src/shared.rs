@@ -126,7 +126,8 @@ impl Shared {
     /// Checks that a message is addressed to this member and is not from a removed one, and counts
     /// it as received.
     pub(crate) fn admit(&self, message: &Message) -> Result<(), Forbidden> {
-        let (from, to) = (MemberId(message.from), MemberId(message.to));
+        let from = MemberId(message.from);
+        let to = MemberId(message.to);
         if self.is_removed(from) {
             tracing::warn!(
                 "local-member-id" = %self.local,

@@ -187,7 +187,8 @@ impl Progress {
 
 /// Returns when the transfer has stalled.
 async fn watchdog(progress: &Progress, stall_timeout: Duration) -> SendError {
-    let (mut before, mut idle) = (0, Duration::ZERO);
+    let mut before = 0;
+    let mut idle = Duration::ZERO;
     let step = stall_timeout / 30;
     loop {
         tokio::time::sleep(step).await;

@@ -140,7 +140,8 @@ impl Statistics {
     }
 
     pub(crate) fn record_sent(&self, to: MemberId, began: Monotonic, now: Monotonic, bytes: usize) {
-        let (mut state, latency) = (self.state(), now.since(began));
+        let mut state = self.state();
+        let latency = now.since(began);
         state.sent.record(now, bytes);
         let follower = state.followers.entry(to).or_default();
         let is_first = follower.successes == 0;
@@ -167,7 +168,8 @@ mod tests {
 
     #[test]
     fn latencies_accumulate_and_rates_expire() {
-        let (statistics, follower) = (Statistics::default(), MemberId(2));
+        let statistics = Statistics::default();
+        let follower = MemberId(2);
         let at = |millis: u64| Monotonic(millis * 1_000_000);
         statistics.record_sent(follower, at(0), at(250), 100);
         statistics.record_sent(follower, at(0), at(750), 200);

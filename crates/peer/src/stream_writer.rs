@@ -209,7 +209,8 @@ impl StreamBody {
         let Some(statistics) = shared.statistics_for(message) else {
             return self.encoder.encode(message, &mut self.out);
         };
-        let (began, before) = (shared.now(), self.out.len());
+        let began = shared.now();
+        let before = self.out.len();
         self.encoder.encode(message, &mut self.out);
         statistics.record_sent(*id, began, shared.now(), self.out.len() - before);
     }

@@ -117,7 +117,8 @@ pub fn is_read_only<'a>(op: impl Into<Op<'a>>) -> bool {
 /// Unlike in Go, neither does one with only compares, because nothing in it requests
 /// serializability.
 pub fn is_serializable<'a>(op: impl Into<Op<'a>>) -> bool {
-    let (mut transactions, mut ranges) = (0, 0);
+    let mut transactions = 0;
+    let mut ranges = 0;
     let is_plain = steps(op).all(|step| match step {
         Step::Access(Access { kind: Kind::Range(range), .. }) => {
             ranges += 1;

@@ -274,7 +274,9 @@ mod tests {
         let mut checked = 0;
         for row in rows {
             let columns: Vec<&str> = row.split('\t').collect();
-            let (number, text, last_version) = (columns[1], columns[2], columns[6]);
+            let number = columns[1];
+            let text = columns[2];
+            let last_version = columns[6];
             if PLACEHOLDERS.contains(&text) || !last_version.is_empty() {
                 continue;
             }

@@ -15,7 +15,9 @@ const EMPTY_SNAPSHOT: &[u8] = &[0x4a, 0x0a, 0x12, 0x08, 0x0a, 0x02, 0x28, 0, 0x1
 fn rows(version: &str) -> impl Iterator<Item = (&'static str, Bytes)> {
     include_str!("../testdata/golden.tsv").lines().skip(1).filter_map(move |line| {
         let mut columns = line.split('\t');
-        let (of, kind, hex) = (columns.next()?, columns.next()?, columns.next()?);
+        let of = columns.next()?;
+        let kind = columns.next()?;
+        let hex = columns.next()?;
         (of == version).then(|| (kind, Bytes::from(unhex(hex))))
     })
 }

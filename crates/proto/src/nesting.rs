@@ -76,7 +76,9 @@ const fn row(package: &str, name: &str) -> usize {
 
 /// Whether `full` is `package.name`.
 const fn is_full_name(full: &str, package: &str, name: &str) -> bool {
-    let (full, package, name) = (full.as_bytes(), package.as_bytes(), name.as_bytes());
+    let full = full.as_bytes();
+    let package = package.as_bytes();
+    let name = name.as_bytes();
     if full.len() != package.len() + 1 + name.len() {
         return false;
     }
@@ -147,7 +149,8 @@ fn renumber_mismatched(bytes: &[u8], row: usize) -> Option<Bytes> {
     let mut scan = Scan { bytes, at: 0 };
     let mut levels = vec![Level { row: Some(row), end: bytes.len() }];
     while let Some(level) = levels.last() {
-        let (row, end) = (level.row, level.end);
+        let row = level.row;
+        let end = level.end;
         if scan.at == end {
             levels.pop();
             continue;

@@ -136,12 +136,14 @@ fn depth_check_accepts_everything_the_decoder_accepts() {
 
 fn txn_request(random: &mut Random, depth: u32) -> TxnRequest {
     let ops = |random: &mut Random| random.list(|random| request_op(random, depth));
-    let (success, failure) = (ops(random), ops(random));
+    let success = ops(random);
+    let failure = ops(random);
     TxnRequest { compare: random.list(compare), success, failure }
 }
 
 fn request_op(random: &mut Random, depth: u32) -> RequestOp {
-    let (key, range_end) = (random.bytes(), random.bytes());
+    let key = random.bytes();
+    let range_end = random.bytes();
     let request = match random.below(6) {
         0 => None,
         1 if depth < 3 => Some(Request::RequestTxn(txn_request(random, depth + 1))),

@@ -166,7 +166,8 @@ mod tests {
         {
             assert_eq!((subject.name(), Subject::parse(name)), (name, Some(subject)));
         }
-        let (cluster, text) = (OtherCluster(0xab), "another cluster responds, ab");
+        let cluster = OtherCluster(0xab);
+        let text = "another cluster responds, ab";
         assert_eq!((&*cluster.to_string(), OtherCluster::parse(text)), (text, Some(cluster)));
         assert_eq!(OtherCluster::parse("another member responds, ab"), None);
         for (can_sign, text) in [
@@ -178,8 +179,8 @@ mod tests {
             assert_eq!((&*jwt.to_string(), JwtSetting::parse(text)), (text, Some(jwt)));
         }
         assert_eq!(JwtSetting::parse("simple with --auth-token-ttl=300"), None);
-        let (ca, text) =
-            (CaName { side: "peer", generation: 2, id: "ab" }, "CN=oxetcd peer CA 2 ab");
+        let ca = CaName { side: "peer", generation: 2, id: "ab" };
+        let text = "CN=oxetcd peer CA 2 ab";
         assert_eq!((&*format!("CN={ca}"), CaName::of_subject(text)), (text, Some(ca)));
     }
 }

@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn encoding_matches_prost_and_round_trips() {
         for value in (0..64).flat_map(|bit| [(1 << bit) - 1, 1 << bit]).chain([u64::MAX]) {
-            let (mut encoded, mut expected) = (Vec::new(), Vec::new());
+            let mut encoded = Vec::new();
+            let mut expected = Vec::new();
             put(&mut encoded, value);
             prost::encoding::encode_varint(value, &mut expected);
             assert_eq!((&encoded, len(value)), (&expected, expected.len()));

@@ -19,7 +19,8 @@ pub fn message(m: &Message) -> String {
 }
 
 fn indented_message(indent: &str, m: &Message) -> String {
-    let (from, to) = (target(MemberId(m.from)), target(MemberId(m.to)));
+    let from = target(MemberId(m.from));
+    let to = target(MemberId(m.to));
     let mut out = format!(
         "{indent}{from}->{to} {} Term:{} Log:{}/{}",
         m.message_type, m.term, m.log_term, m.index

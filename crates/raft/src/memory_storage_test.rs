@@ -18,7 +18,9 @@ fn entries(from: u64, terms: &[u64]) -> Vec<Entry> {
 fn random_appends_truncations_and_compactions_match_a_list() {
     for seed in 0..100 {
         let mut rng = SeededRng::new(seed);
-        let (mut storage, mut list, mut start) = (MemoryStorage::new(), entries(0, &[0]), 0_u64);
+        let mut storage = MemoryStorage::new();
+        let mut list = entries(0, &[0]);
+        let mut start = 0_u64;
         let mut term = 1;
         for _ in 0..60 {
             let last = list.last().unwrap().index;
@@ -49,7 +51,8 @@ fn random_appends_truncations_and_compactions_match_a_list() {
 }
 
 fn check(storage: &MemoryStorage, list: &[Entry], seed: u64) {
-    let (first, last) = (list[0].index, list[list.len() - 1].index);
+    let first = list[0].index;
+    let last = list[list.len() - 1].index;
     assert_eq!((storage.first_index().0, storage.last_index().0), (first + 1, last), "seed {seed}");
     for entry in list {
         assert_eq!(storage.term(Index(entry.index)), Ok(Term(entry.term)), "seed {seed}");

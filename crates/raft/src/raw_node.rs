@@ -278,7 +278,8 @@ impl<S: Storage> RawNode<S> {
             self.previous_soft_state = soft_state;
             ready.soft_state = Some(soft_state);
         }
-        let (now, before) = (self.raft.hard_state(), self.previous_hard_state);
+        let now = self.raft.hard_state();
+        let before = self.previous_hard_state;
         ready.must_sync = (now.term, now.vote) != (before.term, before.vote);
         if now != before && !now.is_empty() {
             self.previous_hard_state = now;

@@ -381,7 +381,8 @@ fn heartbeat_past_the_log_returns_log_lost_and_sends_no_response() {
     let mut node = member(1, &[1, 2, 3], |_| {});
     let heartbeat = message(MessageType::Heartbeat, 2, 1, 2);
     let lost = node.step(Message { commit: START + 5, ..heartbeat }).unwrap_err();
-    let (commit, last) = (Index(START + 5), Index(START));
+    let commit = Index(START + 5);
+    let last = Index(START);
     assert_eq!(lost, Error::LogLost { commit, last });
     assert_eq!(
         lost.to_string(),

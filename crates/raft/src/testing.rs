@@ -114,7 +114,8 @@ pub(crate) fn do_append(node: &mut RawNode<MemoryStorage>, job: StorageAppend) -
 pub(crate) fn elect(node: &mut RawNode<MemoryStorage>, voter: u64) -> Term {
     node.campaign();
     work(node);
-    let (id, term) = (node.status().id.0, node.term());
+    let id = node.status().id.0;
+    let term = node.term();
     node.step(message(MessageType::VoteResp, voter, id, term.0)).unwrap();
     assert!(node.status().is_leader());
     term
@@ -122,7 +123,8 @@ pub(crate) fn elect(node: &mut RawNode<MemoryStorage>, voter: u64) -> Term {
 
 /// Steps a `MsgAppResp` that acknowledges all entries up to `index`.
 pub(crate) fn acknowledge(node: &mut RawNode<MemoryStorage>, from: u64, index: u64) {
-    let (id, term) = (node.status().id.0, node.term().0);
+    let id = node.status().id.0;
+    let term = node.term().0;
     let response = message(MessageType::AppResp, from, id, term);
     node.step(Message { index, ..response }).unwrap();
 }

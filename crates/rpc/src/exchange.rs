@@ -53,8 +53,8 @@ impl GrpcExchange {
         inbox: Inbox,
         head: &CallHead<'_>,
     ) -> Self {
-        let (timeout, go_call) =
-            (head.timeout, method.as_ref().ok().copied().filter(|_| head.is_go_client));
+        let timeout = head.timeout;
+        let go_call = method.as_ref().ok().copied().filter(|_| head.is_go_client);
         let state = method.map_or_else(State::Refused, |method| State::Receiving(method, None));
         Self {
             scope,

@@ -120,7 +120,8 @@ impl Session {
 /// The caller of a call, unless it is the same as the connection's `latest`.
 fn changed_caller(latest: &Caller, remote: &Remote, head: &CallHead<'_>) -> Option<Caller> {
     let common_name = remote.user(head.is_forwarded);
-    let (token, requires_leader) = (head.token(), head.requires_leader());
+    let token = head.token();
+    let requires_leader = head.requires_leader();
     let known = (latest.token.as_deref(), latest.requires_leader, latest.common_name.as_ref());
     let client_api = head.client_api.unwrap_or_default();
     let is_changed =
@@ -146,7 +147,8 @@ mod tests {
 
     #[test]
     fn connection_id_survives_changes_of_metadata() {
-        let (remote, connection) = (Remote::new("@"), Some(ConnectionId::unique()));
+        let remote = Remote::new("@");
+        let connection = Some(ConnectionId::unique());
         let mut caller = Caller { connection, ..Caller::default() };
         for (name, value) in [("token", "a"), ("token", "b"), ("hasleader", "true")] {
             let headers = [

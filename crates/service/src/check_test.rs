@@ -86,7 +86,8 @@ fn put_that_keeps_value_or_lease_of_a_deleted_key_is_rejected() {
         let put = PutRequest { key: "b".into(), ignore_value, ignore_lease, ..Default::default() };
         RequestOp { request: Some(Request::RequestPut(put)) }
     };
-    let (keeps, all) = (|| keeping(true, false), || delete_op("a", "\0"));
+    let keeps = || keeping(true, false);
+    let all = || delete_op("a", "\0");
     let refused = Err(EtcdError::KeyNotFound);
     let cases = [
         (vec![all(), keeps()], refused),

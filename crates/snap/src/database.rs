@@ -125,7 +125,9 @@ impl Snapshots {
         let receipts = self.receipts(|at| at == index)?;
         let Some(receipt) = receipts.first() else { return Ok(()) };
         let file = self.disk.open(path, OpenMode::Read).context("open", path)?;
-        let (mut buffer, mut offset, mut crc) = (vec![0; READ_BYTES], 0, 0);
+        let mut buffer = vec![0; READ_BYTES];
+        let mut offset = 0;
+        let mut crc = 0;
         while let len @ 1.. = file.read_at(&mut buffer, offset).context("read", path)? {
             crc = crc32c::crc32c_append(crc, &buffer[..len]);
             offset += len as u64;

@@ -35,7 +35,8 @@ pub(crate) fn decode(path: &Path, bytes: Bytes) -> Result<Snapshot> {
     }
     let crc = crc32c::crc32c(&file.data);
     if crc != file.crc {
-        let (expected, found) = (format!("crc {:08x}", file.crc), format!("crc {crc:08x}"));
+        let expected = format!("crc {:08x}", file.crc);
+        let found = format!("crc {crc:08x}");
         return Err(Error::corrupted(path, expected, found));
     }
     Snapshot::decode(file.data)

@@ -185,8 +185,8 @@ fn responds(address: &str) -> Probe {
 /// Half-closes a new connection, and returns the first bytes of the response. Only a running
 /// process reacts to that, with or without TLS.
 async fn half_close(address: &str, lookup_timeout: Duration) -> io::Result<Vec<u8>> {
-    let (mut stream, mut response) =
-        (dial(address, lookup_timeout).await?, Vec::with_capacity(256));
+    let mut stream = dial(address, lookup_timeout).await?;
+    let mut response = Vec::with_capacity(256);
     stream.shutdown().await?;
     stream.read_buf(&mut response).await?;
     Ok(response)

@@ -92,7 +92,8 @@ async fn check_addresses(
         return Err(Error::Address(format!("failed to resolve listen host: {host}")));
     };
     for endpoint in endpoints {
-        let (address, target) = (endpoint.address(), &endpoint.target);
+        let address = endpoint.address();
+        let target = &endpoint.target;
         let unresolved = |_| Error::Address(format!("failed to resolve endpoint host: {target}"));
         let found = dns.resolve(&address).await.map_err(unresolved)?;
         if let Some(found) = found.iter().find(|found| own.iter().any(|own| reaches(found, own))) {

@@ -169,7 +169,8 @@ impl Acceptor {
             return Err(Failure::Refused(reason));
         }
         if let Some(verifier) = &attempt.verifier {
-            let (presented, roots) = (verifier.presented(), verifier.roots());
+            let presented = verifier.presented();
+            let roots = verifier.roots();
             self.context.close_on_revocation(stream.get_mut().0, attempt.remote, presented, roots);
         }
         let leaf = attempt.presented().first();

@@ -44,7 +44,8 @@ pub fn self_signed(
             "selfSignedCertValidity is invalid,it should be greater than 0".into(),
         ));
     }
-    let (cert_file, key_file) = (dir.join(CERT_FILE), dir.join(KEY_FILE));
+    let cert_file = dir.join(CERT_FILE);
+    let key_file = dir.join(KEY_FILE);
     if !exists(disk, &cert_file)? || !exists(disk, &key_file)? {
         create(disk, clock, dir, hosts, years)?;
     } else if let Ok((leaf, _)) = pem_file::chain(&reload::read(disk, &cert_file)?)
@@ -111,7 +112,8 @@ fn create(
         "automatically generate certificates"
     );
     disk.create_dir_all(dir).map_err(Error::io("mkdir", dir))?;
-    let (cert_file, key_file) = (dir.join(CERT_FILE), dir.join(KEY_FILE));
+    let cert_file = dir.join(CERT_FILE);
+    let key_file = dir.join(KEY_FILE);
     // Both are staged first, so that a full disk leaves the old pair.
     let staged = [
         ("key", stage(disk, &key_file, &key)?, &key_file),
@@ -178,9 +180,11 @@ mod tests {
 
     #[test]
     fn start_after_a_crash_at_any_point_has_a_matching_pair() {
-        let (dir, clock) = (Path::new("/data/fixtures/peer"), RealClock::new());
+        let dir = Path::new("/data/fixtures/peer");
+        let clock = RealClock::new();
         let start = |disk: &SimDisk| self_signed(disk, &clock, dir, &[], 1).unwrap();
-        let (disk, mut rng) = (SimDisk::new(), SeededRng::new(1));
+        let disk = SimDisk::new();
+        let mut rng = SeededRng::new(1);
         start(&disk);
         // The second start replaces a certificate whose key is gone.
         disk.remove_file(&dir.join("key.pem")).unwrap();

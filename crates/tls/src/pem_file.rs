@@ -147,7 +147,8 @@ pub fn private_key(file: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
 /// As in Go etcd, every block must be a certificate. At least one must be usable. One with an
 /// unusable key verifies nothing, but is returned so that a refused handshake can name it.
 pub fn roots(file: &[u8]) -> Result<(Vec<Certificate>, Vec<String>), String> {
-    let (mut roots, mut unusable) = (Vec::new(), Vec::new());
+    let mut roots = Vec::new();
+    let mut unusable = Vec::new();
     for (block, number) in blocks(file)?.iter().zip(1..) {
         match Certificate::parse(&block.der) {
             Ok(root) => {

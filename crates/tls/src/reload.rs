@@ -86,7 +86,9 @@ impl<T, const N: usize> Reloading<T, N> {
         match parsed {
             Ok(value) => {
                 tracing::info!(%path, "reloaded TLS file");
-                (state.last_good, state.failure, state.warned_at) = (Arc::new(value), None, None);
+                state.last_good = Arc::new(value);
+                state.failure = None;
+                state.warned_at = None;
             }
             Err(error) => {
                 let error = error.to_string();

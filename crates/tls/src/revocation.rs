@@ -106,7 +106,8 @@ impl Context {
     /// Blocks on the file system.
     fn close_revoked(&self) {
         let Some(file) = &self.crl else { return };
-        let ((list, _), roots) = (file.reload(&*self.disk), self.trusted_roots());
+        let (list, _) = file.reload(&*self.disk);
+        let roots = self.trusted_roots();
         let is_retired = |ca: &Certificate| {
             list.contains(ca) && roots.iter().all(|root| root.raw_subject() != ca.raw_subject())
         };

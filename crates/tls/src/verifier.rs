@@ -52,7 +52,8 @@ impl Verifier {
     }
 
     fn new(context: &Arc<Context>, roots: Option<Arc<Vec<Certificate>>>) -> Self {
-        let (presented, refusal) = (OnceLock::new(), OnceLock::new());
+        let presented = OnceLock::new();
+        let refusal = OnceLock::new();
         Self { context: context.clone(), host: None, roots, hints: Vec::new(), presented, refusal }
     }
 

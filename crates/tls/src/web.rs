@@ -96,8 +96,8 @@ impl ServerCertVerifier for WebTrust {
         _ocsp: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (leaf, others) =
-            (parse(leaf)?, others.iter().map(parse).collect::<Result<Vec<_>, _>>()?);
+        let leaf = parse(leaf)?;
+        let others = others.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         leaf.key().check_usable().map_err(refuse)?;
         if !self.insecure_skip_verify {
             leaf.check_host(&host.to_str()).map_err(refuse)?;
@@ -132,7 +132,8 @@ impl ServerCertVerifier for WebTrust {
         leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let (leaf, algorithms) = (parse(leaf)?, &self.provider.signature_verification_algorithms);
+        let leaf = parse(leaf)?;
+        let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls13_signature_with_raw_key(
             message,
             &leaf.key().spki.as_slice().into(),

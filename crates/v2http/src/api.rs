@@ -76,7 +76,8 @@ impl<S: Service> V2Api<S> {
         {
             return failure.into_reply();
         }
-        let (store, method) = (&self.auth, &head.method);
+        let store = &self.auth;
+        let method = &head.method;
         let result = match &route {
             Route::Moved(path) => return reply::moved(head, path),
             Route::NotFound => return reply::text(StatusCode::NOT_FOUND, "404 page not found"),

@@ -62,13 +62,17 @@ struct LeaderStats {
 
 impl Stats {
     pub(crate) fn new(node: Node, name: String, transport: Arc<Statistics>) -> Self {
-        let (started, started_wall) = (node.now(), node.v2().now());
+        let started = node.now();
+        let started_wall = node.v2().now();
         Self { node, name, transport, started, started_wall }
     }
 
     pub(crate) fn member(&self) -> Reply {
-        let (id, leadership, now) = (self.node.ids().1, self.node.leadership(), self.node.now());
-        let (received, sent) = (self.transport.received(now), self.transport.sent(now));
+        let id = self.node.ids().1;
+        let leadership = self.node.leadership();
+        let now = self.node.now();
+        let received = self.transport.received(now);
+        let sent = self.transport.sent(now);
         let has_leader = leadership.leader.get() != 0;
         respond(&MemberStats {
             name: &self.name,
@@ -93,7 +97,8 @@ impl Stats {
         if !self.node.raft().is_leader {
             return Failure::Http(StatusCode::FORBIDDEN, "not current leader".into()).into_reply();
         }
-        let (id, view) = (self.node.ids().1, self.node.view());
+        let id = self.node.ids().1;
+        let view = self.node.view();
         let followers = view.cluster.members().map(|member| member.id).filter(|other| *other != id);
         let followers =
             followers.map(|id| (id.to_string(), follower(&self.transport.follower(id))));

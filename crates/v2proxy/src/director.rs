@@ -83,7 +83,8 @@ impl Endpoint {
                 .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
                 .build(Target(Arc::new((director.dialer.clone(), url.clone(), member))))
         };
-        let (probes, probed) = (pool(None), url.clone());
+        let probes = pool(None);
+        let probed = url.clone();
         let member =
             director.monitor.add(url.to_string(), Box::new(move || responds(&probes, &probed)));
         let client = pool(Some(Arc::clone(&member)));

@@ -50,7 +50,8 @@ impl Refresher {
     /// `dialer` dials peers, at first those at `peer_urls`.
     #[must_use]
     pub fn new(proxy: &Proxy, dialer: Dialer, file: ClusterFile, peer_urls: Vec<String>) -> Self {
-        let (director, client) = (Arc::clone(&proxy.director), Client::new(Arc::new(dialer)));
+        let director = Arc::clone(&proxy.director);
+        let client = Client::new(Arc::new(dialer));
         Self { director, client, file, peer_urls, is_stored: false, has_endpoints: false }
     }
 

@@ -92,7 +92,8 @@ impl Proxy {
     }
 
     async fn forward(&self, head: &Parts, body: &Bytes) -> Response<ResponseBody> {
-        let (method, started) = (head.method.as_str(), Instant::now());
+        let method = head.method.as_str();
+        let started = Instant::now();
         let count_drop = |cause| self.metrics.dropped.with(&[method, cause]).inc();
         let endpoints = self.director.available();
         if endpoints.is_empty() {

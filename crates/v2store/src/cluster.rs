@@ -103,7 +103,8 @@ impl Store {
 
     /// Records the removal of a member, which takes two indexes.
     pub fn remove_member(&mut self, id: MemberId) {
-        let (method, path) = (Method::Delete, format!("/0/members/{id}"));
+        let method = Method::Delete;
+        let path = format!("/0/members/{id}");
         self.record_change(&Request { method, path, recursive: true, ..Request::default() });
         self.mark_removed(id);
     }
@@ -162,7 +163,8 @@ impl Store {
     }
 
     fn put_raft_attributes(&mut self, member: &Member, exists: bool) {
-        let (peer_urls, is_learner) = (Some(member.peer_urls.clone()), member.is_learner);
+        let peer_urls = Some(member.peer_urls.clone());
+        let is_learner = member.is_learner;
         let value = compact(&RaftAttributes { peer_urls, is_learner });
         self.put(format!("/0/members/{}/raftAttributes", member.id), value, Some(exists));
     }

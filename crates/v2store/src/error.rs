@@ -90,7 +90,9 @@ impl Error {
     /// The body of the error response, without a final newline.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let (code, message, index) = (self.code as u16, self.code.message(), self.index);
+        let code = self.code as u16;
+        let message = self.code.message();
+        let index = self.index;
         let cause = match self.cause.as_str() {
             "" => String::new(),
             cause => format!(r#""cause":{},"#, string(cause)),

@@ -135,7 +135,8 @@ impl Store {
         let path = path::clean(path);
         let node = self.find(&path).map(|entry| entry.listing(&path, recursive, now));
         self.stats.count(Action::Get, node.as_ref().err());
-        let (action, etcd_index) = (Action::Get, self.index);
+        let action = Action::Get;
+        let etcd_index = self.index;
         Ok(Event { action, node: node?, prev_node: None, etcd_index, refresh: false })
     }
 
@@ -251,8 +252,10 @@ impl Store {
         let removed = self.root.remove(path)?;
         let etcd_index = self.next_index();
         let mut node = Node::default();
-        (node.key, node.dir) = (path.to_owned(), removed.is_dir());
-        (node.modified_index, node.created_index) = (etcd_index, removed.created);
+        node.key = path.to_owned();
+        node.dir = removed.is_dir();
+        node.modified_index = etcd_index;
+        node.created_index = removed.created;
         let prev_node = Some(removed.node(path, now));
         let event = Arc::new(Event { action, node, prev_node, etcd_index, refresh: false });
         // As in Go etcd, a stream that watches `path` itself receives the event twice.

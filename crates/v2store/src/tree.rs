@@ -52,7 +52,8 @@ impl Entry {
 
     /// Looks up the entry at `path` below this one.
     pub(crate) fn find<'a>(&self, path: &'a str) -> Result<&Self, Miss<'a>> {
-        let (mut entry, mut at) = (self, "/");
+        let mut entry = self;
+        let mut at = "/";
         for (name, next) in path::steps(path) {
             let children = entry.children.as_ref().ok_or((Code::NotDir, at))?;
             entry = children.get(name).ok_or((Code::KeyNotFound, next))?;

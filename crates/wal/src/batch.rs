@@ -48,7 +48,9 @@ enum Piece {
 impl Batch {
     /// Creates an empty batch that continues from the running CRC `crc`.
     pub(crate) fn new(crc: u32) -> Self {
-        let (copied, pieces, scratch) = (Vec::new(), Vec::new(), Vec::new());
+        let copied = Vec::new();
+        let pieces = Vec::new();
+        let scratch = Vec::new();
         Self { crc, len: 0, copied, unsealed: 0, pieces, scratch }
     }
 

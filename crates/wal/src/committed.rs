@@ -96,7 +96,8 @@ impl CommittedReader {
 
     fn remember(&mut self, point: SeekPoint) {
         let is_far = |last: &SeekPoint| {
-            let (from, to) = (last.position, point.position);
+            let from = last.position;
+            let to = point.position;
             (to.sequence, to.offset) >= (from.sequence, from.offset + SEEK_POINT_BYTES)
         };
         if self.points.back().is_none_or(is_far) {

@@ -92,7 +92,8 @@ pub(crate) struct OffsetCheck {
 impl OffsetCheck {
     /// Checks the offsets up to the end of the record that was just read.
     pub(crate) fn pass(&mut self, records: &Records) {
-        let (at, crc) = (records.end(), records.crc());
+        let at = records.end();
+        let crc = records.crc();
         while let Some(oldest) = self.offsets.pop_if(|oldest| oldest.end <= at) {
             // Offsets in segments that are not read precede the first record and cannot be
             // compared.

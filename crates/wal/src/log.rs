@@ -124,7 +124,8 @@ impl Wal {
                 entry.index,
                 self.last_index
             );
-            let (position, crc_before) = (self.end(), self.batch.crc());
+            let position = self.end();
+            let crc_before = self.batch.crc();
             self.positions.push(positions::SeekPoint {
                 index: Index(entry.index),
                 position,
@@ -373,7 +374,8 @@ impl Wal {
             return Ok(());
         }
         env::cover!("wal: zeros are written ahead");
-        let (tail, zeros) = (self.tail(), [0; BLOCK_BYTES as usize]);
+        let tail = self.tail();
+        let zeros = [0; BLOCK_BYTES as usize];
         step.clone().step_by(zeros.len()).try_for_each(|offset| {
             let count = (step.end - offset).min(BLOCK_BYTES) as usize;
             Ok(tail.file.write_at(&zeros[..count], offset).context("write", &tail.path)?)
@@ -444,7 +446,8 @@ impl Wal {
     }
 
     fn prepare_job(&self, name: &str, fill: Option<Fill>) -> PrepareJob {
-        let (disk, len) = (Arc::clone(&self.disk), self.options.segment_bytes);
+        let disk = Arc::clone(&self.disk);
+        let len = self.options.segment_bytes;
         PrepareJob { disk, path: self.dir.join(name), len, fill, finished: None }
     }
 

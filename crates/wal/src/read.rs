@@ -49,7 +49,8 @@ impl Wal {
         let sources = needed
             .map(|at| at.source(if at.name == tail { self.offset } else { TO_THE_END }))
             .collect();
-        let (offset, crc) = (point.position.offset, point.crc_before);
+        let offset = point.position.offset;
+        let crc = point.crc_before;
         Ok(ReadJob { sources, offset, crc, truncations, low, high, bytes_max })
     }
 }

@@ -124,7 +124,9 @@ impl Records {
     /// Starts reading at the record at `offset` in the first segment; `crc` is the running CRC
     /// before it.
     pub(crate) fn resume(sources: Vec<Source>, end: TailState, offset: u64, crc: u32) -> Self {
-        let (record_at, buffer, buffer_at) = (offset, Vec::new(), 0);
+        let record_at = offset;
+        let buffer = Vec::new();
+        let buffer_at = 0;
         Self {
             sources,
             current: 0,
@@ -182,7 +184,8 @@ impl Records {
     pub(crate) fn next_ref(&mut self) -> Result<Option<RecordRef<'_>>> {
         while self.current < self.sources.len() {
             if let Some((record_len, padding)) = self.length_field()? {
-                let (position, crc_before) = (self.end(), self.crc);
+                let position = self.end();
+                let crc_before = self.crc;
                 let (kind, data) = match self.record(record_len, padding) {
                     Err(Error::Torn { .. }) => return Err(self.torn_or_corrupt(record_len)?),
                     outcome => outcome?,
@@ -226,7 +229,8 @@ impl Records {
             return Err(self.torn(&expected, &format!("a length of {record_len}")));
         }
         // The cast cannot truncate: the length is at most the file size.
-        let (body_at, body_len) = (self.offset + FRAME_LEN, (record_len + padding) as usize);
+        let body_at = self.offset + FRAME_LEN;
+        let body_len = (record_len + padding) as usize;
         let Range { start, end } = self.fill(body_at, body_len)?;
         let body = &self.buffer[start..end];
         if body.len() < body_len {
@@ -254,8 +258,8 @@ impl Records {
             (false, crc) => crc32c::crc32c_append(crc, data),
         };
         if computed != decoded.crc {
-            let (expected, found) =
-                (format!("crc {:08x}", decoded.crc), format!("crc {computed:08x}"));
+            let expected = format!("crc {:08x}", decoded.crc);
+            let found = format!("crc {computed:08x}");
             // A CRC record cannot be torn: it was synced before its segment was named.
             return Err(match is_crc {
                 true => self.corrupted(&expected, &found),
@@ -347,7 +351,8 @@ impl Records {
             }
             let read = source.file.read_at(&mut buffer, at).context(READ, &source.path)?;
             buffer.truncate(read);
-            (self.buffer, self.buffer_at) = (buffer, at);
+            self.buffer = buffer;
+            self.buffer_at = at;
         }
         let start = (at - self.buffer_at) as usize;
         Ok(start..self.buffer.len().min(start + len))
@@ -468,12 +473,14 @@ mod tests {
 
     /// The end and CRC of each record, the final outcome, and the number of entries up to index 3.
     fn read(segment: &[u8], may_skip: bool) -> (Vec<(u64, u32)>, String, usize) {
-        let (disk, path) = (SimDisk::new(), PathBuf::from("/segment"));
+        let disk = SimDisk::new();
+        let path = PathBuf::from("/segment");
         disk.put_file(&path, segment);
         let file = disk.open(&path, OpenMode::Read).unwrap();
         let source = Source { path, sequence: 0, file, len: segment.len() as u64 };
         let mut records = Records::new(vec![source], TailState::MayBeTorn);
-        let (mut ends, mut skipped) = (Vec::new(), 0);
+        let mut ends = Vec::new();
+        let mut skipped = 0;
         loop {
             let index = if may_skip {
                 records.next_ref().map(|record| record.map(|it| it.normal_entry_index()))
@@ -527,7 +534,8 @@ mod tests {
         assert_eq!((ends.len(), outcome.as_str(), skipped), (10, "Ok(None)", 3));
         for bit in 0..8 * segment.len() {
             segment[bit / 8] ^= 1 << (bit % 8);
-            let (skipping, reading) = (read(&segment, true), read(&segment, false));
+            let skipping = read(&segment, true);
+            let reading = read(&segment, false);
             assert_eq!(skipping, reading, "bit {bit}");
             segment[bit / 8] ^= 1 << (bit % 8);
         }

@@ -40,9 +40,10 @@ pub fn find_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Damaged>> {
     name::check_sequence(dir, &names)?;
     let sources = open_sources(disk, dir, &names)?;
     let durable_offsets = DurableOffsets::open(disk, dir)?;
-    let (mut records, mut check) =
-        (Records::new(sources.clone(), TailState::MayBeTorn), durable_offsets.check());
-    let (mut last, mut valid_end) = (Index(0), Position::default());
+    let mut records = Records::new(sources.clone(), TailState::MayBeTorn);
+    let mut check = durable_offsets.check();
+    let mut last = Index(0);
+    let mut valid_end = Position::default();
     let is_corrupt = loop {
         match records.next() {
             Ok(Some(record)) => {
@@ -64,7 +65,9 @@ pub fn find_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Damaged>> {
     };
     let Position { sequence, offset } = corruption_start(&sources, valid_end, records.end());
     let sources = sources.into_iter().filter(|source| source.sequence >= sequence).collect();
-    let (crc, end, index) = (records.crc(), check.newest(), last.next());
+    let crc = records.crc();
+    let end = check.newest();
+    let index = last.next();
     Ok(is_corrupt.then_some(Damaged { sources, offset, crc, end, index }))
 }
 

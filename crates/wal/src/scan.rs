@@ -238,7 +238,8 @@ impl Scan {
         })?;
         self.reach(index);
         if index > self.at.index {
-            let (position, crc_before) = (record.position, record.crc_before);
+            let position = record.position;
+            let crc_before = record.crc_before;
             self.positions.push(SeekPoint { index, position, crc_before });
         }
         Ok(())
@@ -258,7 +259,8 @@ impl Scan {
         let snapshot = walpb::Snapshot::decode(record.data)
             .map_err(|error| decode_error(records, "snapshot", &error))?;
         let id = EntryId { index: Index(snapshot.index), term: Term(snapshot.term) };
-        let (file, offset) = (records.path().to_path_buf(), record.position.offset);
+        let file = records.path().to_path_buf();
+        let offset = record.position.offset;
         if id == self.at {
             self.snapshot_found = true;
         } else if id.index == self.at.index {

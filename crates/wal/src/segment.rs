@@ -54,7 +54,8 @@ impl Segment {
 
     /// Returns a source that reads the first `len` bytes of the segment.
     pub(crate) fn source(&self, len: u64) -> Source {
-        let (path, file) = (self.path.clone(), Arc::clone(&self.file));
+        let path = self.path.clone();
+        let file = Arc::clone(&self.file);
         Source { path, sequence: self.name.sequence, file, len }
     }
 }
@@ -153,7 +154,8 @@ pub(crate) fn has_room(disk: &dyn Disk, path: &Path, bytes: u64) -> bool {
 /// Leftovers of a torn write must not stay, because they would look like corruption once new
 /// records partly overwrite them.
 pub(crate) fn clear_tail(disk: &dyn Disk, tail: &Segment, offset: u64, len_min: u64) -> Result<()> {
-    let (file, path) = (&*tail.file, &tail.path);
+    let file = &*tail.file;
+    let path = &tail.path;
     let len = file.len().context("read the size of", path)?;
     let mut wanted = len;
     if offset < len_min {

@@ -191,7 +191,8 @@ fn resume(compacted: i64, watches: &[(KeyRange, i64)]) -> (Vec<Vec<i64>>, usize)
 
 #[test]
 fn resumed_watch_of_a_quiet_range_reads_only_its_changes() {
-    let (key, prefix) = (KeyRange::Key("k0".into()), KeyRange::Range("k0".into(), "k1".into()));
+    let key = KeyRange::Key("k0".into());
+    let prefix = KeyRange::Range("k0".into(), "k1".into());
     assert_eq!(resume(0, &[(key.clone(), 903)]), (vec![], 0));
     assert_eq!(resume(0, &[(key, 1), (prefix, 503)]), (vec![vec![2, 502, 902], vec![902]], 3));
 }

@@ -93,7 +93,8 @@ impl<'a> Scan<'a> {
             for changes in read.revisions() {
                 let revision = changes[0].revision;
                 self.join(revision);
-                let (index, watchers) = (&self.index, self.watchers);
+                let index = &self.index;
+                let watchers = self.watchers;
                 let matcher = Matcher { view, value_at: H::value_at, ahead, index, watchers };
                 let mut overdrawn = Vec::new();
                 let charge = |stream, bytes| {

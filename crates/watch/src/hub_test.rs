@@ -531,7 +531,8 @@ fn prev_kv_is_sent_for_a_write_compacted_in_the_same_view() {
     let mut list = List::empty();
     let mut put = |revision, value: &'static str| {
         let kv = mvccpb::KeyValue { value: value.into(), ..mvccpb::KeyValue::default() };
-        let (key, kv) = (Bytes::from_static(b"k"), kv.encode_to_vec().into());
+        let key = Bytes::from_static(b"k");
+        let kv = kv.encode_to_vec().into();
         let change = Change { revision, key, kind: Kind::Put, creates: revision == 2, kv };
         Rc::make_mut(&mut list.changes).push(change);
         list.revision = revision;
@@ -626,7 +627,8 @@ fn slightly_lagging_watcher_is_not_starved_by_watches_from_revision_1() {
         clients.list.write(&mut rng);
     }
     clients.event(Event::View(clients.list.clone()));
-    let (near, far) = (StreamId(0), StreamId(1));
+    let near = StreamId(0);
+    let far = StreamId(1);
     let last = create(KeyRange::All, 0, clients.list.revision);
     clients.pending_creates.entry(near).or_default().push(last.clone());
     clients.event(Event::Create(near, last));

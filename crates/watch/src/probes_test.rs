@@ -47,7 +47,9 @@ impl Fixture {
     fn put(&mut self, keys: &[&'static str]) -> usize {
         for key in keys {
             self.list.revision += 1;
-            let (revision, key, kv) = (self.list.revision, Bytes::from(*key), Bytes::new());
+            let revision = self.list.revision;
+            let key = Bytes::from(*key);
+            let kv = Bytes::new();
             let change = Change { revision, key, kind: Kind::Put, creates: true, kv };
             Rc::make_mut(&mut self.list.changes).push(change);
         }

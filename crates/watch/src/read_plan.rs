@@ -38,7 +38,9 @@ impl ReadPlan {
         watchers: impl ExactSizeIterator<Item = &'a Watcher>,
         last: i64,
     ) -> Self {
-        let (from, mut through, mut revisions) = (newest.compacted() + 1, last, Vec::new());
+        let from = newest.compacted() + 1;
+        let mut through = last;
+        let mut revisions = Vec::new();
         let mut steps = STEPS_MAX + STEPS_PER_WATCHER * watchers.len();
         // The first watcher of a range needs every change that later ones do.
         let mut ranges = HashSet::new();

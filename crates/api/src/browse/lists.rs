@@ -133,7 +133,8 @@ impl Server {
     ) -> Result<T, Error> {
         self.check_in_service()?;
         let principal = self.authorize(caller, Rule::LearnerToo).await?;
-        let (node, identity) = (self.node.clone(), principal.identity.clone());
+        let node = self.node.clone();
+        let identity = principal.identity.clone();
         let work = move || {
             let view = node.view();
             view.auth.access(&identity).readable()?;

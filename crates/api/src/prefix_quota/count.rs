@@ -99,7 +99,8 @@ impl Quotas {
 
     /// Like [`follow`](Self::follow), on a blocking thread.
     pub(super) async fn catch_up(self: &Arc<Self>) -> Result<bool, Error> {
-        let (this, permit) = (Arc::clone(self), self.catch_ups.acquire(None, 1).await);
+        let this = Arc::clone(self);
+        let permit = self.catch_ups.acquire(None, 1).await;
         let follow = move || this.counter.follow(&this.node.view().read, STEP_WORK);
         run_holding(&self.node, permit, follow)
             .await?

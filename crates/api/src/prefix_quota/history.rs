@@ -70,7 +70,8 @@ impl Quotas {
         }
         let bytes = self.last_scan(&refusal.prefix)?.history_bytes;
         (bytes >= refusal.excess).then(|| {
-            let (bytes, when) = (display::count(bytes), when(self.node.inspection().retention()));
+            let bytes = display::count(bytes);
+            let when = when(self.node.inspection().retention());
             format!(
                 "; the cause is history: at least {bytes} bytes are old revisions, which {when}"
             )
@@ -91,7 +92,8 @@ impl Quotas {
     }
 
     async fn scan(&self, prefix: &Bytes) -> Option<()> {
-        let (start, counted_bytes) = (self.node.now(), self.counter.bytes(prefix));
+        let start = self.node.now();
+        let counted_bytes = self.counter.bytes(prefix);
         let compact_revision = self.node.view().read.compact_revision();
         let mut scan = UsageScan::new(prefix.clone(), 0, 0);
         for steps in 1.. {

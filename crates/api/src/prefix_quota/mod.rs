@@ -59,8 +59,8 @@ impl Quotas {
     #[must_use]
     pub fn new(node: &Node, file: &str, quotas: Vec<Quota>, registry: &Registry) -> Arc<Self> {
         let table = Arc::new(Table::new(quotas));
-        let (refused, delayed) =
-            ("Requests that a quota refused.", "Requests that waited for a quota's rate.");
+        let refused = "Requests that a quota refused.";
+        let delayed = "Requests that waited for a quota's rate.";
         let quotas = Arc::new(Self {
             node: node.clone(),
             file: file.to_owned(),

@@ -23,7 +23,8 @@ const KUBERNETES_LEASES: [&str; 2] = ["/registry/leases/", "/registry/masterleas
 
 impl Quotas {
     pub(crate) async fn report(self: &Arc<Self>) -> Result<v1::Quotas, Error> {
-        let (this, is_current) = (Arc::clone(self), self.follow().await?);
+        let this = Arc::clone(self);
+        let is_current = self.follow().await?;
         run_holding(&self.node, (), move || this.build_report(is_current)).await
     }
 
@@ -34,7 +35,8 @@ impl Quotas {
     }
 
     fn build_report(&self, is_current: bool) -> v1::Quotas {
-        let (table, mut report) = (self.table(), v1::Quotas::default());
+        let table = self.table();
+        let mut report = v1::Quotas::default();
         let quotas = table.quotas();
         report.file.clone_from(&self.file);
         report.error.clone_from(&locked(&self.error));
@@ -66,8 +68,10 @@ impl Quotas {
             let (_, quota) = table.matches(&prefix).into_iter().find(|it| it.0 == prefix.len())?;
             let mut row = QuotaUse::default();
             row.prefix = prefix.slice(..prefix.len().min(PREFIX_BYTES_MAX));
-            (row.bytes, row.keys) = (bytes, Usage(&view.read, &self.counter).keys(&prefix));
-            (row.bytes_max, row.keys_max) = (quota.limits.bytes, quota.limits.keys);
+            row.bytes = bytes;
+            row.keys = Usage(&view.read, &self.counter).keys(&prefix);
+            row.bytes_max = quota.limits.bytes;
+            row.keys_max = quota.limits.keys;
             row.writes_per_second = quota.limits.writes_per_second;
             Some((quota, row))
         });
@@ -109,7 +113,8 @@ impl Quotas {
                 let mut fullest = BTreeMap::new();
                 for (quota, row) in this.uses(table) {
                     let [bytes, keys] = fullest.entry(&*quota.prefix).or_insert([None; 2]);
-                    (*bytes, *keys) = (Some(row.bytes).max(*bytes), Some(row.keys).max(*keys));
+                    *bytes = Some(row.bytes).max(*bytes);
+                    *keys = Some(row.keys).max(*keys);
                 }
                 fullest
             },

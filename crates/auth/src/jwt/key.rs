@@ -219,7 +219,8 @@ impl Key {
     /// The token setting of a member that has this key, and tokens that last for `ttl`.
     pub(super) fn describe(&self, ttl: &str) -> String {
         let can_sign = !matches!(self.material, Material::Pair(_, None));
-        let (method, fingerprint) = (self.method.name, &self.fingerprint());
+        let method = self.method.name;
+        let fingerprint = &self.fingerprint();
         proto::self_check::JwtSetting { method, can_sign, fingerprint, ttl }.to_string()
     }
 

@@ -52,7 +52,8 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
                          remove it, since trusted-keys takes its place");
                 }
             } else if !is_pair? {
-                let (private, public) = (private.to_owned(), public.to_owned());
+                let private = private.to_owned();
+                let public = public.to_owned();
                 return Err(SpecError::KeyMismatch { private, public });
             }
             Ok(key)
@@ -75,7 +76,8 @@ pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
         return Ok(contents);
     }
     let file = disk.open(path, OpenMode::Read)?;
-    let (mut contents, mut chunk) = (Vec::new(), [0; 4096]);
+    let mut contents = Vec::new();
+    let mut chunk = [0; 4096];
     while contents.len() <= FILE_BYTES_MAX {
         match file.read_at(&mut chunk, contents.len() as u64)? {
             0 => return Ok(contents),

@@ -102,10 +102,12 @@ impl KeySet {
         }
         match Keys::load(&source.options, disk).map_err(|error| error.to_string()) {
             Ok(keys) => {
-                let (signer, trusted) = (keys.own.fingerprint(), keys.trusted.len());
+                let signer = keys.own.fingerprint();
+                let trusted = keys.trusted.len();
                 tracing::info!(signer, trusted, "reloaded JWT keys");
                 *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(keys);
-                (source.loaded, source.failure) = (contents, String::new());
+                source.loaded = contents;
+                source.failure = String::new();
             }
             Err(error) if error == source.failure => {}
             Err(error) => {

@@ -80,7 +80,8 @@ impl Tail {
         if crc != u32::from_le_bytes(*stored) {
             return None;
         }
-        (*self, *rest) = (Self { offset: self.offset + frame.len() as u64, crc }, after);
+        *self = Self { offset: self.offset + frame.len() as u64, crc };
+        *rest = after;
         Some((kind, &body[5..]))
     }
 }

@@ -92,7 +92,8 @@ impl Appender {
 
     /// Writes frames with one call.
     pub(super) fn append(&mut self, frames: &[(Kind, &[u8])]) -> Result<()> {
-        let (offset, mut bytes) = (self.tail.offset, Vec::new());
+        let offset = self.tail.offset;
+        let mut bytes = Vec::new();
         frames.iter().for_each(|(kind, payload)| self.tail.put(&mut bytes, *kind, payload));
         Ok(self.file.write_at(&bytes, offset)?)
     }
@@ -131,7 +132,9 @@ impl Journal {
             return Ok(());
         }
         let pages = prepared.page_changes(writer).ok_or(Error::Unsupported)?;
-        let (mut records, mut removed, mut previous) = (Vec::new(), Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut removed = Vec::new();
+        let mut previous = 0;
         for (key, value) in writer.edits(Bucket::Key.as_bytes()) {
             let key = RecordKey::parse(key).ok_or(Error::Unsupported)?;
             if let Some(value) = value {

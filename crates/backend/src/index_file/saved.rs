@@ -54,14 +54,16 @@ impl IndexFile {
             Err(error) if error.kind() == ErrorKind::NotFound => return Err(Error::Missing),
             opened => opened?,
         };
-        let (len, mut header) = (file.len()?, [0; HEADER_BYTES]);
+        let len = file.len()?;
+        let mut header = [0; HEADER_BYTES];
         file.read_at(&mut header, 0)?;
         let start = Tail::of_header(&header).filter(|start| start.offset <= len);
         let start = start.ok_or(Error::Corrupt(0))?;
         let mut bytes = vec![0; (len - start.offset).min(journal_bytes_max(start.offset)) as usize];
         file.read_exact_at(&mut bytes, start.offset)?;
         let journal = Replay::of(&bytes.into(), start, state.pages())?;
-        let (location, newest) = (self.clone(), state.last_record()?);
+        let location = self.clone();
+        let newest = state.last_record()?;
         Ok(Saved { location, file, state: state.clone(), newest, journal_start: start, journal })
     }
 }
@@ -69,7 +71,9 @@ impl IndexFile {
 impl Replay {
     /// Replays up to the state of `view`. Later frames are those of an interrupted commit.
     fn of(bytes: &Bytes, tail: Tail, view: &bolt::View) -> Result<Self> {
-        let (records, removed, usage) = (Vec::new(), Vec::new(), PageUsage::new(view));
+        let records = Vec::new();
+        let removed = Vec::new();
+        let usage = PageUsage::new(view);
         let mut replay = Self { records, removed, usage, attached: u64::MAX, tail };
         let mut rest = &bytes[..];
         while !replay.usage.has_reached(view) {
@@ -116,9 +120,11 @@ impl Saved {
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Io`].
     pub fn read_keys(&self, mut visit: impl FnMut(&[u8]) -> Option<()>) -> Result<()> {
-        let (mut tail, mut frame) = (Tail::FIRST, Vec::new());
+        let mut tail = Tail::FIRST;
+        let mut frame = Vec::new();
         while tail != self.journal_start {
-            let (offset, mut start) = (tail.offset, [0; 4]);
+            let offset = tail.offset;
+            let mut start = [0; 4];
             self.file.read_exact_at(&mut start, offset)?;
             if offset + frame_len(start) as u64 > self.journal_start.offset {
                 return Err(Error::Corrupt(offset));

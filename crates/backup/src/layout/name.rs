@@ -142,7 +142,8 @@ impl Object {
             || Some(Link { index: fields.next()?.parse().ok()?, digest: hex(fields.next()?)? });
         let after = if folder == "log" { Some(next_link()?) } else { None };
         let link = next_link()?;
-        let (revision, time_ms) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        let revision = fields.next()?.parse().ok()?;
+        let time_ms = fields.next()?.parse().ok()?;
         let object = Self { link, time_ms, revision, after, encrypted: name.ends_with(ENCRYPTED) };
         let is_ordered = after.is_none_or(|after| after.index < link.index);
         (is_ordered && object.to_string() == name).then_some(object)

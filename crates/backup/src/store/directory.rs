@@ -83,12 +83,14 @@ fn open(path: &Path) -> io::Result<File> {
 impl Backend for Directory {
     fn get<'a>(&'a self, path: &'a str, offset: u64) -> Call<'a, Body> {
         blocking(self.0.join(path), move |path| {
-            let (mut file, path) = (open(path)?, path.to_owned());
+            let mut file = open(path)?;
+            let path = path.to_owned();
             let metadata = file.metadata()?;
             if metadata.is_dir() {
                 return Err(Errno::NOENT.into());
             }
-            let (version, size) = (format!("{:?}", metadata.modified().ok()), metadata.len());
+            let version = format!("{:?}", metadata.modified().ok());
+            let size = metadata.len();
             file.seek(SeekFrom::Start(offset))?;
             let chunks = stream::try_unfold(file, move |file| {
                 blocking(path.clone(), move |_| {
@@ -263,7 +265,8 @@ impl Parts for Arc<Staged> {
 fn remove_abandoned(dir: &Path, new: &File) -> io::Result<()> {
     let now = new.metadata()?.modified()?;
     for entry in fs::read_dir(dir)? {
-        let (entry, is_old) = (entry?, |age: Duration| age > ABANDONED_AFTER);
+        let entry = entry?;
+        let is_old = |age: Duration| age > ABANDONED_AFTER;
         let name = entry.file_name();
         let Some((name, _)) = name.to_str().and_then(|name| name.split_once('#')) else { continue };
         let is_upload = Object::parse(&format!("full/{name}")).is_some();

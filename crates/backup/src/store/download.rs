@@ -30,7 +30,8 @@ pub struct Download {
 
 impl Download {
     pub fn new(backend: Arc<dyn Backend>, policy: Arc<Policy>, path: &str) -> Self {
-        let (path, buffer) = (path.to_owned(), VecDeque::new());
+        let path = path.to_owned();
+        let buffer = VecDeque::new();
         Self { backend, policy, path, body: None, identity: None, received: 0, buffer }
     }
 
@@ -76,12 +77,14 @@ impl Download {
         if self.received > 0 && identity != self.identity {
             // A head is replaced all the time, but is buffered whole before it is read.
             if is_unread {
-                (self.received, self.buffer) = (0, VecDeque::new());
+                self.received = 0;
+                self.buffer = VecDeque::new();
                 return Ok(());
             }
             return Err(Kind::Refused.error("it was replaced during the download"));
         }
-        (self.identity, self.body) = (identity, Some(body));
+        self.identity = identity;
+        self.body = Some(body);
         Ok(())
     }
 }
@@ -126,7 +129,8 @@ impl Ahead {
             && used + AHEAD_OBJECT_BYTES_MAX <= AHEAD_BYTES_MAX
             && let Some((path, bytes)) = self.waiting.pop_front()
         {
-            let (mut download, len) = (download(&path), bytes.max(1) as usize);
+            let mut download = download(&path);
+            let len = bytes.max(1) as usize;
             download.buffer.reserve_exact(len);
             let task = tokio::spawn(async move { download.fill(len).await.map(|()| download) });
             used += bytes;

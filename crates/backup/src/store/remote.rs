@@ -76,8 +76,8 @@ impl Remote {
     /// # Errors
     /// As for [`new`](Self::new).
     pub fn for_restore(location: Location, guard: Guard) -> io::Result<Self> {
-        let (backend, mut runtime) =
-            (backend(location, Duration::MAX), Builder::new_multi_thread());
+        let backend = backend(location, Duration::MAX);
+        let mut runtime = Builder::new_multi_thread();
         Self::build(backend, Policy::for_restore(), guard, runtime.worker_threads(1))
     }
 
@@ -88,7 +88,8 @@ impl Remote {
         runtime: &mut Builder,
     ) -> io::Result<Self> {
         runtime.enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).thread_name("backup-io");
-        let (policy, runtime) = (Arc::new(policy), Some(runtime.build()?));
+        let policy = Arc::new(policy);
+        let runtime = Some(runtime.build()?);
         Ok(Self { backend, policy, guard, ahead: RefCell::default(), runtime })
     }
 
@@ -124,7 +125,8 @@ impl Remote {
     }
 
     fn list_pages(&self, folder: &str, of: Listing) -> io::Result<Vec<(String, u64)>> {
-        let (mut all, mut token) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut token = None;
         loop {
             let limit = self.backend.page_timeout(of);
             let page = self.request(limit, &|| self.backend.list(folder, of, token.clone()))?;
@@ -241,7 +243,8 @@ struct Writer<'a> {
 impl Writer<'_> {
     /// Sends the buffer, as a part or else as the whole object.
     fn send(&mut self) -> io::Result<()> {
-        let (bytes, parts) = (Bytes::from(std::mem::take(&mut self.buffer)), &self.parts);
+        let bytes = Bytes::from(std::mem::take(&mut self.buffer));
+        let parts = &self.parts;
         let limit = TIMEOUT + TIMEOUT_PER_MIB * (bytes.len() >> 20) as u32;
         let attempt =
             || if self.has_parts { parts.append(bytes.clone()) } else { parts.put(bytes.clone()) };

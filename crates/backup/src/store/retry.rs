@@ -137,7 +137,8 @@ impl Attempts<'_> {
     /// Waits until the next attempt, or returns the error if there is none.
     pub async fn failed(&mut self, error: Error) -> Result<()> {
         self.count += 1;
-        let (policy, elapsed) = (self.policy, self.start.elapsed());
+        let policy = self.policy;
+        let elapsed = self.start.elapsed();
         let limit = match error.kind {
             Kind::Fallback if self.count <= FALLBACKS_MAX => return Ok(()),
             Kind::Missing | Kind::Refused => return Err(error),

@@ -118,7 +118,8 @@ impl SteadyClock {
         self.judge_wall_clock(at);
         let shift_ms = self.offset - before;
         if shift_ms != 0 {
-            (self.set_at, self.is_confirmed) = (at.now, false);
+            self.set_at = at.now;
+            self.is_confirmed = false;
             tracing::info!(
                 "step-ms" = shift_ms,
                 source = if self.is_borrowed { "the backup's head" } else { "the wall clock" },
@@ -139,8 +140,8 @@ impl SteadyClock {
             }
             Some(_) => return false,
         };
-        let (fits, wall_fits) =
-            (plausible.contains(&self.offset), plausible.contains(&at.wall_offset));
+        let fits = plausible.contains(&self.offset);
+        let wall_fits = plausible.contains(&at.wall_offset);
         let is_sure = is_fresh && !self.is_disputed(at);
         if !fits && is_sure && self.is_confirmed {
             return true;
@@ -148,7 +149,8 @@ impl SteadyClock {
         self.plausible = Some(plausible);
         self.is_confirmed |= fits && is_sure;
         if !fits {
-            (self.offset, self.is_borrowed) = (at.offset_of(stamp.time_ms), true);
+            self.offset = at.offset_of(stamp.time_ms);
+            self.is_borrowed = true;
         }
         if !wall_fits && !stamp.disputed {
             self.disputed_since = self.disputed_since.map(|_| at.now);
@@ -176,9 +178,11 @@ impl SteadyClock {
                 return;
             }
             let has_lasted = !self.is_borrowed && self.is_settled(at);
-            (self.previous, self.offset) = (has_lasted.then_some(self.offset), wall);
+            self.previous = has_lasted.then_some(self.offset);
+            self.offset = wall;
         }
-        (self.disputed_since, self.is_borrowed) = (None, false);
+        self.disputed_since = None;
+        self.is_borrowed = false;
     }
 }
 

@@ -77,7 +77,8 @@ impl JoinWait {
 pub fn consent_to_plaintext(context: &Context, encryptor: Option<u64>) -> io::Result<Consent> {
     let mut consent = Consent::All;
     for member in others(context) {
-        let (path, mut text) = (path(context, member), Vec::new());
+        let path = path(context, member);
+        let mut text = Vec::new();
         let limit = ENCRYPTED.len() as u64;
         match context.store.open(&path).and_then(|it| it.take(limit).read_to_end(&mut text)) {
             Ok(_) if text == PLAIN => {}

@@ -56,7 +56,8 @@ impl Forks {
         };
         let others_exist = timelines.len() > 1;
         let heads = timelines.iter().filter(|_| others_exist).map(|it| outline(store, *it));
-        let (all, choice) = (heads.collect::<io::Result<Vec<_>>>()?, choice.as_ref());
+        let all = heads.collect::<io::Result<Vec<_>>>()?;
+        let choice = choice.as_ref();
         let obstacle = match newest::choose(&all, choice) {
             // A new timeline counts only once it has a full snapshot.
             _ if own.head.full.is_none() => None,

@@ -104,7 +104,8 @@ impl Job {
             tracing::info!(reason, "uploading a full backup before its interval is over");
         }
         let state = context.committed()?;
-        let (start, time_ms) = (context.source.clock.now(), context.source.time_ms());
+        let start = context.source.clock.now();
+        let time_ms = context.source.time_ms();
         let last = EntryId { index: state.position().index, term: state.position().term };
         let full = Object {
             link: context.last_request(self.head.link, last)?,
@@ -113,7 +114,9 @@ impl Job {
             after: None,
             encrypted: context.source.settings.recipients.encrypts(),
         };
-        let (source, path, bytes) = (&*context.source, self.timeline.path(full), state.size());
+        let source = &*context.source;
+        let path = self.timeline.path(full);
+        let bytes = state.size();
         let mut state = Some(state);
         source.set_pinned(true);
         let written =
@@ -149,7 +152,9 @@ impl Job {
 
 /// Writes the database file and its SHA-256, as `Maintenance.Snapshot` does.
 fn copy(source: &Source, state: &Committed, out: &mut dyn Write) -> io::Result<()> {
-    let (mut image, mut digest, mut block) = (state.image(), Sha256::new(), vec![0; BLOCK_BYTES]);
+    let mut image = state.image();
+    let mut digest = Sha256::new();
+    let mut block = vec![0; BLOCK_BYTES];
     while image.remaining() > 0 {
         if let Some(reason) = source.overgrown() {
             return Err(io::Error::other(reason));

@@ -52,11 +52,13 @@ pub fn extend(
         samples[0].since_ms = 0;
     }
     let marks: Vec<_> = samples.iter().map(|sample| mark(sample, head)).collect();
-    let (revision, time_ms) = (sample.revision, marks.last().map_or(0, |mark| mark.time_ms));
+    let revision = sample.revision;
+    let time_ms = marks.last().map_or(0, |mark| mark.time_ms);
     let recipients = &context.source.settings.recipients;
     let encrypted = recipients.encrypts();
     let log = Object { link, time_ms, revision, after: Some(head.link), encrypted };
-    let (header, wal) = (LogHeader { root: head.root, marks }, &mut context.wal);
+    let header = LogHeader { root: head.root, marks };
+    let wal = &mut context.wal;
     layout::write(&*context.store, &timeline.path(log), 0, recipients, &mut |out| {
         header.write(out)?;
         let mut written = Ok(());
@@ -73,7 +75,9 @@ pub fn extend(
 fn find_cut(context: &mut Context, after: Link, samples: &[Sample]) -> io::Result<Option<Cut>> {
     let Some(last) = samples.last() else { return Ok(None) };
     let mut samples = samples.iter().peekable();
-    let (mut cut, mut request, mut bytes) = (None, None, 0);
+    let mut cut = None;
+    let mut request = None;
+    let mut bytes = 0;
     let mut visit = |entry: Entry| {
         bytes += entry.data.len();
         let sample = samples.next_if(|sample| sample.index == entry.index);

@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn a_long_outage_merges_samples_and_leaves_no_entry_out() {
-        let (marks, last) = (&mut Marks::default(), 3 * SAMPLES_MAX as u64);
+        let marks = &mut Marks::default();
+        let last = 3 * SAMPLES_MAX as u64;
         (1..=last).for_each(|index| _ = record(marks, index, index * 10, true));
         let samples = marks.between(0, last);
         assert!(samples.len() <= SAMPLES_MAX);

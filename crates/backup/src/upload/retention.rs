@@ -40,7 +40,8 @@ impl Retention {
     pub fn observe(&mut self, timeline: Timeline, ages: &Ages, now: Monotonic) {
         let stored = Some((timeline, ages.clone()));
         if stored != self.stored && *ages != self.ages || self.stored.is_none() {
-            (self.ages, self.counted_at) = (ages.clone(), now);
+            self.ages = ages.clone();
+            self.counted_at = now;
         }
         self.stored = stored;
     }
@@ -68,8 +69,8 @@ impl Retention {
 
     /// The removal that is due, if one is.
     pub fn due(&mut self, source: &Source, head: &Head) -> Option<Expiry> {
-        let (now, retention_ms) =
-            (source.clock.now(), source.settings.retention.as_millis() as u64);
+        let now = source.clock.now();
+        let retention_ms = source.settings.retention.as_millis() as u64;
         if retention_ms == 0 || !self.retry.is_over(now) {
             return None;
         }
@@ -88,11 +89,13 @@ impl Retention {
 
     /// Records a removal; `None` if it failed.
     pub fn finish(&mut self, source: &Source, expiry: Option<Expiry>) {
-        let (now, settings) = (source.clock.now(), &source.settings);
+        let now = source.clock.now();
+        let settings = &source.settings;
         let Some(Expiry { base, continues, still, heads }) = expiry else {
             return self.retry.extend(now, settings.log_interval, RETRY_MAX);
         };
-        (self.retry, self.expired) = (Backoff::default(), base.or(self.expired));
+        self.retry = Backoff::default();
+        self.expired = base.or(self.expired);
         self.ages.fulls.retain(|full| base.is_none_or(|base| full.at_ms >= base.at_ms));
         if continues.is_some() {
             let at_ms = self.count(now);
@@ -129,7 +132,8 @@ impl Expiry {
             let expired = Catalog::load(store, own)?.expired(index, time_ms);
             remove(store, own, &expired, "no point within the retention needs them")?;
         }
-        let (mut later, mut next) = (own, self.continues);
+        let mut later = own;
+        let mut next = self.continues;
         while let Some(timeline) = next.filter(|it| it.generation < later.generation)
             && self.heads.len() < SIGHTINGS_MAX
         {
@@ -143,7 +147,8 @@ impl Expiry {
                 retire(store, timeline, &head)?;
             }
             self.heads.push(seen);
-            (later, next) = (timeline, head.continues);
+            later = timeline;
+            next = head.continues;
         }
         Ok(self)
     }

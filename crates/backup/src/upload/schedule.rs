@@ -120,7 +120,8 @@ impl Schedule {
             return self.check_retry.extend(now, settings.log_interval, RETRY_MAX);
         };
         let wait = check_interval(settings).max(CHECK_WAIT_PER_OBJECT * objects);
-        (self.check_retry, self.check_at) = (Backoff::default(), Some(now + wait));
+        self.check_retry = Backoff::default();
+        self.check_at = Some(now + wait);
         self.broken = broken;
     }
 

@@ -117,7 +117,9 @@ impl Source {
         // Under the lock, so that the samples of two threads are in order.
         let mut marks = self.marks();
         let view = self.node.view();
-        let (index, term, revision) = (view.index.get(), view.term.get(), view.read.revision());
+        let index = view.index.get();
+        let term = view.term.get();
+        let revision = view.read.revision();
         let state = Sample { index, term, revision, time_ms: self.time_ms(), ..Sample::default() };
         marks.record(state, is_current)
     }
@@ -168,8 +170,8 @@ impl Source {
     #[must_use]
     pub fn overgrown(&self) -> Option<String> {
         let maintenance = self.node.maintenance();
-        let (size, referenced) =
-            (maintenance.sizes().committed(), maintenance.sizes().referenced());
+        let size = maintenance.sizes().committed();
+        let referenced = maintenance.sizes().referenced();
         let room = match maintenance.quota() {
             Quota::Bytes(quota) => quota.saturating_sub(referenced),
             Quota::Unlimited => referenced.max(ROOM_BYTES_MIN),

@@ -92,14 +92,17 @@ impl Status {
                 "the backup holds another history; run `etcdctl doctor`"),
             None => tracing::info!(%timeline, "no other history competes with this one any more"),
         }
-        (self.timeline, self.standing) = (Some(timeline), standing);
+        self.timeline = Some(timeline);
+        self.standing = standing;
     }
 
     pub fn observe(&mut self, timeline: Timeline, head: &Head, now: Monotonic) {
-        (self.timeline, self.uploader) = (Some(timeline), head.member);
+        self.timeline = Some(timeline);
+        self.uploader = head.member;
         // Logs restore nothing without a full snapshot.
         if let Some(full) = head.full {
-            (self.revision, self.has_plain_full) = (head.revision, !full.encrypted);
+            self.revision = head.revision;
+            self.has_plain_full = !full.encrypted;
             self.point.observe(head.time_ms, now);
             self.full.observe(full.time_ms, now);
         }
@@ -108,7 +111,8 @@ impl Status {
     pub fn to_wire(&self, settings: &Settings, now: Monotonic, now_ms: u64) -> v1::Backup {
         let mut backup = v1::Backup::default();
         backup.timeline = self.timeline.map(|it| it.to_string()).unwrap_or_default();
-        (backup.uploader, backup.revision) = (self.uploader, self.revision);
+        backup.uploader = self.uploader;
+        backup.revision = self.revision;
         backup.age_ms = self.point.age(now, now_ms).as_millis() as u64;
         backup.full_age_ms = self.full.age(now, now_ms).as_millis() as u64;
         let age_max = GRACE.max(settings.log_interval * STALE_INTERVALS);

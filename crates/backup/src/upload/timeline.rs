@@ -156,7 +156,8 @@ impl Finder {
             Found::Nothing if own.is_some() => {
                 tracing::warn!(%timeline,
                     "leaving the backup timeline; its head is missing, corrupt or of another history");
-                (self.own, self.left) = (None, Some(timeline));
+                self.own = None;
+                self.left = Some(timeline);
             }
             _ => {}
         }
@@ -269,7 +270,8 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
     let mut timelines = Timeline::list(&*context.store)?;
     timelines.sort_by_key(|timeline| (Reverse(timeline.generation), timeline.id));
     let node = &context.source.node;
-    let (cluster, revision) = (node.ids().0.get(), node.view().read.revision());
+    let cluster = node.ids().0.get();
+    let revision = node.view().read.revision();
     let mut is_newest = true;
     for timeline in timelines.into_iter().filter(|it| it.generation <= generation) {
         let head = match usable_head(context, timeline)? {

@@ -125,7 +125,8 @@ impl Uploader {
         self.is_job_running = false;
         self.full = full.map(|full| (timeline, full)).or(self.full);
         self.hash = hash.map(|hash| (timeline, hash)).or(self.hash);
-        let (now, settings) = (self.now(), &self.context.source.settings);
+        let now = self.now();
+        let settings = &self.context.source.settings;
         match (kind, full) {
             (Kind::Full, Some(_)) => self.schedule.full_uploaded(settings, cause, now),
             (Kind::Full, None) => {
@@ -212,7 +213,8 @@ impl Uploader {
             .check_trusted()
             .inspect_err(|_| (self.full, self.hash) = (None, None))?;
         let start = self.context.source.reading();
-        let (found, mut stamp) = (self.finder.find(&mut self.context)?, None);
+        let found = self.finder.find(&mut self.context)?;
+        let mut stamp = None;
         if let Found::Own(timeline, head) | Found::Lost(timeline, head) = &found {
             let is_foreign = head.member != self.context.source.node.ids().1.get();
             stamp = self.finder.ledger.clock.map(|stamp| (stamp, is_foreign));
@@ -311,7 +313,9 @@ impl Uploader {
     }
 
     fn leave_gap(&mut self, timeline: Timeline, head: Head, reason: &str) -> io::Result<Next> {
-        let (head, ages) = (self.prepare(timeline, head), self.retention.ages(&head, self.now()));
+        let prepared = self.prepare(timeline, head);
+        let ages = self.retention.ages(&head, self.now());
+        let head = prepared;
         self.finder.start_root(&mut self.context, Some((timeline, head)), ages)?;
         tracing::warn!(%timeline, "last-backed-up-revision" = head.revision,
             "{reason}; leaving a gap until a new full backup");
@@ -319,7 +323,8 @@ impl Uploader {
     }
 
     fn upload_or_stand_by(&mut self, timeline: Timeline, head: Head) -> io::Result<Next> {
-        let (interval, stagger) = (self.interval(), self.stagger());
+        let interval = self.interval();
+        let stagger = self.stagger();
         let me = self.context.source.node.ids().1.get();
         let is_urgent = self.full.is_some() || !self.requested.is_empty() && !self.is_job_running;
         let objection = self.objection(timeline, &head);
@@ -394,7 +399,8 @@ impl Uploader {
     }
 
     fn change_of_keys(&self, head: &Head) -> Option<Reason> {
-        let (ledger, own) = (&self.finder.ledger, &self.context.source.settings.recipients);
+        let ledger = &self.finder.ledger;
+        let own = &self.context.source.settings.recipients;
         match &ledger.keys {
             Some(keys) => (*keys != own.fingerprint()).then_some(Reason::ChangedKeys),
             None if ledger.is_encrypted(head) != own.encrypts() => Some(Reason::ChangedKeys),
@@ -406,7 +412,8 @@ impl Uploader {
     fn prepare(&mut self, timeline: Timeline, mut head: Head) -> Head {
         self.attempted = Some((timeline, head));
         head.continues = head.continues.or(self.finder.predecessor(&self.context, timeline));
-        let (source, mut reason) = (&self.context.source, self.change_of_keys(&head));
+        let source = &self.context.source;
+        let mut reason = self.change_of_keys(&head);
         let now_ms = source.time_ms();
         if head.time_ms > now_ms + BEHIND_MS_MAX {
             // Otherwise all entries would get that time, until the clock reaches it.
@@ -423,7 +430,8 @@ impl Uploader {
     }
 
     fn write_head(&mut self, timeline: Timeline, head: &Head) -> io::Result<()> {
-        let (source, ledger) = (&self.context.source, &mut self.finder.ledger);
+        let source = &self.context.source;
+        let ledger = &mut self.finder.ledger;
         let own_full = self.full.map(|(_, full)| full).filter(|full| head.full == Some(*full));
         let is_dated = |full: Object| full.time_ms <= source.time_ms() + BEHIND_MS_MAX;
         let serves = |needed: &mut NeededFull| {
@@ -471,7 +479,8 @@ impl Uploader {
         if let Some(job) = self.expiry_job(timeline, head) {
             return Some(job);
         }
-        let (source, needed) = (&self.context.source, self.finder.ledger.needed_full);
+        let source = &self.context.source;
+        let needed = self.finder.ledger.needed_full;
         let age = source.status().full.age(self.now(), source.time_ms());
         let due = self.schedule.full_due(&source.settings, &head, self.now(), age, needed);
         let cause = due.filter(|_| self.requested.is_empty());
@@ -497,7 +506,8 @@ impl Uploader {
         head: Option<Head>,
         wait: impl Fn(Duration) -> Duration,
     ) -> Option<Duration> {
-        let (now, now_ms) = (self.now(), self.context.source.time_ms());
+        let now = self.now();
+        let now_ms = self.context.source.time_ms();
         let age = Duration::from_millis(now_ms.saturating_sub(head.map_or(0, |it| it.time_ms)));
         let seen =
             self.seen.filter(|seen| seen.head == head).unwrap_or(Seen { head, at: now, age });
@@ -508,7 +518,9 @@ impl Uploader {
     fn observe(&mut self, timeline: Timeline, head: &Head) {
         self.context.source.node.disk_guard().keep_wal_from(types::Index(head.link.index));
         self.context.source.marks().forget_through(head.link.index);
-        let (source, ledger, now) = (&self.context.source, &self.finder.ledger, self.now());
+        let source = &self.context.source;
+        let ledger = &self.finder.ledger;
+        let now = self.now();
         self.retention.observe(timeline, &ledger.ages, now);
         let mut status = source.status();
         status.observe(timeline, head, now);

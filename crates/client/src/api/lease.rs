@@ -75,7 +75,8 @@ impl Client {
         &self,
         lease: impl Into<LeaseId>,
     ) -> ResponseStream<LeaseKeepAliveResponse> {
-        let (client, lease) = (Arc::new(self.clone()), lease.into());
+        let client = Arc::new(self.clone());
+        let lease = lease.into();
         // A keepalive's deadline runs from its creation, so it is created on the first poll.
         ResponseStream::unfold(None, move |started: Option<KeepAlive>| {
             let mut renewals = started.unwrap_or_else(|| KeepAlive::new(client.clone(), lease));

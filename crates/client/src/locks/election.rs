@@ -70,7 +70,8 @@ impl Client {
     /// # Errors
     /// If the read fails.
     pub async fn election_leader(&self, name: impl AsRef<[u8]>) -> Result<Option<KeyValue>, Error> {
-        let (store, name) = (ClientStore(Arc::new(self.clone())), copy(name));
+        let store = ClientStore(Arc::new(self.clone()));
+        let name = copy(name);
         Ok(election::leader(&store, &name).await?.1)
     }
 }

@@ -134,7 +134,8 @@ impl LockGuard {
     /// A request's error that is not temporary, [`Error::Deadline`] after the client's timeout, or
     /// [`Error::SessionExpired`] if no member was reachable until the lease expired.
     pub async fn unlock(self) -> Result<(), Error> {
-        let (place, _turn) = (Arc::clone(&self.ticket.place), self.turn);
+        let place = Arc::clone(&self.ticket.place);
+        let _turn = self.turn;
         drop(self.ticket);
         let deletion = place.lease.until_expired(repeat(|| place.clean_up()));
         place.lease.store.0.within_timeout(Box::pin(deletion)).await

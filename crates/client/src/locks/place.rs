@@ -125,7 +125,8 @@ impl Place {
     /// Makes one attempt to join the queue: of an election with `value`, and of a lock without.
     pub(super) async fn enter(self: &Arc<Self>, value: Option<Bytes>) -> Result<Ticket, Error> {
         let mut created = Arc::clone(&self.created).lock_owned().await;
-        let (place, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
+        let place = Arc::clone(self);
+        let (sender, receiver) = oneshot::channel();
         self.lease.runtime.spawn(async move {
             let ticket =
                 place.lease.until_expired(Box::pin(place.create(&mut created, value))).await;
@@ -141,7 +142,9 @@ impl Place {
         value: Option<Bytes>,
     ) -> Result<Ticket, Error> {
         self.delete_if_unused(created).await?;
-        let (store, name, lease) = (&self.lease.store, self.name.clone(), self.lease.id.0);
+        let store = &self.lease.store;
+        let name = self.name.clone();
+        let lease = self.lease.id.0;
         let enqueued = match value {
             None => lock::enqueue(store, name, lease).await,
             Some(value) => election::enqueue(store, name, lease, value)
@@ -187,7 +190,9 @@ impl Place {
             return Ok(());
         }
         if let Some(revision) = created.filter(|it| Some(*it) != self.kept()) {
-            let (name, key, lease) = (self.name.clone(), self.key.clone(), self.lease.id.0);
+            let name = self.name.clone();
+            let key = self.key.clone();
+            let lease = self.lease.id.0;
             QueueEntry { name, key, revision, lease }.remove(&self.lease.store).await?;
         }
         *created = None;

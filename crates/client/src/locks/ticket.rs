@@ -37,7 +37,9 @@ impl Ticket {
         acquired: Option<ResponseHeader>,
     ) -> Self {
         let (sender, is_lost) = watch::channel(false);
-        let (lease, key, revision) = (Arc::clone(&place.lease), entry.key.clone(), entry.revision);
+        let lease = Arc::clone(&place.lease);
+        let key = entry.key.clone();
+        let revision = entry.revision;
         let mut monitor = JoinSet::new();
         monitor.spawn(async move {
             tokio::time::sleep(MONITOR_DELAY).await;

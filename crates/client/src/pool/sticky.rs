@@ -47,8 +47,8 @@ impl Sticky {
             let endpoint = &dialer.config.endpoints[connection.position % count];
             if let Some(channel) = &connection.channel {
                 if !dialer.is_hung(endpoint) {
-                    let (generation, position) =
-                        (connection.generation, connection.position % count);
+                    let generation = connection.generation;
+                    let position = connection.position % count;
                     let id = ConnectionId { generation, position, cluster: UNKNOWN };
                     return Ok((Channel::clone(channel), id));
                 }

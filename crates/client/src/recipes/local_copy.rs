@@ -139,7 +139,8 @@ struct Follower {
 
 impl Follower {
     fn new(source: Source, seen: ResponseHeader) -> Self {
-        let (Keys { key, range_end }, start_revision) = (source.keys.clone(), seen.revision + 1);
+        let Keys { key, range_end } = source.keys.clone();
+        let start_revision = seen.revision + 1;
         let request = WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
         let watch = Watch::new(Arc::clone(&source.client), request).tracking_progress();
         Self { source, seen, watch }

@@ -60,7 +60,9 @@ const fn gate(name: Text, gate: Gate, default: Text, help: Text) -> Flag {
 }
 
 const fn go_only<T: FlagType>(name: Text, default: Text, help: Text) -> Flag {
-    let (group, kind, status) = (Group::Legacy, T::KIND, Status::GoOnly);
+    let group = Group::Legacy;
+    let kind = T::KIND;
+    let status = Status::GoOnly;
     Flag {
         group,
         name,

@@ -85,7 +85,8 @@ fn every_configuration_key_sets_its_flag() {
         };
         let nest = |inner, key| format!("{{{key}: {inner}}}");
         let document = row[1].rsplit('.').fold(format!("'{value}'"), nest);
-        let (mut set, mut notices) = (Flags::new(), Vec::new());
+        let mut set = Flags::new();
+        let mut notices = Vec::new();
         crate::file::apply(&mut set, document.as_bytes(), &mut notices).unwrap();
         // An alias may share the key of its flag.
         let is_set =

@@ -107,7 +107,8 @@ pub(super) async fn one(
 
 /// Each lease's remaining seconds, if the leader supplies them in time.
 async fn remaining(source: &impl Source, caller: &Caller, leases: &[Lease]) -> Vec<Option<i64>> {
-    let (deadline, mut ttls) = (Instant::now() + TTL_TIMEOUT, Vec::new());
+    let deadline = Instant::now() + TTL_TIMEOUT;
+    let mut ttls = Vec::new();
     for batch in leases.chunks(TTL_REQUESTS_MAX) {
         let requests = batch.iter().map(|it| timeout_at(deadline, source.remaining(caller, it.id)));
         ttls.extend(join_all(requests).await.into_iter().map(|ttl| ttl.ok()?.ok()));

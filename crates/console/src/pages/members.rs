@@ -49,7 +49,9 @@ pub(super) fn table(survey: &Survey) -> Markup {
 }
 
 fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Markup {
-    let (member, report, status) = (&row.info, &survey.report, row.status.as_ref().ok());
+    let member = &row.info;
+    let report = &survey.report;
+    let status = row.status.as_ref().ok();
     let is_local = report.header.is_some_and(|header| header.member_id == member.id);
     let peer = report.peers.iter().find(|peer| peer.id == member.id);
     let is_silent = survey.check.silent_peers.contains(&member.id);

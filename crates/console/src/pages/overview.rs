@@ -50,7 +50,8 @@ fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
         Some(Severity::Warning) => ("warning", "!", "The cluster needs attention"),
         Some(Severity::Critical) => ("critical", "!", "The cluster has a critical problem"),
     };
-    let (report, header) = (&survey.report, survey.report.header.unwrap_or_default());
+    let report = &survey.report;
+    let header = survey.report.header.unwrap_or_default();
     let activities = survey.rows.iter().map(|row| row.activity.as_ref());
     html! {
         section.card.verdict.(tone) {
@@ -144,7 +145,9 @@ fn note(note: &Note) -> Markup {
 }
 
 fn space(report: &ReportResponse, status: &StatusResponse, disk_free: Option<u64>) -> Markup {
-    let (size, in_use, quota) = (status.db_size, status.db_size_in_use, status.db_size_quota);
+    let size = status.db_size;
+    let in_use = status.db_size_in_use;
+    let quota = status.db_size_quota;
     let width = |bytes: i64| percent(bytes as f64, quota.max(size) as f64);
     html! {
         section.card #space {

@@ -97,7 +97,8 @@ fn rest(items: usize, command: &str) -> Markup {
 }
 
 fn permission(permission: &Permission) -> Markup {
-    let (key, end) = (&permission.key[..], &permission.range_end[..]);
+    let key = &permission.key[..];
+    let end = &permission.range_end[..];
     let access = match permission.perm_type() {
         Type::Read => "read",
         Type::Write => "write",

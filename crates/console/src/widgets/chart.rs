@@ -33,7 +33,8 @@ impl Chart {
     /// shows as a dot.
     fn path(&self, series: &Series, top: f64) -> String {
         let span = self.minutes * 60_000;
-        let (mut path, mut is_drawing) = (String::new(), false);
+        let mut path = String::new();
+        let mut is_drawing = false;
         for (age, value) in series.points.iter().filter(|(age, _)| (0..=span).contains(age)) {
             if let Some(value) = value {
                 let x = RIGHT - (RIGHT - LEFT) * *age as f64 / span as f64;

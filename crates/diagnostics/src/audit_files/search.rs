@@ -178,7 +178,8 @@ impl Lines {
     /// `None` for a missing file, a pipe or a device.
     fn open(path: &Path, form: Form) -> Option<io::Result<Self>> {
         let open = || {
-            let (file, mut identity) = (File::open(path)?, Vec::new());
+            let file = File::open(path)?;
+            let mut identity = Vec::new();
             reader(&file, form, 0)?.take(IDENTITY_BYTES as u64).read_until(b'\n', &mut identity)?;
             Ok(Self { reader: reader(&file, form, 0)?, file, form, offset: 0, identity })
         };
@@ -210,7 +211,8 @@ impl Lines {
         } else if start != self.offset {
             self.reader = reader(&self.file, self.form, start)?;
         }
-        let (mut block, mut line) = (Block { start, end: start, ..Block::default() }, Vec::new());
+        let mut block = Block { start, end: start, ..Block::default() };
+        let mut line = Vec::new();
         while block.end - start < BLOCK_BYTES {
             line.clear();
             self.reader.by_ref().take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line)?;
@@ -252,8 +254,11 @@ fn author(revision: i64, line: &[u8]) -> Option<Author> {
     let line: Value = serde_json::from_slice(line).ok()?;
     let text = |name: &str| line[name].as_str().unwrap_or_default().to_owned();
     let mut author = Author::default();
-    (author.revision, author.time, author.method) = (revision, text("time"), text("method"));
-    (author.user, author.certificate) = (text("user"), text("certificate"));
+    author.revision = revision;
+    author.time = text("time");
+    author.method = text("method");
+    author.user = text("user");
+    author.certificate = text("certificate");
     author.address = text("address");
     Some(author)
 }

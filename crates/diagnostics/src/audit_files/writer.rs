@@ -82,7 +82,8 @@ impl AuditWriter {
 }
 
 fn last_byte(path: &Path) -> Option<u8> {
-    let (file, mut last) = (File::open(path).ok()?, [0]);
+    let file = File::open(path).ok()?;
+    let mut last = [0];
     file.read_exact_at(&mut last, file.metadata().ok()?.len().checked_sub(1)?).ok()?;
     Some(last[0])
 }

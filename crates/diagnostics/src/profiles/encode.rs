@@ -72,7 +72,8 @@ impl Builder {
             return id;
         }
         let id = self.locations.len() as u64 + 1;
-        let (name, file) = (self.string(&frame.function), self.string(&frame.file));
+        let name = self.string(&frame.function);
+        let file = self.string(&frame.file);
         self.profile.functions.push(Function { id, name, file });
         let line = Some(Line { function: id, number: frame.line.into() });
         self.profile.locations.push(Location { id, mapping: 1, line });

@@ -33,7 +33,8 @@ impl Backups {
     pub fn new(log: &Path, settings: Rotation) -> Self {
         let name = log.file_name().unwrap_or_default().to_string_lossy();
         let (stem, extension) = name.split_at(name.rfind('.').unwrap_or(name.len()));
-        let (prefix, extension) = (format!("{stem}-"), extension.to_owned());
+        let prefix = format!("{stem}-");
+        let extension = extension.to_owned();
         Self { log: Path::new(".").join(log), settings, prefix, extension }
     }
 
@@ -107,7 +108,9 @@ impl Backups {
 
     fn name(&self, time: PrimitiveDateTime) -> String {
         let Self { prefix, extension, .. } = self;
-        let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+        let year = time.year();
+        let month = u8::from(time.month());
+        let day = time.day();
         let (hour, minute, second, milli) = time.as_hms_milli();
         let clock = format!("{hour:02}-{minute:02}-{second:02}.{milli:03}");
         format!("{prefix}{year:04}-{month:02}-{day:02}T{clock}{extension}")
@@ -119,7 +122,9 @@ impl Backups {
         let year = parts.next()?.parse().ok()?;
         let mut next = || parts.next()?.parse::<u8>().ok();
         let date = Date::from_calendar_date(year, next()?.try_into().ok()?, next()?).ok()?;
-        let (hour, minute, second) = (next()?, next()?, next()?);
+        let hour = next()?;
+        let minute = next()?;
+        let second = next()?;
         let time = date.with_hms_milli(hour, minute, second, parts.next()?.parse().ok()?).ok()?;
         matches!(name.strip_prefix(&self.name(time))?, "" | GZIP).then_some(time)
     }

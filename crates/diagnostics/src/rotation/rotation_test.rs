@@ -55,7 +55,8 @@ fn whole_lines_are_rotated_in_order_across_restarts() {
 #[test]
 fn a_failed_rotation_loses_no_line_and_is_retried() {
     let folder = Folder::new("rotation-fails").unwrap();
-    let (logs, moved) = (folder.path().join("logs"), folder.path().join("moved"));
+    let logs = folder.path().join("logs");
+    let moved = folder.path().join("moved");
     let mut file = RotatingFile::open(&logs.join("etcd.log"), KEEP_ALL).unwrap();
     file.write_all(b"12345678\n").unwrap();
     fs::rename(&logs, &moved).unwrap();

@@ -51,7 +51,8 @@ impl Probe for Scripted {
     }
 
     async fn report(&self) -> Result<ReportResponse, Refusal> {
-        let (status, now_unix_ms) = (Some(self.status.clone()), self.now_unix_ms);
+        let status = Some(self.status.clone());
+        let now_unix_ms = self.now_unix_ms;
         self.respond("report", ReportResponse { status, now_unix_ms, ..Default::default() })
     }
 
@@ -216,7 +217,8 @@ fn clocks_may_differ_by_a_minute() {
 fn a_failed_read_is_a_finding_only_at_a_voter() {
     let found = |is_learner, kind| {
         names(&facts(4, |it| {
-            (it[3].info.is_learner, it[3].status.is_learner) = (is_learner, is_learner);
+            it[3].info.is_learner = is_learner;
+            it[3].status.is_learner = is_learner;
             it[3].refuses = Some(("read", kind));
         }))
     };

@@ -68,7 +68,8 @@ pub async fn collect<P: Probe>(probes: &[P], now_unix: i64) -> (Facts, Vec<Respo
         }
         if let (Ok((url, _)), Ok(status)) = (probe.found(), &responses.status) {
             let members = responses.report.iter().flat_map(|it| it.members.clone()).collect();
-            let (endpoint, status) = (url.to_owned(), status.clone());
+            let endpoint = url.to_owned();
+            let status = status.clone();
             facts.views.push(View { endpoint, status, members, started: None });
         }
         facts.presented.extend(presented);
@@ -184,7 +185,8 @@ async fn unreachable<P: Probe>(probe: &P, Refusal { kind, mut reason }: Refusal)
         _ => {}
     }
     let responses = Responses { status: Err(reason.clone()), report: None };
-    let (mut cause, mut presented) = (Cause::Other, Vec::new());
+    let mut cause = Cause::Other;
+    let mut presented = Vec::new();
     for (shown, found) in probe.handshakes().await {
         if found == Cause::Hangs && !probe.has_responded() {
             reason = format!("{} accepts connections, but hangs", display::name(&shown.endpoint));

@@ -25,14 +25,16 @@ pub fn data_mismatch(facts: &Facts) -> Finding {
         Reverse((it.revision > 1, is_majority(facts, it), !is_diverged(facts, it), it.revision))
     });
     let describe = |group: &&DataGroup| {
-        let (members, keys) = (labels(facts, &group.members), display::count(group.keys as u64));
+        let members = labels(facts, &group.members);
+        let keys = display::count(group.keys as u64);
         let majority = if is_majority(facts, group) { " (the majority)" } else { "" };
         format!("{members}{majority}: revision {}, key count {keys}", group.revision)
     };
     let mut evidence: Vec<String> = groups.iter().map(describe).collect();
     if let [first, second, ..] = &agreement.groups[..] {
         let [one, other] = [first, second].map(|group| labels(facts, &group.members));
-        let (index, parts) = (agreement.index, display::name(second.differences.join(", ")));
+        let index = agreement.index;
+        let parts = display::name(second.differences.join(", "));
         evidence.push(format!("{one} against {other} at index {index}: different {parts}"));
     }
     let keys = agreement.differing_keys.iter().map(display::name);

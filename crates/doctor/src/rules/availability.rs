@@ -227,7 +227,8 @@ fn replace(facts: &Facts, down: &[(&Member, Down, String)]) -> Remedy {
 }
 
 pub fn member_down(facts: &Facts) -> Finding {
-    let (mut down, voters) = (down_members(facts), Voters::count(facts));
+    let mut down = down_members(facts);
+    let voters = Voters::count(facts);
     down.retain(|(member, ..)| {
         !super::history::is_shut_out(facts, member.info.id)
             && other_cluster_at(facts, member).is_none()
@@ -266,7 +267,8 @@ pub fn member_down(facts: &Facts) -> Finding {
 }
 
 pub fn member_unreachable(facts: &Facts) -> Finding {
-    let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+    let mut evidence = Vec::new();
+    let mut commands = Vec::new();
     let mut is_network = false;
     for member in facts.members.iter().filter(|member| why_down(facts, member).is_none()) {
         if let State::Unreachable(

@@ -215,7 +215,8 @@ pub fn backup_not_restored(facts: &Facts) -> Finding {
 pub fn backup_stale(facts: &Facts) -> Finding {
     let evidence = facts.evidence(|observation| {
         let backup = observation.check.backup.as_ref().filter(|it| it.stale)?;
-        let (point, full) = (age(backup.age_ms), age(backup.full_age_ms));
+        let point = age(backup.age_ms);
+        let full = age(backup.full_age_ms);
         Some(match backup.revision {
             0 => format!("has seen no restorable point since its start {point} ago"),
             _ => format!("the newest point is {point} old, and the newest full snapshot {full}"),

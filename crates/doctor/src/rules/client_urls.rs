@@ -62,15 +62,18 @@ fn lender<'a>(facts: &'a Facts, voter: &Member) -> Option<(&'a Member, &'a str)>
 }
 
 pub fn client_url_wrong(facts: &Facts) -> Finding {
-    let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+    let mut evidence = Vec::new();
+    let mut commands = Vec::new();
     for learner in exposed(facts).filter(|it| it.unadvertised_endpoint().is_some()) {
-        let (label, urls) = (learner.label(), name(learner.info.client_urls.join(",")));
+        let label = learner.label();
+        let urls = name(learner.info.client_urls.join(","));
         evidence.push(format!("{label}: does not respond at {urls}, which is no voter's URL"));
         commands.push(hide(facts, learner));
     }
     for voter in facts.voters().filter(|it| it.working_url().is_none()) {
         let Some((other, url)) = lender(facts, voter) else { continue };
-        let (label, other) = (voter.label(), other.label());
+        let label = voter.label();
+        let other = other.label();
         evidence
             .push(format!("{label}: is a voter, but {other} responds at its URL {}", name(url)));
         commands.push(voter.etcd("--advertise-client-urls=OWN_URL"));

@@ -20,14 +20,17 @@ fn volumes(observation: &Observation) -> impl Iterator<Item = &Volume> {
 }
 
 pub fn disk_nearly_full(facts: &Facts) -> Finding {
-    let (mut least, mut is_short) = (u64::MAX, false);
+    let mut least = u64::MAX;
+    let mut is_short = false;
     let (evidence, command) = facts.cases(|member, observation| {
         let copies = [observation.status.db_size_in_use.unsigned_abs(), 0];
         let cases = volumes(observation).zip(copies).filter_map(|(volume, copy)| {
             let needed = DISK_WARNING.max(DISK_CRITICAL + copy);
             let free = volume.available_bytes.filter(|free| *free < needed)?;
             least = least.min(free);
-            let (free, needed, directory) = (size(free), size(needed), &volume.directory);
+            let free = size(free);
+            let needed = size(needed);
+            let directory = &volume.directory;
             let line = format!("{free} free for {}, which should have {needed}", name(directory));
             Some((line, member.on_host(&format!("df -h {}", shell_word(directory)))))
         });
@@ -83,7 +86,8 @@ pub fn disk_failing(facts: &Facts) -> Finding {
 
 pub fn open_files_nearly_used(facts: &Facts) -> Finding {
     let evidence = facts.evidence(|Observation { check, .. }| {
-        let (open, max) = (check.open_files, check.open_files_max);
+        let open = check.open_files;
+        let max = check.open_files_max;
         (open.saturating_mul(100).checked_div(max)? >= OPEN_FILES_WARNING_PERCENT)
             .then(|| format!("{} of {} file descriptors are open", count(open), count(max)))
     });

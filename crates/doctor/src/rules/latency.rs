@@ -89,7 +89,8 @@ pub fn slow_fsync(facts: &Facts) -> Finding {
         let is_slow =
             exceeds(syncs.p50_us, FSYNC_MEDIAN_MAX) || exceeds(syncs.p99_us, FSYNC_P99_MAX);
         let period = if observation.has_report { "in the last 5 min" } else { "since its start" };
-        let (median, p99) = (micros(syncs.p50_us), micros(syncs.p99_us));
+        let median = micros(syncs.p50_us);
+        let p99 = micros(syncs.p99_us);
         let line = format!("median {median}, p99 {p99} of {} syncs {period}", count(syncs.count));
         Vec::from_iter(is_slow.then(|| (line, member.on_host("iostat -x 1 5"))))
     });
@@ -114,12 +115,14 @@ fn slow_links(observation: &Observation) -> impl Iterator<Item = (u64, Duration)
 }
 
 pub fn slow_peer(facts: &Facts) -> Finding {
-    let (mut evidence, mut slowest) = (Vec::new(), Duration::ZERO);
+    let mut evidence = Vec::new();
+    let mut slowest = Duration::ZERO;
     for (member, observation) in facts.observed() {
         for (id, round_trip) in slow_links(observation) {
             // Go etcd keeps the metrics of removed members.
             let Some(peer) = facts.members.iter().find(|peer| peer.info.id == id) else { continue };
-            let (from, to) = (member.label(), peer.label());
+            let from = member.label();
+            let to = peer.label();
             evidence.push(format!("{from}: a round trip to {to} takes {}", duration(round_trip)));
             slowest = slowest.max(round_trip);
         }
@@ -178,7 +181,8 @@ pub fn distant_leader(facts: &Facts) -> Finding {
         let distant = distances(facts, member.info.id)
             .filter(|(far, near)| would_stay && *far >= DISTANT.0.max(*near * DISTANT.1));
         Vec::from_iter(distant.map(|(far, near)| {
-            let (far, near) = (duration(far), duration(near));
+            let far = duration(far);
+            let near = duration(near);
             let line = format!("{verb} from {far} away; the others reach a quorum in {near}");
             (line, member.etcd("--leader-priority=0"))
         }))

@@ -20,7 +20,8 @@ fn leak(observation: &Observation) -> Option<&LeaseUse> {
 
 pub fn lease_leak(facts: &Facts) -> Finding {
     let mut evidence = Vec::from_iter(facts.observed().find_map(|(_, it)| leak(it)).map(|it| {
-        let (keyless, all) = (count(it.keyless_count), count(it.count));
+        let keyless = count(it.keyless_count);
+        let all = count(it.count);
         format!("{keyless} of {all} leases have no key, and take {}", size(it.keyless_bytes))
     }));
     let mut clients = Vec::new();

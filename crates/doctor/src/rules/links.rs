@@ -18,11 +18,14 @@ fn failed_dials<'a>(facts: &'a Facts, target: &Member) -> Vec<(&'a Member, &'a D
 }
 
 pub fn peer_link_broken(facts: &Facts) -> Finding {
-    let (mut evidence, mut commands, mut fails_now) = (Vec::new(), Vec::new(), false);
+    let mut evidence = Vec::new();
+    let mut commands = Vec::new();
+    let mut fails_now = false;
     for target in facts.members.iter().filter(|member| !is_absent(facts, member)) {
         let failed = failed_dials(facts, target);
         for (from, Dial { url, error, .. }) in &failed {
-            let (to, error) = (target.label(), display::line(error, ERROR_CHARS_MAX));
+            let to = target.label();
+            let error = display::line(error, ERROR_CHARS_MAX);
             evidence.push(format!(
                 "{}: cannot connect to {to} at {}: {error}",
                 from.label(),

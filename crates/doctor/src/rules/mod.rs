@@ -118,7 +118,8 @@ pub fn examine(facts: &Facts) -> Report {
     unchecked.extend(consistency::unchecked_hashes(facts));
     unchecked.extend(security::unchecked_auth(facts));
     unchecked.extend(security::unchecked_v2_auth(facts));
-    let (is_incomplete, last_restore) = (coverage::is_incomplete(facts), facts.last_restore());
+    let is_incomplete = coverage::is_incomplete(facts);
+    let last_restore = facts.last_restore();
     let notes = client_urls::learner_discoverable(facts).chain(flags::unoptimized_build(facts));
     let notes = notes.chain(security::auth_not_enabled(facts)).collect();
     Report { findings, notes, unchecked, is_incomplete, last_restore }

@@ -34,7 +34,8 @@ pub fn quota_cells(row: &QuotaUse) -> [String; 5] {
 /// The sentences below a table that has at most `rows_max` rows.
 #[must_use]
 pub fn quota_notes(quotas: &Quotas, rows_max: usize) -> Vec<String> {
-    let (shown, all) = (quotas.prefixes.len().min(rows_max) as u64, quotas.prefix_count);
+    let shown = quotas.prefixes.len().min(rows_max) as u64;
+    let all = quotas.prefix_count;
     let notes = [
         (all == 0).then(|| "No key has a quota yet.".to_owned()),
         (all > shown).then(|| format!("These are the fullest {shown} of {} quotas.", count(all))),

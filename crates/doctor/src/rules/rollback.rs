@@ -18,7 +18,9 @@ fn is_ahead(facts: &Facts, own: &Observation, leader: &Observation) -> bool {
 
 /// Raft never truncates committed entries, so a member cannot follow a leader that lacks them.
 pub fn quorum_rolled_back(facts: &Facts) -> Finding {
-    let (mut evidence, mut plans, mut joins) = (Vec::new(), Vec::new(), Vec::new());
+    let mut evidence = Vec::new();
+    let mut plans = Vec::new();
+    let mut joins = Vec::new();
     for (member, own) in facts.observed() {
         // Members that started empty know no client URL of such a leader, so it may not be observed.
         let leader = facts.members.iter().find(|it| it.info.id == own.status.leader);

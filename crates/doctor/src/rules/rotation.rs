@@ -88,7 +88,9 @@ impl<'a> Side<'a> {
 
     /// What the `expected` step, or a later one that has begun, has not reached yet.
     fn lagging(&self, expected: Option<RotationStep>, revoked: &[String]) -> Vec<String> {
-        let (step, side, mut lines) = (expected.max(self.furthest_step()), self.label, Vec::new());
+        let step = expected.max(self.furthest_step());
+        let side = self.label;
+        let mut lines = Vec::new();
         let has_old =
             |due, cas: &[String]| step >= Some(due) && cas.iter().any(|ca| self.is_old(ca));
         for (member, own) in &self.members {
@@ -105,7 +107,8 @@ impl<'a> Side<'a> {
                 let is_revoked = revoked.contains(&client.common_name);
                 let due = if is_revoked { RotationStep::Retire } else { RotationStep::Users };
                 if step >= Some(due) && self.is_old(&client.issuer) {
-                    let (user, ip) = (name(&client.common_name), name(&client.ip));
+                    let user = name(&client.common_name);
+                    let ip = name(&client.ip);
                     add(format!("{user} at {ip} is connected with a certificate from the old CA"));
                 }
             }
@@ -154,7 +157,8 @@ fn lagging_token_keys(facts: &Facts) -> Vec<String> {
 pub fn ca_rotation_incomplete(facts: &Facts) -> Finding {
     let client = Side::new(facts, "client", |trial| trial.client_authorities.as_ref());
     let peer = Side::new(facts, "peer", |trial| trial.peer_authorities.as_ref());
-    let (sides, expected) = (Vec::from_iter(client.into_iter().chain(peer)), facts.rotation_step);
+    let sides = Vec::from_iter(client.into_iter().chain(peer));
+    let expected = facts.rotation_step;
     let lagging = sides.iter().flat_map(|side| side.lagging(expected, &facts.revoked_users));
     let mut evidence = Vec::from_iter(lagging.chain(lagging_token_keys(facts)));
     let mut command = "doctor".to_owned();

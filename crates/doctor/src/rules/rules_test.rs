@@ -70,11 +70,12 @@ fn a_voter_that_is_far_from_a_close_quorum_needs_a_lower_priority() {
     let command = |leader, far, near, priorities: &[u32]| {
         let mut facts = facts_of(&healthy());
         for member in &mut facts.members {
-            let (mut report, own) = (healthy(), member.info.id);
+            let mut report = healthy();
+            let own = member.info.id;
             status(&mut report).leader = leader;
             for (peer, id) in report.peers.iter_mut().zip((1..=3).filter(|id| *id != own)) {
-                (peer.id, peer.round_trip_us) =
-                    (id, Some(if id.min(own) == 1 { far } else { near }));
+                peer.id = id;
+                peer.round_trip_us = Some(if id.min(own) == 1 { far } else { near });
             }
             let mut check = SelfCheckResponse::default();
             if let Some(priority) = priorities.get(own as usize - 1) {
@@ -182,7 +183,8 @@ fn long_history_is_a_finding_only_if_nothing_compacts_it() {
     assert_eq!(long(|it| it.keys = 45_000), "");
     assert_eq!(long(|it| it.auto_compaction_period_ms = 1), "");
     let by_kubernetes = long(|it| {
-        let (time_unix_ms, kind) = (it.now_unix_ms - 300_000, event::Kind::Compaction.into());
+        let time_unix_ms = it.now_unix_ms - 300_000;
+        let kind = event::Kind::Compaction.into();
         it.events = vec![Event { time_unix_ms, kind, text: String::new() }];
         it.compact_revision = 5;
     });
@@ -288,7 +290,8 @@ fn certificate_is_critical_in_its_last_week_and_its_names_are_escaped() {
         assert!(finding.evidence[0].starts_with(r"m1: CN=\x1b[2J "), "{finding:?}");
         Some(finding.severity)
     };
-    let (warning, critical) = (Some(Severity::Warning), Some(Severity::Critical));
+    let warning = Some(Severity::Warning);
+    let critical = Some(Severity::Critical);
     assert_eq!([31, 30, 7, -1].map(&mut expiring), [None, warning, critical, critical]);
 }
 
@@ -339,7 +342,8 @@ fn go_member_is_judged_by_its_status_metrics_and_urls() {
 }
 
 fn checked(change: impl FnOnce(&mut ReportResponse, &mut SelfCheckResponse)) -> String {
-    let (mut report, mut check) = (healthy(), SelfCheckResponse::default());
+    let mut report = healthy();
+    let mut check = SelfCheckResponse::default();
     check.header = report.header;
     change(&mut report, &mut check);
     names(&Facts::of_member(&report, Ok(check)))
@@ -399,7 +403,8 @@ fn backup_is_a_finding_only_if_it_fails_or_is_stale() {
     let backup = |error: &str, stale| {
         checked(|_, check| {
             let backup = check.backup.insert(Default::default());
-            (backup.error, backup.stale) = (error.to_owned(), stale);
+            backup.error = error.to_owned();
+            backup.stale = stale;
         })
     };
     assert_eq!([backup("", false), backup("", true)], ["", "backup-stale"]);
@@ -431,7 +436,8 @@ fn history_is_discarded_only_if_nothing_else_makes_room() {
     let remedy = |file, in_use, alarms: &[&str]| {
         let mut report = healthy();
         let status = status(&mut report);
-        (status.db_size, status.db_size_in_use) = (file, in_use);
+        status.db_size = file;
+        status.db_size_in_use = in_use;
         status.errors = alarms.iter().map(|alarm| format!("alarm:{alarm}")).collect();
         let mut findings = examine(&facts_of(&report)).findings.into_iter();
         findings.find(|finding| finding.name == "alarm-nospace").unwrap().command
@@ -465,9 +471,12 @@ fn quotas_are_findings_only_if_nearly_used_uncompacted_or_different() {
             let mut check = SelfCheckResponse::default();
             check.header = report.header;
             let quotas = check.quotas.insert(Default::default());
-            (quotas.entries, quotas.limits_bytes, quotas.digest) = (1, true, digest.to_owned());
+            quotas.entries = 1;
+            quotas.limits_bytes = true;
+            quotas.digest = digest.to_owned();
             quotas.prefixes.push(Default::default());
-            (quotas.prefixes[0].bytes, quotas.prefixes[0].bytes_max) = (bytes, Some(100));
+            quotas.prefixes[0].bytes = bytes;
+            quotas.prefixes[0].bytes_max = Some(100);
             check.quotas.take_if(|_| digest.is_empty());
             member.state = State::Observed(Box::new(Observation::of_report(&report, Ok(check))));
         }
@@ -481,7 +490,8 @@ fn quotas_are_findings_only_if_nearly_used_uncompacted_or_different() {
 #[test]
 fn a_log_conflict_or_an_unready_member_ahead_of_its_leader_shows_a_rollback() {
     let is_reported = |commit_index, errors: &[&str]| {
-        let (mut facts, mut report) = (Facts { commit_index, ..facts_of(&healthy()) }, healthy());
+        let mut facts = Facts { commit_index, ..facts_of(&healthy()) };
+        let mut report = healthy();
         status(&mut report).raft_index = 6000;
         status(&mut report).errors = errors.iter().map(ToString::to_string).collect();
         let observation = Observation::of_report(&report, Ok(SelfCheckResponse::default()));

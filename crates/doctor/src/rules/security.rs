@@ -47,8 +47,10 @@ pub fn certificate_expiring(facts: &Facts) -> Finding {
     let presented = facts.presented.iter();
     let presented = presented
         .map(|it| (it.owner.clone(), &*it.endpoint, &it.certificates, &it.validities, it.now_unix));
-    let (mut evidence, mut commands) = (Vec::new(), Vec::new());
-    let (mut is_critical, mut has_expired) = (false, false);
+    let mut evidence = Vec::new();
+    let mut commands = Vec::new();
+    let mut is_critical = false;
+    let mut has_expired = false;
     for (owner, endpoint, certificates, validities, now) in reported.chain(presented) {
         for certificate in certificates {
             let left = certificate.not_after_unix.saturating_sub(now);
@@ -95,7 +97,8 @@ pub fn certificate_rejected(facts: &Facts) -> Finding {
     let has_expired = |member: &Member| {
         facts.presented.iter().any(|it| it.owner == member.label() && it.has_expired())
     };
-    let (mut evidence, mut commands) = (Vec::new(), Vec::new());
+    let mut evidence = Vec::new();
+    let mut commands = Vec::new();
     for member in facts.members.iter().filter(|member| !has_expired(member)) {
         if let State::Unreachable(Cause::Untrusted, reason) = &member.state {
             evidence.push(format!("{}: {reason}", member.label()));
@@ -115,7 +118,8 @@ pub fn certificate_rejected(facts: &Facts) -> Finding {
 }
 
 pub fn tls_file_unusable(facts: &Facts) -> Finding {
-    let (mut evidence, mut fails_now) = (Vec::new(), false);
+    let mut evidence = Vec::new();
+    let mut fails_now = false;
     for (member, observation) in facts.observed() {
         for defect in &observation.check.tls_defects {
             fails_now |= defect.fails_handshakes;
@@ -249,7 +253,8 @@ pub fn tls_off(facts: &Facts) -> Finding {
             listeners().find(|it| !it.tls && !it.loopback)?;
             let urls: Vec<_> =
                 listeners().map(|it| it.url.replace("http://", "https://")).collect();
-            let (urls, stem) = (shell_word(urls.join(",")), shell_word(member.label()));
+            let urls = shell_word(urls.join(","));
+            let stem = shell_word(member.label());
             let files = format!("--{prefix}cert-file={stem}.crt --{prefix}key-file={stem}.key");
             // Without a report, only the advertised URLs are known.
             Some(if observation.has_report {

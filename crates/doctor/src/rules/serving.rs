@@ -6,7 +6,8 @@ use crate::{Facts, Finding, Severity};
 pub fn read_failing(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|_, observation| {
         Vec::from_iter(observation.failed_read.as_ref().map(|refusal| {
-            let (applied, committed) = (observation.status.raft_applied_index, facts.commit_index);
+            let applied = observation.status.raft_applied_index;
+            let committed = facts.commit_index;
             let line = match applied < committed {
                 true => format!("{refusal}; it had applied entry {applied} of {committed}"),
                 false => refusal.to_string(),

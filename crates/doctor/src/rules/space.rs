@@ -94,7 +94,8 @@ pub fn quota_nearly_used(facts: &Facts) -> Finding {
         let quota = (*quota)?;
         let used = percent(status.db_size, quota);
         highest = highest.max(used);
-        let (file, quota) = (human_size(status.db_size), size(quota));
+        let file = human_size(status.db_size);
+        let quota = size(quota);
         let free = human_size(status.db_size.saturating_sub(status.db_size_in_use).max(0));
         (used >= QUOTA_WARNING_PERCENT)
             .then(|| format!("{file} of {quota} ({used}%), including {free} of free pages"))

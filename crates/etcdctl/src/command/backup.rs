@@ -76,7 +76,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         requests.push(status_of(context, context.dialer(vec![endpoint.clone()])?, endpoint));
     }
     let results = join_all(requests).await;
-    let (mut statuses, mut errors) = (Vec::new(), Vec::new());
+    let mut statuses = Vec::new();
+    let mut errors = Vec::new();
     for (endpoint, result) in endpoints.into_iter().zip(results) {
         match result {
             Ok(backup) => statuses.push(Status { endpoint, backup }),
@@ -152,7 +153,8 @@ async fn status_of(
 }
 
 async fn now(context: &Context, endpoint: String, is_json: bool) -> Result<(), Failure> {
-    let (client, start) = (context.client_of(vec![endpoint.clone()]).await?, Instant::now());
+    let client = context.client_of(vec![endpoint.clone()]).await?;
+    let start = Instant::now();
     let backup = context.timed_if_given(client.backup_now(&endpoint)).await?.backup;
     if !is_json {
         errln!("Uploaded a full snapshot. took {}", took(start.elapsed()));

@@ -62,13 +62,15 @@ async fn observe(context: &Context, client: Arc<Client>) -> Result<(), Failure> 
 
 async fn campaign(context: &Context) -> Result<(), Failure> {
     let mut candidate = Participant::connect(context).await?;
-    let (name, value) = (context.positional(0), context.positional(1));
+    let name = context.positional(0);
+    let value = context.positional(1);
     loop {
         let session = candidate.session(SESSION_TTL).await?;
         let campaign = session.campaign(&name, &value);
         let Some(leadership) = candidate.wait(&session, campaign).await? else { continue };
         let announce = |leader| context.print(&leader);
-        let (key, lost) = (leadership.key(), leadership.lost());
+        let key = leadership.key();
+        let lost = leadership.lost();
         candidate.hold(&session, key, lost, &announce, "elect: session expired").await?;
         return leave(&session, context.globals.command_timeout, leadership.resign()).await;
     }

@@ -42,7 +42,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     };
     let first = context.timed(pages.next()).await?;
     let first = first.expect("a range has at least one page");
-    let (mut more, count) = (first.more, first.count);
+    let mut more = first.more;
+    let count = first.count;
     let mut writer = writer(context, first.header.unwrap_or_default())?;
     writer.keys(&first.kvs)?;
     drop(first);
@@ -77,11 +78,13 @@ async fn print_stream(
     };
     let mut chunks = context.timed(client.call(Safety::Read, open)).await?;
     let mut writer = writer(context, header)?;
-    let (mut more, mut count) = (false, 0);
+    let mut more = false;
+    let mut count = 0;
     while let Some(chunk) = context.timed(async { Ok(chunks.message().await?) }).await? {
         let chunk = chunk.range_response.unwrap_or_default();
         writer.keys(&chunk.kvs)?;
-        (more, count) = (chunk.more, chunk.count);
+        more = chunk.more;
+        count = chunk.count;
     }
     writer.finish(more, count)
 }

@@ -51,7 +51,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         return Err(Failure::arguments(message));
     }
     let mut participant = Participant::connect(context).await?;
-    let (name, timeout) = (context.positional(0), context.globals.command_timeout);
+    let name = context.positional(0);
+    let timeout = context.globals.command_timeout;
     loop {
         let session = participant.session(context.arguments.get(TTL)).await?;
         let Some(guard) = participant.wait(&session, session.lock(&name)).await? else { continue };

@@ -127,7 +127,8 @@ async fn remove(context: &Context) -> Result<(), Failure> {
     let client = context.client().await?;
     let request = MemberRemoveRequest { id };
     let response = context.timed(client.send(Safety::Write, &request)).await?;
-    let (header, members) = (response.header, response.members);
+    let header = response.header;
+    let members = response.members;
     context.print(&Changed { id, what: "removed from", header, members })
 }
 
@@ -136,7 +137,8 @@ async fn update(context: &Context) -> Result<(), Failure> {
     let request = MemberUpdateRequest { id, peer_urls: peer_urls(context)? };
     let client = context.client().await?;
     let response = context.timed(client.send(Safety::Write, &request)).await?;
-    let (header, members) = (response.header, response.members);
+    let header = response.header;
+    let members = response.members;
     context.print(&Changed { id, what: "updated in", header, members })
 }
 
@@ -145,7 +147,8 @@ async fn promote(context: &Context) -> Result<(), Failure> {
     let client = context.client().await?;
     let request = MemberPromoteRequest { id };
     let response = context.timed(client.send(Safety::Write, &request)).await?;
-    let (header, members) = (response.header, response.members);
+    let header = response.header;
+    let members = response.members;
     context.print(&Changed { id, what: "promoted in", header, members })
 }
 

@@ -51,7 +51,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     // After a restore, a member has no client URLs, and perhaps no name, until it joins.
     for member in members.iter_mut().filter(|it| it.client_urls.is_empty()) {
         if let Some(it) = history(member.id) {
-            (member.name, member.client_urls) = (it.name.clone(), it.client_urls.clone());
+            member.name = it.name.clone();
+            member.client_urls = it.client_urls.clone();
         }
     }
     let member = find(&members, &context.arguments.argument(0))?;

@@ -112,7 +112,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 /// Checks the arguments, and returns the request for the old keys.
 fn old_range(context: &Context) -> Result<RangeRequest, Failure> {
     let arguments = &context.arguments;
-    let (revision, from_endpoints) = (arguments.get(TO_REVISION), arguments.get(FROM_ENDPOINTS));
+    let revision = arguments.get(TO_REVISION);
+    let from_endpoints = arguments.get(FROM_ENDPOINTS);
     check_flags(arguments)?;
     let has_backup = arguments.changed(FROM);
     let problem = if context.count() != 1 {

@@ -153,7 +153,8 @@ async fn revoke(context: &Context) -> Result<(), Failure> {
 /// The key range of a permission. An empty key is sent as a single zero byte.
 fn key_range(context: &Context, given: &[Bytes]) -> Result<(Bytes, Bytes), Failure> {
     let zero = Bytes::from_static(b"\0");
-    let (prefix, from_key) = (context.arguments.get(PREFIX), context.arguments.get(FROM_KEY));
+    let prefix = context.arguments.get(PREFIX);
+    let from_key = context.arguments.get(FROM_KEY);
     let key = given[0].clone();
     if prefix && from_key && (key.is_empty() || given.len() == 1) {
         return Err(Failure::arguments("--from-key and --prefix flags are mutually exclusive"));

@@ -162,7 +162,9 @@ impl PartFile {
             Failure::new(INTERRUPTED, message)
         })?;
         let hash = Sha256::new();
-        let (tail, sync_bytes, syncing) = (Vec::new(), SYNC_BYTES_MIN, None);
+        let tail = Vec::new();
+        let sync_bytes = SYNC_BYTES_MIN;
+        let syncing = None;
         Ok(Self {
             path,
             file,
@@ -214,7 +216,8 @@ impl PartFile {
             .and_then(|()| self.file.sync_all())
             .map_err(|error| failed(format!("could not fsync snapshot: {error}")))?;
         std::fs::rename(&self.path, target).map_err(|error| {
-            let (from, to) = (self.path.display(), target.display());
+            let from = self.path.display();
+            let to = target.display();
             failed(format!("could not rename {from} to {to} ({error})"))
         })?;
         self.renamed = true;
@@ -287,7 +290,8 @@ mod tests {
 
     #[test]
     fn stream_that_is_synced_on_the_way_is_saved() {
-        let (folder, bytes) = (folder("synced"), stream(&vec![7; 3 * SYNC_BYTES_MIN]));
+        let folder = folder("synced");
+        let bytes = stream(&vec![7; 3 * SYNC_BYTES_MIN]);
         let target = folder.join("db");
         let mut part = PartFile::create(&target).unwrap();
         bytes.chunks(SYNC_BYTES_MIN / 2).for_each(|chunk| part.write(chunk).unwrap());

@@ -126,12 +126,14 @@ impl Row {
         let errors = status.errors.iter().filter(|line| !is_alarm(line));
         row.errors = errors.map(|line| display::line(line, ERROR_CHARS_MAX)).collect();
         row.lag = commit_index.saturating_sub(status.raft_applied_index);
-        (row.version, row.status) = (display::name(&status.version), Some(status.clone()));
+        row.version = display::name(&status.version);
+        row.status = Some(status.clone());
         match Box::pin(members::self_check(context, client, endpoint)).await {
             Ok(check) => {
                 let build = check.trial.unwrap_or_default().build;
                 row.version = display::name(build.split('+').next().unwrap_or_default());
-                (row.product, row.backup) = ("oxetcd", check.backup.as_ref().map(BackupState::of));
+                row.product = "oxetcd";
+                row.backup = check.backup.as_ref().map(BackupState::of);
             }
             Err(error) if error.is_unimplemented() => row.product = "Go etcd",
             Err(error) if members::needs_root(&error) => row.needs_root = true,

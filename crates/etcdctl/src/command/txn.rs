@@ -116,7 +116,8 @@ fn parse_compare(line: &[u8]) -> Result<Compare, Failure> {
     let failed = |message: String| Failure::new(INVALID_INPUT, message);
     let open = line.iter().position(|byte| *byte == b'(');
     let open = open.ok_or_else(|| failed(format!("malformed comparison: {shown}")))?;
-    let (target, rest) = (&line[..open], &line[open + 1..]);
+    let target = &line[..open];
+    let rest = &line[open + 1..];
     let target = String::from_utf8_lossy(target).into_owned();
     let Parts { key, operator, value } = Parts::read(rest);
     let (Some(key), Some(operator), Some(value)) = (&key, &operator, &value) else {

@@ -73,7 +73,8 @@ pub async fn run(context: &Arc<Context>, words: &[OsString]) -> Result<(), Failu
 /// The key and range end from `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`.
 fn preset() -> Result<Vec<Bytes>, Failure> {
     let variable = |name| Bytes::from(std::env::var_os(name).unwrap_or_default().into_vec());
-    let (key, end) = (variable("ETCDCTL_WATCH_KEY"), variable("ETCDCTL_WATCH_RANGE_END"));
+    let key = variable("ETCDCTL_WATCH_KEY");
+    let end = variable("ETCDCTL_WATCH_RANGE_END");
     match (key.is_empty(), end.is_empty()) {
         (true, false) => Err(Failure::arguments(format_args!(
             "ETCDCTL_WATCH_KEY is empty but got ETCDCTL_WATCH_RANGE_END={}",
@@ -174,8 +175,8 @@ async fn interactive(context: &Arc<Context>, preset: &[Bytes]) -> Result<(), Fai
                     Ok(request) => {
                         let (sender, progress) = channel(QUEUE_CAPACITY);
                         progress_senders.push(sender);
-                        let (context, watch) =
-                            (context.clone(), Watch::new(client.clone(), request));
+                        let context = context.clone();
+                        let watch = Watch::new(client.clone(), request);
                         running.spawn(async move {
                             follow(&context, watch, &args.command, progress).await
                         });

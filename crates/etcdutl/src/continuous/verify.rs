@@ -53,10 +53,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 fn verify_all(source: &Source, catalogs: Vec<Catalog>) -> Result<Report> {
     // Members that start at once may leave empty timelines beside the one that they all use.
     let mut unverified = catalogs.last().map(|newest| newest.timeline.generation);
-    let (count, mut failed) = (catalogs.len(), 0);
-    let (mut rows, mut outcomes) = (Vec::new(), Vec::new());
+    let count = catalogs.len();
+    let mut failed = 0;
+    let mut rows = Vec::new();
+    let mut outcomes = Vec::new();
     for mut catalog in catalogs {
-        let (timeline, objects) = (catalog.timeline.to_string(), catalog.objects().count());
+        let timeline = catalog.timeline.to_string();
+        let objects = catalog.objects().count();
         let outcome = match verify(source, &mut catalog) {
             Ok(Some(StateHash { revision, keys, .. })) => {
                 unverified.take_if(|generation| *generation == catalog.timeline.generation);
@@ -137,7 +140,8 @@ fn check_objects(source: &Source, catalog: &mut Catalog) -> Result<Vec<String>> 
         objects.iter().filter(|it| it.after.is_some()).map(|it| it.link).collect();
     // Retention removes the logs before the oldest full snapshot.
     let oldest = objects.iter().find(|it| it.after.is_none()).map_or(u64::MAX, |it| it.link.index);
-    let (mut meter, mut problems) = (source.meter(catalog, objects.iter()), Vec::new());
+    let mut meter = source.meter(catalog, objects.iter());
+    let mut problems = Vec::new();
     for object in objects {
         match read(source, catalog, object, &mut meter) {
             Ok(root) => {

@@ -47,7 +47,8 @@ fn distance(url: &str, member: &Member) -> Option<u16> {
 /// gets no listener on the network.
 fn beside_peer_url(member: &Member) -> Option<String> {
     let first = |urls: &[String]| urls.first()?.parse::<Url>().ok().filter(|url| !url.is_unix());
-    let (client, peer) = (first(&member.attributes.client_urls)?, first(&member.peer_urls)?);
+    let client = first(&member.attributes.client_urls)?;
+    let peer = first(&member.peer_urls)?;
     let host = if is_local(&client) { client.hostname() } else { peer.hostname() };
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     Some(format!("{}://{host}:{}", client.scheme(), port(&peer)?.checked_sub(1)?))

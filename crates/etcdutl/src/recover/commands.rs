@@ -38,7 +38,8 @@ pub fn procedure(survivors: &[Survivor], may_lose_writes: bool) -> Result<String
     let restore = restore(best, own, may_lose_writes)?;
     text.push_str(&format!("\n# On the host of {}, once:\n{restore}\n", host(own)));
     for member in &members {
-        let (stays_learner, listened) = (stays_learner(member), client_urls::own(member, &members));
+        let stays_learner = stays_learner(member);
+        let listened = client_urls::own(member, &members);
         // Clients that read the member list must not find a learner.
         let advertised = if stays_learner { &voter_urls[..1] } else { &listened[..] };
         let mut flags = start_flags(member, new_dir(survivors, member)?, &listened, advertised);

@@ -42,7 +42,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     if arguments.positional.is_empty() {
         return Err(Failure::arguments("recover plan needs at least one data directory"));
     }
-    let (mut survivors, mut empty) = (Vec::new(), String::new());
+    let mut survivors = Vec::new();
+    let mut empty = String::new();
     for dir in arguments.positional.iter().map(|word| path_of(word)) {
         let shown = quote(dir.to_string_lossy().as_bytes());
         match Survivor::read(&dir, arguments.get(TIMEOUT)) {
@@ -62,18 +63,21 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(failure("no directory has a member's data; restore a backup instead"));
     };
     if let Some(other) = survivors.iter().find(|other| other.cluster_id != best.cluster_id) {
-        let (one, other) = (best.dir.display(), other.dir.display());
+        let one = best.dir.display();
+        let other = other.dir.display();
         return Err(failure(format!("{one} and {other} belong to different clusters")));
     }
     let missing = missing_voters(&survivors);
     let procedure = commands::procedure(&survivors, !missing.is_empty() || best.doubt.is_some())?;
-    let (table, verdict) = (table(&survivors), verdict(&survivors, &missing));
+    let table = table(&survivors);
+    let verdict = verdict(&survivors, &missing);
     write_out(format!("{table}{empty}\n{verdict}\n{procedure}").as_bytes())
 }
 
 fn table(survivors: &[Survivor]) -> String {
     let row = |it: &Survivor| {
-        let (dir, name) = (quote(it.dir.to_string_lossy().as_bytes()), it.name_of(it.id.get()));
+        let dir = quote(it.dir.to_string_lossy().as_bytes());
+        let name = it.name_of(it.id.get());
         let numbers = [it.term, it.index, it.commit, it.revision.unsigned_abs()];
         let texts = [dir, name, it.id.to_string()].into_iter();
         texts.chain(numbers.map(|number| number.to_string())).collect()

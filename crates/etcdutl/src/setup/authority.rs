@@ -58,7 +58,8 @@ fn parse_serial(hex: &str) -> Option<SerialNumber> {
 }
 
 fn params(hosts: &[String], name: (DnType, &str), days: u64) -> Result<CertificateParams> {
-    let (mut params, now) = (CertificateParams::new(hosts)?, OffsetDateTime::now_utc());
+    let mut params = CertificateParams::new(hosts)?;
+    let now = OffsetDateTime::now_utc();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(name.0, name.1);
     params.not_before = now - BACKDATING;

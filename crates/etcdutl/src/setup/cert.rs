@@ -96,7 +96,8 @@ pub fn run(arguments: &Arguments, which: &str) -> Result<()> {
 fn add_member(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     let member = Member::parse(&arguments.argument(0), &folders.inventory.members)?;
     let names = parse_server_names(&arguments.get(SERVER_NAMES))?;
-    let (dir, mut notes) = (folders.dir.join(&member.name), String::new());
+    let dir = folders.dir.join(&member.name);
+    let mut notes = String::new();
     files::fill_new(&dir, || {
         let shared =
             shared_settings::carry_over(&folders.dir, &folders.inventory.members, &member)?;
@@ -139,7 +140,8 @@ fn add_user(folders: &mut Folders, name: &str, has_password: bool) -> Result<Str
         folders.create_env(&dir, name, "tls")?;
         folders.save()
     })?;
-    let (mut login, mut add) = (String::new(), format!("--no-password {name}"));
+    let mut login = String::new();
+    let mut add = format!("--no-password {name}");
     if has_password {
         let file = word(&dir.join(PASSWORD))?;
         login =

@@ -48,7 +48,8 @@ fn indentation(line: &str) -> &str {
 
 /// Splits the first document into its settings. `None` unless it is a map in block style.
 pub fn settings(file: &str) -> Option<Vec<Setting>> {
-    let (mut settings, mut margin) = (Vec::<Setting>::new(), None);
+    let mut settings = Vec::<Setting>::new();
+    let mut margin = None;
     for line in file.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim_end) {
         let is_marker = line.starts_with("---") || line == "...";
         if is_marker && !settings.is_empty() {

@@ -88,7 +88,8 @@ impl Folders {
     /// Writes a member's CA files, revocation list and JWT keys, and with `issues` also new
     /// certificates.
     pub fn update_member(&self, member: &Member, issues: bool) -> Result<()> {
-        let (Inventory { client, peer, days, step, .. }, ca) = (&self.inventory, &self.ca_dir());
+        let Inventory { client, peer, days, step, .. } = &self.inventory;
+        let ca = &self.ca_dir();
         let mut contents = vec![
             ("client-ca.crt".to_owned(), client.bundle(ca)?),
             ("peer-ca.crt".to_owned(), peer.bundle(ca)?),
@@ -115,7 +116,8 @@ impl Folders {
 
     /// Writes a user's CA file, and with `issues` also a new certificate.
     pub fn update_user(&self, name: &str, issues: bool) -> Result<()> {
-        let (Inventory { client, days, step, .. }, ca) = (&self.inventory, &self.ca_dir());
+        let Inventory { client, days, step, .. } = &self.inventory;
+        let ca = &self.ca_dir();
         let mut contents = vec![("ca.crt".to_owned(), client.bundle(ca)?)];
         if issues {
             let signer = client.signer(*step >= Step::Users);
@@ -139,7 +141,8 @@ impl Folders {
     /// Writes the whole folder of a member. `bootstrap` has the settings of an initial member,
     /// and `shared` those of all members.
     pub fn create_member(&self, member: &Member, bootstrap: &str, shared: &str) -> Result<()> {
-        let ([client, peer], [listen_client, listen_peer]) = (member.urls(), member.listen_urls());
+        let [client, peer] = member.urls();
+        let [listen_client, listen_peer] = member.listen_urls();
         let mut config = format!(
             "name: \"{}\"\n\
              # Makes all paths relative to this file.\n\

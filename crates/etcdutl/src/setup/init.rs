@@ -50,8 +50,10 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             let created = Authority::create(&dir.join(CA_DIR), name, 1);
             created.map(|newest| Side { newest, retiring: None })
         };
-        let (client, peer) = (side("client")?, side("peer")?);
-        let (users, days) = (vec!["root".to_owned()], arguments.get(DAYS));
+        let client = side("client")?;
+        let peer = side("peer")?;
+        let users = vec!["root".to_owned()];
+        let days = arguments.get(DAYS);
         let inventory = Inventory {
             members,
             users,

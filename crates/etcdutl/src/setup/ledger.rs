@@ -62,7 +62,8 @@ impl Ledger {
         ca: &Authority,
         ca_dir: &Path,
     ) -> Result<()> {
-        let (before, now) = (self.revoked.len(), OffsetDateTime::now_utc().unix_timestamp());
+        let before = self.revoked.len();
+        let now = OffsetDateTime::now_utc().unix_timestamp();
         for serial in serials {
             self.revoked.entry(serial).or_insert(now);
         }

@@ -23,7 +23,8 @@ pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
         }
         false => upgrade::apply(folders)?,
     };
-    let (holder, ca_dir) = (format!("{kind}{name}"), folders.ca_dir());
+    let holder = format!("{kind}{name}");
+    let ca_dir = folders.ca_dir();
     let Inventory { ledger, client, .. } = &mut folders.inventory;
     let serials = ledger.issued.get(&holder).cloned().unwrap_or_default();
     let count = serials.len();

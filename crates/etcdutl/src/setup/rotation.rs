@@ -64,12 +64,15 @@ const fn next_step(inventory: &Inventory) -> Step {
 
 /// Runs the next step or repeats the last one, and returns the instructions.
 pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
-    let (given, sides, ca_dir) = (arguments.argument(0), arguments.get(CA), folders.ca_dir());
+    let given = arguments.argument(0);
+    let sides = arguments.get(CA);
+    let ca_dir = folders.ca_dir();
     if !SIDES.contains(&&*sides) {
         return Err(Failure::arguments(format!("--ca is {sides:?}, not both, client or peer")));
     }
     let inventory = &mut folders.inventory;
-    let (last, next) = (inventory.step, next_step(inventory));
+    let last = inventory.step;
+    let next = next_step(inventory);
     let has_rotated = inventory.client.newest.generation.max(inventory.peer.newest.generation) > 1;
     let mut allowed = [next].into_iter().chain(has_rotated.then_some(last));
     let Some(step) = allowed.find(|step| name(*step) == given) else {
@@ -112,7 +115,8 @@ pub fn run(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
 fn retire(inventory: &mut Inventory, ca_dir: &Path) -> Result<()> {
     // The members' own connections date from the old peer CA, and closing them can fail requests.
     let closes_peers = inventory.awaiting_rotation().any(|holder| holder.starts_with(MEMBERS));
-    let (client, peer) = (inventory.client.retiring.take(), inventory.peer.retiring.take());
+    let client = inventory.client.retiring.take();
+    let peer = inventory.peer.retiring.take();
     inventory.token_keys.retiring = None;
     if !inventory.is_upgraded {
         return Ok(());
@@ -140,7 +144,8 @@ pub fn outstanding(folders: &Folders) -> Result<String> {
     } else {
         return Ok(String::new());
     };
-    let (next, dir) = (next_step(inventory), word(&folders.dir)?);
+    let next = next_step(inventory);
+    let dir = word(&folders.dir)?;
     let mut text =
         format!("\n{reason}\nAfter each of these steps, copy and check as it prints:\n\n");
     for step in [Step::Trust, Step::Users, Step::Members, Step::Retire] {
@@ -201,7 +206,8 @@ fn instructions(folders: &Folders) -> Result<String> {
         text += &outstanding(folders)?;
     } else {
         text += revoked_root_hint(&folders.inventory);
-        let (next, dir) = (name(next_step(&folders.inventory)), word(&folders.dir)?);
+        let next = name(next_step(&folders.inventory));
+        let dir = word(&folders.dir)?;
         text +=
             &format!("\nWhen it is safe to go on:\n\n  etcdutl cert rotate {next} --dir={dir}\n");
     }

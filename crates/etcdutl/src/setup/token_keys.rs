@@ -54,7 +54,8 @@ impl TokenKeys {
         if self.retiring.is_some() {
             return Ok(());
         }
-        (self.retiring, self.newest) = (Some(self.newest), self.newest + 1);
+        self.retiring = Some(self.newest);
+        self.newest += 1;
         self.create(ca_dir)
     }
 

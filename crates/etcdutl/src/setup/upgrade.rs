@@ -28,7 +28,8 @@ pub fn apply(folders: &mut Folders) -> Result<String> {
     let original = ca_dir.join(JWT_KEY);
     for own in dirs.iter().map(|dir| dir.join(JWT_KEY)).filter(|own| own.exists()) {
         if files::read(&own)? != files::read(&original)? {
-            let (own, original) = (own.display(), original.display());
+            let own = own.display();
+            let original = original.display();
             return Err(failure(format!(
                 "{own} differs from {original}; put the key in use in both"
             )));

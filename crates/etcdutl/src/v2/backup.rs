@@ -115,7 +115,8 @@ fn replace_members(log: &mut RaftLog, placeholder: &Member) -> Result<()> {
         if subject == Subject::Members && entry.index == 1 {
             *entry = Entry { term: entry.term, ..add_entry((1, placeholder)) };
         } else if subject == Subject::Members {
-            (entry.entry_type, entry.data) = (EntryType::Normal, Bytes::new());
+            entry.entry_type = EntryType::Normal;
+            entry.data = Bytes::new();
         }
     }
     Ok(())

@@ -16,8 +16,10 @@ use types::Index;
 
 /// The index of the last entry that the database has applied. Fails unless `log` includes it.
 pub fn applied_index(source: &Database, log: &RaftLog) -> Result<Index> {
-    let (applied, path) = (source.state.position().index, source.path.display());
-    let (first, last) = (Index(log.base.index), log.last().0);
+    let applied = source.state.position().index;
+    let path = source.path.display();
+    let first = Index(log.base.index);
+    let last = log.last().0;
     if !(first..=last).contains(&applied) {
         return Err(failure(format!(
             "{path} is at index {applied}, but the raft log goes from {first} to {last}; check \

@@ -94,7 +94,8 @@ fn updates_pass_up_to_a_quarter_above_the_bytes() {
 
 #[test]
 fn requests_in_flight_count_and_refused_ones_do_not() {
-    let (gate, limits) = (&mut Gate::default(), Limits { keys: Some(2), ..Limits::default() });
+    let gate = &mut Gate::default();
+    let limits = Limits { keys: Some(2), ..Limits::default() };
     let ticket = gate.admit(charged(limits, &put("b/1", 100)), &Store, START).unwrap();
     assert_eq!(ticket.wait(), Duration::ZERO);
     let both = txn(vec![put("a/1", 100), put("b/2", 100)], Vec::new());

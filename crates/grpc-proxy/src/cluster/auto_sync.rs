@@ -20,7 +20,8 @@ pub async fn auto_sync(upstream: Arc<Upstream>, interval: Duration) {
 }
 
 async fn sync(upstream: &Upstream) -> Result<(), String> {
-    let (caller, request) = (requiring_leader(ANONYMOUS), MemberListRequest { linearizable: true });
+    let caller = requiring_leader(ANONYMOUS);
+    let request = MemberListRequest { linearizable: true };
     let list = bounded(upstream.call(Method::MemberList, &caller, &request)).await;
     let list: MemberListResponse = list.map_err(|error| error.to_string())?;
     upstream.relay.set_cluster(list.header.unwrap_or_default().cluster_id);

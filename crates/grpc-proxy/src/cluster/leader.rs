@@ -39,7 +39,8 @@ impl LeaderMonitor {
 
 /// Probes only while a stream depends on the result, or the leader is lost.
 async fn probe(upstream: Arc<Upstream>, has_leader: watch::Sender<bool>) {
-    let (caller, request) = (requiring_leader(ANONYMOUS), MemberListRequest::default());
+    let caller = requiring_leader(ANONYMOUS);
+    let request = MemberListRequest::default();
     let mut failing_since: Option<Instant> = None;
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;

@@ -44,7 +44,8 @@ impl Registration {
         if let Some(resolver) = &self.resolver {
             let key = format!("{}/", resolver.prefix);
             let range_end = client::end_of_prefix(key.as_bytes());
-            let (key, serializable) = (key.into(), true);
+            let key = key.into();
+            let serializable = true;
             let request = pb::RangeRequest { key, range_end, serializable, ..Default::default() };
             records = bounded(self.store.range(ANONYMOUS, request)).await.unwrap_or_default();
         }
@@ -58,7 +59,8 @@ impl Registration {
 
     async fn run(self: Arc<Self>, resolver: Resolver) {
         let client = self.store.upstream.relay.client().with_timeout(REQUEST_TIMEOUT);
-        let (addr, ttl) = (self.address.as_str(), resolver.ttl_seconds);
+        let addr = self.address.as_str();
+        let ttl = resolver.ttl_seconds;
         let key = self.store.namespace.join(format!("{}/{addr}", resolver.prefix).as_bytes());
         let mut registration = loop {
             match client.register(key.clone(), record(&self.host_name, addr), ttl).await {
@@ -82,7 +84,8 @@ fn member(name: &str, address: &str) -> Member {
 
 /// `Metadata` is a string that itself holds JSON.
 fn record(name: &str, address: &str) -> String {
-    let (address, metadata) = (json!(address), json!(json!({ "name": name }).to_string()));
+    let address = json!(address);
+    let metadata = json!(json!({ "name": name }).to_string());
     format!(r#"{{"Op":0,"Addr":{address},"Metadata":{metadata}}}"#)
 }
 

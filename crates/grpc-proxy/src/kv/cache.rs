@@ -75,7 +75,8 @@ impl Cache {
         let own = Bytes::copy_from_slice;
         let range = KeyRange::parse(own(&request.key), own(&request.range_end));
         let bytes = 2 * key.request.len() + key.token.as_ref().map_or(0, String::len);
-        let (reservation, expires_at) = (self.reservations, now + LIFETIME);
+        let reservation = self.reservations;
+        let expires_at = now + LIFETIME;
         self.entries
             .put(key.clone(), Entry { range, reservation, expires_at, response: None, bytes });
         self.grow(bytes);
@@ -127,7 +128,8 @@ mod tests {
     use super::*;
 
     fn read(key: &str, range_end: &'static str) -> (Key, RangeRequest) {
-        let (key, range_end) = (key.to_owned().into(), range_end.into());
+        let key = key.to_owned().into();
+        let range_end = range_end.into();
         let request = RangeRequest { key, range_end, ..RangeRequest::default() };
         (Key::new(None, &request), request)
     }
@@ -139,7 +141,9 @@ mod tests {
 
     #[test]
     fn entry_is_found_only_with_its_token_and_within_its_lifetime() {
-        let (mut cache, now, a) = (Cache::new(Gauge::new()), Instant::now(), read("a", ""));
+        let mut cache = Cache::new(Gauge::new());
+        let now = Instant::now();
+        let a = read("a", "");
         add(&mut cache, &a, "1".into(), now);
         assert!(cache.get(&a.0, now).is_some());
         assert!(cache.get(&Key::new(Some(""), &a.1), now).is_none());
@@ -148,8 +152,11 @@ mod tests {
 
     #[test]
     fn write_removes_overlapping_entries_and_reads_in_flight() {
-        let (mut cache, now) = (Cache::new(Gauge::new()), Instant::now());
-        let (wide, other, racing) = (read("a", "c"), read("c", ""), read("b", ""));
+        let mut cache = Cache::new(Gauge::new());
+        let now = Instant::now();
+        let wide = read("a", "c");
+        let other = read("c", "");
+        let racing = read("b", "");
         add(&mut cache, &wide, "1".into(), now);
         add(&mut cache, &other, "1".into(), now);
         let before_write = cache.reserve(&racing.0, &racing.1, now);
@@ -162,7 +169,8 @@ mod tests {
 
     #[test]
     fn entries_and_bytes_are_bounded() {
-        let (mut cache, now) = (Cache::new(Gauge::new()), Instant::now());
+        let mut cache = Cache::new(Gauge::new());
+        let now = Instant::now();
         for number in 0..=ENTRIES_MAX {
             add(&mut cache, &read(&number.to_string(), ""), Bytes::new(), now);
         }

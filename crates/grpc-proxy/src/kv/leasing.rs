@@ -67,7 +67,8 @@ impl Leasing {
     }
 
     pub async fn range(&self, caller: &Caller, read: RangeRequest) -> Result<RangeResponse, Error> {
-        let (key, serializable) = (read.key.clone(), read.serializable);
+        let key = read.key.clone();
+        let serializable = read.serializable;
         let is_plain = read == RangeRequest { serializable, ..get(key.clone(), Bytes::new()) };
         // Leasing keys change without the protocol.
         if !is_plain || caller.token.is_some() || self.prefix.strip_key(&mut key.clone()) {

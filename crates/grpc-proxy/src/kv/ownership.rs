@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn value_is_served_until_the_session_deadline() {
-        let (mut owned, now) = (Ownership::default(), Instant::now());
+        let mut owned = Ownership::default();
+        let now = Instant::now();
         assert!(owned.begin(b"a", now).is_none());
         owned.set_session(7, now + TTL);
         let attempt = owned.begin(b"a", now).unwrap();
@@ -120,7 +121,8 @@ mod tests {
 
     #[test]
     fn release_overtakes_an_acquisition_and_delays_the_next() {
-        let (mut owned, now) = (Ownership::default(), Instant::now());
+        let mut owned = Ownership::default();
+        let now = Instant::now();
         owned.set_session(7, now + TTL);
         let attempt = owned.begin(b"a", now).unwrap();
         owned.release(b"a", now);

@@ -141,7 +141,8 @@ pub fn root() -> Spec {
         TRUSTED_CA_FILE
     ];
     let start = Spec { name: "start", summary: "start the grpc proxy", flags, ..Spec::default() };
-    let (name, summary) = ("grpc-proxy", "grpc-proxy related command");
+    let name = "grpc-proxy";
+    let summary = "grpc-proxy related command";
     let group = Spec { name, summary, commands: vec![start], ..Spec::default() };
     Spec { name: "etcd", summary: "etcd server", commands: vec![group], ..Spec::default() }
 }

@@ -102,8 +102,8 @@ fn duration(arguments: &Arguments, flag: Flag<Duration>) -> Option<Duration> {
 }
 
 fn resolver(arguments: &Arguments) -> Result<Option<Resolver>, String> {
-    let (prefix, ttl_seconds) =
-        (arguments.get(flags::RESOLVER_PREFIX), arguments.get(flags::RESOLVER_TTL));
+    let prefix = arguments.get(flags::RESOLVER_PREFIX);
+    let ttl_seconds = arguments.get(flags::RESOLVER_TTL);
     match (prefix.is_empty(), ttl_seconds > 0) {
         (true, false) => Ok(None),
         (true, true) => Err("invalid resolver-prefix \"\"".to_owned()),
@@ -176,8 +176,8 @@ fn listener_tls(arguments: &Arguments) -> Result<tls::Options, String> {
             quote(other)
         )),
     };
-    let (min_version, max_version) =
-        (version(flags::TLS_MIN_VERSION)?, version(flags::TLS_MAX_VERSION)?);
+    let min_version = version(flags::TLS_MIN_VERSION)?;
+    let max_version = version(flags::TLS_MAX_VERSION)?;
     if max_version.is_some() && min_version > max_version {
         return Err("min version (TLS1.3) is greater than max version (TLS1.2)".to_owned());
     }

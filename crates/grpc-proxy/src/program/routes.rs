@@ -139,8 +139,9 @@ impl hyper::service::Service<Request<RequestBody>> for Router {
     type Future = BoxFuture<'static, Result<Reply, Infallible>>;
 
     fn call(&self, request: Request<RequestBody>) -> Self::Future {
-        let (routes, scope, (head, _)) =
-            (Arc::clone(&self.routes), self.scope, request.into_parts());
+        let routes = Arc::clone(&self.routes);
+        let scope = self.scope;
+        let (head, _) = request.into_parts();
         Box::pin(async move { Ok(routes.serve_http(&head, scope).await) })
     }
 }

@@ -17,7 +17,8 @@ pub fn upstream(options: &tls::Options) -> Result<Option<Tls>, String> {
     if let (Some(name), Some(file)) = (tls.common_name(), &options.cert_file)
         && !name.is_empty()
     {
-        let (name, file) = (name.escape_debug(), file.display());
+        let name = name.escape_debug();
+        let file = file.display();
         return Err(format!("cert has non empty Common Name ({name}): {file}"));
     }
     if options.insecure_skip_verify {
@@ -45,7 +46,8 @@ pub fn listener(options: &Options) -> Result<Option<Arc<tls::Context>>, tls::Err
         let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) };
         let hosts = [host.to_owned()];
         let own = tls::self_signed(&RealDisk, &RealClock::new(), directory, &hosts, *years)?;
-        (settings.cert_file, settings.key_file) = (own.cert_file, own.key_file);
+        settings.cert_file = own.cert_file;
+        settings.key_file = own.key_file;
         let context = load(settings)?;
         context.renew_on_expiry(directory.clone(), hosts.into(), *years);
         return Ok(Some(context));

@@ -64,7 +64,8 @@ impl Watches {
         if let Some(group) = groups.get(&key).and_then(Weak::upgrade) {
             return group;
         }
-        let (store, metrics) = (Arc::clone(&self.store), self.metrics.clone());
+        let store = Arc::clone(&self.store);
+        let metrics = self.metrics.clone();
         let group = Arc::new(Group {
             watches: Arc::clone(self),
             key: key.clone(),
@@ -197,7 +198,8 @@ impl Cursor {
 
     /// Resolves when [`read`](Self::read) may have an item.
     pub fn readable(&self) -> impl Future<Output = ()> + Send + use<> {
-        let (next, periodic_seen) = (self.next, self.periodic_seen);
+        let next = self.next;
+        let periodic_seen = self.periodic_seen;
         self.feed.want(next);
         let mut changes = self.feed.history().subscribe();
         let notifications = self.progress_min.map(|_| self.feed.notifications());

@@ -44,10 +44,12 @@ fn read(cursor: &mut Cursor, revision_max: i64) -> Option<i64> {
 
 #[tokio::test]
 async fn frequent_progress_wakes_only_cursors_with_progress_notify() {
-    let ([mut plain, mut notified], now) = (cursors([(false, 0), (true, 0)]), Instant::now());
+    let [mut plain, mut notified] = cursors([(false, 0), (true, 0)]);
+    let now = Instant::now();
     notify(&plain, 10, now);
     assert_eq!([read(&mut plain, i64::MAX), read(&mut notified, i64::MAX)], [None, Some(10)]);
-    let (mut plain_wait, mut notified_wait) = (pin!(plain.readable()), pin!(notified.readable()));
+    let mut plain_wait = pin!(plain.readable());
+    let mut notified_wait = pin!(notified.readable());
     assert!(plain_wait.as_mut().now_or_never().is_none());
     assert!(notified_wait.as_mut().now_or_never().is_none());
 

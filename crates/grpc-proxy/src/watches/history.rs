@@ -130,7 +130,8 @@ mod tests {
 
     #[test]
     fn events_that_a_resumed_watch_repeats_are_dropped() {
-        let (mut history, now) = (History::starting_at(5), Instant::now());
+        let mut history = History::starting_at(5);
+        let now = Instant::now();
         assert!(!add(&mut history, &[4], 1, now));
         assert!(add(&mut history, &[4, 5, 7, 7], 1, now));
         assert!(add(&mut history, &[7, 7, 9], 1, now));
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn size_and_age_move_the_first_revision() {
-        let (mut history, now) = (History::starting_at(1), Instant::now());
+        let mut history = History::starting_at(1);
+        let now = Instant::now();
         add(&mut history, &[2], 1, now);
         add(&mut history, &[4], BYTES_MAX, now);
         assert_eq!((history.first, read(&history, 3)), (3, vec![4]));

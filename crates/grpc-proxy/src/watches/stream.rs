@@ -158,9 +158,11 @@ impl Stream {
     /// Checks the caller's permission to read the range, and returns the current revision. That is
     /// linearizable while the cluster has a leader, so a new watcher gets no earlier write.
     async fn authorize(&mut self, request: &WatchCreateRequest) -> Result<ResponseHeader, Error> {
-        let (key, range_end) = (request.key.clone(), request.range_end.clone());
+        let key = request.key.clone();
+        let range_end = request.range_end.clone();
         let read = RangeRequest { key, range_end, ..RangeRequest::default() };
-        let (store, strict) = (&self.watches.store, requiring_leader(&self.caller));
+        let store = &self.watches.store;
+        let strict = requiring_leader(&self.caller);
         match bounded(store.authorize(&strict, read.clone())).await {
             Err(error) if error.code == Code::Unavailable => {
                 let read = RangeRequest { serializable: true, ..read };
@@ -181,7 +183,8 @@ impl Stream {
     }
 
     async fn refuse(&mut self, reason: &str) -> Result<(), Error> {
-        let (cancel_reason, refusal) = (reason.to_owned(), response(self.latest, NO_WATCH_ID));
+        let cancel_reason = reason.to_owned();
+        let refusal = response(self.latest, NO_WATCH_ID);
         self.send(WatchResponse { created: true, canceled: true, cancel_reason, ..refusal }).await
     }
 

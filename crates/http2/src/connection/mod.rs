@@ -210,7 +210,8 @@ impl<M: Meaning> Connection<M> {
         self.streams.remove_all();
         self.scheduled.clear();
         self.writable.clear();
-        (self.queued, self.partial_block) = (0, None);
+        self.queued = 0;
+        self.partial_block = None;
     }
 
     /// The second step of a graceful shutdown.

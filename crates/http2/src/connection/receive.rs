@@ -205,7 +205,8 @@ impl<M: Meaning> Connection<M> {
         if header.id.is_multiple_of(2) {
             return Err(ErrorCode::PROTOCOL_ERROR.because("HEADERS with an even stream ID"));
         }
-        let (mut padding, mut depends_on_itself) = (0, false);
+        let mut padding = 0;
+        let mut depends_on_itself = false;
         if header.has(PADDED) {
             padding = usize::from(*payload.split_off_first().ok_or(BAD_LENGTH)?);
         }
@@ -268,7 +269,8 @@ impl<M: Meaning> Connection<M> {
             return self.stream_error(id, ErrorCode::PROTOCOL_ERROR);
         }
         let (stream, state) = self.streams.open(Window::new(self.config.stream_window));
-        (state.content_remaining, state.has_request_ended) = (content_length, end);
+        state.content_remaining = content_length;
+        state.has_request_ended = end;
         if is_too_large {
             let mut response = Vec::new();
             block::status(&mut response, 431);

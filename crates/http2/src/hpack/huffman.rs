@@ -40,7 +40,9 @@ struct Tables {
 
 static TABLES: Tables = {
     let mut tables = Tables { short: [(0, 0); 256], symbols: [0; 257], ends: [(0, 0); 31] };
-    let (mut code, mut count, mut length) = (0, 0, 1);
+    let mut code = 0;
+    let mut count = 0;
+    let mut length = 1;
     while length <= BITS_MAX {
         code <<= 1;
         let mut symbol = 0;
@@ -52,7 +54,8 @@ static TABLES: Tables = {
                     suffix += 1;
                 }
                 tables.symbols[count] = symbol as u16;
-                (code, count) = (code + 1, count + 1);
+                code = code + 1;
+                count = count + 1;
             }
             symbol += 1;
         }
@@ -65,7 +68,8 @@ static TABLES: Tables = {
 /// Appends the decoded `input` to `output`; `None` if it is invalid.
 pub(super) fn decode(mut input: &[u8], output: &mut Vec<u8>) -> Option<()> {
     // The highest `count` bits are undecoded input.
-    let (mut bits, mut count) = (0_u64, 0);
+    let mut bits = 0_u64;
+    let mut count = 0;
     loop {
         while count <= 56
             && let Some(byte) = input.split_off_first()
@@ -89,7 +93,8 @@ pub(super) fn decode(mut input: &[u8], output: &mut Vec<u8>) -> Option<()> {
 /// The symbol and the length of the code that `bits` starts with.
 fn long_code(bits: u32) -> Option<(u8, u32)> {
     let (symbol, length) = (9..=BITS_MAX).find_map(|length| {
-        let (code, (end, count)) = (bits >> (32 - length), TABLES.ends[length]);
+        let code = bits >> (32 - length);
+        let (end, count) = TABLES.ends[length];
         (code < end).then(|| (TABLES.symbols[(count - (end - code)) as usize], length))
     })?;
     (symbol != EOS).then_some((symbol as u8, length as u32))

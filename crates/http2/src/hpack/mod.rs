@@ -112,11 +112,13 @@ impl<M> Decoder<M> {
         self.stores[LITERAL].clear();
         if is_large || self.evicted >= EVICTED_FIELDS_MAX {
             self.stores[DYNAMIC].remove_first(self.evicted);
-            (self.evicted, self.evicted_size) = (0, 0);
+            self.evicted = 0;
+            self.evicted_size = 0;
         }
         if is_large {
             self.stores.iter_mut().for_each(Store::shrink_to_fit);
-            (self.block, self.scratch) = (Vec::new(), Vec::new());
+            self.block = Vec::new();
+            self.scratch = Vec::new();
         }
     }
 

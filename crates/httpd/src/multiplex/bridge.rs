@@ -62,7 +62,8 @@ impl<M: Meaning> Bridge<M> {
                 Box::pin(std::future::ready(reply))
             }
         };
-        let (state, omits_body) = (State::Waiting(response), head.method() == b"HEAD");
+        let state = State::Waiting(response);
+        let omits_body = head.method() == b"HEAD";
         Self {
             request_body,
             consumed: 0,
@@ -140,7 +141,8 @@ fn request<M: Meaning>(head: Head<'_, M>, body: RequestBody) -> Option<Request<R
 }
 
 fn response_head(response: &Response<ResponseBody>) -> Vec<u8> {
-    let (status, headers) = (response.status(), response.headers());
+    let status = response.status();
+    let headers = response.headers();
     let mut head = Vec::new();
     block::status(&mut head, status.as_u16());
     append_fields(&mut head, headers);

@@ -88,7 +88,8 @@ impl<E: Exchange> Driver<E> {
         (http, open): (HttpService, Open<E>),
         Signals { availability, stop }: Signals,
     ) -> Self {
-        let (now, woken) = (Instant::now(), WokenList::default());
+        let now = Instant::now();
+        let woken = WokenList::default();
         let is_tls = matches!(socket.get_ref(), Stream::Tls(_));
         let first_request_timeout = availability.clone().first_request_timeout(is_tls);
         let mut driver = Self {
@@ -251,7 +252,8 @@ impl<E: Exchange> Driver<E> {
         };
         if has_resolved(&mut self.in_service) {
             self.is_silent = false;
-            (self.first_request_timeout, self.start_timeout) = (None, None);
+            self.first_request_timeout = None;
+            self.start_timeout = None;
             let availability = std::mem::take(&mut self.availability);
             self.out_of_service = Some(Box::pin(availability.out_of_service()));
         }

@@ -56,7 +56,8 @@ impl Fixture {
         let any = Address::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
         let listener = Listener::bind(&any).await.unwrap();
         let Address::Tcp(address) = listener.local().unwrap() else { panic!("no TCP address") };
-        let (started, waiting) = (Semaphore::new(0), Semaphore::new(1));
+        let started = Semaphore::new(0);
+        let waiting = Semaphore::new(1);
         let handlers = Arc::new(Handlers { started, waiting, large: vec![0; LARGE_BYTES].into() });
         let shared = Arc::clone(&handlers);
         let service = move |_| {
@@ -100,7 +101,8 @@ impl Fixture {
         let response = self.send(Method::POST, "/echo", body.clone()).await.0.await.unwrap();
         assert_eq!(response.headers()["content-length"], body.len().to_string());
         assert!(response.headers().contains_key("date"));
-        let (mut stream, mut echoed) = (response.into_body(), Vec::new());
+        let mut stream = response.into_body();
+        let mut echoed = Vec::new();
         while let Some(data) = stream.data().await {
             let data = data.unwrap();
             stream.flow_control().release_capacity(data.len()).unwrap();

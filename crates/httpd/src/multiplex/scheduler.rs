@@ -62,7 +62,8 @@ pub(super) struct Scheduler<E: Exchange> {
 
 impl<E: Exchange> Scheduler<E> {
     pub(super) fn new(woken: WokenList) -> Self {
-        let (runnable, delayed) = (VecDeque::new(), VecDeque::new());
+        let runnable = VecDeque::new();
+        let delayed = VecDeque::new();
         Self { slots: Vec::new(), woken, runnable, delayed, next_expiry: None }
     }
 

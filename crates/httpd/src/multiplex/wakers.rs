@@ -99,8 +99,11 @@ mod tests {
     #[test]
     fn many_wakes_list_each_key_once_and_wake_the_task_once() {
         // The task's waker is itself keyed, so that its wakes can be seen.
-        let (tasks, list) = (WokenList::default(), WokenList::default());
-        let (task, first, second) = (tasks.waker(0), list.waker(1), list.waker(2));
+        let tasks = WokenList::default();
+        let list = WokenList::default();
+        let task = tasks.waker(0);
+        let first = list.waker(1);
+        let second = list.waker(2);
         assert!(list.sleep(task.get()));
         for waker in [&second, &first, &second] {
             waker.get().wake_by_ref();

@@ -287,7 +287,9 @@ fn bootstrap_step(initial: &Initial, own: &Record, round: &Round) -> Option<Step
     let (Record::Empty { directory } | Record::Agreed { directory, .. }) = *own else {
         return None;
     };
-    let (mut missing, mut rosters, mut empty) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut missing = Vec::new();
+    let mut rosters = Vec::new();
+    let mut empty = BTreeSet::new();
     for other in &initial.others {
         match round.report_of(initial, other).map(|report| report.record) {
             Ok(Record::Empty { directory }) => drop(empty.insert(directory)),

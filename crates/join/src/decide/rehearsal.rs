@@ -36,7 +36,8 @@ impl Identity {
         for (directory, probe) in (1..).zip(round.probes.values_mut()) {
             match probe {
                 Probe::Report(Report { record, is_waiting, .. }) => {
-                    (*record, *is_waiting) = (Record::Empty { directory }, true);
+                    *record = Record::Empty { directory };
+                    *is_waiting = true;
                 }
                 Probe::Other => *probe = Probe::Silent("it runs without --join".to_owned()),
                 Probe::Silent(_) => {}

@@ -206,7 +206,8 @@ impl<'a> Decoder<'a> {
                 end += bytes[end..].iter().take_while(continues).count();
             }
         }
-        (self.token_start, self.position) = (start, end);
+        self.token_start = start;
+        self.position = end;
         &self.text[start..end]
     }
 

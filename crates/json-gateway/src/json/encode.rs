@@ -97,7 +97,8 @@ impl Transcoder {
 
     /// Writes or opens the next field. Returns the bytes of input used, or 0 if more are needed.
     fn write_field(&mut self, input: &[u8], output: &mut String) -> Option<usize> {
-        let (frame, mut rest) = (self.stack.last_mut()?, input);
+        let frame = self.stack.last_mut()?;
+        let mut rest = input;
         let (tag, wire_type) = decode_key(&mut rest).ok()?;
         let (number, len) = match wire_type {
             WireType::Varint => (decode_varint(&mut rest).ok()?, 0),

@@ -82,7 +82,8 @@ fn a_request_survives_a_round_trip() {
 fn nesting_is_bounded_like_protobuf() {
     // The outermost transaction is one level and each nested transaction is two more.
     let nested = |count: usize, innermost: &str| {
-        let (open, close) = (r#"{"success":[{"request_txn":"#, "}]}");
+        let open = r#"{"success":[{"request_txn":"#;
+        let close = "}]}";
         transcode(
             "/v3/kv/txn",
             &format!("{}{innermost}{}", open.repeat(count), close.repeat(count)),
@@ -113,8 +114,8 @@ fn pieces_that_are_cut_anywhere_give_the_same_json() {
     let text = r#"{"compare":[{"key":"YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXo=","value":""}],"success":[{},{"request_txn":{"failure":[{"request_range":{"key":"YQ==","revision":"-1"}}]}}]}"#;
     let request: TxnRequest =
         proto::decode(transcode("/v3/kv/txn", text).expect("valid")).expect("decodes");
-    let (message, encoded) =
-        (Route::find("/v3/kv/txn").expect("a route").descriptor().input(), request.encode_to_vec());
+    let message = Route::find("/v3/kv/txn").expect("a route").descriptor().input();
+    let encoded = request.encode_to_vec();
     for bytes in 1..=encoded.len() {
         let mut output = String::new();
         let mut transcoder = Transcoder::new(&message, encoded.len(), &mut output);

@@ -122,9 +122,11 @@ impl Fence {
             }
             Start::Restored(_) | Start::Used => stored.clone(),
         };
-        (own.directory, own.restore) = (record.directory, record.restore);
+        own.directory = record.directory;
+        own.restore = record.restore;
         own.restored_members = record.members;
-        (own.is_original, own.is_superseded) = (record.is_original, record.is_superseded);
+        own.is_original = record.is_original;
+        own.is_superseded = record.is_superseded;
         let unchecked =
             cluster.members().filter(|it| start != Start::Empty && it.id.0 != own.member);
         let peers = unchecked.map(|member| (member.id, Peer::default())).collect();
@@ -199,7 +201,9 @@ impl Fence {
                 self.on_request(*history, now);
             }
             Response::Unsupported => {
-                (peer.history, peer.is_unsupported, peer.is_admitted) = (None, true, true);
+                peer.history = None;
+                peer.is_unsupported = true;
+                peer.is_admitted = true;
             }
             Response::Failed => {
                 let held = peer.held_since.zip(peer.queried_at).filter(|_| peer.history.is_none());
@@ -227,7 +231,8 @@ impl Fence {
             let has_waited = peer.queried_at.is_none_or(|at| local.now >= at + self.election);
             // Peers that were restored meanwhile need not know this member's URL.
             if doubt.is_some() || is_quick || has_waited && !(is_settled && local.has_leader) {
-                (peer.queried_at, peer.is_in_flight) = (Some(local.now), true);
+                peer.queried_at = Some(local.now);
+                peer.is_in_flight = true;
                 peer.queries += u32::from(is_quick);
                 due.push(id);
             }
@@ -246,7 +251,8 @@ impl Fence {
     #[must_use]
     pub fn unstored(&self) -> Option<Record> {
         let History { directory, is_original, is_superseded, .. } = self.own;
-        let (restore, members) = (self.own.restore.clone(), self.own.restored_members.clone());
+        let restore = self.own.restore.clone();
+        let members = self.own.restored_members.clone();
         Some(Record {
             directory,
             restore,
@@ -271,7 +277,9 @@ impl Fence {
         if self.own.restore.is_empty()
             && let Some(restore) = self.find_restore()
         {
-            (self.own.restore, self.own.is_pending, self.own.is_original) = (restore, false, false);
+            self.own.restore = restore;
+            self.own.is_pending = false;
+            self.own.is_original = false;
         }
         let is_unrestored = |it: &History| it.restore.is_empty() && !it.is_pending;
         let is_original =
@@ -322,7 +330,8 @@ impl Fence {
 
     fn follow_members(&mut self, local: Local<'_>) {
         let Local { cluster, now, .. } = local;
-        let (own, grace) = (&mut self.own, GRACE_ELECTIONS * self.election);
+        let own = &mut self.own;
+        let grace = GRACE_ELECTIONS * self.election;
         let ids = |has_run: bool| {
             let members = cluster.members();
             members
@@ -446,7 +455,9 @@ impl Fence {
         if history.member != self.own.member
             && let Some(peer) = self.peer(id)
         {
-            (peer.history, peer.reported_at, peer.is_unsupported) = (Some(history), now, false);
+            peer.history = Some(history);
+            peer.reported_at = now;
+            peer.is_unsupported = false;
         }
     }
 

@@ -42,7 +42,8 @@ const fn local(cluster: &Cluster, has_run: bool, now: Monotonic) -> Local<'_> {
 
 impl Node {
     fn new(id: u64, start: Start, record: Record, started: &[u64]) -> Self {
-        let (mut own, cluster) = (History::default(), cluster(started));
+        let mut own = History::default();
+        let cluster = cluster(started);
         own.member = id;
         let fence = Fence::new(own, start, record, &cluster, ELECTION);
         let mut node = Self { fence, cluster, has_run: start == Start::Used };
@@ -100,7 +101,8 @@ fn old_directory_is_superseded_only_after_a_quorum_has_confirmed() {
         assert!(nodes[0].takes(2) && !nodes[0].takes(3) && !nodes[2].takes(1));
         for confirmed in 0..2 {
             assert!(!nodes[2].fence.own().is_superseded);
-            (nodes[confirmed].cluster, nodes[confirmed].has_run) = (cluster(&[1, 2]), true);
+            nodes[confirmed].cluster = cluster(&[1, 2]);
+            nodes[confirmed].has_run = true;
             meet(&mut nodes);
         }
         assert!(nodes[2].fence.own().is_superseded && !nodes[0].fence.sends_to(MemberId(3)));
@@ -223,7 +225,8 @@ fn member_that_has_just_joined_proves_no_other_history() {
 #[test]
 fn released_record_fits_a_restore_until_the_directory_is_used() {
     let text = r#"{"directory":7,"members":[],"restore":[7],"original":false,"superseded":false}"#;
-    let (record, cluster) = (Record::parse(text).unwrap(), cluster(&[]));
+    let record = Record::parse(text).unwrap();
+    let cluster = cluster(&[]);
     assert!(record.fits_unused_restore());
     let mut fence = Fence::new(History::default(), Start::Restored(9), record, &cluster, ELECTION);
     fence.step(local(&cluster, false, NOW));

@@ -30,7 +30,8 @@ impl Resync {
             return Err("the other history has no member with this ID; stop the member, move its \
                         data directory away, and replace it like one that lost its data");
         }
-        let (restore, is_original) = (source.restore.clone(), source.is_original);
+        let restore = source.restore.clone();
+        let is_original = source.is_original;
         Ok(Some(Self {
             sources: sources.iter().map(|it| it.member).collect(),
             record: Record { restore, is_original, ..Record::default() },

@@ -105,7 +105,8 @@ pub(super) struct Separators {
 
 impl Separators {
     pub(super) fn of<'k>(separators: impl Iterator<Item = &'k [u8]>) -> Self {
-        let (mut keys, mut ends) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut ends = Vec::new();
         for separator in separators {
             keys.extend_from_slice(separator);
             ends.push(u32::try_from(keys.len()).expect("keys are below 4 GiB together"));
@@ -124,7 +125,8 @@ impl Separators {
 
     /// How many separators are at or below a key.
     fn at_or_below(&self, key: &[u8]) -> usize {
-        let (mut low, mut high) = (0, self.ends.len());
+        let mut low = 0;
+        let mut high = self.ends.len();
         while low < high {
             let middle = low.midpoint(high);
             if self.get(middle) <= key {

@@ -84,8 +84,8 @@ impl History {
         };
         let oldest_chunk = older.as_ref().map_or(&newest, |older| older.oldest());
         let (oldest, superseded_by) = oldest_chunk.iter().last().expect("a chunk is not empty");
-        let (first_created, compactable_at) =
-            (oldest.create, oldest.compactable_at(Some(superseded_by)));
+        let first_created = oldest.create;
+        let compactable_at = oldest.compactable_at(Some(superseded_by));
         Some(Self { newest, older, first_created, compactable_at })
     }
 

@@ -25,7 +25,8 @@ impl Index {
 
     /// How many nodes this index does not share with another.
     pub(crate) fn nodes_not_in(&self, other: &Self) -> usize {
-        let (mut mine, mut its) = (Vec::new(), Vec::new());
+        let mut mine = Vec::new();
+        let mut its = Vec::new();
         nodes(&self.root, &mut mine);
         nodes(&other.root, &mut its);
         mine.iter().filter(|node| !its.contains(node)).count()
@@ -64,7 +65,8 @@ fn check(child: &Child, root: Root, keys: &mut Vec<Vec<u8>>) -> usize {
             for (at, child) in branch.children.iter().enumerate() {
                 let before = keys.len();
                 depths.push(check(child, Root::No, keys));
-                let (first, last) = (&keys[before], &keys[keys.len() - 1]);
+                let first = &keys[before];
+                let last = &keys[keys.len() - 1];
                 assert!(at == 0 || branch.separators.get(at - 1) <= &first[..], "separator");
                 assert!(at + 1 == count || &last[..] < branch.separators.get(at), "separator");
             }

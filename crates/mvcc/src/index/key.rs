@@ -37,7 +37,8 @@ impl Key<'_> {
     /// Appends a range of the key's bytes to `out`.
     pub(crate) fn write_range(self, range: Range<usize>, out: &mut Vec<u8>) {
         let split = self.prefix.len();
-        let (start, end) = (range.start, range.end);
+        let start = range.start;
+        let end = range.end;
         out.extend_from_slice(&self.prefix[start.min(split)..end.min(split)]);
         out.extend_from_slice(&self.suffix[start.max(split) - split..end.max(split) - split]);
     }

@@ -147,7 +147,8 @@ impl Leaf {
             let before = key < self.prefix();
             return Err(if before { 0 } else { self.len() });
         };
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low.midpoint(high);
             match self.split_row(middle).0.cmp(suffix) {

@@ -133,13 +133,15 @@ fn pieces(rows: &[Item<'_>], prefix_len: usize) -> Vec<Range<usize>> {
     let leaves = rows.len().div_ceil(KEYS_MAX).max(bytes.div_ceil(BYTES_MAX));
     let bytes_each = bytes.div_ceil(leaves);
     let mut pieces = Vec::new();
-    let (mut start, mut size) = (0, 0);
+    let mut start = 0;
+    let mut size = 0;
     for (at, row) in rows.iter().enumerate() {
         let row_bytes = row.bytes(prefix_len);
         let full = at - start == KEYS_MAX || size + row_bytes / 2 > bytes_each;
         if at > start && full {
             pieces.push(start..at);
-            (start, size) = (at, 0);
+            start = at;
+            size = 0;
         }
         size += row_bytes;
     }
@@ -209,7 +211,8 @@ impl Builder {
 
     fn push_verbatim(&mut self, leaf: &Leaf, slots: &Range<usize>) {
         self.push_histories(leaf, slots);
-        let (start, end) = (leaf.offset(slots.start), leaf.offset(slots.end));
+        let start = leaf.offset(slots.start);
+        let end = leaf.offset(slots.end);
         let to = self.block.len();
         // No offset in the range is above this one, so the sums below are exact.
         let shift = offset_of(to + end - start).wrapping_sub(end as u32);

@@ -52,7 +52,8 @@ impl RecordBuffer {
     /// Like [`take_batch`](Self::take_batch), for records that were added in key order.
     pub(crate) fn take_sorted_batch(&mut self) -> IndexBatch {
         let order: Vec<Ranked> = (0..self.rows.len() as u32).map(Ranked::from).collect();
-        let (keys, rows) = (Vec::with_capacity(self.keys.len()), Vec::with_capacity(order.len()));
+        let keys = Vec::with_capacity(self.keys.len());
+        let rows = Vec::with_capacity(order.len());
         IndexBatch { records: std::mem::replace(self, Self { keys, rows }), order }
     }
 
@@ -103,7 +104,8 @@ fn sort<'a>(rows: &mut [Ranked], key: &impl Fn(u32) -> &'a [u8], rounds: u32) {
         }
     }
     for ranked in rows.iter_mut() {
-        let (row, mut bytes) = (*ranked as u32, [0; 16]);
+        let row = *ranked as u32;
+        let mut bytes = [0; 16];
         for (byte, of_key) in bytes[..RANK_BYTES].iter_mut().zip(&key(row)[prefix.len()..]) {
             *byte = *of_key;
         }

@@ -157,7 +157,8 @@ impl Index {
         prefix: &[u8],
         bytes_max: usize,
     ) -> Vec<Vec<u8>> {
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut bytes = 0;
         let bounds = Bounds { start: Some(start), end: None };
         let _ = walk::visit_stored(&self.root, bounds, &mut |leaf, slot| {
             let key = leaf.key(slot);

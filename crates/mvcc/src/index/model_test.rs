@@ -90,7 +90,8 @@ impl Keys {
     }
 
     fn range(&self, rng: &mut SeededRng) -> KeyRange {
-        let (start, end) = (Bytes::from(self.pick(rng)), Bytes::from(self.pick(rng)));
+        let start = Bytes::from(self.pick(rng));
+        let end = Bytes::from(self.pick(rng));
         match rng.below(5) {
             0 => KeyRange::Key(start),
             1 => KeyRange::From(start),
@@ -268,7 +269,8 @@ fn load(model: &Model) -> Index {
 }
 
 fn index_of<K: AsRef<[u8]>>(records: impl IntoIterator<Item = (K, Entry)>) -> Index {
-    let (mut buffer, mut builder) = (RecordBuffer::default(), IndexBuilder::default());
+    let mut buffer = RecordBuffer::default();
+    let mut builder = IndexBuilder::default();
     records.into_iter().for_each(|(key, entry)| buffer.push(key.as_ref(), entry));
     builder.add(&buffer.take_batch());
     builder.index

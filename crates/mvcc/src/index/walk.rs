@@ -112,7 +112,9 @@ pub(super) fn visit_entries<B>(
             .iter()
             .try_for_each(|child| visit_entries(&child.node, buffers, visitor)),
         Node::Leaf(leaf) => (0..leaf.len()).try_for_each(|slot| {
-            let ((bytes, entries), key, row) = (&mut *buffers, leaf.key(slot), leaf.row(slot));
+            let (bytes, entries) = &mut *buffers;
+            let key = leaf.key(slot);
+            let row = leaf.row(slot);
             bytes.clear();
             key.write_range(0..key.len(), bytes);
             entries.clear();

@@ -36,7 +36,8 @@ impl ReadView {
         let visible = clip(visible, &below(prefix));
         let keys = self.count_in(&visible);
         let mut page = Children { keys, revision: self.revision, ..Children::default() };
-        let (mut rest, mut path_bytes) = (start.clone(), 0);
+        let mut rest = start.clone();
+        let mut path_bytes = 0;
         while let Some(key) = self.first_in(&clip(&visible, &KeyRange::From(rest))) {
             let separator = key[prefix.len()..].iter().position(|byte| *byte == SEPARATOR);
             let path =
@@ -61,7 +62,9 @@ impl ReadView {
     /// Sets the count and size of a child with keys in `ranges`, reading one of `shares` parts of
     /// what a page may read.
     fn measure(&self, child: &mut Child, ranges: &[KeyRange], shares: u64) -> Result<()> {
-        let (mut read, mut bytes, mut result) = (0, 0, Ok(()));
+        let mut read = 0;
+        let mut bytes = 0;
+        let mut result = Ok(());
         for range in ranges {
             self.index.visit(range, self.revision, Direction::Ascending, &mut |key, entry| {
                 if read > PAGE_RECORDS / shares || bytes > PAGE_BYTES / shares || result.is_err() {

@@ -97,7 +97,8 @@ impl UsageCounter {
             prefixes(prefix, &mut |length, _| stays |= length == prefix.len());
             stays
         });
-        (state.prefixes, state.search_from) = (prefixes, Some(Vec::new()));
+        state.prefixes = prefixes;
+        state.search_from = Some(Vec::new());
     }
 
     /// The count of one prefix.
@@ -139,7 +140,9 @@ impl UsageCounter {
     /// If the backend cannot be read, or the view's read limit is exceeded. Nothing is added then.
     pub fn follow(&self, view: &ReadView, mut work: usize) -> Result<bool> {
         let from = locked(&self.state).revision;
-        let (mut events, mut last, mut to) = (Vec::new(), from, view.revision);
+        let mut events = Vec::new();
+        let mut last = from;
+        let mut to = view.revision;
         for event in (from < to).then(|| view.all_events(from + 1, to)).into_iter().flatten() {
             let event = event?;
             if work == 0 && event.revision.main > last {

@@ -159,7 +159,8 @@ impl Deferral {
         let [key, range_end] =
             [&request.key, &request.range_end].map(|bytes| Bytes::copy_from_slice(bytes));
         let request = RangeRequest { key, range_end, ..request };
-        let (op, is_partial) = (self.op, false);
+        let op = self.op;
+        let is_partial = false;
         self.deferred.push(Deferred { op, view: view.clone(), request, at, is_partial });
         let header = Some(ResponseHeader { revision: view.revision, ..ResponseHeader::default() });
         Ok(RangeResponse { header, ..RangeResponse::default() })

@@ -107,7 +107,8 @@ impl Fields {
     /// Returns the rows' share of the budget, and drops all but the next `window` rows.
     pub(super) fn release(&mut self, window: usize) {
         self.rows = self.rows[self.next - self.first..].iter().take(window).copied().collect();
-        (self.first, self.kept) = (self.next, None);
+        self.first = self.next;
+        self.kept = None;
     }
 
     /// Appends between 1 and `room` bytes of the fields, which must not be finished.
@@ -121,12 +122,15 @@ impl Fields {
         self.load(memory)?;
         let rows = &mut self.rows[self.next - self.first..];
         // Offsets count from the start of the first row's field.
-        let (skip, mut end, mut taken) = (self.sent, 0, 0);
+        let skip = self.sent;
+        let mut end = 0;
+        let mut taken = 0;
         while taken < rows.len() && rows[taken].len > 0 && end < skip.saturating_add(room) {
             end += rows[taken].len as usize;
             taken += 1;
         }
-        let (rows, len) = (&mut rows[..taken], room.min(end - skip));
+        let rows = &mut rows[..taken];
+        let len = room.min(end - skip);
         let stop = chunk.len() + len;
         if let Some(blocks) = blocks {
             let mut skip = skip;
@@ -150,7 +154,8 @@ impl Fields {
         if self.next == self.first + self.rows.len() {
             let Selected { rows, working: _working, .. } = self.source.select(memory)?;
             assert_eq!(rows.len(), self.keys, "a repeated selection has other rows");
-            (self.rows, self.first) = (rows, 0);
+            self.rows = rows;
+            self.first = 0;
             let kept = memory.keep_rows((self.keys - self.next) * size_of::<Row>());
             self.release(if kept.is_some() { usize::MAX } else { memory.window_rows() });
             self.kept = kept;
@@ -201,7 +206,8 @@ const fn field_len(kv: &[u8]) -> u32 {
 
 /// Copies what two pieces of one message have in common. Each is followed by its offset.
 fn copy_overlap(out: &mut [u8], out_at: usize, bytes: &[u8], bytes_at: usize) {
-    let (start, end) = (out_at.max(bytes_at), (out_at + out.len()).min(bytes_at + bytes.len()));
+    let start = out_at.max(bytes_at);
+    let end = (out_at + out.len()).min(bytes_at + bytes.len());
     if start < end {
         out[start - out_at..end - out_at].copy_from_slice(&bytes[start - bytes_at..end - bytes_at]);
     }

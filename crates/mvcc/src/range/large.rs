@@ -186,7 +186,8 @@ impl Layout {
         self.add_encoded(&txn);
         for op in ops {
             // The prefix goes here once the length is known.
-            let (at, start) = (self.response.parts.len(), self.response.bytes);
+            let at = self.response.parts.len();
+            let start = self.response.bytes;
             self.response.parts.push_back(Part::Encoded(Bytes::new()));
             let mut inner = Vec::new();
             if let Some(response) = op.response {

@@ -234,7 +234,8 @@ struct Selection {
 
 impl Selection {
     fn of(request: &RangeRequest) -> Self {
-        let (target, order) = (request.sort_target(), request.sort_order());
+        let target = request.sort_target();
+        let order = request.sort_order();
         let filter = Filter::of(request);
         let by_key = target == SortTarget::Key;
         let direction = match order {

@@ -48,7 +48,8 @@ impl Deferred {
 
     /// Selects the rows of the response. May wait for working memory.
     pub(super) fn select<'a>(&self, memory: &'a ResponseMemory) -> Result<Selected<'a>> {
-        let (selection, keys) = (Selection::of(&self.request), self.keys());
+        let selection = Selection::of(&self.request);
+        let keys = self.keys();
         let count = self.view.index.count(&keys, self.at);
         if self.request.count_only {
             return Ok(Selected { rows: Vec::new(), more: false, count, working: memory.work(0) });
@@ -174,7 +175,8 @@ impl Deferred {
         order.sort_unstable_by_key(|at| rows[*at].ordinal);
         let mut order = order.into_iter().peekable();
         let selection = Selection::of(&self.request);
-        let (mut ordinal, mut result) = (0, Ok(()));
+        let mut ordinal = 0;
+        let mut result = Ok(());
         let mut leased = Vec::new();
         self.view.index.visit(&self.keys(), self.at, selection.direction, &mut |key, entry| {
             if selection.filter.matches(&entry) {

@@ -128,7 +128,8 @@ pub(super) fn put(
     let kept = before
         .as_ref()
         .map(|bytes| Record::parse(bytes).expect("a view returns validated records"));
-    let (mut value, mut lease) = (&request.value[..], LeaseId(request.lease));
+    let mut value = &request.value[..];
+    let mut lease = LeaseId(request.lease);
     if request.ignore_value {
         value = kept.ok_or(Error::KeyNotFound)?.value;
     }

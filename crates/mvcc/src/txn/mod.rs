@@ -47,7 +47,8 @@ impl Store {
         is_lease: &dyn Fn(LeaseId) -> bool,
     ) -> Result<Applied<PutResponse>> {
         check::lease(request, is_lease)?;
-        let (mut counts, mut deferral) = (Counts::default(), self.deferral());
+        let mut counts = Counts::default();
+        let mut deferral = self.deferral();
         let mut write = Write::begin(self, backend, Undo::Needless);
         let mut response = execute::put(&mut write, request, &mut counts, &mut deferral)?;
         let (changes, revision) = write.commit();
@@ -64,7 +65,8 @@ impl Store {
         backend: &mut Backend,
         request: &DeleteRangeRequest,
     ) -> Result<Applied<DeleteRangeResponse>> {
-        let (mut counts, mut deferral) = (Counts::default(), self.deferral());
+        let mut counts = Counts::default();
+        let mut deferral = self.deferral();
         let mut write = Write::begin(self, backend, Undo::Needless);
         let response = execute::delete_range(&mut write, request, &mut counts, &mut deferral)?;
         let (changes, _) = write.commit();

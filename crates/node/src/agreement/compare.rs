@@ -35,8 +35,8 @@ impl AgreementService {
         let known =
             |round: &Round| round.peers().filter(|it| matches!(it.vote, Vote::Holds(_))).count();
         let index = self.state.view().index;
-        let (newest, checkpoint) =
-            (self.compare_at(index, query).await, DigestLog::checkpoint(index));
+        let newest = self.compare_at(index, query).await;
+        let checkpoint = DigestLog::checkpoint(index);
         let is_complete = |round: &Round| round.peers().all(|it| it.vote != Vote::OtherIndex);
         if newest.as_ref().is_some_and(is_complete) || checkpoint < query.index_min {
             return newest;
@@ -115,7 +115,8 @@ impl AgreementService {
         bytes_max: usize,
     ) -> Option<ValueChunk> {
         let hashed = self.read(move |view| {
-            let (from, mut hash) = (written.start, 0_u64);
+            let from = written.start;
+            let mut hash = 0_u64;
             let add = &mut |_: &[u8], value| hash = hash.wrapping_add(value);
             let to = view.visit_value_hashes(revision, written, bytes_max, add)?;
             Ok(ValueChunk { from, to, hash })

@@ -66,16 +66,20 @@ impl AgreementService {
     /// Must precede the first raft message.
     pub(super) fn raise_fence(&self, options: &Options, record: Record) {
         let mut own = History::default();
-        (own.member, own.started_unix_ns) = (self.context.member_id().get(), self.started.0);
-        (own.name, own.client_urls) = (options.name.clone(), options.client_urls.clone());
-        let (view, election) = (self.state.view(), self.context.settings().election);
+        own.member = self.context.member_id().get();
+        own.started_unix_ns = self.started.0;
+        own.name = options.name.clone();
+        own.client_urls = options.client_urls.clone();
+        let view = self.state.view();
+        let election = self.context.settings().election;
         *self.context.fence() = Fence::new(own, self.log.start, record, &view.cluster, election);
         self.step_fence(|_, _| {});
     }
 
     /// Gives the fence an input, and returns this member's history after it.
     fn step_fence(&self, input: impl FnOnce(&mut Fence, Local<'_>)) -> History {
-        let (view, raft) = (self.state.view(), self.state.raft_status());
+        let view = self.state.view();
+        let raft = self.state.raft_status();
         let is_used = self.log.start == Start::Used;
         let local = Local {
             now: self.context.now(),
@@ -107,13 +111,15 @@ impl AgreementService {
 
     /// Queries the peers that the fence names, for as long as the member runs.
     pub(crate) async fn check_histories(self, job: Job) {
-        let (mut pending, mut logged) = (FuturesUnordered::new(), None::<(Monotonic, bool)>);
+        let mut pending = FuturesUnordered::new();
+        let mut logged = None::<(Monotonic, bool)>;
         loop {
             let was_ready = self.lifecycle.is_ready();
             let was_removed = self.has_outage(Outage::Removed);
             let mut connected = self.state.other_members();
             connected.retain(|it| self.peers.transport().active_since(it.id).is_some());
-            let (now, mut due) = (self.context.now(), Vec::new());
+            let now = self.context.now();
+            let mut due = Vec::new();
             let own = self.step_fence(|fence, local| {
                 due = fence.queries(local, |id| connected.iter().any(|it| it.id == id));
             });
@@ -187,7 +193,8 @@ impl AgreementService {
 
     /// Notes that `member` of another `cluster` has sent a raft request to this member's URL.
     pub fn note_foreign_request(&self, cluster: ClusterId, member: MemberId) {
-        let (now, mut findings) = (self.context.now(), self.findings());
+        let now = self.context.now();
+        let mut findings = self.findings();
         if findings.foreign.len() >= FOREIGN_SENDERS_MAX {
             findings.foreign.pop_first();
         }
@@ -195,7 +202,8 @@ impl AgreementService {
     }
 
     pub(super) fn foreign_requests(&self) -> Vec<ForeignRequest> {
-        let (now, findings) = (self.context.now(), self.findings());
+        let now = self.context.now();
+        let findings = self.findings();
         let recent = findings.foreign.iter().filter(|(_, at)| now.since(**at) < FOREIGN_PERIOD);
         recent.map(|(&(cluster, member), _)| ForeignRequest { cluster, member }).collect()
     }

@@ -183,7 +183,8 @@ impl AgreementService {
         registry.collect("oxetcd_data_mismatch_peers", help, Kind::Gauge, move |samples| {
             samples.add("", &[], locked(&findings).differing.len() as f64);
         });
-        let (findings, context) = (Arc::clone(&self.findings), Arc::downgrade(&self.context));
+        let findings = Arc::clone(&self.findings);
+        let context = Arc::downgrade(&self.context);
         let help = "Seconds since a quorum last had this member's data, or since its start.";
         registry.collect("oxetcd_agreement_age_seconds", help, Kind::Gauge, move |samples| {
             let Some(context) = context.upgrade() else { return };
@@ -257,7 +258,8 @@ impl AgreementService {
         &self,
         change: impl FnOnce(StateFiles<'_>) -> Result<(), state_file::Error> + Send + 'static,
     ) -> Result<(), Error> {
-        let (context, paths) = (Arc::clone(&self.context), Arc::clone(&self.paths));
+        let context = Arc::clone(&self.context);
+        let paths = Arc::clone(&self.paths);
         let work = move || context.write_gate().run(|| change(paths.state_files(context.disk())));
         Ok(self.context.blocking(work).await.flatten().ok_or(Error::Stopped)??)
     }

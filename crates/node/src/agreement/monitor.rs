@@ -131,7 +131,8 @@ impl Monitor {
             self.service.exclude(&round, &majority).await;
             self.pass = Some(round.chunk.map_or(0, |chunk| chunk.from)..ALL_VALUES.end);
         }
-        let (now, is_out) = (self.service.context.now(), self.service.is_out_of_service());
+        let now = self.service.context.now();
+        let is_out = self.service.is_out_of_service();
         if !self.service.update(|it| it.passes(now, &round, is_out)) {
             self.chunk_bytes = CHUNK_BYTES;
             return self.pause();
@@ -158,7 +159,8 @@ impl Monitor {
     }
 
     fn begin_pass_if_due(&mut self) {
-        let (service, now) = (&self.service, self.service.context.now());
+        let service = &self.service;
+        let now = self.service.context.now();
         let mut findings = service.findings();
         if self.pass.is_some() || service.is_out_of_service() {
             return;
@@ -242,7 +244,8 @@ impl Monitor {
             *next = if is_due { now + LOG_INTERVAL } else { *next };
             is_due
         };
-        let (index, own) = (round.index.get(), round.own.digest);
+        let index = round.index.get();
+        let own = round.own.digest;
         if let Some(Group { contents, members }) = round.groups().get(1).filter(|_| is_due(data)) {
             tracing::error!(index, "remote-peer-id" = %members[0].id,
                 differences = round.own.differences(contents).join(", "),

@@ -59,7 +59,8 @@ impl AgreementService {
         for Group { contents, members } in &groups {
             let mut group = DataGroup::default();
             group.members = members.iter().map(|member| member.id.get()).collect();
-            (group.revision, group.keys) = (contents.digest.revision, contents.digest.key_count);
+            group.revision = contents.digest.revision;
+            group.keys = contents.digest.key_count;
             group.differences.extend(round.own.differences(contents).into_iter().map(String::from));
             report.groups.push(group);
         }

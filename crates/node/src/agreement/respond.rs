@@ -23,7 +23,8 @@ impl AgreementService {
         if request.version != version {
             return response;
         }
-        let (index, wait) = (Index(request.index), APPLY_TICKS * self.context.settings().tick);
+        let index = Index(request.index);
+        let wait = APPLY_TICKS * self.context.settings().tick;
         // Without a leader, the wait would only delay the start of the others.
         if self.state.has_leader() {
             let _ = self.context.timeout(wait, self.state.wait_applied(index)).await;
@@ -50,7 +51,8 @@ impl AgreementService {
         let own = own.filter(|own| own.to == its.to)?;
         if own != its {
             let mut findings = self.findings();
-            (findings.suspect, findings.is_suspect_new) = (Some(its.from..its.to), true);
+            findings.suspect = Some(its.from..its.to);
+            findings.is_suspect_new = true;
         }
         Some(own.hash)
     }

@@ -83,7 +83,8 @@ impl AgreementService {
         urls.extend(is_majority.then(|| MAJORITY_LINE.to_owned()));
         urls.extend(change.map(|it| format!("{HISTORY_PREFIX}{}", it.record.text())));
         // A task of its own, so that a cancelled call cannot leave the marker for a later start.
-        let ((sender, recorded), service) = (oneshot::channel(), self.clone());
+        let (sender, recorded) = oneshot::channel();
+        let service = self.clone();
         self.context.tasks().spawn(Box::pin(async move {
             let written = service.change_markers(move |markers| {
                 let written = markers.write(StateFile::Resync, &urls.join("\n"));

@@ -19,7 +19,8 @@ pub(super) struct Contents {
 impl Contents {
     /// The names of the parts that differ.
     pub(super) fn differences(&self, other: &Self) -> Vec<&'static str> {
-        let (own, its) = (self.digest, other.digest);
+        let own = self.digest;
+        let its = other.digest;
         let has_same_keys = (own.keys, own.key_count) == (its.keys, its.key_count);
         let parts = [
             ("revision", own.revision != its.revision),
@@ -46,7 +47,8 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) const fn request(&self) -> DigestRequest {
-        let (index, values) = (self.index.0, self.chunk);
+        let index = self.index.0;
+        let values = self.chunk;
         DigestRequest { version: Digest::VERSION, index, values, buckets: Vec::new() }
     }
 }

@@ -34,7 +34,8 @@ struct Mismatch {
 impl ClusterService {
     /// Checks the peers once per election timeout, until the cluster has had a leader.
     pub(crate) async fn exit_among_foreign_peers(self) {
-        let (mut mismatch, mut has_warned) = (None, false);
+        let mut mismatch = None;
+        let mut has_warned = false;
         // Evaluated again after the queries, during which a leader may have been elected.
         while self.is_unused() {
             if let Some(Mismatch { error, has_common_member }) = mismatch {
@@ -72,7 +73,8 @@ impl ClusterService {
             return None;
         }
         let ForeignPeer { url, cluster: remote, members } = foreign.pop()?;
-        let (local, steps) = (self.context.cluster_id(), steps_to_join(me, &members));
+        let local = self.context.cluster_id();
+        let steps = steps_to_join(me, &members);
         let has_common_member = members.iter().any(|member| cluster.member(member.id).is_some());
         Some(Mismatch {
             error: Error::ForeignPeers { local, remote, url, steps },

@@ -150,7 +150,8 @@ mod tests {
     #[tokio::test]
     async fn start_is_refused_next_to_an_etcd_3_4_member() {
         let old = Script(&[("http://2", "3.5.16"), ("http://3", "3.4.23")]);
-        let (before, now) = (Version::new(3, 4, 0), V3_5);
+        let before = Version::new(3, 4, 0);
+        let now = V3_5;
         let refused = refuse(&old, MemberId(1), &cluster(before, 3), TIMEOUT).await;
         let text = refused.expect_err("one is of 3.4").to_string();
         assert!(text.starts_with("member 3 runs etcd 3.4.23"), "{text}");
@@ -173,7 +174,8 @@ mod tests {
             let servers = (1..).map(MemberId).zip(versions.iter().copied()).collect();
             may_propose(&contents.into(), &servers)
         };
-        let (old, new) = (Some(Version::new(3, 4, 23)), Some(Version::new(3, 5, 16)));
+        let old = Some(Version::new(3, 4, 23));
+        let new = Some(Version::new(3, 5, 16));
         let before = Version::new(3, 4, 0);
         assert!(allowed(before, &[new], &[]));
         assert!(allowed(before, &[new, new, None], &[]));

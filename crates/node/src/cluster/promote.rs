@@ -36,7 +36,8 @@ impl ClusterService {
                     return Err(EtcdError::NotLeader.into());
                 }
                 self.state.wait_for_leader().await;
-                let (leader, settings) = (self.state.raft_status().leader, self.context.settings());
+                let leader = self.state.raft_status().leader;
+                let settings = self.context.settings();
                 for url in self.state.leader_urls() {
                     let client = self.context.peer_client(settings.request_timeout);
                     let request = Promotion { id, token: token.clone() };

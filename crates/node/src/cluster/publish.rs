@@ -20,7 +20,8 @@ impl ClusterService {
         if self.state.wait_applied(Index(1)).await.is_err() {
             return;
         }
-        let (me, cluster) = (self.context.member_id(), self.context.cluster_id());
+        let me = self.context.member_id();
+        let cluster = self.context.cluster_id();
         let attributes_text = format!("{{Name:{name} ClientURLs:[{}]}}", client_urls.join(" "));
         let timeout = GoDuration::from(self.context.settings().request_timeout);
         let attributes = Attributes { name, client_urls };

@@ -63,7 +63,8 @@ impl ClusterService {
 
     async fn decide(&self, logged: &mut Logged) {
         let cluster = self.state.view().cluster.clone();
-        let (settings, known) = (self.context.settings(), self.state.cluster_version());
+        let settings = self.context.settings();
+        let known = self.state.cluster_version();
         let level = settings.ceiling(known);
         if level < version::V3_7 && !std::mem::replace(&mut logged.held, true) {
             if settings.serves_v2(known) {
@@ -218,7 +219,8 @@ mod tests {
 
     #[test]
     fn lowest_version_is_unknown_if_a_member_reports_none() {
-        let (old, new) = (Version::new(3, 5, 16), Version::new(3, 7, 1));
+        let old = Version::new(3, 5, 16);
+        let new = Version::new(3, 7, 1);
         assert_eq!(lowest(&servers(&[Some(new), Some(old)])), Some(old));
         assert_eq!(lowest(&servers(&[Some(new), None])), None);
     }

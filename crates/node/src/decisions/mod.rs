@@ -85,9 +85,10 @@ impl Decisions {
 
     /// Sets the outages that the member starts with, and returns the task.
     pub(crate) fn start(self: Arc<Self>, task: jobs::Job) -> impl Future<Output = ()> + Send {
-        let (context, mut leadership) = (Arc::clone(&self.context), self.state.watch_leadership());
-        let (mut outages, (core, peers, jobs)) =
-            (context.outages().subscribe(), Default::default());
+        let context = Arc::clone(&self.context);
+        let mut leadership = self.state.watch_leadership();
+        let mut outages = context.outages().subscribe();
+        let (core, peers, jobs) = Default::default();
         let mut driver = Driver { member: self, core, peers, jobs, logged: Vec::new() };
         driver.step();
         async move {
@@ -125,7 +126,8 @@ impl Decisions {
 
 impl Driver {
     fn step(&mut self) {
-        let (member, signals) = (&self.member, self.member.context.signals());
+        let member = &self.member;
+        let signals = self.member.context.signals();
         let mut own = member.own();
         signals.deliver(&mut own);
         own.disk.has_demand = member.disk.take_demand();

@@ -26,7 +26,8 @@ impl Decisions {
 
     /// The response to a peer's poll.
     pub(crate) fn status(&self) -> Status {
-        let (view, resync) = (self.state.view(), self.context.signals().conclusions().resync);
+        let view = self.state.view();
+        let resync = self.context.signals().conclusions().resync;
         let others = view.cluster.members().map(|it| it.id).filter(|id| *id != self.settings.id);
         self.own().status(resync, others.filter(|id| self.is_connected(*id)))
     }

@@ -14,7 +14,8 @@ impl Decisions {
 
     /// Makes `peers` follow the membership and the transport.
     pub(super) fn update_peers(&self, peers: &mut Vec<Peer>) {
-        let (view, mut known) = (self.state.view(), std::mem::take(peers));
+        let view = self.state.view();
+        let mut known = std::mem::take(peers);
         for member in view.cluster.members().filter(|member| member.id != self.settings.id) {
             let at = known.iter().position(|peer| peer.id == member.id);
             let mut peer = at.map_or_else(|| Peer::new(member.id), |at| known.swap_remove(at));
@@ -25,7 +26,8 @@ impl Decisions {
     }
 
     pub(super) async fn poll(&self, id: MemberId) -> Outcome {
-        let (at, applied) = (self.context.now(), self.state.applied());
+        let at = self.context.now();
+        let applied = self.state.applied();
         let Some(member) = self.state.view().cluster.member(id).cloned() else {
             return Outcome::Failed;
         };

@@ -47,7 +47,8 @@ impl DiskGuard {
     }
 
     async fn wait_for_disk(&self, caller: &Caller, cost: u64) -> Result<Reservation<'_>, Status> {
-        let (start, outages) = (self.context.now(), self.context.outages());
+        let start = self.context.now();
+        let outages = self.context.outages();
         let waited = || self.context.now().since(start);
         let check = |waited| match self.space().try_reserve(cost) {
             Some(reservation) => Some(Ok(reservation)),

@@ -76,7 +76,9 @@ impl DiskGuard {
 
     /// The alarms and this member's claim, for the core.
     pub(crate) fn alarm_state(&self) -> fitness::Alarms {
-        let (view, claim, has_claim) = (self.state.view(), &self.shared.claim, self.check_claim());
+        let view = self.state.view();
+        let claim = &self.shared.claim;
+        let has_claim = self.check_claim();
         let no_space = view.alarms.of_kind(AlarmType::Nospace.into());
         let is_unsynced = |stored: &Option<u64>| *stored != Some(claim.index.load(Relaxed));
         fitness::Alarms {
@@ -102,7 +104,8 @@ impl DiskGuard {
 
     /// Drops a claim that has become void. Returns whether one is left.
     fn check_claim(&self) -> bool {
-        let (index, changed_at) = (&self.shared.claim.index, self.space().alarm_changed_at().get());
+        let index = &self.shared.claim.index;
+        let changed_at = self.space().alarm_changed_at().get();
         let unless_void = |claimed| (claimed < changed_at).then_some(NO_CLAIM);
         index.fetch_update(Relaxed, Relaxed, unless_void).is_err_and(|kept| kept != NO_CLAIM)
     }
@@ -157,7 +160,8 @@ impl DiskGuard {
 
     /// Reads the file after a start, and later brings it up to date. The core repeats a failure.
     pub(crate) async fn sync_claim(&self) {
-        let (claim, guard) = (&self.shared.claim, self.clone());
+        let claim = &self.shared.claim;
+        let guard = self.clone();
         let stored = &mut *claim.stored.lock().await;
         if stored.is_some() {
             self.store_claim(stored).await;

@@ -71,10 +71,12 @@ impl DiskGuard {
 
     async fn follow_backup(&self) {
         let lagging_at = || locked(&self.shared.backup).lagging_at();
-        let (mut reached, mut since) = (Index(0), self.context.now());
+        let mut reached = Index(0);
+        let mut since = self.context.now();
         while let Some(at) = lagging_at() {
             if at > reached {
-                (reached, since) = (at, self.context.now());
+                reached = at;
+                since = self.context.now();
             }
             let is_urgent = self.fullest().is_some_and(|volume| volume.is_low(0, false));
             if self.context.now().since(since) >= if is_urgent { URGENT_WAIT_MAX } else { WAIT_MAX }

@@ -69,7 +69,8 @@ impl DiskGuard {
 
     /// Packs the records into full pages, for as long as the disk has room for a step.
     async fn repack(&self) -> Result<(), Status> {
-        let (mut next, reserve) = (Some(Revision::default()), self.defrag_reserve());
+        let mut next = Some(Revision::default());
+        let reserve = self.defrag_reserve();
         while let Some(from) = next {
             let step =
                 self.commit.commit_with(move |committer| committer.repack(from, reserve)).await?;

@@ -62,7 +62,8 @@ impl DiskGuard {
         loop {
             self.shared.trim_due.notified().await;
             let is_due = || {
-                let (trims, appended) = (*locked(&self.shared.trims), self.space().appended());
+                let trims = *locked(&self.shared.trims);
+                let appended = self.space().appended();
                 locked(&self.shared.volumes).iter().any(|volume| trims.is_due(volume, appended))
             };
             if !self.trim_wal(is_due).await {

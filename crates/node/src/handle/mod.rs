@@ -285,7 +285,8 @@ impl Node {
     /// Whether this member is a learner.
     #[must_use]
     pub fn is_learner(&self) -> bool {
-        let (view, id) = (self.view(), self.0.context.member_id());
+        let view = self.view();
+        let id = self.0.context.member_id();
         view.cluster.is_member(id)
             && view.cluster.member(id).is_some_and(|member| member.is_learner)
     }

@@ -64,8 +64,9 @@ impl InspectionService {
     /// supply.
     pub async fn report(&self) -> ReportResponse {
         let peers = self.peers().await;
-        let (view, now, settings) =
-            (self.state.view(), self.context.now(), self.context.settings());
+        let view = self.state.view();
+        let now = self.context.now();
+        let settings = self.context.settings();
         let (wal_fsync, backend_commit) = locked(&self.samples).recent_latencies(&self.context);
         let millis = |duration: Duration| duration.as_millis() as u64;
         let (auto_compaction_period_ms, auto_compaction_revisions) = match self.retention {
@@ -133,7 +134,8 @@ impl InspectionService {
     /// The IDs of the other members to which there is no raft connection.
     #[must_use]
     pub fn unconnected_peers(&self) -> Vec<u64> {
-        let (members, transport) = (self.state.other_members(), self.peers.transport());
+        let members = self.state.other_members();
+        let transport = self.peers.transport();
         let unconnected = members.iter().filter(|it| transport.active_since(it.id).is_none());
         unconnected.map(|member| member.id.get()).collect()
     }

@@ -53,7 +53,8 @@ impl Samples {
 
     /// The latencies of WAL syncs and of commits, from the oldest reading until now.
     pub(super) fn recent_latencies(&self, context: &Context) -> (Latency, Latency) {
-        let (oldest, storage) = (&self.readings[0], &context.metrics().storage);
+        let oldest = &self.readings[0];
+        let storage = &context.metrics().storage;
         (storage.wal_syncs().since(&oldest.wal_syncs), storage.commits().since(&oldest.commits))
     }
 

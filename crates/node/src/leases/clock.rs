@@ -49,9 +49,11 @@ impl LeaseService {
     /// Keeps the lease clock running for as long as this task runs and the member makes progress.
     pub(crate) async fn drive_clock(self, job: Job) {
         env::planted!("lease-clock-never-stops", { return });
-        let (mut stopped, mut unconfirmed) = (Duration::ZERO, Duration::ZERO);
+        let mut stopped = Duration::ZERO;
+        let mut unconfirmed = Duration::ZERO;
         loop {
-            let (committed, applied) = (self.state.raft_status().committed, self.state.applied());
+            let committed = self.state.raft_status().committed;
+            let applied = self.state.applied();
             let progress = self.confirmations.progress();
             self.context.tick(POLL_INTERVAL).await;
             job.succeeded();

@@ -37,7 +37,8 @@ impl LeaseService {
     fn propose_batch(&self) -> Option<Waiter<'_, ProposalOutcome>> {
         let view = self.state.view();
         let mut deadlines = self.deadlines.lock();
-        let (term, now) = (deadlines.term()?, self.context.now());
+        let term = deadlines.term()?;
+        let now = self.context.now();
         let checkpoints = deadlines.checkpoints_due(now, CHECKPOINT_BATCH_MAX);
         let mut last = None;
         if !checkpoints.is_empty() {
@@ -65,7 +66,8 @@ impl LeaseService {
         leases: &lease::View,
         now: env::Monotonic,
     ) -> Vec<LeaseId> {
-        let (mut expired, mut keys) = (Vec::new(), 0);
+        let mut expired = Vec::new();
+        let mut keys = 0;
         while expired.len() < self.context.limits().lease_revoke_batch
             && keys < BATCH_KEYS_MAX
             && let Some(id) = deadlines.expired(now, 1).pop()

@@ -19,7 +19,8 @@ const LEASES_MAX: usize = 1_000_000;
 impl LeaseService {
     /// Fetches the previous leader's deadlines each time that this member becomes the leader.
     pub(crate) async fn inherit_deadlines(self) {
-        let (me, mut leadership) = (self.context.member_id(), self.state.watch_leadership());
+        let me = self.context.member_id();
+        let mut leadership = self.state.watch_leadership();
         let mut previous = None;
         loop {
             let leader = leadership.borrow_and_update().leader;
@@ -34,7 +35,8 @@ impl LeaseService {
     }
 
     async fn inherit_from(&self, previous: MemberId) -> Option<()> {
-        let (term, mut applied) = (self.state.raft_status().term, self.state.watch_applied());
+        let term = self.state.raft_status().term;
+        let mut applied = self.state.watch_applied();
         while self.deadlines.lock().term() != Some(term) {
             applied.changed().await.ok()?;
         }

@@ -114,7 +114,8 @@ impl LeaseService {
             return none();
         }
         let extend = || -> Vec<Option<i64>> {
-            let (view, now) = (self.state.view(), self.context.now());
+            let view = self.state.view();
+            let now = self.context.now();
             let renew = |id| match self.deadlines.lock().renew(now, id) {
                 Ok(Renewal::Renewed { ttl }) => Some(ttl),
                 _ => None,
@@ -221,7 +222,8 @@ impl LeaseService {
         &self,
         confirming: impl Future<Output = Result<(), Status>>,
     ) -> Result<Monotonic, LeaseError> {
-        let (now, before) = (self.context.now(), self.state.raft_status());
+        let now = self.context.now();
+        let before = self.state.raft_status();
         if !before.is_leader {
             return Err(LeaseError::NotPrimary);
         }

@@ -50,10 +50,12 @@ fn need(size: u64, free: u64, quota: Quota) -> Need {
 impl MaintenanceService {
     /// Defragments whenever enough of the file is free.
     pub(crate) async fn auto_defrag(self, job: Job) {
-        let (mut free_before, mut needed_since) = (0, None);
+        let mut free_before = 0;
+        let mut needed_since = None;
         loop {
             self.context.sleep(CHECK_INTERVAL).await;
-            let (now, size) = (self.context.now(), self.sizes().reported());
+            let now = self.context.now();
+            let size = self.sizes().reported();
             let in_use = self.sizes().reported_in_use();
             let free = size.saturating_sub(in_use);
             // A running compaction frees more, and would make the copy stale.
@@ -95,7 +97,8 @@ impl MaintenanceService {
     fn members_before(&self) -> u32 {
         let leader = self.state.raft_status().leader;
         let order = |id| (id == leader, id);
-        let (view, own) = (self.state.view(), order(self.context.member_id()));
+        let view = self.state.view();
+        let own = order(self.context.member_id());
         view.cluster.members().filter(|member| order(member.id) < own).count() as u32
     }
 }

@@ -60,7 +60,8 @@ impl MaintenanceService {
     async fn replace_index(&self, saver: &Arc<IndexSaver>) -> Result<(), Error> {
         let view = self.state.view();
         let reserve = self.disk.defrag_reserve();
-        let (saver, lifecycle) = (Arc::clone(saver), Arc::clone(&self.lifecycle));
+        let saver = Arc::clone(saver);
+        let lifecycle = Arc::clone(&self.lifecycle);
         let write = move || saver.write(view, reserve, &|| lifecycle.is_stopping());
         let mut draft = self.context.blocking(write).await.ok_or(Error::Cancelled)??;
         let state = self.committed_snapshot().await.map_err(|_| Error::Cancelled)?.state;

@@ -43,7 +43,8 @@ fn value_at(buckets: &[(f64, u64)], mut rank: f64) -> f64 {
         if rank <= count as f64 {
             return lower + (upper - lower) * rank / count as f64;
         }
-        (lower, rank) = (upper, rank - count as f64);
+        lower = upper;
+        rank -= count as f64;
     }
     lower
 }

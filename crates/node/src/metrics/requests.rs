@@ -185,7 +185,8 @@ impl Requests {
         }
         self.slow_applies.inc();
         let Slow { request, response, error } = slow();
-        let (took, expected) = (GoDuration::from(took), GoDuration::from(self.warning));
+        let took = GoDuration::from(took);
+        let expected = GoDuration::from(self.warning);
         match error {
             None => tracing::warn!(%took, "expected-duration" = %expected, prefix,
                 %request, %response, "apply request took too long"),
@@ -276,7 +277,8 @@ mod tests {
     fn proposal_is_pending_until_its_guard_drops() {
         let registry = Registry::new();
         let requests = Requests::new(&registry, Duration::MAX);
-        let (one, other) = (requests.begin(), requests.begin());
+        let one = requests.begin();
+        let other = requests.begin();
         assert_eq!(requests.pending.value(), 2.0);
         drop((one, other));
         assert_eq!(requests.pending.value(), 0.0);

@@ -74,7 +74,8 @@ impl Response for DbCopy {
     }
 
     fn read(PeerResponse { mut body, .. }: PeerResponse) -> Result<Self, Malformed> {
-        let (id, size) = (body.try_get_u64_le()?, body.try_get_u64_le()?);
+        let id = body.try_get_u64_le()?;
+        let size = body.try_get_u64_le()?;
         Ok(Self { id, size, snapshot: Snapshot::decode(body)? })
     }
 }

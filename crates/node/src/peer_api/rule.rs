@@ -63,8 +63,10 @@ pub struct Rule {
 
 impl Rule {
     pub(super) const fn get(path: &'static str) -> Self {
-        let (check, shows) = (ClusterCheck::Required, ShowsCluster::Always);
-        let (method, access) = (Method::Get, Access::Members);
+        let check = ClusterCheck::Required;
+        let shows = ShowsCluster::Always;
+        let method = Method::Get;
+        let access = Access::Members;
         Self { path, method, access, has_allow_header: true, check, shows }
     }
 

@@ -40,7 +40,8 @@ impl Owners {
         index_saver: IndexSaver,
     ) -> Self {
         let queues = Arc::new(Queues::new(context.memory().bytes(Budget::PeerInbox)));
-        let (metered, pending) = (Arc::downgrade(&queues), Arc::default());
+        let metered = Arc::downgrade(&queues);
+        let pending = Arc::default();
         let queued = move || metered.upgrade().map_or(0, |queues| queues.raft().work_bytes());
         context.memory().meter(Budget::PeerInbox, queued);
         let is_removed = state.view().cluster.is_removed(context.member_id());
@@ -63,7 +64,8 @@ impl Owners {
 
     /// The commit thread's last task at a graceful stop, for when everything applied is committed.
     pub(crate) fn last_commit_task(&self) -> CommitTask {
-        let (saver, state) = (Arc::clone(&self.index_saver), Arc::clone(&self.state));
+        let saver = Arc::clone(&self.index_saver);
+        let state = Arc::clone(&self.state);
         // The lifecycle owns the queue in which the task waits.
         let lifecycle = Arc::downgrade(&self.lifecycle);
         CommitTask::Maintain(Box::new(move |committer, _| {

@@ -50,7 +50,8 @@ impl RaftClient {
         proposal: &Proposal,
     ) -> Result<ApplyResult, Status> {
         self.context.disk_space().check_not_paused()?;
-        let (now, applied) = (self.context.now(), self.state.applied().get());
+        let now = self.context.now();
+        let applied = self.state.applied().get();
         let gap = self.state.raft_status().committed.get().saturating_sub(applied);
         let _pending = self.context.metrics().requests.begin();
         match self.context.controller().admit(now, caller.connection, proposal.demand(), gap) {
@@ -74,7 +75,8 @@ impl RaftClient {
         let event = |id| Ok(RaftEvent::Propose { id, data: proposal.data.clone() });
         let result = self.submit(proposal.id, event).await;
         abandoned.disarm();
-        let (now, controller) = (self.context.now(), self.context.controller());
+        let now = self.context.now();
+        let controller = self.context.controller();
         if let Some(due) = permit.and_then(|it| controller.release(now, proposal.demand(), it)) {
             let context = Arc::clone(&self.context);
             self.context.tasks().spawn(Box::pin(async move {
@@ -92,7 +94,8 @@ impl RaftClient {
         proposal: &Proposal,
         mut turn: Turn,
     ) -> Result<ApplyResult, Status> {
-        let (start, had_leader) = (self.context.now(), self.state.has_leader());
+        let start = self.context.now();
+        let had_leader = self.state.has_leader();
         let timeout = self.context.settings().request_timeout;
         let time_left = || {
             let deadline = start.max(self.context.controller().progress()) + timeout;
@@ -135,7 +138,8 @@ impl RaftClient {
         if !proposal.demand().outlasts_caller(unapplied) || self.lifecycle.is_stopping() {
             return;
         }
-        let (context, state) = (Arc::clone(&self.context), Arc::clone(&self.state));
+        let context = Arc::clone(&self.context);
+        let state = Arc::clone(&self.state);
         self.context.tasks().spawn(Box::pin(async move {
             context.sleep(APPEND_DELAY).await;
             let (_, last) = state.raft_status().last;

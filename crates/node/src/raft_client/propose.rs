@@ -80,7 +80,8 @@ impl RaftClient {
         request: v2store::Request,
     ) -> Result<ApplyResult, Status> {
         let id = self.context.next_id();
-        let (data, audit) = (request.encode(id).into(), caller.audit.clone());
+        let data = request.encode(id).into();
+        let audit = caller.audit.clone();
         let proposal = Proposal { id, data, has_priority: false, audit };
         if self.is_too_large(&proposal) {
             return Err(EtcdError::RequestTooLarge.into());

@@ -69,7 +69,8 @@ impl Scrubber {
     /// or a brief read error of shared storage would stop them all, and leave none to repair from.
     fn turn(&self, interval: Duration) -> Duration {
         env::planted!("scrubs-coincide", { return Duration::ZERO });
-        let (others, me) = (self.state.other_members(), self.context.member_id());
+        let others = self.state.other_members();
+        let me = self.context.member_id();
         let before = others.iter().filter(|member| member.id < me).count();
         interval / (others.len() as u32 + 1) * before as u32
     }

@@ -98,7 +98,8 @@ impl RepairSource {
             let voters = self.state.view().cluster.members().map(|it| it.id.get()).collect();
             snapshot.metadata.conf_state = ConfState { voters, ..ConfState::default() };
         }
-        let (copy, size) = (self.context.next_id(), committed.state.size());
+        let copy = self.context.next_id();
+        let size = committed.state.size();
         let last_request = self.context.now();
         {
             // Another member may have started a transfer meanwhile.

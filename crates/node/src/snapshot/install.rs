@@ -40,7 +40,8 @@ fn keep_database(disk: &dyn Disk, paths: &Paths, successor: Index) -> Result<(),
     if !files.has(StateFile::Unconfirmed)? && !files.has(StateFile::Diverged)? {
         return Ok(());
     }
-    let (database, kept) = (paths.database(), paths.kept_database(successor));
+    let database = paths.database();
+    let kept = paths.kept_database(successor);
     let rename = || {
         // A start that crashed may have moved it already.
         if disk.exists(&database)? && !disk.exists(&kept)? {
@@ -71,7 +72,8 @@ pub(crate) struct Installer {
 impl Installer {
     /// Builds the commit thread's job for a snapshot whose file is already saved.
     pub(crate) fn job(&self, snapshot: &Snapshot) -> InstallJob {
-        let (installer, snapshot) = (self.clone(), snapshot.clone());
+        let installer = self.clone();
+        let snapshot = snapshot.clone();
         Box::new(move |generation| installer.install(&snapshot, generation))
     }
 

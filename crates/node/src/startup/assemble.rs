@@ -191,7 +191,8 @@ async fn check_data(
     }
     let timeout = options.settings.request_timeout;
     let others: Vec<_> = view.cluster.members().filter(|member| member.id != me).cloned().collect();
-    let (network, tasks) = (&*env.network, &*env.tasks);
+    let network = &*env.network;
+    let tasks = &*env.tasks;
     let client = HashClient { network, tasks, cluster, timeout };
     let checked = client.initial(view.read.clone(), &others).await;
     checked.map_err(|error| match error {
@@ -229,7 +230,8 @@ fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<R
     let request_timeout = options.settings.request_timeout;
     let core = RaftCore::new(booted.member_id, raw, ids, is_abandoned, request_timeout);
     let read_retry = options.settings.scaled(READ_RETRY_INTERVAL);
-    let (tick, election) = (options.tick, options.settings.election);
+    let tick = options.tick;
+    let election = options.settings.election;
     let failover = options.pre_vote.then(|| Failover::new(tick, election));
     let handover =
         options.slow_leader_handover.then(|| fitness::SlowDiskDetector::new(tick, election));

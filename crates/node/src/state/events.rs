@@ -157,7 +157,9 @@ mod tests {
 
     #[test]
     fn only_a_new_term_after_the_first_is_a_leader_change() {
-        let (events, clock, cluster) = (Events::default(), SimClock::new(), Cluster::default());
+        let events = Events::default();
+        let clock = SimClock::new();
+        let cluster = Cluster::default();
         for (leader, term) in [(1, 2), (0, 2), (1, 2), (1, 3), (0, 4), (2, 4)] {
             clock.advance(Duration::from_secs(10));
             events.leader(&clock, &cluster, MemberId(leader), Term(term));
@@ -170,7 +172,8 @@ mod tests {
 
     #[test]
     fn the_oldest_events_and_the_end_of_a_long_text_are_dropped() {
-        let (events, clock) = (Events::default(), SimClock::new());
+        let events = Events::default();
+        let clock = SimClock::new();
         for number in 0..1000 {
             events.record(&clock, Kind::Compaction, &format!("{number}{}", "é".repeat(1000)));
         }
@@ -181,7 +184,8 @@ mod tests {
 
     #[test]
     fn each_membership_change_is_described() {
-        let (id, peer_urls) = (MemberId(10), vec!["http://a:1".to_owned()]);
+        let id = MemberId(10);
+        let peer_urls = vec!["http://a:1".to_owned()];
         let learner = Member { id, peer_urls, is_learner: true, ..Member::default() };
         let mut cluster = Cluster::default();
         for (change, text) in [

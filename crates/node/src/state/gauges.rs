@@ -14,7 +14,8 @@ pub(crate) fn register_gauges(registry: &Registry, state: &Arc<PublishedState>) 
     numbers(registry, state);
     sizes(registry, state);
     labelled(registry, state);
-    let (memory, sizes) = (state.context().memory(), state.sizes().clone());
+    let memory = state.context().memory();
+    let sizes = state.sizes().clone();
     flow::register_metrics(registry, memory, state.context().activity());
     memory.meter(Budget::WriteBuffers, move || sizes.buffered() as usize);
     let state = Arc::downgrade(state);

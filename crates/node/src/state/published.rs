@@ -78,7 +78,8 @@ impl PublishedState {
         sizes: Sizes,
         joined_version: Option<Version>,
     ) -> Self {
-        let (events, now) = (Events::default(), context.now());
+        let events = Events::default();
+        let now = context.now();
         let started = format!("started at revision {}", view.read.revision());
         events.record(context.clock(), EventKind::Start, &started);
         Self {
@@ -132,7 +133,8 @@ impl PublishedState {
         }
         let is_reelected = status.leader != MemberId(0) && before.term != status.term;
         if before.leader != status.leader || is_reelected {
-            let (clock, view) = (self.context.clock(), self.view());
+            let clock = self.context.clock();
+            let view = self.view();
             self.events.leader(clock, &view.cluster, status.leader, status.term);
         }
         before.is_leader && !status.is_leader

@@ -106,7 +106,8 @@ impl<T, C> State<T, C> {
     }
 
     pub(super) fn has(&self, wanted: WakeOn) -> bool {
-        let (work, items) = (self.work.len(), self.items.len());
+        let work = self.work.len();
+        let items = self.items.len();
         match wanted {
             WakeOn::Anything => work + items > 0,
             WakeOn::NonReports => work + items > self.reports,

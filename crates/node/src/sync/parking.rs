@@ -26,7 +26,8 @@ impl<T, C> Inbox<T, C> {
                 state = self.arrived.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
             };
-            let (wake_on, wait) = (*wake_on, due.since(clock.now()));
+            let wake_on = *wake_on;
+            let wait = due.since(clock.now());
             if state.closed || state.has(wake_on) || wait.is_zero() {
                 state.waiting = None;
                 return state.parked.take().expect("it is parked");
@@ -71,7 +72,8 @@ mod tests {
 
     /// Parks a consumer for a day, and runs `borrower` with it. Returns it once its thread wakes.
     fn lend(wake_on: WakeOn, borrower: impl FnOnce(&Counted, Box<u32>, Idle)) -> u32 {
-        let (inbox, clock) = (Counted::new(1, 0), RealClock::new());
+        let inbox = Counted::new(1, 0);
+        let clock = RealClock::new();
         let due = clock.now() + Duration::from_secs(86_400);
         let idle = Idle { wake_on, held_until: None, due };
         scope(|scope| {

@@ -28,7 +28,8 @@ pub fn timeline(source: &Source, catalogs: Vec<Catalog>, target: Target) -> Resu
     let (mut fitting, others): (Vec<_>, Vec<_>) =
         catalogs.into_iter().partition(|catalog| catalog.spans(target));
     if fitting.len() > 1 {
-        let (target, url) = (describe(target), &source.location);
+        let target = describe(target);
+        let url = &source.location;
         let mut message = format!("{target} fits several timelines of {url}; add one of:");
         for catalog in &fitting {
             let cluster = catalog.head.as_ref().map(|head| format!("cluster {:x}", head.cluster));
@@ -51,7 +52,8 @@ pub fn timeline(source: &Source, catalogs: Vec<Catalog>, target: Target) -> Resu
 
 /// Why the listed objects do not restore the target.
 pub fn why_unrestorable(source: &Source, catalog: &Catalog, target: Target) -> String {
-    let (name, timeline) = (describe(target), catalog.timeline);
+    let name = describe(target);
+    let timeline = catalog.timeline;
     let is_missing = |path: String| format!("cannot use {}: it is missing", source.url(&path));
     let is_after_all = catalog.objects().all(|object| target.offset(object.point()) < 0);
     if let Some(reason) = catalog.head.as_ref().err().filter(|_| is_after_all) {

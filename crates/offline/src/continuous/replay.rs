@@ -44,7 +44,8 @@ pub struct Replayed {
 /// Writes the plan's state to a new database at `path`, replacing any file there.
 pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Result<Replayed> {
     let mut meter = source.meter(catalog, [&plan.base].into_iter().chain(&plan.logs));
-    let (timeline, base) = (catalog.timeline, plan.base);
+    let timeline = catalog.timeline;
+    let base = plan.base;
     let created = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
     let mut file = created.context("create", path)?;
     let mut write = |chunk: &[u8]| file.write_all(chunk).context("write", path);
@@ -52,7 +53,8 @@ pub fn run(source: &Source, catalog: &Catalog, plan: &Plan, path: &Path) -> Resu
     // The caller syncs the finished file.
     let options = backend::Options { sync: backend::Sync::Off, ..backend::Options::new(path) };
     let state = State::load(options)?;
-    let (index, revision) = (state.index(), state.view().read.revision());
+    let index = state.index();
+    let revision = state.view().read.revision();
     if index < base.link.index || revision != base.revision {
         let reason = format!("it holds revision {revision} at index {index}, unlike its name");
         return Err(source.unusable(timeline, base, reason).into());
@@ -75,7 +77,8 @@ pub fn read_full(
     write: &mut dyn FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
     let mut content = source.open(timeline, full)?;
-    let (mut hasher, mut buffer) = (Sha256::new(), Vec::new());
+    let mut hasher = Sha256::new();
+    let mut buffer = Vec::new();
     loop {
         let read = content.by_ref().take(CHUNK_BYTES).read_to_end(&mut buffer);
         if read.map_err(|error| source.read_error(timeline, full, &error))? == 0 {
@@ -106,7 +109,8 @@ struct Replay<'a> {
 
 impl Replay<'_> {
     fn log(&mut self, log: Object) -> Result<()> {
-        let (source, timeline) = (self.source, self.timeline);
+        let source = self.source;
+        let timeline = self.timeline;
         let unreadable = |error| source.read_error(timeline, log, &error);
         let mut reader = LogReader::new(&log, source.open(timeline, log)?).map_err(unreadable)?;
         let mut applied = Ok(());
@@ -126,7 +130,9 @@ impl Replay<'_> {
     }
 
     fn entry(&mut self, log: Object, marks: &[Mark], entry: Entry) -> Result<()> {
-        let (base, index, is_request) = (self.plan.base, entry.index, Link::is_request(&entry));
+        let base = self.plan.base;
+        let index = entry.index;
+        let is_request = Link::is_request(&entry);
         if index <= self.done.state.index() {
             // The snapshot includes this entry. Its last request is the one in its name.
             let must_match = index == base.link.index || is_request && index > base.link.index;
@@ -160,7 +166,8 @@ impl Replay<'_> {
     }
 
     fn follow_members(&mut self, entry: &Entry) {
-        let (change, members) = (ConfChange::decode(entry.data.clone()), &mut self.done.members);
+        let change = ConfChange::decode(entry.data.clone());
+        let members = &mut self.done.members;
         match change.ok().and_then(|change| Change::parse(&change).ok()) {
             Some(Change::Add(member)) => drop(members.insert(member.id, member)),
             Some(Change::Update { id, peer_urls }) => {

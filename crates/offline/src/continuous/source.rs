@@ -64,7 +64,8 @@ impl Source {
             let all: Vec<String> = timelines.iter().map(Timeline::to_string).collect();
             timelines.retain(|timeline| timeline.to_string() == wanted);
             if timelines.is_empty() {
-                let (url, all) = (&self.location, all.join(", "));
+                let url = &self.location;
+                let all = all.join(", ");
                 return Err(failure(format!("{url} has no timeline {wanted:?}; it has {all}")));
             }
         }

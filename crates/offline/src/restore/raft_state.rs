@@ -20,7 +20,8 @@ use crate::error::Result;
 /// Durably writes the WAL and the `.snap` file.
 pub fn write(cluster: &NewCluster, wal_dir: &Path, snap_dir: &Path) -> Result<()> {
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
-    let (index, term) = (cluster.last_index().get(), TERM.get());
+    let index = cluster.last_index().get();
+    let term = TERM.get();
     let voters: Vec<u64> = cluster.members.iter().map(|member| member.id.get()).collect();
     let hard_state = HardState { term, vote: voters[0], commit: index };
     let conf_state = ConfState { voters, ..ConfState::default() };

@@ -96,7 +96,8 @@ pub struct Staging {
 impl Staging {
     /// Creates the temporary directories.
     pub fn create(destination: &Destination) -> Result<Self> {
-        let (member, wal) = (absolute(&destination.member.0)?, absolute(&destination.wal)?);
+        let member = absolute(&destination.member.0)?;
+        let wal = absolute(&destination.wal)?;
         let staged_member = member.with_added_extension(RESTORING_EXTENSION);
         let inside = wal.strip_prefix(&member).ok().map(|rest| staged_member.join(rest));
         let separate = if wal.is_dir() {

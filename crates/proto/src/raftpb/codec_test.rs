@@ -75,12 +75,14 @@ fn conf_change_v2(random: &mut Random) -> ConfChangeV2 {
 }
 
 fn wal_snapshot(random: &mut Random) -> walpb::Snapshot {
-    let (index, term) = (random.number(), random.number());
+    let index = random.number();
+    let term = random.number();
     walpb::Snapshot { index, term, conf_state: random.option(conf_state) }
 }
 
 fn record(random: &mut Random) -> walpb::Record {
-    let (record_type, crc) = (random.signed(), random.number() as u32);
+    let record_type = random.signed();
+    let crc = random.number() as u32;
     walpb::Record { record_type, crc, data: random.option(Random::bytes) }
 }
 

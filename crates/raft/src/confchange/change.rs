@@ -75,7 +75,8 @@ pub fn simple(config: &Config, changes: &[ConfChangeSingle]) -> Result<Changed, 
     }
     let mut draft = Draft::new(config);
     draft.apply(changes)?;
-    let (before, after) = (&config.voters.incoming.0, &draft.config.voters.incoming.0);
+    let before = &config.voters.incoming.0;
+    let after = &draft.config.voters.incoming.0;
     if before.symmetric_difference(after).count() > 1 {
         return Err(Error::TooManyVoters);
     }

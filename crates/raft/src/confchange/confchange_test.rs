@@ -26,7 +26,8 @@ fn random_change(rng: &mut SeededRng) -> ConfChangeV2 {
 
 #[test]
 fn random_changes_keep_every_configuration_valid_and_restorable() {
-    let (mut joint, mut refused) = (0, 0);
+    let mut joint = 0;
+    let mut refused = 0;
     for seed in 0..200 {
         let mut rng = SeededRng::new(seed);
         let mut state = ConfState { voters: vec![1], ..ConfState::default() };

@@ -23,12 +23,14 @@ impl AppendSlice {
     /// Whether a leader of the message's term could have these entries: the indexes are contiguous,
     /// and the terms never decrease or exceed the leader's.
     pub(crate) fn is_well_formed(message: &Message) -> bool {
-        let (mut index, mut term) = (message.index, message.log_term);
+        let mut index = message.index;
+        let mut term = message.log_term;
         for entry in &message.entries {
             if index.checked_add(1) != Some(entry.index) || entry.term < term {
                 return false;
             }
-            (index, term) = (entry.index, entry.term);
+            index = entry.index;
+            term = entry.term;
         }
         term <= message.term && index < u64::MAX
     }
@@ -81,7 +83,8 @@ impl<S: Storage> RaftLog<S> {
             self.matches(EntryId { term: Term(entry.term), index: Index(entry.index) })
         };
         let position = entries.iter().position(|entry| !has(entry))?;
-        let (index, term) = (Index(entries[position].index), entries[position].term);
+        let index = Index(entries[position].index);
+        let term = entries[position].term;
         if index <= self.last_index() {
             let existing = self.term_or_zero(index);
             info!(

@@ -178,7 +178,8 @@ impl<S: Storage> RaftLog<S> {
     }
 
     pub(crate) fn check_invariants(&self) {
-        let (applied, applying) = (self.applying.applied(), self.applying.index());
+        let applied = self.applying.applied();
+        let applying = self.applying.index();
         let last = self.last_index();
         assert!(applied <= applying && applying <= self.committed, "{self}");
         assert!(self.committed <= last, "{self}, last={last}");
@@ -188,7 +189,8 @@ impl<S: Storage> RaftLog<S> {
 
     /// Replaces the whole log with `snapshot`.
     pub(crate) fn restore(&mut self, snapshot: Snapshot) {
-        let (index, term) = (snapshot.metadata.index, snapshot.metadata.term);
+        let index = snapshot.metadata.index;
+        let term = snapshot.metadata.term;
         info!(
             self.logger,
             "log [{self}] starts to restore snapshot [index: {index}, term: {term}]"

@@ -13,7 +13,8 @@ use crate::storage::Storage;
 impl<S: Storage> Raft<S> {
     pub(super) fn on_append(&mut self, mut m: Message) -> Result<()> {
         let from = MemberId(m.from);
-        let (index, log_term) = (Index(m.index), Term(m.log_term));
+        let index = Index(m.index);
+        let log_term = Term(m.log_term);
         if index < self.log.committed {
             let committed = self.log.committed;
             let response = message(MessageType::AppResp, from);
@@ -74,7 +75,8 @@ impl<S: Storage> Raft<S> {
     }
 
     pub(super) fn on_heartbeat(&mut self, m: Message) -> Result<()> {
-        let (commit, last) = (Index(m.commit), self.log.last_index());
+        let commit = Index(m.commit);
+        let last = self.log.last_index();
         if commit > last {
             // A leader never sends a commit index above what this member has acknowledged.
             let lost = Error::LogLost { commit, last };

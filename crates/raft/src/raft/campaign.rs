@@ -29,7 +29,8 @@ pub(super) enum Campaign {
 impl<S: Storage> Raft<S> {
     /// Starts a campaign if this member is eligible.
     pub(super) fn start_campaign(&mut self, campaign: Campaign) {
-        let (id, term) = (self.id, self.term);
+        let id = self.id;
+        let term = self.term;
         if self.role == Role::Leader {
             debug!(self.logger, "{id} ignoring MsgHup because already leader");
         } else if !self.promotable() {

@@ -27,7 +27,8 @@ impl<S: Storage> Raft<S> {
     /// follower's at the hint cannot be in the follower's log at or before the hint.
     fn on_append_rejected(&mut self, m: &Message) {
         let from = MemberId(m.from);
-        let (rejected, hint) = (Index(m.index), Index(m.reject_hint));
+        let rejected = Index(m.index);
+        let hint = Index(m.reject_hint);
         debug!(
             self.logger,
             "{} received MsgAppResp(rejected, hint: (index {hint}, term {})) from {from} for index {rejected}",

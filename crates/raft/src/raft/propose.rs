@@ -56,7 +56,8 @@ impl<S: Storage> Raft<S> {
         let change = change.into_v2();
         let applied = self.log.applying.applied();
         let config = self.tracker.config();
-        let (joint, leaves) = (config.voters.is_joint(), change.changes.is_empty());
+        let joint = config.voters.is_joint();
+        let leaves = change.changes.is_empty();
         let failed = if self.pending_conf_index > applied {
             let pending = self.pending_conf_index;
             Some(format!(

@@ -56,7 +56,9 @@ fn random_message(rng: &mut SeededRng, now: u64) -> Message {
 
 #[test]
 fn random_messages_never_cause_a_panic() {
-    let (mut accepted, mut rejected, mut led) = (0, 0, 0);
+    let mut accepted = 0;
+    let mut rejected = 0;
+    let mut led = 0;
     for seed in 0..600 {
         let mut rng = SeededRng::new(seed);
         let mut node = member(1, &[1, 2, 3], |config| {

@@ -105,7 +105,8 @@ impl<S: Storage> Raft<S> {
             );
             return false;
         };
-        let (index, term) = (Index(snapshot.metadata.index), Term(snapshot.metadata.term));
+        let index = Index(snapshot.metadata.index);
+        let term = Term(snapshot.metadata.term);
         assert_ne!(index, Index(0), "need non-empty snapshot");
         debug!(
             self.logger,

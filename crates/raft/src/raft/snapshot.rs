@@ -17,7 +17,8 @@ use crate::tracker::Tracker;
 impl<S: Storage> Raft<S> {
     pub(super) fn on_snapshot(&mut self, m: Message) -> Result<()> {
         let snapshot = m.snapshot.map(|snapshot| *snapshot).unwrap_or_default();
-        let (index, term) = (snapshot.metadata.index, snapshot.metadata.term);
+        let index = snapshot.metadata.index;
+        let term = snapshot.metadata.term;
         let restored = self.restore(snapshot)?;
         let committed = self.log.committed;
         let verb = if restored { "restored" } else { "ignored" };

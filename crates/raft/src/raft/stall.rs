@@ -96,7 +96,8 @@ impl<S: Storage> Raft<S> {
     /// Advances the time. An append that takes over half an election timeout starts a grace period,
     /// in which an equally slow peer can finish its current sync and one more.
     pub(super) fn tick_stall(&mut self) {
-        let (stall, election) = (&mut self.stall, u64::from(self.settings.election_tick));
+        let stall = &mut self.stall;
+        let election = u64::from(self.settings.election_tick);
         stall.now += 1;
         env::planted!("slow-votes-time-out", { return });
         let stalled = stall.stalled_ticks();
@@ -140,7 +141,8 @@ impl<S: Storage> Raft<S> {
             return false;
         }
         let election = u64::from(self.settings.election_tick);
-        let (stalled, stored) = (self.stall.stalled_ticks(), self.stored_by_others());
+        let stalled = self.stall.stalled_ticks();
+        let stored = self.stored_by_others();
         let leader = &mut self.stall.leader;
         leader.sample(self.stall.now, self.log.last_index(), stored, LAG_MEMORY * election);
         if stalled < election || stalled <= FASTER_FACTOR * leader.worst_lag() {

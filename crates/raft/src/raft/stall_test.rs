@@ -10,7 +10,8 @@ type Node = RawNode<MemoryStorage>;
 fn follower(voters: &[u64], check_quorum: bool) -> Node {
     member(1, voters, |config| {
         asynchronous(config);
-        (config.step_down_on_stalled_append, config.check_quorum) = (true, check_quorum);
+        config.step_down_on_stalled_append = true;
+        config.check_quorum = check_quorum;
     })
 }
 

@@ -83,7 +83,8 @@ impl<S: Storage> Raft<S> {
     }
 
     fn load_state(&mut self, state: HardState) -> Result<()> {
-        let (low, last) = (self.log.committed, self.log.last_index());
+        let low = self.log.committed;
+        let last = self.log.last_index();
         let commit = Index(state.commit);
         if commit < low || commit > last {
             return Err(Error::CommitOutOfRange { id: self.id, commit, low, last });
@@ -95,7 +96,8 @@ impl<S: Storage> Raft<S> {
     }
 
     fn load_applied(&mut self, applied: Index) -> Result<()> {
-        let (low, committed) = (self.log.applying.applied(), self.log.committed);
+        let low = self.log.applying.applied();
+        let committed = self.log.committed;
         if applied == Index(0) {
             return Ok(());
         }

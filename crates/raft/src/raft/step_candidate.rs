@@ -46,7 +46,8 @@ impl<S: Storage> Raft<S> {
     }
 
     fn on_vote_response(&mut self, m: &Message) {
-        let (from, kind) = (MemberId(m.from), m.message_type);
+        let from = MemberId(m.from);
+        let kind = m.message_type;
         let rejection = if m.reject { " rejection" } else { "" };
         info!(
             self.logger,

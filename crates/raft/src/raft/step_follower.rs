@@ -54,7 +54,8 @@ impl<S: Storage> Raft<S> {
     }
 
     fn forward_proposal(&mut self, mut m: Message) -> Result<()> {
-        let (id, term) = (self.id, self.term);
+        let id = self.id;
+        let term = self.term;
         if self.lead == NONE {
             info!(self.logger, "{id} no leader at term {term}; dropping proposal");
             return Err(Error::ProposalDropped);

@@ -13,7 +13,8 @@ impl<S: Storage> Raft<S> {
     /// Starts a leadership transfer. The transferee has one election timeout to take over, during
     /// which proposals are dropped.
     pub(super) fn on_transfer_leader(&mut self, transferee: MemberId) {
-        let (id, term) = (self.id, self.term);
+        let id = self.id;
+        let term = self.term;
         if self.tracker.get(transferee).is_none_or(|progress| progress.is_learner) {
             debug!(self.logger, "{id} is learner. Ignored transferring leadership");
             return;

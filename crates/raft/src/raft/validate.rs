@@ -77,7 +77,8 @@ impl<S: Storage> Raft<S> {
     /// Rejects messages that no correct member would send to this one, so that the handlers can
     /// assume valid input.
     pub(crate) fn validate(&self, m: &Message) -> Result<()> {
-        let (kind, from) = (m.message_type, MemberId(m.from));
+        let kind = m.message_type;
+        let from = MemberId(m.from);
         if is_local(kind) || [LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD].contains(&from) {
             return Err(Error::LocalMessage);
         }

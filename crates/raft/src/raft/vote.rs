@@ -58,8 +58,10 @@ impl<S: Storage> Raft<S> {
     }
 
     fn log_vote(&self, request: &Message, (verb, preposition): (&str, &str)) {
-        let (local, candidate) = (self.log.last_id(), last_of(request));
-        let (kind, from) = (request.message_type, MemberId(request.from));
+        let local = self.log.last_id();
+        let candidate = last_of(request);
+        let kind = request.message_type;
+        let from = MemberId(request.from);
         info!(
             self.logger,
             "{} [logterm: {}, index: {}, vote: {}] {verb} {kind} {preposition} {from} [logterm: {}, index: {}] at term {}",
@@ -77,12 +79,14 @@ impl<S: Storage> Raft<S> {
     /// the election timeout, and the request is not part of a leadership transfer.
     pub(super) fn ignores_candidate(&self, request: &Message) -> bool {
         let forced = request.context == CAMPAIGN_TRANSFER;
-        let (elapsed, timeout) = (self.election_elapsed, self.settings.election_tick);
+        let elapsed = self.election_elapsed;
+        let timeout = self.settings.election_tick;
         let in_lease = self.settings.check_quorum && self.lead != NONE && elapsed < timeout;
         if forced || !in_lease {
             return false;
         }
-        let (local, candidate) = (self.log.last_id(), last_of(request));
+        let local = self.log.last_id();
+        let candidate = last_of(request);
         info!(
             self.logger,
             "{} [logterm: {}, index: {}, vote: {}] ignored {} from {} [logterm: {}, index: {}] at term {}: lease is not expired (remaining ticks: {})",

@@ -63,7 +63,8 @@ impl<'a> Channel<'a> {
         inbox: &'a mut Inbox,
         scope: &'a Scope,
     ) -> Self {
-        let (traffic, meter) = (&scope.shared.traffic, StreamMeter::new(&scope.source));
+        let traffic = &scope.shared.traffic;
+        let meter = StreamMeter::new(&scope.source);
         let (received, sent) = Default::default();
         Self { connection, stream, inbox, traffic, meter, received, sent }
     }

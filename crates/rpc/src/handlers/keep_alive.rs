@@ -70,7 +70,8 @@ impl Responses for KeepAlives {
             if requests.is_empty() {
                 return self.end.take().map_or(Poll::Pending, Poll::Ready);
             }
-            let (scope, caller) = (Arc::clone(&self.scope), Arc::clone(&self.caller));
+            let scope = Arc::clone(&self.scope);
+            let caller = Arc::clone(&self.caller);
             self.batch = Some(Box::pin(async move {
                 scope.service().lease_keep_alives(&caller, requests).await
             }));

@@ -64,7 +64,8 @@ impl Counts {
             service::Kind::ServerStream => "server_stream",
             service::Kind::BidiStream => "bidi_stream",
         };
-        let (name, service) = (method.name(), method.service());
+        let name = method.name();
+        let service = method.service();
         Self {
             labels: [("grpc_method", name), ("grpc_service", service), ("grpc_type", kind)],
             started: Counter::new(),

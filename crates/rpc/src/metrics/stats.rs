@@ -94,7 +94,8 @@ impl Stats {
 
     #[cold]
     fn log(&self, took: Duration, is_slow: bool) {
-        let (source, path) = (&self.scope.source, self.method.path());
+        let source = &self.scope.source;
+        let path = self.method.path();
         let waits = source.waits(&self.call, took);
         if is_slow {
             let has_failed = self.reply_bytes.is_none();
@@ -103,8 +104,11 @@ impl Stats {
         let request = LoggedRequest::decode(self.method, self.message.clone());
         let Numbers { request_count, request_bytes, reply_count, reply_bytes } =
             numbers(&request, self.reply_bytes.map(|bytes| (self.reply, bytes)));
-        let (remote, user, content) = (source.address(), source.user(), request.redacted());
-        let (start, took) = (start(took), GoDuration::from(took));
+        let remote = source.address();
+        let user = source.user();
+        let content = request.redacted();
+        let start = start(took);
+        let took = GoDuration::from(took);
         let wait = |nanos| GoDuration::from(Duration::from_nanos(nanos));
         macro_rules! log_stats {
             ($level:ident) => {

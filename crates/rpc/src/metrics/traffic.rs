@@ -83,7 +83,8 @@ mod tests {
     #[test]
     fn calls_are_counted_by_version_and_shape() {
         let registry = Registry::new();
-        let (traffic, mut counters) = (Traffic::new(&registry), VersionCounters::default());
+        let traffic = Traffic::new(&registry);
+        let mut counters = VersionCounters::default();
         for _ in 0..2 {
             counters.count(&traffic, Some(&"3.7".into()), Kind::Unary);
         }
@@ -100,7 +101,8 @@ mod tests {
     #[test]
     fn version_labels_are_bounded() {
         let registry = Registry::new();
-        let (traffic, mut counters) = (Traffic::new(&registry), VersionCounters::default());
+        let traffic = Traffic::new(&registry);
+        let mut counters = VersionCounters::default();
         for number in 0..10 * telemetry::CHILDREN_MAX {
             counters.count(&traffic, Some(&number.to_string().into()), Kind::Unary);
         }

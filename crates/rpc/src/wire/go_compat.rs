@@ -12,7 +12,8 @@ pub(super) fn check_binary(name: &[u8], value: &[u8]) -> Result<(), Status> {
     if is_base64(value) {
         return Ok(());
     }
-    let (name, value) = (String::from_utf8_lossy(name), String::from_utf8_lossy(value));
+    let name = String::from_utf8_lossy(name);
+    let value = String::from_utf8_lossy(value);
     let text =
         format!("malformed binary metadata {value:?} in header \"{name}\": illegal base64 data");
     Err(Status::new(Code::Internal, text))

@@ -259,7 +259,9 @@ mod tests {
     fn messages_are_found_wherever_the_body_is_split() {
         let body = [framed(0, b"ab"), framed(0, b""), gzip(&[7; 100]), framed(0, b"c")].concat();
         for size in 1..=body.len() {
-            let (mut inbox, mut found, mut credit) = (Inbox::new(100, true), Vec::new(), 0);
+            let mut inbox = Inbox::new(100, true);
+            let mut found = Vec::new();
+            let mut credit = 0;
             for piece in body.chunks(size) {
                 inbox.push(piece, false);
                 while let Poll::Ready(message) = inbox.next() {
@@ -301,7 +303,8 @@ mod tests {
             let outcome = (inbox.single(&mut context).is_ready(), inbox.take_credit() > 0);
             (inbox, outcome)
         };
-        let (large, compressed) = (framed(0, &[0; 1_500_000]), gzip(&[0; 1_000_000]));
+        let large = framed(0, &[0; 1_500_000]);
+        let compressed = gzip(&[0; 1_000_000]);
         let (first, outcome) = start(&large[..1000]);
         assert_eq!(outcome, (false, true));
         assert_eq!(start(&large[..1000]).1, (false, false));

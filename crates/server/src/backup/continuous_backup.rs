@@ -120,7 +120,8 @@ pub fn start(
     settings.restored = offline::restore::note::load(&**disk, &config.member_dir());
     tracing::info!(url = %location, encrypted = settings.recipients.encrypts(),
         "starting continuous backup");
-    let (clock, disk) = (Arc::new(RealClock::new()), Arc::clone(disk));
+    let clock = Arc::new(RealClock::new());
+    let disk = Arc::clone(disk);
     let source = Source::new(member.node().clone(), settings, clock, disk, config.wal_path());
     match Service::start(source, location) {
         Ok(service) => {

@@ -44,7 +44,8 @@ impl Unrestored {
         is_first_start: bool,
         joiner: Option<&Joiner>,
     ) -> Option<Arc<Self>> {
-        let (monitor, location) = (backup?.monitor(), Location::parse(&config.backup_url).ok()?);
+        let monitor = backup?.monitor();
+        let location = Location::parse(&config.backup_url).ok()?;
         let disk = Arc::clone(disk);
         let member_dir = config.member_dir();
         let is_new =
@@ -86,7 +87,8 @@ impl Unrestored {
             // The cluster's own timeline is older than an initial member that starts late.
             let Some(own) = Timeline::parse(&self.monitor.status().timeline) else { continue };
             interval = INTERVAL_MAX.min(2 * interval);
-            let (location, start_ms) = (self.location.clone(), self.start_ms);
+            let location = self.location.clone();
+            let start_ms = self.start_ms;
             let (_awaited, guard) = guard_until_dropped();
             let look = move || newest::unrestored(&Remote::new(location, guard)?, own, start_ms);
             // The uploader reports a store that fails.

@@ -70,7 +70,8 @@ impl Connector for Budgeted {
         url: &'a PeerUrl,
     ) -> Pin<Box<dyn Future<Output = io::Result<Box<dyn Io>>> + Send + 'a>> {
         Box::pin(async move {
-            let (reserve, shared) = (self.reserve(url), shared());
+            let reserve = self.reserve(url);
+            let shared = shared();
             let may_borrow = shared.available_permits() > LEFT_TO_CLIENTS;
             let permit = tokio::select! {
                 biased;

@@ -164,7 +164,8 @@ impl Listeners {
         stop: watch::Receiver<bool>,
         job: Job,
     ) {
-        let (mut tasks, mut all_urls) = (JoinSet::new(), Vec::new());
+        let mut tasks = JoinSet::new();
+        let mut all_urls = Vec::new();
         for Bound { urls, listener, security } in self.0 {
             all_urls.extend(urls);
             let routes = routes.clone();
@@ -244,7 +245,8 @@ impl ClientListeners {
             ..limits
         };
         // A WebSocket outlives the task of its connection, but keeps its permit.
-        let (mut stopped, drain_timeout) = (stop.clone(), limits.drain_timeout);
+        let mut stopped = stop.clone();
+        let drain_timeout = limits.drain_timeout;
         let websockets_closed = async move {
             let _ = stopped.wait_for(|stop| *stop).await;
             let _ = tokio::time::timeout(drain_timeout, connections.acquire_many(permits)).await;

@@ -364,7 +364,8 @@ impl hyper::service::Service<Request<RequestBody>> for Router {
                 }
             });
         }
-        let (call, mut router) = (self.route(&head, body), self.clone());
+        let call = self.route(&head, body);
+        let mut router = self.clone();
         // Every route takes the certificate's user from here, never from the connection.
         router.remote = self.remote.for_request(head.headers.keys().map(http::HeaderName::as_str));
         Box::pin(async { Ok(router.serve_http(head, call).await) })

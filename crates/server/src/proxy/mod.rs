@@ -99,7 +99,8 @@ async fn start(
 /// Dials the members' client URLs. As in Go, it uses the peer settings if the client settings have
 /// no certificate, and verifies nothing with `--auto-tls`.
 fn client_connector(config: &Config, disk: &Arc<dyn Disk>) -> Result<peer::Secure, Error> {
-    let (client, peer) = (&config.client_tls, &config.peer_tls);
+    let client = &config.client_tls;
+    let peer = &config.peer_tls;
     let side = if has_certificate(&client.options) { client } else { peer };
     let options = tls::Options { insecure_skip_verify: client.auto, ..side.options.clone() };
     let context = tls::Context::load(options, Arc::clone(disk), Arc::new(RealClock::new()))?;

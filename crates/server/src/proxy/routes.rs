@@ -33,7 +33,8 @@ pub fn service(
     Error = Infallible,
     Future: Send,
 > + use<> {
-    let (routes, client) = (Arc::clone(routes), connection.address.map(|address| address.ip()));
+    let routes = Arc::clone(routes);
+    let client = connection.address.map(|address| address.ip());
     service_fn(move |request| {
         let routes = Arc::clone(&routes);
         Box::pin(async move { Ok(routes.call(request, client).await) })

@@ -23,10 +23,12 @@ struct Cluster {
 impl Cluster {
     async fn start(size: usize) -> Self {
         let ports: Vec<_> = (0..size).map(|_| [(); 2].map(|()| Port::take().unwrap())).collect();
-        let (folder, mut instances) = (Folder::new("out-of-service").unwrap(), Vec::new());
+        let folder = Folder::new("out-of-service").unwrap();
+        let mut instances = Vec::new();
         let peers: Vec<_> = (0..size).map(|it| format!("m{it}={}", ports[it][1].url())).collect();
         for (number, [client, peer]) in ports.iter().enumerate() {
-            let (client, peer) = (client.url(), peer.url());
+            let client = client.url();
+            let peer = peer.url();
             let line = format!(
                 "--name=m{number} --listen-client-urls={client} --advertise-client-urls={client} \
                  --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} --enable-ui \
@@ -35,7 +37,8 @@ impl Cluster {
             );
             let data_dir = format!("--data-dir={}/m{number}", folder.path().display());
             let config = config::from_flags(line.split(' ').chain([&*data_dir])).unwrap();
-            let (environment, repair_began) = (Environment::default(), Arc::default());
+            let environment = Environment::default();
+            let repair_began = Arc::default();
             let runtime = tokio::runtime::Handle::current();
             let start = Instance::start(&config, &environment, &runtime, &repair_began);
             instances.push(Box::pin(start).await.unwrap());
@@ -90,7 +93,8 @@ async fn wait_until_served_by(members: usize, client: &Client) {
 /// Takes each member out of service in turn. No write may fail or be repeated, and no event be lost.
 async fn assert_unnoticed(cluster: &Cluster, client: &Client) {
     wait_until_served_by(3, client).await;
-    let (mut watch, is_done) = (client.watch("k").await.unwrap(), AtomicBool::new(false));
+    let mut watch = client.watch("k").await.unwrap();
+    let is_done = AtomicBool::new(false);
     let write = async |_| {
         let mut puts = 0;
         while !is_done.load(Ordering::Relaxed) {
@@ -122,7 +126,8 @@ async fn assert_unnoticed(cluster: &Cluster, client: &Client) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn go_client_moves_to_other_members_and_back_without_an_error() {
-    let (cluster, port) = (Cluster::start(3).await, Port::take().unwrap());
+    let cluster = Cluster::start(3).await;
+    let port = Port::take().unwrap();
     let mut proxy = Command::new(harness::reference().unwrap().program("etcd"));
     proxy.args(["grpc-proxy", "start", "--endpoints", &cluster.endpoints().join(",")]);
     proxy.arg(format!("--listen-addr=127.0.0.1:{}", port.number()));
@@ -144,8 +149,10 @@ async fn rust_client_moves_to_other_members_and_back_without_an_error() {
 async fn a_member_that_is_out_of_service_serves_only_operators() {
     use service::Service;
 
-    let (cluster, outage) = (Cluster::start(1).await, Outage::Repairing);
-    let (endpoints, caller) = (cluster.endpoints(), service::Caller::default());
+    let cluster = Cluster::start(1).await;
+    let outage = Outage::Repairing;
+    let endpoints = cluster.endpoints();
+    let caller = service::Caller::default();
     cluster.set_out_of_service(0, true);
     let aborted = tokio::time::timeout(DEADLINE, cluster.instances[0].api.stream_aborted(&caller));
     assert_eq!(aborted.await, Ok(outage.into()));

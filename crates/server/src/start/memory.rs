@@ -76,7 +76,8 @@ fn limit_in_mount(mount: &str, groups: &str, read: ReadFile<'_>) -> Option<u64> 
         _ => return None,
     };
     let mut place = place.split(' ').skip(3);
-    let (root, mount_point) = (place.next()?, Path::new(place.next()?));
+    let root = place.next()?;
+    let mount_point = Path::new(place.next()?);
     let group = groups.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         has(controllers, controller).then_some(Path::new(path))

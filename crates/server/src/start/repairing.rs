@@ -28,8 +28,8 @@ pub async fn serve_during<T>(
     metrics: &Listeners,
 ) -> T {
     let (finish, finished) = watch::channel(false);
-    let (for_clients, for_metrics) =
-        (clients.descriptors(), metrics.descriptors(ListenerKind::Metrics));
+    let for_clients = clients.descriptors();
+    let for_metrics = metrics.descriptors(ListenerKind::Metrics);
     let clients = clients.sockets().map(|bound| (bound, &for_clients));
     let mut tasks = JoinSet::new();
     for (bound, descriptors) in clients.chain(metrics.0.iter().map(|bound| (bound, &for_metrics))) {
@@ -38,8 +38,10 @@ pub async fn serve_during<T>(
             Availability::new(watch::channel(Some(Outage::Repairing)).1, is_data_path);
         let limits =
             Limits { availability, descriptors, drain_timeout: DRAIN_TIMEOUT, ..Limits::default() };
-        let (listener, security) = (Arc::clone(&bound.listener), bound.security.clone());
-        let (repair_began, finished) = (Arc::clone(repair_began), finished.clone());
+        let listener = Arc::clone(&bound.listener);
+        let security = bound.security.clone();
+        let repair_began = Arc::clone(repair_began);
+        let finished = finished.clone();
         tasks.spawn(async move {
             let is_long = async {
                 repair_began.wait().await;

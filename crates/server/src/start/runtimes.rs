@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn raft_is_served_while_all_client_threads_are_busy() {
         let folder = Folder::new("runtimes").unwrap();
-        let (client, peer) = (Port::take().unwrap(), Port::take().unwrap());
+        let client = Port::take().unwrap();
+        let peer = Port::take().unwrap();
         let config = config::from_flags([
             format!("--data-dir={}", folder.path().join("data").display()),
             format!("--listen-client-urls={}", client.url()),

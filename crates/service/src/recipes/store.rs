@@ -42,7 +42,8 @@ impl<S: Service + Clone> CallerStore<S> {
         step: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         // The step may own a guard, so it is dropped last.
-        let (mut step, anyone) = (Box::pin(step), Caller::default());
+        let mut step = Box::pin(step);
+        let anyone = Caller::default();
         let result = tokio::select! {
             biased;
             result = &mut step => result,

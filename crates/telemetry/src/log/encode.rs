@@ -87,7 +87,8 @@ impl Fields {
 
     /// A hash of the message and the fields. It omits the remote port, which each retry changes.
     pub fn fingerprint(&self) -> u64 {
-        let (mut hasher, port) = (DefaultHasher::new(), &self.remote_port);
+        let mut hasher = DefaultHasher::new();
+        let port = &self.remote_port;
         (&self.message, &self.pairs[..port.start], &self.pairs[port.end..]).hash(&mut hasher);
         hasher.finish()
     }

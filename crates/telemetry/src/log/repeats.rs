@@ -36,7 +36,8 @@ impl Repeats {
         // The wall clock can also step back.
         let leaked = unix_nanos.abs_diff(bucket.leaked_at) / INTERVAL_NANOS;
         if leaked > 0 {
-            (bucket.level, bucket.leaked_at) = (bucket.level.saturating_sub(leaked), unix_nanos);
+            bucket.level = bucket.level.saturating_sub(leaked);
+            bucket.leaked_at = unix_nanos;
         }
         if bucket.level == BURST {
             bucket.dropped += 1;

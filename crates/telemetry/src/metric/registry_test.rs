@@ -98,7 +98,8 @@ fn registering_a_name_twice_panics() {
 #[test]
 fn concurrent_updates_are_all_counted() {
     let registry = Registry::new();
-    let (counter, gauge) = (registry.counter("c", ""), registry.gauge("g", ""));
+    let counter = registry.counter("c", "");
+    let gauge = registry.gauge("g", "");
     let histogram = registry.histogram("h", "", &[0.5]);
     std::thread::scope(|scope| {
         for _ in 0..8 {

@@ -47,7 +47,9 @@ impl RevocationList {
         if tbs.next_is(INTEGER) {
             tbs.unsigned(INTEGER).filter(|&version| version <= 1)?;
         }
-        let (_algorithm, _issuer, this_update) = (tbs.sequence()?, tbs.sequence()?, tbs.time()?);
+        let _algorithm = tbs.sequence()?;
+        let _issuer = tbs.sequence()?;
+        let this_update = tbs.time()?;
         self.this_update = self.this_update.max(this_update);
         if tbs.next_is_time() {
             let due = tbs.time()?;

@@ -124,7 +124,8 @@ fn check_alone(certificate: &Fields, now: i64) -> Result<(), Invalid> {
     } else {
         return Ok(());
     };
-    let (now, bound) = (format_time(now), format_time(bound));
+    let now = format_time(now);
+    let bound = format_time(bound);
     Err(Invalid::Expired(format!("current time {now} is {relation} {bound}")))
 }
 

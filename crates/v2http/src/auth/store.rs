@@ -85,7 +85,8 @@ impl AuthStore {
         name: &str,
         password: String,
     ) -> Result<Option<User>, Status> {
-        let (user, cost) = (self.user(name).ok(), self.cost);
+        let user = self.user(name).ok();
+        let cost = self.cost;
         let hash = user.as_ref().map(|user| user.password.clone()).unwrap_or_default();
         let verify = move || password::verify(hash, &password, cost);
         let is_correct = self.node.passwords().run(&self.node.caller_at(remote), verify).await?;
@@ -249,7 +250,8 @@ impl AuthStore {
     }
 
     async fn hash(&self, password: String) -> Result<String, Failure> {
-        let (mut salt, cost) = ([0; 16], self.cost);
+        let mut salt = [0; 16];
+        let cost = self.cost;
         RealRng.fill(&mut salt);
         let hash = move || password::hash(&password, cost, salt);
         let hashed = self.node.passwords().run(&Caller::default(), hash).await;

@@ -145,7 +145,8 @@ impl<S: Service> Keys<S> {
     }
 
     fn with_indexes(&self, mut reply: Reply, etcd_index: u64) -> Reply {
-        let (raft, headers) = (self.node.raft(), reply.headers_mut());
+        let raft = self.node.raft();
+        let headers = reply.headers_mut();
         headers.insert(reply::ETCD_INDEX, etcd_index.into());
         headers.insert("x-raft-index", raft.committed.get().into());
         headers.insert("x-raft-term", raft.term.get().into());

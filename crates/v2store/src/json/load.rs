@@ -69,8 +69,10 @@ impl Store {
             return Ok(Self::new());
         }
         let mut reader = Reader { json, at: 0, is_first: true };
-        let (mut root, mut index) = (Entry::default(), 0);
-        let (mut hub, mut stats) = (SavedHub::default(), Stats::default());
+        let mut root = Entry::default();
+        let mut index = 0;
+        let mut hub = SavedHub::default();
+        let mut stats = Stats::default();
         let is_object = reader.open()?;
         while is_object && let Some(name) = reader.name()? {
             match name.as_str() {
@@ -95,7 +97,8 @@ impl SavedQueue {
         slots.rotate_left(front);
         let mut history = History { front: front % EVENTS_MAX, ..History::default() };
         for SavedEvent { action, node, prev_node, refresh } in slots.into_iter().flatten() {
-            let (node, prev_node) = (node.into_node()?, prev_node.map(SavedNode::into_node));
+            let node = node.into_node()?;
+            let prev_node = prev_node.map(SavedNode::into_node);
             let prev_node = prev_node.transpose()?;
             history.push(Arc::new(Event { action, node, prev_node, etcd_index: 0, refresh }));
         }
@@ -106,7 +109,8 @@ impl SavedQueue {
 impl SavedNode {
     fn into_node(self) -> Result<Node, Malformed> {
         let Self { key, value, dir, expiration, ttl, modified_index, created_index } = self;
-        let (expiration, nodes) = (parse_time(expiration)?, Vec::new());
+        let expiration = parse_time(expiration)?;
+        let nodes = Vec::new();
         Ok(Node { key, value, dir, expiration, ttl, nodes, modified_index, created_index })
     }
 }
@@ -141,7 +145,8 @@ impl Reader<'_> {
         if !self.open()? {
             return Ok(Entry::default());
         }
-        let (mut node, mut ancestors) = (begin(String::new()), Vec::new());
+        let mut node = begin(String::new());
+        let mut ancestors = Vec::new();
         loop {
             match (self.name()?, node.is_in_children) {
                 (Some(name), true) => {
@@ -204,7 +209,8 @@ impl Reader<'_> {
     /// Reads a value with serde. `null` is the default value.
     fn value<T: DeserializeOwned + Default>(&mut self) -> Result<T, Malformed> {
         let mut values = serde_json::Deserializer::from_slice(self.rest()).into_iter::<Option<T>>();
-        let (value, length) = (values.next(), values.byte_offset());
+        let value = values.next();
+        let length = values.byte_offset();
         let value = value.ok_or_else(|| self.unexpected())?.map_err(|error| {
             Malformed::new("a v2 store", format!("{error} of the value at byte {}", self.at))
         })?;

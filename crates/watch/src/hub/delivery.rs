@@ -72,7 +72,9 @@ impl<H: History> Hub<H> {
             let ahead = &ReadAhead::new(&read.changes);
             let mut revisions = read.revisions().peekable();
             while self.revision < read.through {
-                let (view, index, watchers) = (self.views.newest(), &self.index, &self.watchers);
+                let view = self.views.newest();
+                let index = &self.index;
+                let watchers = &self.watchers;
                 let matcher = Matcher { view, value_at: H::new_value_at, ahead, index, watchers };
                 let mut batch = Batch::new(self.revision + 1, self.limits);
                 while let Some(changes) = revisions.peek() {
@@ -93,7 +95,8 @@ impl<H: History> Hub<H> {
     /// Switches to a view of a replacement store. Synced watchers that have not seen its new
     /// revisions start to lag: they either catch up from its history or are cancelled as compacted.
     pub(super) fn replace(&mut self, view: H) {
-        let (from, newest) = (self.revision + 1, view.revision());
+        let from = self.revision + 1;
+        let newest = view.revision();
         env::planted!("future-watch-ends-restore", {
             let has_started = |watcher: &Watcher| watcher.next <= newest + 1;
             assert!(
@@ -195,7 +198,8 @@ impl<H: History> Hub<H> {
 
     pub(super) fn mark_synced(&mut self, id: u64) {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
-        (watcher.synced, watcher.lags_after_pause) = (true, false);
+        watcher.synced = true;
+        watcher.lags_after_pause = false;
         self.index.insert(&watcher.range, id);
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         stream.lagging.remove(&id);
@@ -215,7 +219,8 @@ impl<H: History> Hub<H> {
 
     /// Cancels the lagging watchers whose position is no longer in any view.
     fn cancel_compacted(&mut self, actions: &mut Vec<Action>) {
-        let (compacted, first) = (self.views.newest().compacted(), self.views.from());
+        let compacted = self.views.newest().compacted();
+        let first = self.views.from();
         let ids: Vec<u64> = self
             .ready
             .iter()

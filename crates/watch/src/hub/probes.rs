@@ -47,13 +47,15 @@ impl Probes {
     /// thread must be woken for [`Hub::respond_to_probes`].
     #[must_use]
     pub fn record(&self, connection: u64, key: Bytes, revision: i64) -> bool {
-        let (target, mut table) = ((connection, key), locked(&self.0));
+        let target = (connection, key);
+        let mut table = locked(&self.0);
         if table.groups.get(&target).is_none_or(|group| group.reported >= revision) {
             return false;
         }
         let was_empty = table.pending.is_empty();
         let (lowest, highest) = table.pending.entry(target).or_insert((revision, revision));
-        (*lowest, *highest) = (revision.min(*lowest), revision.max(*highest));
+        *lowest = revision.min(*lowest);
+        *highest = revision.max(*highest);
         was_empty
     }
 

@@ -58,7 +58,9 @@ impl<H> Hub<H> {
         if !has_room || !self.is_full() {
             return has_room;
         }
-        let (mut bytes, mut first, mut is_divisible) = (0, None, false);
+        let mut bytes = 0;
+        let mut first = None;
+        let mut is_divisible = false;
         for (revision, event) in events {
             bytes += response::event_bytes(event);
             is_divisible |= first.get_or_insert(revision) != &revision;

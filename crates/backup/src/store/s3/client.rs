@@ -144,7 +144,8 @@ impl Transport {
                 .add_roots(pem.as_bytes())
                 .map_err(|why| format!("cannot use AWS_PROXY_CA_CERTIFICATE: {why}"))?;
         }
-        let (mut tls, variables) = (trust.into_config(), Variables(&value));
+        let mut tls = trust.into_config();
+        let variables = Variables(&value);
         tls.alpn_protocols = variables.alpn_protocols();
         let client = |is_https_only| {
             let builder = variables

@@ -31,7 +31,8 @@ pub struct Variables<'a>(pub &'a dyn Fn(Key) -> Option<String>);
 impl Variables<'_> {
     /// The protocols that a TLS handshake offers.
     pub fn alpn_protocols(&self) -> Vec<Vec<u8>> {
-        let (http1, http2) = (b"http/1.1".to_vec(), b"h2".to_vec());
+        let http1 = b"http/1.1".to_vec();
+        let http2 = b"h2".to_vec();
         match (self.is_on(Key::Http1Only), self.is_on(Key::Http2Only)) {
             (_, true) => vec![http2],
             (true, false) => vec![http1],
@@ -107,7 +108,8 @@ pub fn is_true(value: Option<String>) -> bool {
 /// Parses the library's syntax, such as `1min 30 seconds`. Its own parser is private.
 fn parse_duration(text: &str) -> Option<Duration> {
     let text: String = text.split_whitespace().collect();
-    let (mut rest, mut seconds) = (if text == "0" { "0s" } else { &text }, 0.0);
+    let mut rest = if text == "0" { "0s" } else { &text };
+    let mut seconds = 0.0;
     loop {
         let (number, tail) = rest.split_at(rest.find(char::is_alphabetic)?);
         rest = tail.trim_start_matches(char::is_alphabetic);

@@ -35,7 +35,8 @@ pub enum Request {
 impl Dialect {
     /// The dialect to try after a refusal, if there is one. `region` is from the response's header.
     pub fn after(&self, request: Request, refusal: &Refusal, region: Option<&str>) -> Option<Self> {
-        let (mut next, Refusal { status, text }) = (self.clone(), refusal);
+        let mut next = self.clone();
+        let Refusal { status, text } = refusal;
         let lowercase = text.to_lowercase();
         let says = |words: &[&str]| words.iter().any(|word| lowercase.contains(word));
         // It becomes part of a host name.

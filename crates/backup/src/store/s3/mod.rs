@@ -61,7 +61,8 @@ impl Bucket {
 
     /// Converts an error, and learns from it.
     fn failed(&self, client: &Client, request: Request, error: object_store::Error) -> Error {
-        let (refusal, error) = (Refusal::of(&error), convert(error));
+        let refusal = Refusal::of(&error);
+        let error = convert(error);
         if request == Request::Upload
             && (refusal.status == Some(429) || refusal.text.contains("SlowDown"))
         {
@@ -98,14 +99,16 @@ impl Bucket {
 impl Backend for Bucket {
     fn get<'a>(&'a self, path: &'a str, offset: u64) -> Call<'a, Body> {
         Box::pin(async move {
-            let (client, key) = (self.client()?, self.key(path)?);
+            let client = self.client()?;
+            let key = self.key(path)?;
             let range =
                 (offset > 0 && !client.dialect.lacks_ranges).then_some(GetRange::Offset(offset));
             let request = if range.is_some() { Request::Range } else { Request::Other };
             let response =
                 client.s3.get_opts(&key, GetOptions { range, ..GetOptions::default() }).await;
             let response = response.map_err(|error| self.failed(&client, request, error))?;
-            let (offset, size) = (response.range.start, response.meta.size);
+            let offset = response.range.start;
+            let size = response.meta.size;
             let version = response.meta.e_tag.clone().unwrap_or_default();
             Ok(Body {
                 offset,
@@ -132,14 +135,16 @@ impl Backend for Bucket {
         page_token: Option<String>,
     ) -> Call<'a, Page> {
         Box::pin(async move {
-            let (client, prefix) = (self.client()?, format!("{}/", self.key(folder)?));
+            let client = self.client()?;
+            let prefix = format!("{}/", self.key(folder)?);
             let delimiter = (of == Listing::Folders).then(|| "/".into());
             let options = PaginatedListOptions { delimiter, page_token, ..Default::default() };
             let page = client.s3.list_paginated(Some(&prefix), options).await;
             let page = page.map_err(|error| self.failed(&client, Request::Other, error))?;
             let entry =
                 |key: &Path, size| Some((key.as_ref().strip_prefix(&prefix)?.to_owned(), size));
-            let (objects, folders) = (page.result.objects, page.result.common_prefixes);
+            let objects = page.result.objects;
+            let folders = page.result.common_prefixes;
             let entries = match of {
                 Listing::Objects => {
                     objects.iter().filter_map(|it| entry(&it.location, it.size)).collect()
@@ -218,8 +223,8 @@ impl Parts for Upload<'_> {
                 None => client.s3.create_multipart(&key).await.map_err(failed)?,
             };
             *locked(&self.id) = Some(id.clone());
-            let (s3, number) =
-                (client.for_upload(&part).map_err(failed)?, locked(&self.parts).len());
+            let s3 = client.for_upload(&part).map_err(failed)?;
+            let number = locked(&self.parts).len();
             let sent = s3.put_part(&key, &id, number, part.into()).await.map_err(failed);
             if number == 0 && sent.as_ref().is_err_and(|error| error.kind == Kind::Fallback) {
                 // The kind of checksum is fixed when an upload starts.
@@ -231,7 +236,8 @@ impl Parts for Upload<'_> {
 
     fn complete(&self) -> Call<'_, ()> {
         Box::pin(async move {
-            let ((client, key, id), parts) = (self.target()?, locked(&self.parts).clone());
+            let (client, key, id) = self.target()?;
+            let parts = locked(&self.parts).clone();
             client
                 .s3
                 .complete_multipart(&key, &id.unwrap_or_default(), parts)

@@ -68,7 +68,8 @@ fn dump(
     request[MESSAGE_HEADER_BYTES] = family.as_raw() as u8;
     let kernel = socket(AddressFamily::NETLINK, SocketType::RAW, None)?;
     send(&kernel, &request, SendFlags::empty())?;
-    let (mut kept, mut datagram) = (Vec::new(), vec![0; DATAGRAM_BYTES_MAX]);
+    let mut kept = Vec::new();
+    let mut datagram = vec![0; DATAGRAM_BYTES_MAX];
     loop {
         let (length, _) = recv(&kernel, &mut datagram[..], RecvFlags::empty())?;
         let mut rest = &datagram[..length];

@@ -117,7 +117,8 @@ mod tests {
     #[test]
     fn watch_notices_a_reader_but_not_the_removal() {
         for is_opened in [false, true] {
-            let ((path, file), mut free) = (large_file("watched"), GradualFree::default());
+            let (path, file) = large_file("watched");
+            let mut free = GradualFree::default();
             free.watch(&file, LEN);
             let _reader = is_opened.then(|| File::open(&path).unwrap());
             fs::remove_file(path).unwrap();

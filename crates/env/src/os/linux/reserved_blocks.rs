@@ -48,7 +48,8 @@ mod tests {
 
     #[test]
     fn only_the_named_user_or_group_is_entitled() {
-        let (default, named) = ("rw\nresuid=0\nresgid=0\n", "resuid=7\nresgid=8\n");
+        let default = "rw\nresuid=0\nresgid=0\n";
+        let named = "resuid=7\nresgid=8\n";
         assert!(is_entitled(default, 0, &[0]) && !is_entitled(default, 1000, &[0]));
         assert!(is_entitled(named, 7, &[]) && is_entitled(named, 1000, &[1, 8]));
         assert!(!is_entitled(named, 0, &[0]) && !is_entitled("", 0, &[0]));

@@ -19,7 +19,8 @@ const VALUE_BYTES: usize = 512;
 /// # Errors
 /// If the check cannot run or is interrupted, or a put fails.
 pub async fn run(context: Arc<Context>, size: usize) -> Result<(), Failure> {
-    let (keys, clients) = (KEYS[size], CLIENTS[size]);
+    let keys = KEYS[size];
+    let clients = CLIENTS[size];
     let workload = Workload::prepare(context.clone(), clients, "").await?;
     let before = measure(&context, "before").await?;
     print_line(format!(

@@ -102,7 +102,8 @@ impl Workload {
         let schedule = Arc::new(Mutex::new(Schedule::new(plan.amount, Instant::now())));
         let mut writers = JoinSet::new();
         for client in &self.clients {
-            let (context, prefix) = (self.context.clone(), self.prefix.clone());
+            let context = self.context.clone();
+            let prefix = self.prefix.clone();
             writers.spawn(write(context, client.clone(), prefix, plan, schedule.clone()));
         }
         let mut finished = std::pin::pin!(writers.join_all());
@@ -221,7 +222,8 @@ async fn write(
     plan: Plan,
     schedule: Arc<Mutex<Schedule>>,
 ) {
-    let (random, value) = (RandomState::new(), Bytes::from(vec![0; plan.value_bytes]));
+    let random = RandomState::new();
+    let value = Bytes::from(vec![0; plan.value_bytes]);
     for number in 0_u64.. {
         let Some(due) = locked(&schedule).reserve(Instant::now()) else { return };
         if due > Instant::now() {
@@ -251,7 +253,8 @@ mod tests {
 
     #[test]
     fn paced_schedule_keeps_its_rate_and_does_not_make_up_for_a_stall() {
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
         let amount = Amount::Paced { per_second: 1000, duration: 2 * second };
         for (now, puts) in [(start, 2000), (start + second, 1010), (start + 3 * second, 0)] {
             let mut schedule = Schedule::new(amount, start);

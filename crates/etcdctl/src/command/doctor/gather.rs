@@ -127,7 +127,8 @@ impl Probe for Remote<'_> {
     }
 
     async fn hash(&self, revision: i64) -> Result<HashKvResponse, Refusal> {
-        let (Link { client, endpoint, .. }, globals) = (self.link()?, &self.context.globals);
+        let Link { client, endpoint, .. } = self.link()?;
+        let globals = &self.context.globals;
         let timeout =
             if globals.command_timeout_given { globals.command_timeout } else { HASH_TIMEOUT };
         client.with_timeout(timeout).hash_kv(endpoint, revision).await.map_err(refusal)

@@ -79,7 +79,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let dialer = &context.dialer(context.globals.endpoints.clone())?;
     let found = join(members::discover(context, dialer), crate::split::views(context, dialer));
     let (members, views) = Box::pin(found).await;
-    let (mut steps, mut verdict) = (Vec::new(), String::new());
+    let mut steps = Vec::new();
+    let mut verdict = String::new();
     let confirms_step = rotation_step.is_some() && members.is_ok();
     let report = match members {
         Ok(members) => {

@@ -39,9 +39,11 @@ The exit code is 0 if no key differs, and 10 if one does. Any other code is a fa
 pub async fn run(context: &Context) -> Result<(), Failure> {
     let input = read(context, "diff")?;
     let mut diff = compare(context, &context.connected_client().await?, input, Scope::All).await?;
-    let (mut is_different, mut leased) = (false, 0);
+    let mut is_different = false;
+    let mut leased = 0;
     while let Some((desired, current)) = diff.next_pair().await? {
-        let (desired, current) = (desired.as_ref(), current.as_ref());
+        let desired = desired.as_ref();
+        let current = current.as_ref();
         let kv = desired.or(current).expect("a pair has a key");
         if kv.lease != 0 {
             leased += 1;
@@ -70,7 +72,8 @@ fn render(
     }
     let mut lines = vec![format!("{verb} {}", key_line(key))];
     if let Some(desired) = desired {
-        let (old, secrets) = (current.map(|it| &it.value[..]), value::secrets(&context.arguments));
+        let old = current.map(|it| &it.value[..]);
+        let secrets = value::secrets(&context.arguments);
         lines.extend(value::lines(old, &desired.value, secrets, context.globals.hex));
     }
     Ok(lines.join("\n  "))

@@ -30,7 +30,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if start < 0 {
         return Err(Failure::arguments("--rev must not be negative"));
     }
-    let (prefix, is_json) = (context.positional(0), context.is_json()?);
+    let prefix = context.positional(0);
+    let is_json = context.is_json()?;
     let client = context.client().await?;
     // Only the header is needed. The prefix is the first key of the range, so it may be read.
     let key: &[u8] = if prefix.is_empty() { b"\0" } else { &prefix };
@@ -70,7 +71,8 @@ impl List {
             match failure.cause().and_then(client::Error::compact_revision) {
                 None => return Err(failure),
                 Some(revision) if revision > self.start && !self.has_events => {
-                    (self.start, self.compact_revision) = (revision, revision);
+                    self.start = revision;
+                    self.compact_revision = revision;
                 }
                 Some(_) => return Err(Failure::new(ERROR, COMPACTED_MEANWHILE)),
             }
@@ -99,7 +101,8 @@ impl List {
     /// The output for the next event; `None` if it is after `end`.
     fn format(&mut self, event: &Event) -> Option<String> {
         let kv = event.kv.as_ref().filter(|kv| kv.mod_revision <= self.end)?;
-        let (kind, revision) = (event.r#type(), kv.mod_revision);
+        let kind = event.r#type();
+        let revision = kv.mod_revision;
         let separator = match self.has_events {
             false => self.head(),
             true => if self.is_json { "," } else { "" }.to_owned(),
@@ -109,7 +112,8 @@ impl List {
             let (first, length) = series.unwrap_or((revision, 0));
             self.deletions = Some((first, length + 1));
         }
-        (self.has_events, self.is_deleting) = (true, kind == EventType::Delete);
+        self.has_events = true;
+        self.is_deleting = kind == EventType::Delete;
         if self.is_json {
             let event = json(kind, kv).always("key", base64(&kv.key));
             return Some(separator + &self.attribution.json(revision, event).finish());
@@ -118,7 +122,8 @@ impl List {
             EventType::Put => format!(" ({})", size(kv.value.len() as u64)),
             EventType::Delete => String::new(),
         };
-        let (action, key) = (action(kind, kv), key_line(&kv.key));
+        let action = action(kind, kv);
+        let key = key_line(&kv.key);
         let author = self.attribution.text(revision);
         Some(format!("{separator}revision {revision}: {action} {key}{size}{author}\n"))
     }

@@ -52,7 +52,8 @@ impl Printer {
     /// # Errors
     /// If the write fails.
     pub fn event(&mut self, event: Event) -> Result<(), Failure> {
-        let (kind, kv) = (event.r#type(), event.kv.unwrap_or_default());
+        let kind = event.r#type();
+        let kv = event.kv.unwrap_or_default();
         let separator = match self.previous {
             None => self.head(),
             Some(_) => if self.is_json { "," } else { "\n" }.to_owned(),

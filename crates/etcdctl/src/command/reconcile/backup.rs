@@ -71,7 +71,8 @@ impl Backup {
     /// # Errors
     /// If `etcdutl` fails, which prints the cause.
     pub async fn open(arguments: &Arguments, revision: i64) -> Result<Self, Failure> {
-        let (key, is_single) = (&arguments.positional[0], !arguments.get(PREFIX));
+        let key = &arguments.positional[0];
+        let is_single = !arguments.get(PREFIX);
         let given = url_flags().into_iter().filter(|it| arguments.changed(*it));
         let mut child = Command::new(etcdutl())
             .args(["get", "--write-out=protobuf", "--prefix", &format!("--rev={revision}")])
@@ -119,7 +120,8 @@ impl Backup {
         while varint.len() < VARINT_BYTES_MAX && varint.last().is_none_or(|byte| *byte >= 0x80) {
             varint.push(self.output.read_u8().await?);
         }
-        let (len, mut bytes) = (decode_varint(&mut &varint[..])?, Vec::new());
+        let len = decode_varint(&mut &varint[..])?;
+        let mut bytes = Vec::new();
         if (&mut self.output).take(len).read_to_end(&mut bytes).await? as u64 != len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }

@@ -123,7 +123,9 @@ impl<'a> Writer<'a> {
 fn transaction(changes: &[&mut Change]) -> TxnRequest {
     let mut request = TxnRequest::default();
     for change in changes {
-        let (key, value, lease) = (change.key.clone(), change.value.clone(), change.lease);
+        let key = change.key.clone();
+        let value = change.value.clone();
+        let lease = change.lease;
         request.compare.push(Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Mod.into(),

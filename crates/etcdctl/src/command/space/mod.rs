@@ -77,7 +77,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             Err(Failure::arguments(format!("--{name} must be from 1 to {max}, not {value}")))
         }
     };
-    let (depth, limit) = (bounded(DEPTH, DEPTH_MAX)?, bounded(LIMIT, LIMIT_MAX)?);
+    let depth = bounded(DEPTH, DEPTH_MAX)?;
+    let limit = bounded(LIMIT, LIMIT_MAX)?;
     let is_json = context.is_json()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     split::warn(context).await?;

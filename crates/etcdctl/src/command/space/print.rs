@@ -105,7 +105,8 @@ fn breakdown(Contents { member, space, leases, why_no_history }: &Contents) -> V
         let revisions = count(total.history_revisions);
         lines.push(line("history", total.history_bytes, &format!("{revisions} old revisions")));
         if let Some(leases) = leases.as_ref().filter(|it| it.count > 0) {
-            let (all, keyless) = (count(leases.count), count(leases.keyless_count));
+            let all = count(leases.count);
+            let keyless = count(leases.keyless_count);
             lines.push(line(
                 "leases",
                 leases.bytes,

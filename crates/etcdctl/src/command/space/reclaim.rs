@@ -184,7 +184,8 @@ impl<'a> Reclaim<'a> {
             match self.rewrite(link).await {
                 Ok(status) => {
                     let after = Usage::new(&status, before.quota);
-                    let (took, from) = (duration(start.elapsed()), human_size(before.file));
+                    let took = duration(start.elapsed());
+                    let from = human_size(before.file);
                     self.say(match after.is_sparse() {
                         true => format!(
                             "Released the free pages of {label} in {took}: up to {} of {}. Its disk \
@@ -240,7 +241,8 @@ impl<'a> Reclaim<'a> {
             return Ok(());
         };
         let total = contents.space.total.unwrap_or_default();
-        let (history, live) = (size(total.history_bytes), size(total.live_bytes));
+        let history = size(total.history_bytes);
+        let live = size(total.live_bytes);
         self.say(format!("The whole history takes {history}; the live keys take {live} and stay."))
     }
 

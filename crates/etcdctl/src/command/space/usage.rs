@@ -94,7 +94,8 @@ impl Usage {
 
     /// `1.7 GB (80% of 2.1 GB)`.
     pub fn text(&self) -> String {
-        let (file, quota) = (human_size(self.file), self.quota_text());
+        let file = human_size(self.file);
+        let quota = self.quota_text();
         match self.percent() {
             Some(percent) => format!("{file} ({percent}% of {quota})"),
             None => format!("{file} (quota: {quota})"),

@@ -64,7 +64,8 @@ fn section(
 ) -> Vec<String> {
     let Size { width, height } = size;
     let seconds = Duration::from_nanos(response.window_nanos).as_secs_f64().max(0.001);
-    let (watchers, lagging) = (response.watcher_count, response.lagging_watcher_count);
+    let watchers = response.watcher_count;
+    let lagging = response.lagging_watcher_count;
     let title =
         format!("{endpoint}: last {seconds:.0} s; watchers: {watchers}, lagging: {lagging}");
     let mut lines = wrap(&title, width);
@@ -180,7 +181,8 @@ mod tests {
     use super::*;
 
     fn snapshot(text: &str) -> Snapshot {
-        let (name, key) = (|| text.to_owned(), || bytes::Bytes::from(text.to_owned()));
+        let name = || text.to_owned();
+        let key = || bytes::Bytes::from(text.to_owned());
         let rows =
             vec![ActivityRow { client: name(), user: name(), prefix: key(), counts: None }; 99];
         let slow = SlowRequest { method: name(), user: name(), key: key(), ..Default::default() };

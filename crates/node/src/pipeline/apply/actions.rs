@@ -32,7 +32,9 @@ impl ApplyContext {
     fn perform(&self, action: ApplyAction<SnapshotWaiter>, completions: &mut Vec<Completion>) {
         match action {
             ApplyAction::Publish(view, origin) => {
-                let (read, auth, index) = (view.read.clone(), view.auth.clone(), view.index);
+                let read = view.read.clone();
+                let auth = view.auth.clone();
+                let index = view.index;
                 self.state.publish_view(*view, || {
                     self.streams.feed().authorize(&auth);
                     match origin {
@@ -109,7 +111,8 @@ impl ApplyContext {
             self.queues.commit().push(task);
             return;
         }
-        let (context, queues) = (Arc::clone(&self.context), Arc::clone(&self.queues));
+        let context = Arc::clone(&self.context);
+        let queues = Arc::clone(&self.queues);
         self.context.tasks().spawn(Box::pin(async move {
             context.sleep(sleep).await;
             queues.commit().push(task);

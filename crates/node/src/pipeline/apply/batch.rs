@@ -63,7 +63,8 @@ impl Batch {
 
     /// Records that a commit has taken the writes.
     pub(super) const fn clear(&mut self) {
-        (self.began, self.is_urgent) = (None, false);
+        self.began = None;
+        self.is_urgent = false;
     }
 
     pub(super) fn end_interval(&mut self, now: Monotonic, sizes: &Sizes) -> Due {

@@ -26,9 +26,11 @@ fn with_committer() -> (ApplyCore<()>, Committer) {
     let auth = auth::Store::open(&mut backend).unwrap();
     let members = membership::Store::open(&backend).unwrap();
     let conf_state = ConfState { voters: vec![1], ..ConfState::default() };
-    let (store, term) = (restored.store, Term(0));
+    let store = restored.store;
+    let term = Term(0);
     let parts = Parts { backend, store, leases, auth, members, term, conf_state };
-    let (member, quota) = (MemberId(1), Quota::Unlimited);
+    let member = MemberId(1);
+    let quota = Quota::Unlimited;
     let settings = Settings { member, quota, persist_checkpoints: false, learners_max: 1 };
     let applier = Applier::new(parts, settings).unwrap();
     (ApplyCore::new(applier, None, 1000, Index(0)), committer)
@@ -97,7 +99,8 @@ fn results_are_delivered_while_a_backlog_is_applied() {
 
 #[test]
 fn removal_of_the_last_voter_is_rejected_and_later_entries_apply() {
-    let (me, attributes) = (MemberId(1), Attributes::default());
+    let me = MemberId(1);
+    let attributes = Attributes::default();
     let peer_urls = vec!["http://127.0.0.1:23800".to_owned()];
     let member = Member { id: me, peer_urls, is_learner: false, attributes };
     let mut ordered = entries(3);

@@ -78,7 +78,8 @@ impl ApplyContext {
             }
             Effect::Compact(_) => unreachable!("the apply core runs compactions itself"),
             Effect::AlarmChanged(alarm) if alarm.alarm == i32::from(AlarmType::Nospace) => {
-                let (member, space) = (MemberId(alarm.member_id), self.context.disk_space());
+                let member = MemberId(alarm.member_id);
+                let space = self.context.disk_space();
                 if member == self.context.member_id() {
                     space.on_alarm_change(index);
                 }
@@ -105,7 +106,8 @@ impl ApplyContext {
     }
 
     fn members_changed(&self, change: &Change) {
-        let (cluster_id, member_id) = (self.context.cluster_id(), self.context.member_id());
+        let cluster_id = self.context.cluster_id();
+        let member_id = self.context.member_id();
         let id = change.id();
         match change {
             Change::Add(member) => tracing::info!("cluster-id" = %cluster_id,

@@ -33,7 +33,8 @@ pub(crate) struct CommitDriver {
 
 impl CommitDriver {
     pub(crate) fn new(core: CommitCore, owners: &Owners) -> Self {
-        let (tasks, drained) = (VecDeque::new(), Vec::new());
+        let tasks = VecDeque::new();
+        let drained = Vec::new();
         Self {
             core,
             tasks,
@@ -85,8 +86,8 @@ impl CommitDriver {
             let after = self.context.now().since(now);
             let (then, before) =
                 self.previous.replace((self.start, index)).unwrap_or((self.start, index));
-            let (entries, period) =
-                (index.get().saturating_sub(before.get()), self.start.since(then));
+            let entries = index.get().saturating_sub(before.get());
+            let period = self.start.since(then);
             let storage = &self.context.metrics().storage;
             storage.committed(prepared.since(self.start), after, entries, period);
         }

@@ -459,7 +459,8 @@ impl<R> RaftCore<R> {
             self.reads.begin(id, now);
             id
         } else if self.reads.is_late(now) || (self.leader_changed && self.reads.is_in_flight()) {
-            let (id, is_late) = (self.ids.next(), self.reads.is_late(now));
+            let id = self.ids.next();
+            let is_late = self.reads.is_late(now);
             actions.extend(is_late.then_some(RaftAction::LateRead));
             if !self.reads.retry(id, now) {
                 return;

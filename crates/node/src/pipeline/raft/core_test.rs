@@ -70,7 +70,8 @@ fn a_vote_request_is_not_sent_before_its_term_is_stored() {
 
 #[test]
 fn only_a_sole_voter_that_committed_in_its_term_has_a_local_read_index() {
-    let (mut alone, now) = (member_in_term(&[1], 1), Monotonic(0));
+    let mut alone = member_in_term(&[1], 1);
+    let now = Monotonic(0);
     let mut events = Vec::new();
     while alone.status().committed == Index(10) {
         assert_eq!(alone.local_read_index(), None);
@@ -132,7 +133,8 @@ fn abandoned_reads_are_dropped_while_there_is_no_leader() {
 
 /// A heartbeat from member 2 as the leader.
 fn heartbeat() -> RaftEvent<Read> {
-    let (message_type, term) = (MessageType::Heartbeat, 5);
+    let message_type = MessageType::Heartbeat;
+    let term = 5;
     RaftEvent::Message(Box::new(Message {
         message_type,
         from: 2,
@@ -174,7 +176,8 @@ fn leader() -> RaftCore<Read> {
     while member.status().term == Term(0) {
         events = stored(member.round(Monotonic(0), [RaftEvent::Tick].into_iter()));
     }
-    let (message_type, term) = (MessageType::VoteResp, member.status().term.get());
+    let message_type = MessageType::VoteResp;
+    let term = member.status().term.get();
     let vote = Message { message_type, term, from: 2, to: 1, ..Message::default() };
     events.push(RaftEvent::Message(Box::new(vote)));
     while !events.is_empty() {
@@ -189,7 +192,8 @@ fn taken(member: &mut RaftCore<Read>, entry_type: EntryType, data: &[u8]) -> u64
     let put = InternalRaftRequest { put: Some(PutRequest::default()), ..Default::default() };
     let put = Entry { data: put.encode_to_vec().into(), ..Entry::default() };
     let other = Entry { entry_type, data: data.to_vec().into(), ..Entry::default() };
-    let (message_type, entries) = (MessageType::Prop, vec![put, other]);
+    let message_type = MessageType::Prop;
+    let entries = vec![put, other];
     let proposal = Message { message_type, entries, from: 2, to: 1, ..Message::default() };
     let before = member.status().last.1.get();
     member.round(Monotonic(0), [RaftEvent::Message(Box::new(proposal))].into_iter());
@@ -288,7 +292,8 @@ fn proposed(value: Vec<u8>) -> Message {
 #[test]
 fn buffered_proposals_go_to_the_next_leader_unless_expired() {
     let mut member = member(&[1, 2, 3]);
-    let (begin, later) = (Monotonic(0), Monotonic(0) + Duration::from_secs(1));
+    let begin = Monotonic(0);
+    let later = Monotonic(0) + Duration::from_secs(1);
     for (now, value) in [(begin, b"early"), (later, b"later")] {
         let proposal = RaftEvent::Message(Box::new(proposed(value.to_vec())));
         assert_eq!(forwarded(member.round(now, [proposal].into_iter())), []);

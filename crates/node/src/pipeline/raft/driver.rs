@@ -189,7 +189,8 @@ impl RaftDriver {
             let actions = self.core.round(now, self.events.drain(..));
             self.mark_round(&actions, now, reads_began);
             // Before the actions: nothing that this round commits or sends may be visible earlier.
-            let (read_index, status) = (self.core.local_read_index(), self.core.status());
+            let read_index = self.core.local_read_index();
+            let status = self.core.status();
             self.state.set_local_read_index(read_index);
             self.context.activity().timeline().set_role(match read_index {
                 Some(_) => Role::SoleVoter,

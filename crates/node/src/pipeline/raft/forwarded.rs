@@ -105,7 +105,8 @@ impl<R> RaftCore<R> {
 
     /// Raft rejects such an append like any other mismatch, but can never resolve it.
     fn note_conflict(&mut self, append: &Message) {
-        let (term, index) = (Term(append.term), Index(append.index));
+        let term = Term(append.term);
+        let index = Index(append.index);
         if (term, append.index) == (self.raw.term(), self.raw.hard_state().commit)
             && self.raw.log_term(index).is_ok_and(|own| own != Term(append.log_term))
             && self.faults.conflict.replace((term, index)) != Some((term, index))
@@ -117,7 +118,8 @@ impl<R> RaftCore<R> {
     }
 
     fn step(&mut self, message: Message, actions: &mut Vec<RaftAction<R>>) {
-        let (from, kind) = (MemberId(message.from), message.message_type);
+        let from = MemberId(message.from);
+        let kind = message.message_type;
         let term = Term(message.term);
         // Even a rejection would keep that leader in office, with its wrong match index.
         if kind == MessageType::App && self.faults.lost_entries_in == Some(term) {

@@ -162,7 +162,8 @@ mod tests {
     #[test]
     fn long_rounds_overlap_up_to_the_bound() {
         assert_eq!(after_round_of(80).due(), Some(at(105)));
-        let (mut reads, mut id) = (after_round_of(20), 1);
+        let mut reads = after_round_of(20);
+        let mut id = 1;
         while let Some(due) = reads.due() {
             assert_eq!(due, at(100 + 2 * id));
             id += 1;

@@ -51,7 +51,8 @@ impl WalDriver {
     pub(crate) fn prepare_segment(&mut self) {
         let Some(prepare) = self.writer.prepare() else { return };
         let job = self.preallocation_job.clone();
-        let (context, queues) = (Arc::clone(&self.context), Arc::clone(&self.queues));
+        let context = Arc::clone(&self.context);
+        let queues = Arc::clone(&self.queues);
         self.context.tasks().spawn_blocking(Box::new(move || {
             let attempt = || job.attempt_blocking(|| prepare.run());
             let Some(outcome) = context.write_gate().run(attempt) else {
@@ -82,7 +83,8 @@ impl WalDriver {
         metrics.wal_written(&round.syncs, round.bytes, round.write);
         round.saved.iter().for_each(|saved| metrics.saved(saved));
         if !round.syncs.is_empty() {
-            let (now, election) = (self.context.now(), self.context.settings().election);
+            let now = self.context.now();
+            let election = self.context.settings().election;
             self.context.signals().on_sync(now, now.since(self.began), election);
         }
         for done in round.done {

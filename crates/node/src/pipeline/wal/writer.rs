@@ -153,9 +153,13 @@ impl WalWriter {
     pub fn run(&mut self, tasks: &mut Vec<WalTask>) -> Result<WalRound, WalWriterError> {
         let mut round = WalRound::default();
         let mut pending = Vec::new();
-        let (mut sync, mut must_write) = (Sync::Skippable, false);
-        let (mut restored, mut to_record, mut corrupt) = (None, None, Vec::new());
-        let (mut purges, mut shrinks) = (Vec::new(), Vec::new());
+        let mut sync = Sync::Skippable;
+        let mut must_write = false;
+        let mut restored = None;
+        let mut to_record = None;
+        let mut corrupt = Vec::new();
+        let mut purges = Vec::new();
+        let mut shrinks = Vec::new();
         for task in tasks.drain(..) {
             match task {
                 WalTask::Append(append) => {

@@ -24,7 +24,8 @@ fn received(index: u64) -> WalTask {
 }
 
 fn new_log(dir: &Path) -> (WalWriter, Snapshots) {
-    let (disk, clock) = (Arc::new(RealDisk), Arc::new(RealClock::new()));
+    let disk = Arc::new(RealDisk);
+    let clock = Arc::new(RealClock::new());
     std::fs::create_dir_all(dir).unwrap();
     let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
     let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));
@@ -132,7 +133,8 @@ fn snapshot_record_and_flush_share_the_sync_of_appends() {
 }
 
 fn simulated_log(dir: &Path) -> (WalWriter, Arc<simenv::SimDisk>) {
-    let (disk, clock) = (Arc::new(simenv::SimDisk::new()), Arc::new(RealClock::new()));
+    let disk = Arc::new(simenv::SimDisk::new());
+    let clock = Arc::new(RealClock::new());
     disk.put_dir(dir);
     let snapshots = Snapshots::new(disk.clone(), clock.clone(), dir);
     let wal = Wal::create(disk.clone(), &dir.join("wal"), b"", wal::Options::new(clock));

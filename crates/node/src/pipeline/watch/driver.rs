@@ -117,7 +117,8 @@ impl WatchDriver {
         };
         let mut responses = 0;
         for event in self.events.drain(..) {
-            let (permits, is_view) = (permits_of(&event), matches!(event, Event::View(_)));
+            let permits = permits_of(&event);
+            let is_view = matches!(event, Event::View(_));
             let actions = self.hub.handle(event)?;
             responses += if is_view { actions.len() } else { 0 };
             deliver(&self.hub, actions);

@@ -62,7 +62,8 @@ impl ViewFeed {
     /// Takes the view of a received database.
     pub(crate) fn replace(&self, view: ReadView) {
         let mut state = locked(&self.state);
-        (state.held, state.base) = (None, None);
+        state.held = None;
+        state.base = None;
         self.queues.watch().push(Event::Replaced(view));
     }
 

@@ -152,8 +152,8 @@ impl WatchStreams {
                 Action::End(stream, reason) => ended.push((stream, reason)),
             }
         }
-        let (now, responses_max) =
-            (self.context.now(), self.context.limits().watch.stream_responses);
+        let now = self.context.now();
+        let responses_max = self.context.limits().watch.stream_responses;
         let mut readers = Vec::new();
         let mut table = locked(&self.table);
         for (stream, mut batch) in batches {
@@ -296,7 +296,8 @@ impl WatchStream {
     /// Reports a received response to the metrics and the hub, together with others if possible.
     fn account(&mut self, response: &WatchResponse) {
         let WatchStreams { context, queues, .. } = &*self.streams;
-        let (metrics, limits) = (&context.metrics().watches, &context.limits().watch);
+        let metrics = &context.metrics().watches;
+        let limits = &context.limits().watch;
         metrics.sent(kind_of(response), self.waited);
         self.taken_bytes += watch::weight(response);
         self.taken_events += response.events.len();

@@ -22,7 +22,8 @@ pub(crate) async fn check_cluster(
     if options.force_new_cluster {
         return Ok(());
     }
-    let (cluster, timeout) = (booted.members.cluster(), options.settings.peer_timeout());
+    let cluster = booted.members.cluster();
+    let timeout = options.settings.peer_timeout();
     old_members::refuse(&*env.network, booted.member_id, cluster, timeout).await
 }
 

@@ -118,7 +118,8 @@ impl BootContext<'_> {
             Err(error) => return Err(error),
         };
         if (plan.cluster_id, plan.member_id) != (booted.cluster_id, booted.member_id) {
-            let (member, cluster) = (booted.member_id, booted.cluster_id);
+            let member = booted.member_id;
+            let cluster = booted.cluster_id;
             return Err(Error::OtherBeginning { dir: self.wal_dir(), member, cluster });
         }
         tracing::info!("local-member-id" = %booted.member_id,

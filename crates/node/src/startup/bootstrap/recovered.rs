@@ -10,7 +10,8 @@ use types::Index;
 
 /// The commit index, or the index of the last entry after it that may restrict access.
 pub(crate) fn auth_index(storage: &MemoryStorage) -> Index {
-    let (committed, last) = (Index(storage.initial_state().0.commit), storage.last_index());
+    let committed = Index(storage.initial_state().0.commit);
+    let last = storage.last_index();
     if committed >= last {
         return committed;
     }

@@ -173,7 +173,8 @@ impl BootContext<'_> {
     ) -> Result<(Members, ConfState, V2), Error> {
         let mut members = Members::open(backend)?;
         let after = Index(base.metadata.index).next()..applied.next();
-        let (learners_max, now) = (self.options.settings.learners_max, self.env.clock.wall());
+        let learners_max = self.options.settings.learners_max;
+        let now = self.env.clock.wall();
         if snapshot_data::is_authority(backend)? {
             let cluster = snapshot_data::cluster(&base.data, members.cluster())?;
             let mut state =
@@ -242,7 +243,8 @@ impl BootContext<'_> {
     /// Like [`base_snapshot`](Self::base_snapshot). With a large database, the released segments are
     /// read only if the newest snapshot file is unusable. The scrub verifies them later.
     fn base_snapshot_of(&self, backend: &Backend) -> Result<BaseSnapshot, Error> {
-        let (needs_file, state) = (snapshot_data::is_authority(backend)?, backend.last_committed());
+        let needs_file = snapshot_data::is_authority(backend)?;
+        let state = backend.last_committed();
         let applied = state.position().index;
         if state.size() >= self.options.limits.index_file_bytes_min
             && let Some(newest) = self.snapshots.newest_index(applied)?

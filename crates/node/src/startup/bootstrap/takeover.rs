@@ -102,7 +102,8 @@ impl BootContext<'_> {
                 self.save_snapshot(&applier, &mut wal)?;
             }
             wal.release_to(takeover.index.next());
-            let (disk, dir) = (&*self.env.disk, wal.dir());
+            let disk = &*self.env.disk;
+            let dir = wal.dir();
             wal::purge(disk, dir, 1)?;
             disk.sync_dir(dir).map_err(|source| Error::io("sync", dir, source))?;
             bump(applier, &mut committer, takeover.amount)?;

@@ -85,7 +85,8 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
     open: impl Fn() -> F,
 ) -> Result<T, Error> {
     finish_wal_replacement(&*env.disk, &options.paths.wal)?;
-    let (mut repairs, mut unreadable_since) = (0, None);
+    let mut repairs = 0;
+    let mut unreadable_since = None;
     loop {
         let opened = match records::check_rollback(&*env.disk, options) {
             Ok(()) => open().await,
@@ -200,7 +201,8 @@ impl RepairClient<'_> {
     /// the WAL is then intact.
     async fn repair_records(&self) -> Option<Index> {
         let cluster = self.known_identity()?.0;
-        let (disk, dir) = (&*self.boot.env.disk, &self.boot.options.paths.wal);
+        let disk = &*self.boot.env.disk;
+        let dir = &self.boot.options.paths.wal;
         let mut repaired = None;
         for _ in 0..RECORD_REPAIRS_MAX {
             let Some(damaged) = wal::find_damaged(disk, dir).ok()? else { return repaired };
@@ -223,7 +225,8 @@ impl RepairClient<'_> {
 
     async fn repair_record(&self, damaged: &wal::Damaged, url: &str, cluster: ClusterId) -> bool {
         let env = self.boot.env;
-        let (mut entries, mut index) = (Vec::new(), damaged.index());
+        let mut entries = Vec::new();
+        let mut index = damaged.index();
         let client = self.client(self.peer_timeout()).of_cluster(cluster);
         while entries.len() < ENTRIES_MAX {
             let entry = client.query_url(routes::ENTRIES, url, &EntryRequest(index)).await;
@@ -241,9 +244,11 @@ impl RepairClient<'_> {
         let boot = self.boot;
         // The copy will be at the base snapshot's index or later.
         let base = boot.base_snapshot(false, Index(u64::MAX))?;
-        let (index, term) = (base.metadata.index, base.metadata.term);
+        let index = base.metadata.index;
+        let term = base.metadata.term;
         let at = walpb::Snapshot { index, term, conf_state: None };
-        let (disk, dir) = (Arc::clone(&boot.env.disk), &boot.options.paths.wal);
+        let disk = Arc::clone(&boot.env.disk);
+        let dir = &boot.options.paths.wal;
         let (wal, contents, _) = Wal::recover(disk, dir, &at, boot.wal_options())?;
         Ok(IntactWal { wal, contents, base })
     }
@@ -491,7 +496,8 @@ fn is_member(conf_state: &ConfState, id: MemberId) -> bool {
 /// Completes a WAL replacement that a crash interrupted.
 pub(super) fn finish_wal_replacement(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     // Earlier releases swapped directories, and could stop with `<dir>.new` not yet renamed.
-    let (new, damaged) = (dir.with_added_extension("new"), dir.with_added_extension("damaged"));
+    let new = dir.with_added_extension("new");
+    let damaged = dir.with_added_extension("damaged");
     let has_wal = |dir: &Path| matches!(wal::exists(disk, dir), Ok(true));
     if matches!(disk.exists(dir), Ok(false)) && has_wal(&new) && has_wal(&damaged) {
         disk.rename(&new, dir).map_err(|source| Error::io("rename", &new, source))?;

@@ -25,7 +25,8 @@ impl RepairClient<'_> {
         copy: LocalCopy,
         record: &str,
     ) -> Result<PathBuf, Error> {
-        let (disk, paths) = (&*self.boot.env.disk, &self.boot.options.paths);
+        let disk = &*self.boot.env.disk;
+        let paths = &self.boot.options.paths;
         let failed = |source| Error::io("set aside the files of", &paths.data, source);
         let kept = unused_paths(disk, paths).map_err(failed)?;
         disk.create_dir_all(&kept.snap)

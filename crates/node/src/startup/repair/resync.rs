@@ -107,7 +107,8 @@ impl RepairClient<'_> {
         // In another history, the member may have made promises with a directory that is gone.
         let kind = if needs_majority && !keeps_wal { CopyKind::Settled } else { CopyKind::Chosen };
         loop {
-            let (mut reason, mut timeout) = ("no peer was chosen".to_owned(), COPY_TIMEOUT);
+            let mut reason = "no peer was chosen".to_owned();
+            let mut timeout = COPY_TIMEOUT;
             let mut diverged = 0;
             for url in &self.in_service_first(&self.peer_urls).await {
                 if needs_majority && self.is_diverged(url, me.0).await {

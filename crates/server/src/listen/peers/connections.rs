@@ -25,7 +25,8 @@ pub struct PeerConnections {
 
 impl PeerConnections {
     pub fn new(node: &Node, transport: &Transport) -> Self {
-        let (node, transport) = (node.clone(), transport.clone());
+        let node = node.clone();
+        let transport = transport.clone();
         Self { node, transport, start: Instant::now(), has_passed: AtomicBool::new(false) }
     }
 

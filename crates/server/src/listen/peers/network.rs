@@ -158,7 +158,8 @@ impl Network for PeerNetwork {
     }
 
     fn enter(&self, identity: &Identity) -> Arc<dyn Peers> {
-        let (snapshots, clock) = (self.snapshots.clone(), Arc::clone(&self.clock));
+        let snapshots = self.snapshots.clone();
+        let clock = Arc::clone(&self.clock);
         let registry = self.registry.clone();
         let defaults =
             peer::Options::new(identity.member, identity.cluster, snapshots, clock, registry);

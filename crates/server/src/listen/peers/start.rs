@@ -82,7 +82,8 @@ impl StartingPeers {
 
     fn spawn(&mut self) {
         if let Some(listeners) = self.listeners.take() {
-            let (service, limits) = (self.service.clone(), self.limits.clone());
+            let service = self.service.clone();
+            let limits = self.limits.clone();
             let serve = listeners.serve_peers(service, limits, self.stop.clone(), self.job.clone());
             self.tasks.spawn_on(serve, &self.runtime);
         }

@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn a_token_goes_neither_to_another_program_nor_without_tls() {
-        let (remote, local) = ("http://b:2380", "http://127.0.0.1:2380");
+        let remote = "http://b:2380";
+        let local = "http://127.0.0.1:2380";
         for (peer_url, client_url, needs_tls, expected) in [
             (remote, "http://b:2379", false, true),
             (remote, "http://b:2379", true, false),
@@ -63,7 +64,8 @@ mod tests {
             (remote, "unix://localhost:2379", false, false),
             (local, "http://localhost:2379", false, true),
         ] {
-            let (peer_urls, urls) = (vec![peer_url.to_owned()], vec![client_url.to_owned()]);
+            let peer_urls = vec![peer_url.to_owned()];
+            let urls = vec![client_url.to_owned()];
             let member = Member { peer_urls, client_urls: urls, ..Member::default() };
             assert_eq!(!client_urls(&member, needs_tls).is_empty(), expected, "{client_url}");
         }

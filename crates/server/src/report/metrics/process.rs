@@ -152,7 +152,8 @@ fn octets(name: &str) -> Option<f64> {
 /// A value from a table that consists of a line of names followed by a line of numbers.
 fn table_value(text: &str, table: &str, name: &str) -> Option<f64> {
     let mut lines = text.lines().filter(|line| line.starts_with(table));
-    let (names, values) = (lines.next()?, lines.next()?);
+    let names = lines.next()?;
+    let values = lines.next()?;
     let position = names.split_ascii_whitespace().position(|other| other == name)?;
     values.split_ascii_whitespace().nth(position)?.parse().ok()
 }

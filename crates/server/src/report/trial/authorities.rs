@@ -19,7 +19,10 @@ pub fn authorities(context: &tls::Context) -> Authorities {
 
 /// Blocks on the file system.
 pub fn revocations(context: &tls::Context) -> Revocations {
-    let (list, mut message) = (context.revocations(), Revocations::default());
-    (message.number, message.issued_unix, message.digest) = (list.number, list.issued, list.digest);
+    let list = context.revocations();
+    let mut message = Revocations::default();
+    message.number = list.number;
+    message.issued_unix = list.issued;
+    message.digest = list.digest;
     message
 }

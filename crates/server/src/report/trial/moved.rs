@@ -24,7 +24,8 @@ pub async fn warn_if_moved(config: Config, node: Node) {
     if urls.is_empty() {
         return;
     }
-    let (id, urls) = (node.ids().1, shell_word(urls.join(",")));
+    let id = node.ids().1;
+    let urls = shell_word(urls.join(","));
     tracing::warn!(
         "registered-peer-urls[]" = telemetry::json_strings(registered(&node)),
         command = format!("etcdctl member update {id} --peer-urls={urls}"),
@@ -40,13 +41,15 @@ pub fn new_urls(config: &Config, node: &Node) -> Vec<String> {
 }
 
 fn registered(node: &Node) -> Vec<String> {
-    let (view, (_, own)) = (node.view(), node.ids());
+    let view = node.view();
+    let (_, own) = node.ids();
     let member = view.cluster.members().find(|member| member.id == own);
     member.map(|member| member.peer_urls.clone()).unwrap_or_default()
 }
 
 fn has_moved(config: &Config, registered: &[Url]) -> bool {
-    let (advertised, listeners) = (&config.advertise_peer_urls, &config.listen_peer_urls);
+    let advertised = &config.advertise_peer_urls;
+    let listeners = &config.listen_peer_urls;
     let is_known = |url| advertised.iter().chain(listeners).any(|it| it.is_equivalent(url));
     let is_omitted =
         advertised != listeners && advertised.iter().all(|url| url.to_string() == DEFAULT_URL);
@@ -59,7 +62,9 @@ mod tests {
 
     #[test]
     fn an_omitted_or_outdated_flag_is_no_move() {
-        let (old, new, any) = ("http://10.0.0.1:1", "http://10.0.0.2:1", "http://0.0.0.0:1");
+        let old = "http://10.0.0.1:1";
+        let new = "http://10.0.0.2:1";
+        let any = "http://0.0.0.0:1";
         for (listen, advertise, expected) in [
             (new, new, true),
             (any, new, true),

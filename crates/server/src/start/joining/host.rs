@@ -77,7 +77,8 @@ impl Host for GrpcHost {
                 Some(tls) => Box::pin(Client::with_tls(config, tls)).await?,
                 None => Box::pin(Client::new(config)).await?,
             };
-            let (client, url) = (client.with_timeout(timeout), url.to_owned());
+            let client = client.with_timeout(timeout);
+            let url = url.to_owned();
             Ok(Box::new(GrpcConnection { client, url }) as Box<dyn Connection>)
         })
     }

@@ -145,7 +145,8 @@ impl Failover {
         let (turn, turns) =
             others.fold((0, 0), |(turn, turns), id| (turn + u32::from(id < me), turns + 1));
         let next = Some(now + FIRST_TURN + self.stagger * turn);
-        let (stagger, end) = (self.stagger, now + self.period);
+        let stagger = self.stagger;
+        let end = now + self.period;
         self.campaigns = Some(Campaigns { term, next, turn, turns, stagger, end, candidacy: None });
         true
     }

@@ -66,7 +66,8 @@ impl Orphans {
 
     /// Advances the time by a tick, and returns the proposals that count as lost from now on.
     pub(crate) fn tick(&mut self, raw: &RawNode<MemoryStorage>) -> Vec<u64> {
-        let (applied, mut lost) = (raw.applied(), Vec::new());
+        let applied = raw.applied();
+        let mut lost = Vec::new();
         let applied_term = raw.log_term(applied).unwrap_or_default();
         for accepted in self.terms.iter_mut().filter(|accepted| accepted.term < applied_term) {
             let was_transferred = self.transferred == Some(accepted.term);
