@@ -12,7 +12,7 @@ pub mod stored_format;
 
 pub use paths::{
     DATABASE_FILE, MemberDir, Paths, RESTORING_EXTENSION, auto_tls_dir, proxy_cluster_file,
-    proxy_dir,
+    proxy_dir, swapped_wal_dirs,
 };
 
 use std::io;

@@ -183,6 +183,12 @@ impl MemberDir {
     }
 }
 
+/// The new and the former WAL directory of an interrupted repair, as earlier releases left them.
+#[must_use]
+pub fn swapped_wal_dirs(wal: &Path) -> [PathBuf; 2] {
+    [wal.with_added_extension("new"), wal.with_added_extension("damaged")]
+}
+
 /// The directory of a v2 proxy.
 #[must_use]
 pub fn proxy_dir(data: &Path) -> PathBuf {

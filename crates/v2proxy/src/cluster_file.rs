@@ -85,7 +85,7 @@ impl ClusterFile {
 
     /// Replaces the file atomically and durably.
     pub(crate) fn store(&self, peer_urls: Vec<String>) -> io::Result<()> {
-        let temporary = self.dir.join("cluster.bak");
+        let temporary = self.path.with_added_extension("bak");
         let file = self.disk.open(&temporary, OpenMode::Truncate)?;
         file.write_at(&serde_json::to_vec(&Contents { peer_urls })?, 0)?;
         file.sync_all()?;

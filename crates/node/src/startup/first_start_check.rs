@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use auth::TokenProvider;
 use env::{Clock, Disk};
+use snap::Snapshots;
 
-use super::bootstrap::{check_database_is_unused, is_first_start};
+use super::bootstrap::{BootContext, check_database_is_unused, is_first_start};
 use super::repair::finish_wal_replacement;
 use crate::database;
 use crate::environment::Env;
@@ -34,8 +36,15 @@ pub async fn check_first_start(
         return Ok(());
     }
 
-    data_dir::create(&*disk, paths)?;
+    // A start would refuse this flag, but only after the member has been added to its cluster.
+    TokenProvider::new(&options.auth_token, options.auth_token_ttl, &*disk)
+        .map_err(|error| Error::AuthToken(error.to_string()))?;
+
+    let snapshots = Snapshots::new(Arc::clone(&disk), Arc::clone(&clock), &paths.snap);
     let env = Env::new(disk, clock, Arc::clone(network));
+    BootContext { env: &env, options, snapshots: &snapshots }.remove_temporary_files();
+    data_dir::create(&*env.disk, paths)?;
+
     let (backend, _committer) = database::open(&env, options).await?;
     check_database_is_unused(&backend, paths)
 }

@@ -113,18 +113,23 @@ pub(crate) struct BootContext<'a> {
 }
 
 impl BootContext<'_> {
+    /// Removes the temporary files of an earlier run, which may fill the disk.
+    pub(crate) fn remove_temporary_files(&self) {
+        if database::is_in_use(&*self.env.disk, self.options) {
+            return;
+        }
+        // The directory may not exist yet.
+        let _ = self.snapshots.clean();
+        IndexFile::new(Arc::clone(&self.env.disk), self.options.paths.index(), Sizes::default())
+            .remove_draft();
+    }
+
     /// Opens or creates the member's files, by the path that applies.
     pub(crate) async fn boot(&self) -> Result<Booted, Error> {
         let disk = &*self.env.disk;
         let paths = &self.options.paths;
 
-        if !database::is_in_use(disk, self.options) {
-            // Leftover temporary files may fill the disk. The directory may not exist yet.
-            let _ = self.snapshots.clean();
-            IndexFile::new(Arc::clone(&self.env.disk), paths.index(), Sizes::default())
-                .remove_draft();
-        }
-
+        self.remove_temporary_files();
         self.check_has_data_to_bump()?;
         data_dir::create(disk, paths)?;
 

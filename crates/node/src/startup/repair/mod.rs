@@ -496,8 +496,7 @@ fn is_member(conf_state: &ConfState, id: MemberId) -> bool {
 /// Completes a WAL replacement that a crash interrupted.
 pub(super) fn finish_wal_replacement(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     // Earlier releases swapped directories, and could stop with `<dir>.new` not yet renamed.
-    let new = dir.with_added_extension("new");
-    let damaged = dir.with_added_extension("damaged");
+    let [new, damaged] = data_dir::swapped_wal_dirs(dir);
     let has_wal = |dir: &Path| matches!(wal::exists(disk, dir), Ok(true));
     if matches!(disk.exists(dir), Ok(false)) && has_wal(&new) && has_wal(&damaged) {
         disk.rename(&new, dir).map_err(|source| Error::io("rename", &new, source))?;
