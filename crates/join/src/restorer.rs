@@ -1,4 +1,8 @@
-//! Judges the store for a member without a WAL, and writes the operator's restore command.
+//! The backup store, as a member without a WAL uses it: chooses the timeline, stages its restore, and
+//! writes the operator's restore command.
+//!
+//! The joiner calls `examine`, `build` and `record` in this order, for `Step::Examine`, `Step::Build`
+//! and `Step::Install`. `decide/restore.rs` chooses those steps.
 
 use std::path::Path;
 use std::time::Duration;

@@ -144,7 +144,8 @@ async fn assemble_once(
     Ok(Assembled { node: Node::new(&owners, options, auth_index, provenance), owners, drivers })
 }
 
-/// Opens the member's files. A takeover rewrites them, so they are then opened again.
+/// Opens the member's files with `BootContext::boot`, and checks its cluster. A takeover rewrites the
+/// files, so they are then opened again.
 async fn boot(env: &Env, options: &Options, snapshots: &Snapshots) -> Result<Booted, Error> {
     let mut options = options.clone();
     loop {
@@ -202,6 +203,7 @@ async fn check_data(
     })
 }
 
+/// Builds the raft state. In a new cluster, also bootstraps the log, like Go's `raft.StartNode`.
 fn raft_core(options: &Options, env: &Env, booted: &Booted) -> Result<RaftCore<ReadWaiter>, Error> {
     let limits = &options.limits;
     let mut config = Config::new(booted.member_id, (env.randomness)());

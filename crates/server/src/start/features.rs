@@ -3,7 +3,7 @@
 //! | step | method | features |
 //! |---|---|---|
 //! | `validate` | [`FeatureFlags::parse`], [`FeatureFlags::open_outputs`] | backup, quotas, tracing, audit log |
-//! | `start_member` | [`FeatureFlags::attach`], then the first three of [`Features`] | backup, audit log, quotas, v2 API, console |
+//! | `start_member` | [`FeatureFlags::attach`], then `reports`, `start_quotas` and `handlers` of [`Features`] | backup, audit log, quotas, v2 API, console |
 //! | `serve_clients` | [`Features::finish_start`] | promotion after `--join`, the alarms of a restore |
 
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! `supervisor` runs one `instance` after another. `Instance::start` lists the `steps` of a start, and
 //! the optional `features` hang off those steps. `member` opens the member, after `joining` if it has
-//! `--join` or restores itself. `repairing` serves the listeners while that repairs its data.
+//! `--join` or restores itself. `repairing` serves the listeners while the member repairs its data.
 
 pub mod error;
 mod features;

@@ -149,6 +149,7 @@ impl<'a> Startup<'a> {
         let (close, closed) = watch::channel(false);
         let mut listeners =
             StartingPeers::new(config, peers, joiner.clone(), closed, peer_runtime, &jobs);
+        // This future leads to `node::open`. It runs only when `during` awaits it.
         let start = member::start(
             config,
             disk,
@@ -167,7 +168,7 @@ impl<'a> Startup<'a> {
         let node = member.node();
         node.jobs().adopt(&jobs);
         node.jobs().adopt(diagnostics::log_jobs());
-        // Until `serve_clients` finds that the member has caught up.
+        // Until `serve_when_ready` finds that the member has caught up.
         node.outages().set(Outage::NotReady, true);
 
         let sources = Sources {

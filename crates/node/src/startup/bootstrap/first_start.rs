@@ -59,7 +59,7 @@ pub(super) struct BootstrapPlan {
 
 impl BootContext<'_> {
     /// Starts a member that has no WAL, like Go's `startNode`: bootstraps or joins a cluster, then
-    /// creates the WAL.
+    /// creates the WAL. `raft_core` in `assemble.rs` later adds the initial members to the raft log.
     pub(super) async fn first_start(
         &self,
         backend: Backend,

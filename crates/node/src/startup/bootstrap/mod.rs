@@ -9,6 +9,8 @@
 //! | present | | `restart` |
 //! | present | `--force-new-cluster` | `restart`, `force_new_cluster` |
 //!
+//! A blank WAL is first opened by `restart`. The forced path branches off in its `recover`.
+//!
 //! Then `checks` rejects a cluster that this member cannot run in, and `takeover` bumps the
 //! revision of a forced start. Before all of this, `running_quorum` refuses a takeover from voters
 //! that still serve.

@@ -88,7 +88,8 @@ impl BootContext<'_> {
         Ok(opened)
     }
 
-    /// Recovers the raft log and the membership from the existing WAL and database.
+    /// Recovers the raft log and the membership from the existing WAL and database. With
+    /// `--force-new-cluster`, also appends the removal of all other members.
     fn recover(
         &self,
         mut backend: Backend,

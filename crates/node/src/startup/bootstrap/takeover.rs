@@ -11,6 +11,9 @@
 //! 5. Raise the revision and mark it compacted. A crash before the next step repeats this one.
 //! 6. Remove the [`Takeover`].
 //!
+//! Steps 1 and 2 are in `force_new_cluster.rs`. `boot` in `assemble.rs` then calls `finish_takeover`
+//! for the others.
+//!
 //! Invariant: a bumped database never lies beside the earlier log, so Go etcd cannot fork it either.
 
 use apply::{Applier, Waiter};

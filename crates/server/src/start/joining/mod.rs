@@ -77,7 +77,8 @@ pub async fn rejoins(config: &Config, disk: &Arc<dyn Disk>, removed: MemberId) -
     })
 }
 
-/// Waits until a member without a WAL may start, and sets its identity in `options`.
+/// Waits until a member without a WAL has joined, may bootstrap, or has restored the backup. Then sets
+/// its identity in `options`.
 pub async fn prepare(
     joiner: &Joiner,
     disk: &Arc<dyn Disk>,

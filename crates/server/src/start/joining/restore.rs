@@ -19,7 +19,7 @@ use offline::restore::{Destination, NewCluster};
 use crate::Error;
 use crate::backup::continuous_backup::{log_interval, on_store_thread};
 
-/// Sends no request.
+/// Builds the joiner's settings for `--restore-from-backup`. Sends no request to the store.
 pub fn backup(config: &Config, policy: Policy) -> Result<Backup, Error> {
     // A member with data must start without the keys.
     if let Err(error) = check_keys(config) {
