@@ -78,7 +78,10 @@ impl Workload {
         let (key, range_end) = prefix_range(&prefix);
         let request = RangeRequest { key, range_end, limit: 1, ..RangeRequest::default() };
         if !timed(context.send_kv(&first, Safety::Read, &request)).await?.kvs.is_empty() {
-            let command = format!("etcdctl del --prefix {}", display::shell_word(&prefix));
+            // With a quoted empty prefix, the command would delete every key. Go's lacks the
+            // argument, and fails.
+            let word = if prefix.is_empty() { String::new() } else { display::shell_word(&prefix) };
+            let command = format!("etcdctl del --prefix {word}");
             let hint = format!("Delete with {hint_quote}{command}{hint_quote} first");
             let message = format!("prefix {} has keys. {hint}", quote(&prefix));
             return Err(Failure::new(INVALID_INPUT, message));
