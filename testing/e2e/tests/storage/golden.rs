@@ -267,6 +267,10 @@ fn opens_members_of_earlier_oxetcd_releases() {
         "oxetcd-f47fd99/single-sigkill",
         "oxetcd-fd3ab9a/single-sigterm",
         "oxetcd-fd3ab9a/single-sigkill",
+        "oxetcd-a34bd8d/single-sigterm",
+        "oxetcd-a34bd8d/single-sigkill",
+        "oxetcd-395cd38/single-sigterm",
+        "oxetcd-395cd38/single-sigkill",
     ] {
         oxetcd::open_single_member(Archive { path, made_by: "3.7" });
     }
@@ -284,6 +288,10 @@ fn opens_clusters_of_earlier_oxetcd_releases() {
         "oxetcd-f47fd99/cluster3-sigkill",
         "oxetcd-fd3ab9a/cluster3-sigterm",
         "oxetcd-fd3ab9a/cluster3-sigkill",
+        "oxetcd-a34bd8d/cluster3-sigterm",
+        "oxetcd-a34bd8d/cluster3-sigkill",
+        "oxetcd-395cd38/cluster3-sigterm",
+        "oxetcd-395cd38/cluster3-sigkill",
     ] {
         oxetcd::open_cluster(Archive { path, made_by: "3.7" });
     }
@@ -300,6 +308,14 @@ fn restores_backups_of_earlier_oxetcd_releases() {
         "oxetcd-fd3ab9a/single-sigkill",
         "oxetcd-fd3ab9a/cluster3-sigterm",
         "oxetcd-fd3ab9a/cluster3-sigkill",
+        "oxetcd-a34bd8d/single-sigterm",
+        "oxetcd-a34bd8d/single-sigkill",
+        "oxetcd-a34bd8d/cluster3-sigterm",
+        "oxetcd-a34bd8d/cluster3-sigkill",
+        "oxetcd-395cd38/single-sigterm",
+        "oxetcd-395cd38/single-sigkill",
+        "oxetcd-395cd38/cluster3-sigterm",
+        "oxetcd-395cd38/cluster3-sigkill",
     ] {
         oxetcd::restore_backup(Archive { path, made_by: "3.7" });
     }
