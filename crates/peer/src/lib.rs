@@ -17,7 +17,6 @@ pub mod append_stream;
 mod chunks;
 pub mod client;
 mod client_pool;
-mod closed_stream;
 mod connect;
 mod exits;
 mod frame;

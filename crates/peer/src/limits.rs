@@ -13,10 +13,8 @@ pub const REDIAL_INTERVAL: Duration = Duration::from_millis(100);
 /// The first interval between attempts to reopen a lost stream. It doubles up to
 /// [`REDIAL_INTERVAL`].
 pub const FIRST_REDIAL_INTERVAL: Duration = Duration::from_millis(5);
-/// For how long a peer's exit is reported, beyond the time that reopening its stream may take.
+/// For how long after the loss of a stream a refused dial is reported as the peer's exit.
 pub const EXIT_REPORT_PERIOD: Duration = Duration::from_secs(1);
-/// The time that reopening a closed stream may take, in addition to twice that of its last dial.
-pub const REOPEN_MARGIN: Duration = Duration::from_millis(250);
 /// The interval between probes of a peer. Shorter than [`STREAM_TIMEOUT`], after which Go closes
 /// idle connections.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(4);

@@ -1,5 +1,6 @@
 //! The receiving side of a stream. This member opens the stream, and reopens it whenever it breaks.
 
+use std::io::ErrorKind;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,13 @@ use types::MemberId;
 
 use crate::address::PeerUrl;
 use crate::append_stream;
-use crate::closed_stream::ClosedStream;
 use crate::connect;
 use crate::frame;
 use crate::headers::{self, Incompatible};
 use crate::inbound::Refused;
-use crate::limits::{FIRST_REDIAL_INTERVAL, REDIAL_INTERVAL, RESPONSE_BYTES_MAX};
+use crate::limits::{
+    EXIT_REPORT_PERIOD, FIRST_REDIAL_INTERVAL, REDIAL_INTERVAL, RESPONSE_BYTES_MAX,
+};
 use crate::message_stream::{self, is_link_heartbeat};
 use crate::peer_status::{Failure, PeerStatus};
 use crate::stream_kind::StreamKind;
@@ -58,11 +60,10 @@ enum DialError {
 }
 
 impl DialError {
-    /// Whether the dial got no response from a member. A relay closes the connection or sends its
-    /// own error, a container's name stops resolving, and the last address to fail may be one that
-    /// never worked. So the kind of the error says little.
-    const fn is_unanswered(&self) -> bool {
-        matches!(self, Self::Exchange(_) | Self::Unsupported)
+    /// Whether nothing listens at the peer's address.
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Exchange(connect::Error::Connect { source, .. })
+            if source.kind() == ErrorKind::ConnectionRefused)
     }
 }
 
@@ -87,7 +88,7 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
     let shared = &peer_status.shared;
     let mut next_dial = tokio::time::sleep(Duration::ZERO);
     let mut interval = REDIAL_INTERVAL;
-    let mut closed: Option<ClosedStream> = None;
+    let mut lost_at = None;
     loop {
         // Until a restarted peer has this stream, it sends through its pipeline, which overflows.
         let peer_is_back = async {
@@ -101,17 +102,7 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
         let dialed_at = shared.now();
         next_dial = tokio::time::sleep(interval);
         interval = REDIAL_INTERVAL.min(2 * interval);
-        let dialing = dial(&peer_status, kind);
-        let dialed = match &closed {
-            Some(closed) => closed.report_if_overdue(&peer_status, dialing).await,
-            None => dialing.await,
-        };
-        if let Some(closed) = &closed
-            && dialed.as_ref().is_err_and(DialError::is_unanswered)
-        {
-            closed.report(&peer_status);
-        }
-        let stream = match dialed {
+        let stream = match dial(&peer_status, kind).await {
             Ok(stream) => stream,
             Err(DialError::Unsupported) => continue,
             Err(error) => {
@@ -120,10 +111,14 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
                 if matches!(error, DialError::Removed) {
                     tokio::time::sleep(shared.read_timeout).await;
                 }
+                let is_recent =
+                    lost_at.is_some_and(|at| shared.now().since(at) < EXIT_REPORT_PERIOD);
+                if is_recent && error.is_refusal() && !peer_status.has_outgoing_stream() {
+                    shared.exits.report(peer_status.id);
+                }
                 continue;
             }
         };
-        let dial_time = shared.now().since(dialed_at);
         peer_status.activate();
         tracing::info!(
             "stream-reader-type" = %kind,
@@ -132,9 +127,7 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, kind: StreamKind) {
             "established TCP streaming connection with remote peer"
         );
         let error = read(&peer_status, kind, stream).await;
-        // A peer that has fallen silent is left to the election timeout.
-        let was_closed = !matches!(error, ReadError::Timeout);
-        closed = was_closed.then(|| ClosedStream::new(shared.now(), dial_time));
+        lost_at = Some(shared.now());
         // An exiting process may close its listener last, so the first dial can be inconclusive.
         if shared.now().since(dialed_at) >= REDIAL_INTERVAL {
             interval = FIRST_REDIAL_INTERVAL;

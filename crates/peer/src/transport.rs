@@ -79,8 +79,8 @@ impl Transport {
     }
 
     /// Waits for a peer whose process seems to have exited: its streams in both directions have
-    /// closed, and a new dial fails or is overdue. A firewall can look the same. A peer is
-    /// reported repeatedly for about a second. Cancel safe.
+    /// closed, and its address refuses connections. A firewall can look the same. A peer is
+    /// reported repeatedly for up to a second. Cancel safe.
     pub async fn next_exit(&self) -> MemberId {
         self.shared.exits.next().await
     }

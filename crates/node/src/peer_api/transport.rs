@@ -159,7 +159,7 @@ pub enum Incoming {
     Snapshot(Box<Message>),
     /// Recent messages to this member were not delivered.
     Unreachable(MemberId),
-    /// This member's connections have closed, and new ones do not reach it.
+    /// This member's connections have closed, and its address refuses new ones.
     Exited(MemberId),
     /// A snapshot transfer has finished or failed.
     SnapshotSent {

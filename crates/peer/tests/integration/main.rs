@@ -3,7 +3,6 @@
 
 mod abandoned_requests;
 mod endpoints;
-mod exits;
 mod golden;
 mod snapshot;
 mod support;
