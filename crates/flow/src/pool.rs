@@ -50,7 +50,7 @@ pub struct Capacity {
     pub per_connection: usize,
     /// What each connection has besides, so that none depends on another's slow client.
     pub own: usize,
-    /// While waiters give up, this many of the newest are served after each one in the fair order.
+    /// While the oldest waiters give up, this many of the newest are served after each fair turn.
     /// They have the most time left, and the fair turns keep a patient waiter from starving.
     pub newest_turns: usize,
 }
@@ -88,7 +88,7 @@ struct State {
     virtual_time: u64,
     next_number: u64,
     waiters: usize,
-    /// Whether a waiter has given up since the last turn in the fair order.
+    /// Whether the first waiter in the fair order has given up since the last turn in that order.
     has_lost_waiter: bool,
     /// The turns that go to the newest waiters before the next one in the fair order.
     newest_turns_left: usize,
@@ -358,7 +358,11 @@ impl Drop for Turn {
     fn drop(&mut self) {
         if !self.granted.is_terminated() {
             self.pool.change(self.connection, |state| {
-                state.has_lost_waiter |= state.remove(self.connection, self.number).is_some();
+                // Only the waiter whose turn was next shows that the queue is too long. Otherwise
+                // one impatient caller, who is always the newest, would take most turns.
+                let next = state.order.first_key_value().map(|((_, number), _)| *number);
+                state.has_lost_waiter |= next == Some(self.number);
+                drop(state.remove(self.connection, self.number));
             });
         }
     }
@@ -445,10 +449,22 @@ mod tests {
         let pool = Pool::new(Capacity { newest_turns: 2, ..Capacity::of(1) });
         let full = pool.try_acquire(None, 1);
         let enqueue = |name| (name, pool.enqueue(Some(ConnectionId::unique()), 1));
+        let oldest = pool.enqueue(None, 1);
+        let turns = "abcdefg".chars().map(enqueue).collect();
+        drop(oldest);
+        drop(full);
+        assert_eq!(order_of_service(turns), "agfbcde");
+    }
+
+    #[test]
+    fn impatient_newcomer_does_not_change_the_order() {
+        let pool = Pool::new(Capacity { newest_turns: 2, ..Capacity::of(1) });
+        let full = pool.try_acquire(None, 1);
+        let enqueue = |name| (name, pool.enqueue(Some(ConnectionId::unique()), 1));
         let turns = "abcdefg".chars().map(enqueue).collect();
         drop(pool.enqueue(None, 1));
         drop(full);
-        assert_eq!(order_of_service(turns), "agfbcde");
+        assert_eq!(order_of_service(turns), "abcdefg");
     }
 
     #[test]
@@ -457,8 +473,9 @@ mod tests {
         let [heavy, light] = connections();
         let full = pool.try_acquire(None, 1);
         let enqueue = |name| (name, pool.enqueue(if name == 'l' { light } else { heavy }, 1));
+        let oldest = pool.enqueue(None, 1);
         let turns = "HHHlHH".chars().map(enqueue).collect();
-        drop(pool.enqueue(heavy, 1));
+        drop(oldest);
         drop(full);
         assert_eq!(order_of_service(turns), "HlHHHH");
     }
