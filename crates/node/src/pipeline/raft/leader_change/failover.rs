@@ -115,7 +115,7 @@ impl Failover {
         if self.replace(now, peer, raw) {
             env::cover!("raft: the leader's exit is noticed");
             tracing::warn!("leader-member-id" = %peer,
-                "the leader closed its streams and cannot be reached; starting an early pre-vote");
+                "the leader closed its streams and refuses connections; starting an early pre-vote");
         }
     }
 
