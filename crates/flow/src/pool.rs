@@ -359,7 +359,7 @@ impl Drop for Turn {
         if !self.granted.is_terminated() {
             self.pool.change(self.connection, |state| {
                 // Only the waiter whose turn was next shows that the queue is too long. Otherwise
-                // one impatient caller, who is always the newest, would take most turns.
+                // one impatient caller, always the newest, would take most turns.
                 let next = state.order.first_key_value().map(|((_, number), _)| *number);
                 state.has_lost_waiter |= next == Some(self.number);
                 drop(state.remove(self.connection, self.number));

@@ -12,7 +12,7 @@ use crate::error::{IoContext as _, Result, failure};
 const OWNER_READ_WRITE: u32 = 0o600;
 const GROUP_BITS: u32 = 0o070;
 
-/// Who may use a file.
+/// The ownership and mode of a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Access {
     user: u32,

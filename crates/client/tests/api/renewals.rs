@@ -78,7 +78,7 @@ async fn canceled_calls_send_one_renewal(program: &Path) {
     assert_eq!(renewals.next().await.unwrap(), None);
 }
 
-/// Returns a cluster, root's client, and that of a user who may write `app/`. The server is oxetcd,
+/// Returns a cluster, root's client, and that of a user with access to `app/`. The server is oxetcd,
 /// because Go 3.5.16 checks no permission for a renewal.
 async fn with_limited_user() -> (Cluster, Client, Arc<Client>) {
     let (cluster, anonymous) = start(&harness::oxetcd().unwrap().join("etcd"), 1, &[]).await;

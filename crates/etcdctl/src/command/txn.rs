@@ -49,7 +49,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     password::reserve_stdin_if(|line| line.is_empty() || parse_compare(line).is_ok());
     let client = context.client().await?;
-    // Scripts find the prompts in the output, as in Go. A person who types must see them instead.
+    // Scripts find the prompts in the output, as in Go. On a terminal, they must be visible instead.
     let is_hidden = std::io::stdin().is_terminal() && !std::io::stdout().is_terminal();
     let prompt = |text: &str| match context.arguments.get(INTERACTIVE) {
         true if is_hidden => {
