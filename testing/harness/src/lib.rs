@@ -48,7 +48,7 @@ pub use oxetcd::{oxetcd, oxetcd_on_faulty_disk, oxetcd_with_fail_points};
 pub use pins::{Compared, Pins};
 pub use platform::{Architecture, Platform};
 pub use port::Port;
-pub use process::{Background, Finished, Run, run};
+pub use process::{Background, Finished, Run, run, signal};
 pub use reference::{Reference, older_reference, reference};
 pub use seeds::seeds;
 pub use sequence::{Command, Outcome, Sequence};

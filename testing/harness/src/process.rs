@@ -2,6 +2,7 @@
 
 use crate::poll;
 use anyhow::{Context, Result, bail};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::io::{Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
@@ -95,6 +96,23 @@ pub fn wait(child: &mut Child, deadline: Duration) -> Result<Option<ExitStatus>>
     exited.ok().transpose().context("wait for a program")
 }
 
+/// Sends a signal. After SIGSTOP, waits until every thread has stopped: the kernel wakes one thread
+/// to stop the others, which go on serving requests until that thread gets a core.
+///
+/// # Errors
+/// If the signal cannot be sent, or the process does not stop.
+pub fn signal(child: &Child, signal: Signal) -> Result<()> {
+    let pid = Pid::from_child(child);
+    kill_process(pid, signal).context("send a signal")?;
+    if signal == Signal::STOP {
+        let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED;
+        let options = events | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let status = || waitid(WaitId::Pid(pid), options).transpose();
+        poll::within(poll::DEADLINE, "the process stops", status)?.context("wait for a stop")?;
+    }
+    Ok(())
+}
+
 /// The exit code as a shell reports it.
 pub fn code(status: ExitStatus) -> i32 {
     use std::os::unix::process::ExitStatusExt;
@@ -118,6 +136,18 @@ mod tests {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
         run(Run { command, stdin: stdin.to_vec(), deadline })
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn process_has_stopped_when_signal_returns() {
+        let child = Background(Command::new("sleep").arg("1000").spawn().unwrap());
+        for _ in 0..50 {
+            signal(&child.0, Signal::STOP).unwrap();
+            let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.0.id())).unwrap();
+            assert!(stat.contains(") T "), "{stat}");
+            signal(&child.0, Signal::CONT).unwrap();
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::poll::{self, DEADLINE};
 use crate::port::Port;
 use crate::process;
 use anyhow::{Context, Result, anyhow, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -212,13 +212,12 @@ impl Server {
         Ok(())
     }
 
-    /// Sends any signal, such as SIGSTOP or SIGCONT.
+    /// Sends any signal. After SIGSTOP, waits until the server has stopped.
     ///
     /// # Errors
     /// If the signal cannot be sent.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
-        kill_process(pid.context("a process id is positive")?, signal).context("send a signal")
+        process::signal(&self.child, signal)
     }
 
     /// Waits for the server to exit on its own; `None` if the deadline passes first.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use e2e::operator::{Shell, member};
 use harness::{Background, Port, poll, reference};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 
 const MANUAL: &str = include_str!("../../../../docs/two-sites.md");
@@ -70,7 +70,7 @@ impl Sites {
     }
 
     fn signal(&self, name: &str, signal: Signal) {
-        kill_process(Pid::from_child(&self.running[name].0), signal).unwrap();
+        harness::signal(&self.running[name].0, signal).unwrap();
     }
 
     /// Runs a code block under `heading` for the member `name`, which replaces the manual's `a`.

@@ -1,7 +1,7 @@
 //! An S3 server for one test: SeaweedFS on loopback or in the test's network, without telemetry.
 
 use harness::{Folder, Port, poll};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -109,12 +109,12 @@ impl SeaweedFs {
 
     /// Stops the process, so that requests hang.
     pub fn pause(&self) {
-        kill_process(Pid::from_child(&self.process), Signal::STOP).unwrap();
+        harness::signal(&self.process, Signal::STOP).unwrap();
     }
 
     /// Continues after [`pause`](Self::pause).
     pub fn resume(&self) {
-        kill_process(Pid::from_child(&self.process), Signal::CONT).unwrap();
+        harness::signal(&self.process, Signal::CONT).unwrap();
     }
 
     fn connect(&self, service: usize) -> io::Result<TcpStream> {
