@@ -1,7 +1,8 @@
 //! The container image, as an OCI archive: `cargo xtask dist` writes it, and the chart's test runs it.
 //!
 //! It has one layer and no base image. The public root certificates are copied from this machine,
-//! and the C library from the programs' [`Platform`].
+//! and the C library from the programs' [`Platform`]. Their Debian packages are listed for scanners
+//! in `/var/lib/dpkg/status.d`, as in distroless images.
 
 use crate::network::run_checked;
 use crate::platform::{Architecture, Platform};
@@ -23,6 +24,7 @@ const ROOTS: &str = "/usr/share/ca-certificates/mozilla";
 const BUNDLE: &str = "etc/ssl/certs/ca-certificates.crt";
 /// The Debian packages that the copied files belong to.
 const PACKAGES: [&str; 3] = ["libc6", "libgcc-s1", "ca-certificates"];
+const STAGED_ROOT: &str = "image-root";
 const FOLDERS: [&str; 6] = ["dev", "proc", "sys", "tmp", "var/etcd", "var/lib/etcd"];
 const FILES: [(&str, &str); 3] = [
     ("etc/group", "root:x:0:\nnonroot:x:65532:\n"),
@@ -33,12 +35,19 @@ const FILES: [(&str, &str); 3] = [
     ),
 ];
 
+/// The folder whose files [`build`] puts into `/usr/share/doc/oxetcd`.
+#[must_use]
+pub fn documents(staging: &Path) -> PathBuf {
+    staging.join(STAGED_ROOT).join("usr/share/doc/oxetcd")
+}
+
 /// Makes the archive in `staging` from the programs in `binaries`, and returns its path.
 ///
 /// # Errors
 /// If a program, a library or the root certificates are missing, or a file cannot be written.
 pub fn build(binaries: &Path, staging: &Path) -> Result<PathBuf> {
-    let (root, layout) = (staging.join("image-root"), staging.join("image-layout"));
+    let root = staging.join(STAGED_ROOT);
+    let layout = staging.join("image-layout");
     let platform = Platform::of(binaries, staging)?;
     stage(binaries, &platform, &root)?;
     let layer = staging.join("layer.tar");
@@ -101,21 +110,38 @@ pub fn build(binaries: &Path, staging: &Path) -> Result<PathBuf> {
 /// # Errors
 /// If the archive is invalid, or a file cannot be written.
 pub fn unpack(image: &Path, folder: &Path) -> Result<(PathBuf, Value)> {
-    let extract = |from: &Path, to: &Path| {
-        fs::create_dir_all(to).with_context(|| format!("create {}", to.display()))?;
-        let mut tar = Command::new("tar");
-        tar.arg("-xpf").arg(from).arg("-C").arg(to);
-        run_checked(tar, "")
-    };
     let (layout, root) = (folder.join("layout"), folder.join("root"));
     extract(image, &layout)?;
-    let json =
-        |path: &str| anyhow::Ok(serde_json::from_slice::<Value>(&read(&layout.join(path))?)?);
+    let json = |path: &str| read_json(&layout.join(path));
     let manifest = json(&blob_path(&json("index.json")?["manifests"][0])?)?;
     for layer in manifest["layers"].as_array().context("the manifest has no layers")? {
         extract(&layout.join(blob_path(layer)?), &root)?;
     }
     Ok((root, json(&blob_path(&manifest["config"])?)?["config"].take()))
+}
+
+/// Joins the archives of several architectures into one image, in the OCI directory `layout`.
+///
+/// # Errors
+/// If an archive is invalid, or a file cannot be written.
+pub fn combine(images: &[(Architecture, PathBuf)], layout: &Path) -> Result<()> {
+    let listing = layout.join("index.json");
+    let mut manifests = Vec::new();
+    for (architecture, image) in images {
+        extract(image, layout)?;
+        let manifest = &read_json(&listing)?["manifests"][0];
+        manifests.push(json!({
+            "mediaType": manifest["mediaType"],
+            "digest": manifest["digest"],
+            "size": manifest["size"],
+            "platform": {"os": "linux", "architecture": architecture.name},
+        }));
+    }
+
+    let kind = "index.v1+json";
+    let index = json!({"schemaVersion": 2, "mediaType": media_type(kind), "manifests": manifests});
+    let index = blob(layout, kind, index.to_string().as_bytes())?;
+    write(&listing, json!({"schemaVersion": 2, "manifests": [index]}).to_string().as_bytes())
 }
 
 /// Creates the image's file system in `root`.
@@ -132,11 +158,7 @@ fn stage(binaries: &Path, platform: &Platform, root: &Path) -> Result<()> {
     for name in libraries {
         copy(&platform.library(&name)?, &root.join(format!("lib/{cpu}-linux-gnu/{name}")))?;
     }
-    let notices = PACKAGES.map(|name| PathBuf::from(format!("/usr/share/doc/{name}/copyright")));
-    for path in notices.iter().filter(|path| path.exists()) {
-        copy(path, &root.join(path.strip_prefix("/")?))?;
-    }
-    copy(&crate::workspace_folder().join("LICENSE"), &root.join("usr/share/doc/oxetcd/LICENSE"))?;
+    describe_packages(platform, root)?;
     write(&root.join(BUNDLE), &root_certificates()?)?;
     FILES.iter().try_for_each(|(path, text)| write(&root.join(path), text.as_bytes()))?;
     for folder in FOLDERS {
@@ -144,6 +166,23 @@ fn stage(binaries: &Path, platform: &Platform, root: &Path) -> Result<()> {
     }
     run("chmod", &["-R", "u=rwX,go=rX,a-s"], root)?;
     run("chmod", &["1777"], &root.join("tmp")).map(drop)
+}
+
+/// Adds the versions and the licenses of [`PACKAGES`].
+fn describe_packages(platform: &Platform, root: &Path) -> Result<()> {
+    let copy_from_machine = |path: &str| copy(&Path::new("/").join(path), &root.join(path));
+    for name in PACKAGES {
+        let status = platform.package_status(name)?;
+        write(&root.join("var/lib/dpkg/status.d").join(name), status.as_bytes())?;
+        copy_from_machine(&format!("usr/share/doc/{name}/copyright"))?;
+    }
+    // The copyright files refer to these texts.
+    for name in ["GPL-2", "GPL-3", "LGPL-2.1"] {
+        copy_from_machine(&format!("usr/share/common-licenses/{name}"))?;
+    }
+    // Scanners choose their advisories by the distribution's release.
+    copy_from_machine("etc/os-release")?;
+    copy_from_machine("etc/debian_version")
 }
 
 fn root_certificates() -> Result<Vec<u8>> {
@@ -160,6 +199,13 @@ fn archive(folder: &Path, to: &Path) -> Result<()> {
     tar.arg(to).arg("-C").arg(folder);
     let entries = fs::read_dir(folder).with_context(|| format!("read {}", folder.display()))?;
     tar.args(entries.map(|entry| Ok(entry?.file_name())).collect::<Result<BTreeSet<_>>>()?);
+    run_checked(tar, "").map(drop)
+}
+
+fn extract(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to).with_context(|| format!("create {}", to.display()))?;
+    let mut tar = Command::new("tar");
+    tar.arg("-xpf").arg(from).arg("-C").arg(to);
     run_checked(tar, "").map(drop)
 }
 
@@ -190,6 +236,10 @@ fn run(program: &str, flags: &[&str], path: &Path) -> Result<String> {
 
 fn read(path: &Path) -> Result<Vec<u8>> {
     fs::read(path).with_context(|| format!("read {}", path.display()))
+}
+
+fn read_json(path: &Path) -> Result<Value> {
+    serde_json::from_slice(&read(path)?).with_context(|| format!("parse {}", path.display()))
 }
 
 fn create_parent(path: &Path) -> Result<()> {

@@ -47,6 +47,9 @@ pub fn c_library(folder: &Path, architecture: &'static str) -> Result<()> {
     work.update(&own_suite()?)?;
     work.apt(&["download", "libc6", "libgcc-s1"])?;
     let unpacked = work.unpack(&work.folder)?;
+    // The image's package database is made from `PACKAGE/control`.
+    let script = r#"for deb in *.deb; do dpkg-deb --control "$deb" "$0/${deb%%_*}"; done"#;
+    work.run(Command::new("sh").args(["-ec", script]).arg(&unpacked))?;
     std::fs::rename(&unpacked, folder).with_context(|| format!("move to {}", folder.display()))
 }
 

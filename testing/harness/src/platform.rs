@@ -94,6 +94,22 @@ impl Platform {
         found.with_context(|| format!("{} has no {name} for {cpu}", self.root.display()))
     }
 
+    /// The control fields of a Debian package: the downloaded one, or else this machine's.
+    pub(crate) fn package_status(&self, name: &str) -> Result<String> {
+        let path = self.root.join(name).join("control");
+        if path.exists() {
+            let control = std::fs::read_to_string(&path);
+            let control = control.with_context(|| format!("read {}", path.display()))?;
+            return Ok(format!("{control}Status: install ok installed\n"));
+        }
+
+        let mut query = Command::new("dpkg-query");
+        // A bare name is ambiguous on a machine that also has 32-bit libraries.
+        let architecture = if name.starts_with("lib") { self.architecture.name } else { "all" };
+        query.args(["--status", &format!("{name}:{architecture}")]);
+        run_checked(query, "")
+    }
+
     pub(crate) fn loader(&self) -> Result<PathBuf> {
         self.library(self.architecture.loader.rsplit('/').next().unwrap_or_default())
     }
