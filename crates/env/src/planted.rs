@@ -32,7 +32,7 @@ const fn bug(name: &'static str, origin: &'static str, mistake: &'static str) ->
 }
 
 /// All bugs, sorted by name.
-pub const BUGS: [Bug; 62] = [
+pub const BUGS: [Bug; 63] = [
     bug("ack-before-sync", "#14370", "an append is acknowledged before the WAL is synced"),
     bug("add-needs-all", "#21667", "adding a member is rejected while any other member is down"),
     bug("auth-off-after-restore", "#14571", "auth is disabled after a snapshot or a restart"),
@@ -135,6 +135,11 @@ pub const BUGS: [Bug; 62] = [
         "old-term-commits",
         "raft paper, figure 8",
         "an entry of an older term is committed by counting replicas",
+    ),
+    bug(
+        "overwritten-entries-return",
+        "etcd's `WAL.ReadAll`",
+        "overwritten entries after a snapshot are in the raft log again after a restart",
     ),
     bug("pages-after-meta", "bbolt #701", "a commit's pages are not synced before its meta page"),
     bug("partial-txn-kept", "#18679", "a rejected txn keeps its first writes"),

@@ -44,6 +44,7 @@ mod minimize;
 mod nemesis;
 mod network;
 mod oracle;
+mod overwritten;
 mod page;
 mod past;
 mod persisted;

@@ -31,6 +31,7 @@ use crate::memory;
 use crate::nemesis;
 use crate::network::TrafficCounts;
 use crate::oracle::Compared;
+use crate::overwritten;
 use crate::past;
 use crate::plan::{ELECTION, Plan};
 use crate::priorities;
@@ -269,6 +270,7 @@ fn begin(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, rng: &mut SeededRng) 
 fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<()> {
     divergence::run(sim, plan)?;
     reads::run(sim, plan)?;
+    overwritten::run(sim, plan)?;
     watch_caches::run(sim, plan)?;
     restarts::run(sim, plan)?;
     priorities::settle(sim, plan)?;

@@ -148,12 +148,21 @@ fn read(wal: &Wal, range: &mut Range<Index>) -> Result<Vec<Entry>, Error> {
     Ok(entries)
 }
 
-/// The last index of the raft log. A crash right after receiving a snapshot leaves superseded
-/// entries in the WAL. Terms never decrease along a log, so a term below the snapshot's identifies
-/// them.
+/// The last index of the raft log, which excludes superseded entries. The WAL returns such entries
+/// after the snapshot in two cases:
+///
+/// - A new leader overwrote an uncommitted tail, and the member took a snapshot at the last new
+///   entry. Reading skips the entries up to the snapshot, so they do not truncate the old tail.
+/// - The member received a snapshot, and stopped before it appended another entry.
+///
+/// Terms never decrease along a log, so a term below the snapshot's identifies these entries. With
+/// them, the log would end in an old term, and the member would vote for a candidate that lacks
+/// committed entries.
 pub(super) fn last_index(contents: &Contents) -> Index {
     let snapshot = contents.terms.first().copied().unwrap_or_default();
-    match contents.terms.iter().find(|run| run.term < snapshot.term) {
+    let superseded = contents.terms.iter().find(|run| run.term < snapshot.term);
+    env::planted!("overwritten-entries-return", superseded = None);
+    match superseded {
         Some(superseded) => Index(superseded.index.get() - 1),
         None => contents.entries.last().map_or(contents.before.index, |entry| Index(entry.index)),
     }
