@@ -49,6 +49,7 @@ pub fn check() -> Result<Vec<String>> {
     violations.extend(crate::unused::check(&packages)?);
     violations.extend(crate::structure::check()?);
     violations.extend(crate::links::check(&workspace::root())?);
+    violations.extend(crate::evidence::check(&workspace::root())?);
     for package in &packages {
         if package.test_programs > 1 {
             violations

@@ -198,6 +198,20 @@ fn compares_handle_missing_keys_and_mismatched_operands() {
 }
 
 #[test]
+fn compacted_range_fails_a_txn_also_where_ranges_are_skipped() {
+    let mut fixture = with_keys(&["key", "other"]);
+    fixture.compact(3).unwrap();
+    let request = txn(vec![
+        Request::RequestPut(put("new")),
+        Request::RequestRange(RangeRequest { revision: 2, ..range("key") }),
+    ]);
+    assert!(matches!(run(&mut fixture, &request), Err(Error::Compacted)));
+    let skipped = fixture.store.txn(&mut fixture.backend, &request, &|_| true, Ranges::Skip);
+    assert!(matches!(skipped, Err(Error::Compacted)));
+    assert_eq!(fixture.store.revision(), 3);
+}
+
+#[test]
 fn skipped_ranges_are_still_validated() {
     let mut fixture = with_keys(&["key"]);
     let request = txn(vec![Request::RequestPut(put("new")), Request::RequestRange(range("key"))]);
