@@ -155,6 +155,7 @@ impl<'a, S: Source> Cluster<'a, S> {
             // The page needs the error itself, such as an expired login.
             None => self.source.report(self.caller).await?,
         };
+        facts.endpoint_as_variable = true;
         let check = facts.members[local].self_check().cloned().unwrap_or_default();
         let rows = self.members.iter().zip(responses).zip(activities);
         let rows = rows.map(|((member, Responses { status, report }), activity)| Row {

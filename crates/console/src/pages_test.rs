@@ -182,9 +182,25 @@ impl Source for Samples {
     }
 }
 
+async fn render(path: &str) -> String {
+    let console = Console::new(Samples, 1, MARKUP.to_owned());
+    let head = http::Request::get(path).body(()).unwrap().into_parts().0;
+    let reply = console.call(&head, Empty::<Bytes>::new(), &Remote::new(""), false).await;
+    let page = reply.into_body().collect().await.unwrap().to_bytes();
+    String::from_utf8(page.into()).unwrap()
+}
+
+#[tokio::test]
+async fn the_members_are_between_the_verdict_and_the_findings() {
+    let page = render("/ui/").await;
+    let cards: Vec<_> = page.split("<section").skip(1).collect();
+    assert!(cards[0].contains("card verdict"), "{page}");
+    assert!(cards[1].contains("id=\"members\""), "{page}");
+    assert!(cards[2].contains("card finding"), "{page}");
+}
+
 #[tokio::test]
 async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
-    let console = Console::new(Samples, 1, MARKUP.to_owned());
     for (path, expected) in [
         ("/ui/", "member-down"),
         ("/ui/?hashes=on", "Could not query"),
@@ -198,10 +214,7 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
         ("/ui/", "revision 7, 3.0 s ago"),
         ("/ui/events", "2027-01-15 07:58:30"),
     ] {
-        let head = http::Request::get(path).body(()).unwrap().into_parts().0;
-        let reply = console.call(&head, Empty::<Bytes>::new(), &Remote::new(""), false).await;
-        let page = reply.into_body().collect().await.unwrap().to_bytes();
-        let page = str::from_utf8(&page).unwrap();
+        let page = render(path).await;
         assert!(page.contains(expected), "{path}: {page}");
         assert!(!page.contains("<img src=x") && !page.contains('\u{202e}'), "{path}: {page}");
     }

@@ -34,6 +34,9 @@ pub struct Facts {
     pub failed_endpoints: Vec<String>,
     /// The `--endpoints` of remedies; `None` if they must not have that flag.
     pub endpoint: Option<String>,
+    /// Whether remedies set `ETCDCTL_ENDPOINTS` instead of that flag, for a shell whose variables
+    /// are unknown. The flag would conflict with an exported variable.
+    pub endpoint_as_variable: bool,
     /// The other flags that `etcdctl` needs, quoted.
     pub connection_flags: String,
     /// The step of a CA rotation that should be complete.
@@ -165,6 +168,7 @@ impl Facts {
             presented: Vec::new(),
             failed_endpoints: Vec::new(),
             endpoint: None,
+            endpoint_as_variable: false,
             connection_flags: String::new(),
             rotation_step: None,
             revocation_list: None,

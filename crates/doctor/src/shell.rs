@@ -42,9 +42,14 @@ impl Facts {
     }
 
     pub(crate) fn etcdctl_at(&self, endpoints: Option<&str>, words: &str) -> String {
-        let endpoints =
-            endpoints.map(|it| format!(" --endpoints={}", shell_word(it))).unwrap_or_default();
-        format!("etcdctl {words}{endpoints} {}", self.connection_flags).trim_end().to_owned()
+        let command = match endpoints.map(shell_word) {
+            Some(list) if self.endpoint_as_variable => {
+                format!("ETCDCTL_ENDPOINTS={list} etcdctl {words}")
+            }
+            Some(list) => format!("etcdctl {words} --endpoints={list}"),
+            None => format!("etcdctl {words}"),
+        };
+        format!("{command} {}", self.connection_flags).trim_end().to_owned()
     }
 }
 

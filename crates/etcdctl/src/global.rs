@@ -171,7 +171,15 @@ pub fn credential(arguments: &Arguments, flag: Flag<Bytes>) -> String {
 /// then name the same cluster, so they do not conflict.
 fn narrows(chosen: &[String], variable: &OsString) -> bool {
     let all = Vec::from_iter(variable.to_str().unwrap_or_default().split(','));
-    (1..all.len()).contains(&chosen.len()) && chosen.iter().all(|it| all.contains(&it.as_str()))
+    let is_listed = |endpoint: &String| all.iter().any(|it| is_same_endpoint(it, endpoint));
+    (1..all.len()).contains(&chosen.len()) && chosen.iter().all(is_listed)
+}
+
+/// Either endpoint may omit its scheme. Two schemes must be equal.
+fn is_same_endpoint(one: &str, other: &str) -> bool {
+    ["", "http://", "https://"].into_iter().any(|scheme| {
+        one.strip_prefix(scheme) == Some(other) || other.strip_prefix(scheme) == Some(one)
+    })
 }
 
 fn variable_of(flag: &str) -> String {
@@ -254,4 +262,20 @@ fn tls_options(arguments: &Arguments) -> Result<Option<TlsOptions>, Failure> {
     }
     let is_on = options != TlsOptions::default() || !arguments.get(INSECURE_TRANSPORT);
     Ok(is_on.then_some(options))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_of_the_variables_endpoints_is_chosen_with_or_without_its_scheme() {
+        let variable = OsString::from("a:1,https://b:1");
+        for listed in ["a:1", "http://a:1", "https://a:1", "b:1", "https://b:1"] {
+            assert!(narrows(&[listed.to_owned()], &variable), "{listed}");
+        }
+        for other in ["a:2", "c:1", "http://b:1", "unix://a:1"] {
+            assert!(!narrows(&[other.to_owned()], &variable), "{other}");
+        }
+    }
 }

@@ -69,6 +69,7 @@ fn row(survey: &Survey, row: &Row, facts: &doctor::Member) -> Markup {
             td {
                 @if has_leader && member.id == leader(survey) { span.badge.accent { "Leader" } }
                 @else if member.is_learner { span.badge { "Learner" } }
+                @else if survey.facts.is_down(facts) { span.badge.critical { "Down" } }
                 @else if has_leader { span.badge { "Follower" } }
                 @else { span.badge { "Voter" } }
             }

@@ -1,4 +1,4 @@
-//! Overview: the doctor's verdict and findings, the members, the space, the backup, and charts.
+//! Overview: the doctor's verdict, the members, the findings, the space, the backup, and charts.
 
 use doctor::{BackupState, Finding, Note, Report, Severity};
 use maud::{Markup, html};
@@ -31,9 +31,9 @@ fn content(frame: &Frame<'_>, survey: &Survey, samples: &[Sample]) -> Markup {
     let status = report.status.clone().unwrap_or_default();
     html! {
         (verdict(survey, &diagnosis))
+        (members::table(survey))
         @for each in &diagnosis.findings { (finding(each)) }
         @for each in &diagnosis.notes { (note(each)) }
-        (members::table(survey))
         div.split.level { (checks(survey, &diagnosis)) (space(report, &status, disk_free)) }
         @if let Some(it) = &check.quotas { (quotas::table(it)) }
         @if let Some(card) = backup_card { (card) }
@@ -129,7 +129,9 @@ fn finding(finding: &Finding) -> Markup {
             ul { @for line in &finding.evidence { li { (line) } } }
             p { (finding.advice) }
             pre { (finding.command) }
-            @if let Some(it) = &finding.last_resort { p { (it.advice) } pre { (it.command) } }
+            @if let Some(it) = &finding.last_resort {
+                details { summary { "Last resort" } p { (it.advice) } pre { (it.command) } }
+            }
         }
     }
 }

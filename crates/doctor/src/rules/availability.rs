@@ -143,6 +143,12 @@ impl Voters {
 }
 
 impl Facts {
+    /// Whether `member` has stopped or hangs. One that runs but is cut off is not down.
+    #[must_use]
+    pub fn is_down(&self, member: &Member) -> bool {
+        matches!(why_down(self, member), Some((Down::Stopped | Down::Hangs, _)))
+    }
+
     /// How many more voters can fail before the quorum is lost; `None` if it is lost. Only the links
     /// that can be opened anew count.
     #[must_use]

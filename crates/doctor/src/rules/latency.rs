@@ -20,6 +20,9 @@ const ROUND_TRIP_MAX: Duration = Duration::from_millis(150);
 /// A member is distant if each of its round trips takes this long, and this many times as long as
 /// those within a quorum of the others.
 const DISTANT: (Duration, u32) = (Duration::from_millis(20), 5);
+/// Distances count once every voter has run this long. The first probes include the time to connect
+/// and to start.
+const DISTANT_UPTIME_MIN: Duration = Duration::from_mins(1);
 
 const DEFAULT_PRIORITY: u32 = 1;
 const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -171,6 +174,7 @@ fn priority(member: &Member) -> Option<u32> {
 
 pub fn distant_leader(facts: &Facts) -> Finding {
     let voters = facts.members.iter().filter(|it| !it.info.is_learner);
+    let is_settled = voters.clone().filter_map(Member::uptime).all(|it| it >= DISTANT_UPTIME_MIN);
     let highest = voters.map(|it| priority(it).unwrap_or(DEFAULT_PRIORITY)).max();
     let (evidence, command) = facts.cases(|member, observation| {
         let leads = observation.status.leader == member.info.id;
@@ -179,7 +183,8 @@ pub fn distant_leader(facts: &Facts) -> Finding {
             && priority(member).map_or(leads, |priority| Some(priority) == highest);
         let verb = if leads { "leads" } else { "could lead" };
         let distant = distances(facts, member.info.id)
-            .filter(|(far, near)| would_stay && *far >= DISTANT.0.max(*near * DISTANT.1));
+            .filter(|_| is_settled && would_stay)
+            .filter(|(far, near)| *far >= DISTANT.0.max(*near * DISTANT.1));
         Vec::from_iter(distant.map(|(far, near)| {
             let far = duration(far);
             let near = duration(near);

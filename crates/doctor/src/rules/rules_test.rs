@@ -64,26 +64,43 @@ fn after(change: impl FnOnce(&mut ReportResponse)) -> String {
     names(&facts_of(&report))
 }
 
+/// m1's round trips take `far` microseconds, and the one between the others takes `near`.
+fn with_distances(leader: u64, far: u64, near: u64, priorities: &[u32]) -> Facts {
+    let mut facts = facts_of(&healthy());
+    for member in &mut facts.members {
+        let mut report = healthy();
+        let own = member.info.id;
+        status(&mut report).leader = leader;
+        for (peer, id) in report.peers.iter_mut().zip((1..=3).filter(|id| *id != own)) {
+            peer.id = id;
+            peer.round_trip_us = Some(if id.min(own) == 1 { far } else { near });
+        }
+        let mut check = SelfCheckResponse::default();
+        if let Some(priority) = priorities.get(own as usize - 1) {
+            let settings = &mut check.trial.get_or_insert_default().settings;
+            settings.insert(crate::LEADER_PRIORITY.to_owned(), priority.to_string());
+        }
+        member.state = State::Observed(Box::new(Observation::of_report(&report, Ok(check))));
+    }
+    facts
+}
+
+#[test]
+fn a_member_that_has_just_restarted_is_not_distant() {
+    let with_uptime = |seconds| {
+        let mut facts = with_distances(2, 60_000, 1000, &[1, 1, 1]);
+        let State::Observed(restarted) = &mut facts.members[0].state else { unreachable!() };
+        restarted.uptime = Some(std::time::Duration::from_secs(seconds));
+        names(&facts)
+    };
+    assert_eq!(with_uptime(2), "");
+    assert_eq!(with_uptime(60), "distant-leader");
+}
+
 #[test]
 fn a_voter_that_is_far_from_a_close_quorum_needs_a_lower_priority() {
-    // The round trips of m1, and the one between the others, in microseconds.
     let command = |leader, far, near, priorities: &[u32]| {
-        let mut facts = facts_of(&healthy());
-        for member in &mut facts.members {
-            let mut report = healthy();
-            let own = member.info.id;
-            status(&mut report).leader = leader;
-            for (peer, id) in report.peers.iter_mut().zip((1..=3).filter(|id| *id != own)) {
-                peer.id = id;
-                peer.round_trip_us = Some(if id.min(own) == 1 { far } else { near });
-            }
-            let mut check = SelfCheckResponse::default();
-            if let Some(priority) = priorities.get(own as usize - 1) {
-                let settings = &mut check.trial.get_or_insert_default().settings;
-                settings.insert(crate::LEADER_PRIORITY.to_owned(), priority.to_string());
-            }
-            member.state = State::Observed(Box::new(Observation::of_report(&report, Ok(check))));
-        }
+        let facts = with_distances(leader, far, near, priorities);
         let findings = examine(&facts).findings;
         assert!(findings.iter().all(|it| it.name != "settings-differ"));
         Some(findings.into_iter().find(|it| it.name == "distant-leader")?.command)

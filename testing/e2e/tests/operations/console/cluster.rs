@@ -70,8 +70,12 @@ async fn overview_identifies_members_and_calls_no_dead_one_a_follower() {
     let running = [concat!("oxetcd ", env!("CARGO_PKG_VERSION"), "<"), "etcd 3.7", &endpoints[2]];
     poll::until_async("m3 is identified", async || row_shows(&running, false).await).await;
     cluster.member(2).kill().unwrap();
-    let dead = [">Voter<", "Unreachable", &endpoints[2]];
-    poll::until_async("m3 is only a voter", async || row_shows(&dead, true).await).await;
+    let dead = [">Down<", "Unreachable", &endpoints[2]];
+    poll::until_async("m3 is down", async || row_shows(&dead, true).await).await;
+
+    let page = page_with(&visitor, "/ui/", &["member remove"]).await;
+    let (before, _) = page.split_once("member remove").unwrap();
+    assert!(before.rfind("<details>") > before.rfind("</details>"), "it is not folded: {page}");
 }
 
 #[tokio::test]

@@ -19,6 +19,24 @@ use super::{
 const NO_FSYNC: &str = "--unsafe-no-fsync";
 
 #[test]
+fn the_first_report_after_a_healthy_restart_has_no_false_alarm() {
+    let mut cluster = started(vec![oxetcd(); 3], &[NO_FSYNC]);
+    let endpoints = cluster.endpoints().join(",");
+    diagnose(&endpoints, "", &[]);
+    let follower = (runtime().block_on(wait_for_leader(&cluster)) + 1) % 3;
+    cluster.member(follower).terminate().unwrap();
+    cluster.member(follower).start().unwrap();
+
+    let finished = etcdctl(&endpoints, "doctor -w json");
+    let report: serde_json::Value = serde_json::from_slice(&finished.stdout).unwrap();
+    for finding in report["findings"].as_array().unwrap() {
+        // These findings can be true on a busy machine.
+        let name = finding["name"].as_str().unwrap();
+        assert!(["slow-peer", "frequent-elections"].contains(&name), "{report}");
+    }
+}
+
+#[test]
 fn healthy_cluster_then_elections_and_members_down() {
     let mut cluster = started(vec![oxetcd(); 3], &[NO_FSYNC]);
     let endpoints = cluster.endpoints();

@@ -22,6 +22,7 @@ mod quotas;
 mod recovered;
 mod running;
 mod serving;
+mod shell;
 mod space;
 mod trial;
 
