@@ -72,13 +72,16 @@ fn mutated_pages_never_panic() {
     let mut rng = SeededRng::new(3);
     for original in [leaf_bytes(), branch_bytes()] {
         let id = PageId(u64_at(&original, 0));
+        let mut checked = 0;
         for _ in 0..20_000 {
             let mut bytes = original.clone();
             for _ in 0..=rng.below(3) {
                 bytes[rng.below(96) as usize] = rng.next_u64() as u8;
             }
             bytes.truncate(16 + rng.below(1009) as usize);
+            let is_mutated = !original.starts_with(&bytes);
             let Ok(page) = Page::parse(bytes.into(), id) else { continue };
+            checked += usize::from(is_mutated && page.count() > 0);
             for index in 0..page.count() {
                 assert_eq!(page.search(page.key(index)), Ok(index));
                 if page.is_leaf() {
@@ -88,5 +91,6 @@ fn mutated_pages_never_panic() {
                 }
             }
         }
+        assert!(checked >= 1000, "only {checked} mutations of {id:?} were accepted and checked");
     }
 }

@@ -130,15 +130,26 @@ fn one_connection_reserves_only_a_quarter() {
 fn stalled_upload_loses_its_reservation_and_waits_when_it_continues() {
     let fixture = Fixture::new();
     let mut uploads = fixture.reserve_all(MIB);
+    let (stalled, active) = uploads.split_first_mut().unwrap();
     let mut next = fixture.connect("next").claim();
-    assert!(next.poll_reserve(4 * MIB, &mut context()).is_pending());
-    uploads[1..].iter_mut().for_each(|claim| claim.hold(2 * MIB).unwrap());
+    assert!(next.poll_reserve(4 * MIB, &mut context()).is_pending(), "the budget is reserved");
+
+    // An interval passes in which only the active uploads receive data.
+    for upload in &mut *active {
+        upload.hold(2 * MIB).unwrap();
+    }
     fixture.tick();
-    uploads.iter_mut().for_each(|claim| claim.watch_upload(&mut context()).unwrap());
-    assert!(!uploads[0].is_reserving() && uploads[1].is_reserving());
-    assert!(next.poll_reserve(4 * MIB, &mut context()).is_ready());
-    uploads[0].hold(MIB + 1).unwrap();
-    assert!(uploads[0].poll_reserve(4 * MIB, &mut context()).is_pending());
+    stalled.watch_upload(&mut context()).unwrap();
+    for upload in active {
+        upload.watch_upload(&mut context()).unwrap();
+        assert!(upload.is_reserving());
+    }
+    assert!(!stalled.is_reserving());
+    assert!(next.poll_reserve(4 * MIB, &mut context()).is_ready(), "a reservation is free");
+
+    // The stalled upload continues.
+    stalled.hold(MIB + 1).unwrap();
+    assert!(stalled.poll_reserve(4 * MIB, &mut context()).is_pending(), "its reservation is taken");
 }
 
 #[test]

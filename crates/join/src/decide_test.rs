@@ -96,17 +96,42 @@ fn beside_a_learner(voters: &[u64]) -> Round {
     round
 }
 
+/// The voters before and after the joining member's former ID is removed.
+const WITH_FORMER_ID: &[u64] = &[1, 2, 3];
+const WITHOUT_FORMER_ID: &[u64] = &[2, 3];
+
 #[test]
-fn without_a_slot_a_member_joins_as_a_voter_or_removes_nothing() {
-    let decide = |round| identity().decide(&Record::Joining, &round);
-    assert_eq!(decide(beside_a_learner(&[1, 2, 3])), Step::Remove(MemberId(1)));
-    assert_eq!(decide(beside_a_learner(&[2, 3])), Step::Add { is_learner: false });
-    assert_waits(&decide(beside_a_learner(&[1, 2, 3, 4])), "only 2 of 4");
-    let mut round = beside_a_learner(&[1, 2, 3]);
+fn without_a_learner_slot_the_former_id_is_still_removed() {
+    let round = beside_a_learner(WITH_FORMER_ID);
+    assert_eq!(identity().decide(&Record::Joining, &round), Step::Remove(MemberId(1)));
+}
+
+#[test]
+fn without_a_learner_slot_a_member_joins_as_a_voter() {
+    let round = beside_a_learner(WITHOUT_FORMER_ID);
+    assert_eq!(identity().decide(&Record::Joining, &round), Step::Add { is_learner: false });
+}
+
+#[test]
+fn without_a_learner_slot_nothing_is_removed_while_too_few_voters_run() {
+    let stopped_voter = 4;
+    let round = beside_a_learner(&[WITH_FORMER_ID, &[stopped_voter]].concat());
+    assert_waits(&identity().decide(&Record::Joining, &round), "only 2 of 4");
+}
+
+#[test]
+fn a_permanent_learner_waits_for_a_learner_slot() {
     let learner = Identity { as_learner: true, ..identity() };
+    let round = beside_a_learner(WITH_FORMER_ID);
     assert_waits(&learner.decide(&Record::Joining, &round), "--join-as-learner");
-    round.probes.insert(url(9), report(9));
-    assert_waits(&decide(round), "another member is joining");
+}
+
+#[test]
+fn a_member_waits_while_a_joining_member_has_the_learner_slot() {
+    let learner = 9;
+    let mut round = beside_a_learner(WITH_FORMER_ID);
+    round.probes.insert(url(learner), report(learner));
+    assert_waits(&identity().decide(&Record::Joining, &round), "another member is joining");
 }
 
 #[test]

@@ -46,35 +46,80 @@ fn names<T: Ord>(disk: &dyn Disk, dir: &Path, parse: fn(&str) -> Option<T>) -> V
 
 #[cfg(test)]
 mod tests {
-    use env::RealDisk;
+    use std::sync::Arc;
+
+    use env::{File, RealDisk};
+    use harness::Folder;
     use types::Term;
 
     use super::*;
 
-    #[test]
-    fn only_segments_before_the_newest_snapshot_may_be_deleted() {
-        let data = std::env::temp_dir().join(format!("next-start-{}", std::process::id()));
-        let paths = Paths::new(&data, None);
-        for dir in [&paths.wal, &paths.snap] {
-            RealDisk.create_dir_all(dir).unwrap();
+    /// A data directory with a snapshot at index 15. Segment n starts at index 10 n.
+    struct DataDir {
+        paths: Paths,
+        segments: Vec<Arc<dyn File>>,
+        _folder: Folder,
+    }
+
+    impl DataDir {
+        fn with_segments(sequences: &[u64]) -> Self {
+            let folder = Folder::new("next-start").unwrap();
+            let paths = Paths::new(folder.path(), None);
+            let create = |dir: &Path, name: String| {
+                RealDisk.open(&dir.join(name), OpenMode::Create).unwrap()
+            };
+            RealDisk.create_dir_all(&paths.wal).unwrap();
+            RealDisk.create_dir_all(&paths.snap).unwrap();
+            create(&paths.snap, SnapName { term: Term(2), index: Index(15) }.to_string());
+
+            let mut segments = Vec::new();
+            for &sequence in sequences {
+                let name = SegmentName { sequence, first: Index(10 * sequence) };
+                segments.push(create(&paths.wal, name.to_string()));
+            }
+            Self { paths, segments, _folder: folder }
         }
-        let create = |path: &Path| RealDisk.open(path, OpenMode::Create).unwrap();
-        let segment = |sequence| {
-            let name = SegmentName { sequence, first: Index(10 * sequence) };
-            create(&paths.wal.join(name.to_string()))
-        };
-        let error = || wal_error(&RealDisk, &paths, None).unwrap_or_default();
-        assert!(error().contains("has no WAL file"));
-        let tail = segment(2);
-        assert!(error().contains("no longer holds"));
-        assert!(tail.try_lock(Lock::OfdExclusive).unwrap());
-        create(&paths.snap.join(SnapName { term: Term(2), index: Index(15) }.to_string()));
-        assert!(error().contains("no snapshot covers"));
-        segment(0);
-        assert!(error().contains("lacks the WAL file after"));
-        segment(1);
-        wal::purge(&RealDisk, &paths.wal, 2).unwrap();
-        assert_eq!(error(), "");
-        std::fs::remove_dir_all(data).unwrap();
+
+        /// Locks the newest segment, as a running member does.
+        fn locked(self) -> Self {
+            assert!(self.segments.last().unwrap().try_lock(Lock::OfdExclusive).unwrap());
+            self
+        }
+
+        fn error(&self) -> Option<String> {
+            wal_error(&RealDisk, &self.paths, None)
+        }
+    }
+
+    #[test]
+    fn an_empty_wal_directory_is_reported() {
+        let error = DataDir::with_segments(&[]).error().unwrap();
+        assert!(error.contains("has no WAL file"), "{error}");
+    }
+
+    #[test]
+    fn an_unlocked_newest_segment_is_reported() {
+        let error = DataDir::with_segments(&[1, 2]).error().unwrap();
+        assert!(error.contains("no longer holds"), "{error}");
+    }
+
+    #[test]
+    fn a_deleted_segment_with_entries_after_the_snapshot_is_reported() {
+        let error = DataDir::with_segments(&[2]).locked().error().unwrap();
+        assert!(error.contains("no snapshot covers"), "{error}");
+    }
+
+    #[test]
+    fn a_gap_between_segments_is_reported() {
+        let error = DataDir::with_segments(&[0, 2]).locked().error().unwrap();
+        assert!(error.contains("lacks the WAL file after"), "{error}");
+    }
+
+    #[test]
+    fn segments_before_the_newest_snapshot_may_be_deleted() {
+        let data = DataDir::with_segments(&[0, 1, 2]).locked();
+        wal::purge(&RealDisk, &data.paths.wal, 2).unwrap();
+        assert_eq!(names(&RealDisk, &data.paths.wal, SegmentName::parse).len(), 2);
+        assert_eq!(data.error(), None);
     }
 }

@@ -41,19 +41,29 @@ fn write(sim: &mut Sim, request: InternalRaftRequest) {
 
 #[test]
 fn an_update_costs_one_sync_until_the_batch_is_old() {
+    const UPDATES: u64 = 50;
+    const VALUE_BYTES: u64 = 2000;
+    let Options { batch_interval, batch_age, .. } = Options::default();
+    // Long enough for a commit that is due, and for the WAL to record the commit index.
+    let commit_delay = 3 * batch_interval;
+
     let sim = &mut cluster(|_| {});
     let syncs = |sim: &Sim| [0, 1, 2].map(|it| sim.machines[it].disk.counts().of(Operation::Sync));
-    let (start, before) = (sim.kernel.now(), syncs(sim));
-    (0..50).for_each(|_| write(sim, put(2000)));
-    sim.run_until(sim.kernel.now() + 3 * TICK, |_| false);
-    assert_eq!(syncs(sim), before.map(|count| count + 50));
+    let start = sim.kernel.now();
+    let before = syncs(sim);
+    for _ in 0..UPDATES {
+        write(sim, put(VALUE_BYTES as usize));
+    }
+    sim.run_until(sim.kernel.now() + commit_delay, |_| false);
+    assert_eq!(syncs(sim), before.map(|count| count + UPDATES));
     for (machine, node) in sim.machines.iter().zip(nodes(sim)) {
-        assert!(node.maintenance().sizes().reported_in_use() >= 100_000);
+        assert!(node.maintenance().sizes().reported_in_use() >= UPDATES * VALUE_BYTES);
         let left = machine.disk.killed_at(sim.kernel.now());
         let wal = wal::read_only(&left, &machine.options.paths.wal, &Default::default()).unwrap();
         assert_eq!(wal.hard_state.commit, node.view().index.get());
     }
-    assert!(sim.run_until(start + 53 * TICK, |sim| nodes(sim).iter().all(is_committed)));
+    let deadline = start + batch_age + commit_delay;
+    assert!(sim.run_until(deadline, |sim| nodes(sim).iter().all(is_committed)));
 }
 
 #[test]

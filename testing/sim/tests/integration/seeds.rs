@@ -35,6 +35,7 @@ fn seeds_pass() {
         let mut missed = unreached(&summary);
         if first != FIRST && !missed.is_empty() {
             // Other seeds can miss a rare case by chance. The fixed ones must then reach it.
+            sim::remark(&format!("the fixed seeds too: those from {first} missed {missed:?}"));
             let fixed = Summary::of(FIRST..FIRST + MANY, jobs);
             assert!(fixed.failed.is_empty(), "{fixed}");
             missed.retain(|name| fixed.counts.get(name).or(fixed.marks.get(name)) < Some(&1));
