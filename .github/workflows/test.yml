@@ -5,9 +5,17 @@ on:
     branches: [main]
   pull_request:
   workflow_call:
+    inputs:
+      linux-only:
+        description: Leave out macOS, for which a release has no package
+        type: boolean
 
 permissions:
   contents: read
+
+concurrency:
+  group: test-${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   quick:
@@ -17,31 +25,30 @@ jobs:
         include:
           - runner: ubuntu-24.04
           - runner: ubuntu-24.04-arm
-          - runner: macos-15
           - runner: ubuntu-24.04
             flags: --portable
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v5
-      - run: rustup toolchain install 1.95 --profile minimal
-      - run: cargo +1.95 xtask test ${{ matrix.flags }}
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+        with:
+          key: ${{ matrix.runner }}${{ matrix.flags }}
+      - run: cargo xtask test ${{ matrix.flags }}
+
+  macos:
+    if: ${{ !inputs.linux-only }}
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
+      - run: cargo xtask test
 
   landing:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    container:
-      image: rust:1.95-bookworm
-      # The tests create network namespaces and mounts.
-      options: --privileged --init
-    steps:
-      - uses: actions/checkout@v5
-      - run: apt-get update && apt-get install --yes default-jdk-headless iproute2 maven python3-pip python3-venv strace
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - run: rustup component add clippy rustfmt
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - run: .ci/run
+    uses: ./.github/workflows/debian.yml
+    with:
+      command: .ci/run
+      timeout-minutes: 120

@@ -1,5 +1,5 @@
 //! Third-party checks: cargo-deny for the dependencies, actionlint for the hosted workflows, and
-//! the linters and type checkers for test clients in other languages.
+//! the linters and type checkers for test code in other languages.
 
 use crate::process::succeed;
 use anyhow::{Result, ensure};
@@ -48,21 +48,29 @@ pub fn clients() -> Result<()> {
         let entry = entry?;
         std::fs::copy(entry.path(), copy.join(entry.file_name()))?;
     }
-    let python = || Command::new("python3");
     for (mut command, arguments) in [
-        (Command::new("npm"), "install --ignore-scripts --no-audit"),
+        (Command::new("npm"), "ci --ignore-scripts --no-audit"),
         (Command::new("npm"), "run lint"),
-        (
-            python(),
-            "-m pip install --no-compile --upgrade --target=python ruff==0.17.8 mypy==2.5.0",
-        ),
-        (Command::new(copy.join("python/bin/ruff")), "check client.py watcher.py"),
-        (python(), "-m mypy --strict --ignore-missing-imports client.py watcher.py"),
+        (tool("ruff", "0.16.9")?, "check client.py watcher.py"),
+        (tool("mypy", "2.3.0")?, "--strict --ignore-missing-imports client.py watcher.py"),
         (harness::maven(), "dependency:copy-dependencies checkstyle:check"),
         (Command::new("javac"), "-Xlint:all -Werror -cp jars/* JetcdClient.java"),
     ] {
-        command.args(arguments.split(' ')).current_dir(&copy).env("PYTHONPATH", "python");
+        command.args(arguments.split(' ')).current_dir(&copy);
         succeed(command)?;
+    }
+    Ok(())
+}
+
+/// Checks the modules that build Go etcd: gofmt and go vet.
+pub fn go_modules() -> Result<()> {
+    for module in harness::GoRelease::BUILT.map(harness::GoRelease::module) {
+        // A difference makes `gofmt -d` fail.
+        for (name, argument) in [("gofmt", "-d"), ("go", "vet")] {
+            let mut command = harness::go_tool(name)?;
+            command.args([argument, "."]).current_dir(&module);
+            succeed(command)?;
+        }
     }
     Ok(())
 }
@@ -75,10 +83,6 @@ fn deny(checks: &[&str]) -> Result<()> {
 
 /// A program of conda-forge, which is installed under `target/` if it is missing.
 pub fn tool(name: &str, version: &str) -> Result<Command> {
-    let prefix = harness::target_folder().join(format!("tools/{name}-{version}"));
-    let program = prefix.join("bin").join(name);
-    if !program.is_file() {
-        harness::conda_package(&format!("{name}={version}"), &prefix)?;
-    }
+    let program = harness::conda_program(&format!("{name}={version}"), name)?;
     Ok(Command::new(program))
 }

@@ -1,7 +1,8 @@
 //! Runs real server processes for tests: Go etcd (the reference) and oxetcd.
 //!
 //! [`reference()`] finds or installs Go etcd 3.5.16, and [`oxetcd()`] builds oxetcd's executables.
-//! [`Server`] runs either one on reserved loopback ports ([`Port`]) in a temporary [`Folder`].
+//! [`GoRelease`] installs other releases of Go etcd.
+//! [`Server`] runs any of them on reserved loopback ports ([`Port`]) in a temporary [`Folder`].
 //! [`Cluster`] runs several, on loopback or in [`Namespaces`] with partitions and delays between
 //! them. [`run`] runs a command to completion. [`Masks`] makes the output of two servers
 //! comparable, and [`Sequence`] is a script of `etcdctl` commands to compare them with. [`Pins`]
@@ -40,7 +41,7 @@ mod this_test;
 pub use cluster::{Cluster, ClusterOptions, Member, Network};
 pub use folder::{Folder, target_folder, workspace_folder};
 pub use http::{HttpReply, http_get, http_get_at};
-pub use install::{conda_package, maven};
+pub use install::{Wheel, conda_package, conda_program, go_tool, maven};
 pub use log_line::{LogLine, read_log};
 pub use mask::{Mask, Masks};
 pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route, Tool};
@@ -49,7 +50,7 @@ pub use pins::{Compared, Pins};
 pub use platform::{Architecture, Platform};
 pub use port::Port;
 pub use process::{Background, Finished, Run, run, signal};
-pub use reference::{Reference, older_reference, reference};
+pub use reference::{GoRelease, Reference, reference};
 pub use seeds::seeds;
 pub use sequence::{Command, Outcome, Sequence};
 pub use server::{Address, Exit, Server, ServerOptions};

@@ -2,6 +2,6 @@
 
 pub mod archive;
 pub mod contents;
-pub mod etcd_3_4;
 pub mod expected;
+pub mod fill;
 pub mod oxetcd;

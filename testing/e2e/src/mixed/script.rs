@@ -1,20 +1,15 @@
 //! The steps that each mixed cluster goes through.
 
+use super::snapshots;
 use crate::clusters::{Scenario, StopMode, kinds};
 use checker::{Call, Outcome, Reply};
 use env::{Rng as _, SeededRng};
-use harness::{ClusterOptions, LogLine, Network, http_get_at, older_reference, poll, reference};
+use harness::{ClusterOptions, GoRelease, LogLine, Network, poll};
 use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
 use std::path::PathBuf;
 use std::time::Duration;
 use types::LeaseId;
 use workload::{CompactionPoint, Plan};
-
-/// A follower that lags by more entries than this gets a snapshot.
-const SNAPSHOT_ENTRIES: i64 = 150;
-
-/// The same for etcd 3.5.1, whose number of catch-up entries is not configurable.
-const OLDER_SNAPSHOT_ENTRIES: i64 = 5_200;
 
 /// The number of attempts to let a lease expire under the intended leader.
 const LEASES_MAX: usize = 4;
@@ -48,12 +43,19 @@ pub struct Mixture {
     pub go: usize,
     /// The side that the script tries to keep as leader.
     pub leader: Side,
-    /// Uses etcd 3.5.1 instead of the reference.
-    pub older: bool,
+    /// The release of the Go members.
+    pub release: GoRelease,
     /// Skips some steps.
     pub short: bool,
     /// Whether the client history is checked, or only the logs are collected.
     pub checks_history: bool,
+}
+
+impl Mixture {
+    /// Whether the script must avoid the faults that later patch releases of 3.5 fixed.
+    fn is_older(&self) -> bool {
+        self.release == GoRelease::V3_5_1
+    }
 }
 
 struct Script<'a> {
@@ -70,25 +72,22 @@ struct Script<'a> {
 
 /// Runs the script and returns Go etcd's logs.
 pub fn run_script(mixture: &Mixture, tested: &PathBuf) -> Vec<LogLine> {
-    let go = if mixture.older { older_reference() } else { reference() };
-    let go = go.unwrap().program("etcd");
+    let go = mixture.release.etcd().unwrap();
     let sides: Vec<Side> =
         [vec![Side::Tested; mixture.tested], vec![Side::Go; mixture.go]].concat();
     let programs = sides.iter().map(|side| program(*side, tested, &go).clone()).collect();
-    let mut arguments = vec!["--snapshot-count=100".to_owned()];
-    if !mixture.older {
-        arguments.push("--experimental-snapshot-catchup-entries=50".to_owned());
-    }
+    let arguments = snapshots::flags(mixture.release).iter().map(ToString::to_string).collect();
     let options = ClusterOptions { programs, arguments, network: Network::Loopback };
     let seed = (mixture.tested * 100 + mixture.go * 10) as u64 + mixture.leader as u64;
     crate::runtime().block_on(async {
         let plan = |endpoints| Plan {
             compaction: Some(Duration::from_secs(1)),
-            compacted: if mixture.older {
+            compacted: if mixture.is_older() {
                 CompactionPoint::AtPuts
             } else {
                 CompactionPoint::Anywhere
             },
+            pause: Duration::from_millis(crate::count("OXETCD_MIXED_PAUSE_MS", 5)),
             ..Plan::new(seed, endpoints)
         };
         let scenario = Scenario::start(&options, plan);
@@ -131,7 +130,7 @@ impl Script<'_> {
     }
 
     fn note_if_early_notifier(&mut self, position: usize) {
-        if self.mixture.older && self.sides[position] == Side::Go {
+        if self.mixture.is_older() && self.sides[position] == Side::Go {
             self.scenario.early_notifiers.push(self.scenario.number(position));
         }
     }
@@ -140,7 +139,7 @@ impl Script<'_> {
     /// is killed under load (etcd issue 13766), and spreads the loss through its snapshots.
     fn harshest_stop(&self, position: usize) -> StopMode {
         match self.sides[position] {
-            Side::Go if self.mixture.older => StopMode::Terminate,
+            Side::Go if self.mixture.is_older() => StopMode::Terminate,
             Side::Go | Side::Tested => StopMode::Kill,
         }
     }
@@ -265,23 +264,26 @@ impl Script<'_> {
 
     /// Keeps a follower of `side` down until it needs a snapshot, which the other side then sends.
     async fn snapshot_to(&mut self, side: Side) {
-        self.lead_by(side.other()).await;
+        let mut senders = Vec::new();
+        for position in (0..self.sides.len()).filter(|position| self.sides[*position] != side) {
+            senders.push(self.scenario.membership(position).id().await);
+        }
+
         let position = self.pick(side, None);
         let mode = self.harshest_stop(position);
-        let stopped = self.scenario.stop(position, mode).await;
-        let older = self.mixture.older;
-        let entries = if older { OLDER_SNAPSHOT_ENTRIES } else { SNAPSHOT_ENTRIES };
-        self.scenario.wait_for_revisions(entries).await;
-        self.lead_by(side.other()).await;
-        self.scenario.start_stopped(&stopped).await;
-        let address = self.scenario.cluster.members()[position].address.client;
-        poll::until(&format!("{side:?} gets a snapshot"), || {
-            let metrics = http_get_at(address, "/metrics").unwrap().body;
-            metrics.lines().any(|line| {
-                line.starts_with("etcd_network_snapshot_receive_success") && !line.ends_with(" 0")
-            })
-        });
-        self.lead().await;
+        for _ in 0..snapshots::ATTEMPTS_MAX {
+            self.lead_by(side.other()).await;
+            let stopped = self.scenario.stop(position, mode).await;
+            self.scenario.wait_for_revisions(snapshots::lag(self.mixture.release)).await;
+            self.lead_by(side.other()).await;
+            self.scenario.start_stopped(&stopped).await;
+
+            let member = &self.scenario.cluster.members()[position];
+            if snapshots::sender_to(member).is_some_and(|id| senders.contains(&id)) {
+                return self.lead().await;
+            }
+        }
+        panic!("{side:?} got no snapshot from the other side");
     }
 
     async fn restart_in_any_order(&mut self) {

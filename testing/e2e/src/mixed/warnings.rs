@@ -1,7 +1,9 @@
 //! The warnings that Go etcd logs in a cluster with another implementation.
 
-use harness::LogLine;
+use harness::{GoRelease, LogLine};
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Write as _;
 use std::path::PathBuf;
 
 /// Messages that depend on how busy the machine is, or on when a connection breaks.
@@ -40,8 +42,9 @@ pub struct Warnings {
     pub found: BTreeSet<String>,
 }
 
-fn list() -> PathBuf {
-    crate::testdata("warnings-beside-3.6.txt")
+/// The allow list of a release. That of the reference also applies to the later releases.
+fn list(release: GoRelease) -> PathBuf {
+    crate::testdata(&format!("go-warnings/{}.txt", release.version()))
 }
 
 /// The snapshot file that a log line refers to.
@@ -101,26 +104,28 @@ impl Warnings {
         }
     }
 
-    /// Overwrites the allow list with these warnings.
-    pub fn write(&self) {
-        let lines: String = self.found.iter().map(|line| format!("{line}\n")).collect();
-        std::fs::write(list(), lines).unwrap();
+    /// Adds these warnings to the allow list of `release`.
+    pub fn allow(&self, release: GoRelease) {
+        let mut file = File::options().create(true).append(true).open(list(release)).unwrap();
+        file.lock().unwrap();
+        for line in self.unknown(release) {
+            writeln!(file, "{line}").unwrap();
+        }
     }
 
-    /// Fails if a warning is not in the allow list.
-    pub fn assert_known(&self) {
-        let known = std::fs::read_to_string(list()).unwrap();
-        let known: BTreeSet<&str> = known.lines().collect();
-        let unknown: Vec<&String> =
-            self.found.iter().filter(|line| !known.contains(line.as_str())).collect();
-        println!(
-            "{} kinds of warnings in Go etcd's logs, {} listed",
-            self.found.len(),
-            known.len()
-        );
+    /// Fails if a warning is not allowed for `release`.
+    pub fn assert_known(&self, release: GoRelease) {
+        let unknown = self.unknown(release);
         assert!(
             unknown.is_empty(),
-            "Go etcd logged warnings that it does not log with 3.6 peers: {unknown:#?}"
+            "Go etcd logged warnings that it does not log with Go peers: {unknown:#?}"
         );
+    }
+
+    fn unknown(&self, release: GoRelease) -> Vec<&String> {
+        let read = |release| std::fs::read_to_string(list(release)).unwrap();
+        let lists = [GoRelease::V3_5, release].map(read).concat();
+        let known: BTreeSet<&str> = lists.lines().collect();
+        self.found.iter().filter(|line| !known.contains(line.as_str())).collect()
     }
 }

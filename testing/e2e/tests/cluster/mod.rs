@@ -19,5 +19,6 @@ mod mixed;
 mod network_faults;
 mod peer_wire;
 mod swap;
+mod swap_releases;
 mod takeover;
 mod two_sites;

@@ -8,7 +8,8 @@
 use e2e::golden::archive::{Archive, Unpacked};
 use e2e::golden::contents::{Contents, connect};
 use e2e::golden::expected::list;
-use e2e::golden::{etcd_3_4, oxetcd};
+use e2e::golden::fill::fill;
+use e2e::golden::oxetcd;
 use e2e::{Member, reference_is_under_test, runtime, server_under_test};
 use harness::{Run, run};
 use proto::etcdserverpb::HashKvRequest;
@@ -234,8 +235,9 @@ fn restored(folder: &str, version: &'static str) {
 #[test]
 #[ignore = "long run"]
 fn opens_a_3_4_directory() {
-    let mut old = Member::started("old", etcd_3_4::program(), &["--snapshot-count=20"]);
-    let expected = runtime().block_on(etcd_3_4::fill(&old));
+    let program = harness::GoRelease::V3_4.etcd().unwrap();
+    let mut old = Member::started("old", program, &["--snapshot-count=20"]);
+    let expected = runtime().block_on(fill(&old.endpoint()));
     assert!(expected.keys.len() > 10 && expected.leases.len() == 2 && expected.users.len() == 2);
     for _ in 0..2 {
         old.terminate();
