@@ -8,7 +8,7 @@ fullnameOverride: ""
 confirmFullname: ""
 
 image:
-  # No image is published. Build it with `cargo xtask dist`, and push it to your registry.
+  # Set this to a release's image, or to one that you have pushed.
   repository: oxetcd
   # Defaults to the chart's appVersion.
   tag: ""

@@ -55,10 +55,10 @@ impl Architecture {
         (self.cpu != std::env::consts::ARCH).then(|| format!("qemu-{}", self.cpu))
     }
 
-    /// The name of the architecture's `strip`.
+    /// The architecture's name for a program of binutils, such as `strip`.
     #[must_use]
-    pub fn strip(self) -> String {
-        self.emulator().map_or("strip".to_owned(), |_| format!("{}-linux-gnu-strip", self.cpu))
+    pub fn binutil(self, name: &str) -> String {
+        self.emulator().map_or(name.to_owned(), |_| format!("{}-linux-gnu-{name}", self.cpu))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{PROGRAMS, VERSION, files, glibc};
 use crate::workspace;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use harness::Platform;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,7 +18,12 @@ const FILES: [(&str, &str); 5] = [
 ];
 
 /// Makes the package in `staging` from the programs in `binaries`, and returns its path.
-pub fn build(binaries: &Path, staging: &Path, platform: &Platform) -> Result<PathBuf> {
+pub fn build(
+    binaries: &Path,
+    notices: &Path,
+    staging: &Path,
+    platform: &Platform,
+) -> Result<PathBuf> {
     let architecture = platform.architecture.name;
     let tree = staging.join("deb");
     for program in PROGRAMS {
@@ -28,7 +33,9 @@ pub fn build(binaries: &Path, staging: &Path, platform: &Platform) -> Result<Pat
         files::copy(&workspace::root().join("packaging").join(source), &tree.join(path))?;
     }
     write_completions(binaries, platform, &tree.join("usr/share"))?;
-    files::copy_manual(&tree.join("usr/share/doc/oxetcd"))?;
+    let documents = tree.join("usr/share/doc/oxetcd");
+    files::copy_manual(&documents)?;
+    files::copy(notices, &documents)?;
     let version = version();
     fill_control(&tree, &version, platform)?;
     files::normalize_modes(&tree)?;
@@ -71,7 +78,7 @@ fn fill_control(tree: &Path, version: &str, platform: &Platform) -> Result<()> {
         ("@ETCD_VERSION@", &etcd_version),
     ];
     let path = tree.join("DEBIAN/control");
-    let template = std::fs::read_to_string(&path).context("read the control file")?;
+    let template = files::read(&path)?;
     let control = values.iter().fold(template, |text, (name, value)| text.replace(name, value));
     files::write(&path, &control)
 }

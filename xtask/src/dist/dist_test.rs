@@ -2,6 +2,10 @@
 
 use super::files::{output_of, write};
 use super::*;
+use harness::{Background, Port, Tool, poll};
+use serde_json::{Value, json};
+use std::net::TcpStream;
+use std::process::Stdio;
 
 const PRINTS_ITS_ARGUMENTS: &str = "#include <stdio.h>
 #include <string.h>
@@ -31,12 +35,12 @@ fn packages_have_the_paths_of_go_etcd() {
     let folder = unpacked();
     let run = |script: &str| shell(folder.path(), script);
     let architecture = Architecture::of(&folder.path().join("etcd")).unwrap().name;
-    write_checksums(&folder.path().join("out")).unwrap();
-    assert_eq!(run("cd out; sha256sum -c SHA256SUMS").lines().count(), 3);
+    checksums::write(&folder.path().join("out")).unwrap();
+    assert_eq!(run("cd out; sha256sum -c SHA256SUMS").lines().count(), 4);
     assert_eq!(run("ls tar"), format!("oxetcd-v{VERSION}-linux-{architecture}\n"));
     let top = "ARCHITECTURE.md CHANGELOG.md CONTRIBUTING.md Documentation LICENSE \
-               README-etcdctl.md README-etcdutl.md README.md SECURITY.md docs etcd etcdctl \
-               etcdutl monitoring\n";
+               README-etcdctl.md README-etcdutl.md README.md RUST-NOTICES.html SECURITY.md \
+               THIRD-PARTY-NOTICES.txt docs etcd etcdctl etcdutl monitoring oxetcd.cdx.json\n";
     assert_eq!(run("cd tar/*; echo *"), top);
     assert_eq!(run("find tar -xtype l"), "", "dangling links");
 
@@ -115,14 +119,96 @@ fn a_missing_program_is_named_and_leaves_no_package() {
 }
 
 #[test]
-fn the_chart_and_the_changelog_name_this_version() {
-    let read = |path: &str| std::fs::read_to_string(workspace::root().join(path)).unwrap();
-    let chart = read("packaging/helm/oxetcd/Chart.yaml");
-    assert!(
-        chart.contains(&format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n")),
-        "{chart}"
-    );
-    assert!(read("CHANGELOG.md").contains(&format!("\n## {VERSION}\n")));
+#[ignore = "needs Debian's tools and Syft"]
+fn every_package_has_notices_and_components_that_a_scanner_finds() {
+    let folder = unpacked();
+    let run = |script: &str| shell(folder.path(), script);
+    let archive = run("ls out/*.oci.tar");
+    image::unpack(&folder.path().join(archive.trim()), folder.path()).unwrap();
+    for documents in ["tar/*", "deb/usr/share/doc/oxetcd", "root/usr/share/doc/oxetcd"] {
+        run(&format!("cmp out/*.cdx.json {documents}/oxetcd.cdx.json"));
+        run(&format!("ls {documents}/LICENSE {documents}/RUST-NOTICES.html"));
+        let notices = run(&format!("cat {documents}/THIRD-PARTY-NOTICES.txt"));
+        for expected in ["Tokio Contributors", ": aws-lc/LICENSE\n", ": NOTICE.txt\n"] {
+            assert!(notices.contains(expected), "{documents} lacks {expected}");
+        }
+    }
+
+    harness::conda_package("syft=1", &folder.path().join("syft")).unwrap();
+    let syft = |arguments: &str| {
+        run(&format!("SYFT_CHECK_FOR_APP_UPDATE=false syft/bin/syft --output=purls {arguments}"))
+    };
+    let listed = syft("convert out/*.cdx.json");
+    assert!(listed.contains("pkg:cargo/rustls@"), "{listed}");
+    for absent in ["raft", "serde_derive", "loona-hpack"] {
+        assert!(!listed.contains(&format!("/{absent}@")), "{absent}");
+    }
+
+    let in_image = syft(&format!("scan oci-archive:{archive}"));
+    for found in [&syft("scan dir:tar"), &syft("scan dir:deb"), &in_image] {
+        assert_eq!(listed.lines().find(|url| !found.contains(url)), None);
+    }
+    for name in ["libc6", "libgcc-s1", "ca-certificates"] {
+        assert!(in_image.contains(&format!("pkg:deb/debian/{name}@")), "{in_image}");
+    }
+}
+
+fn start_registry(folder: &Path, address: &str) -> Background {
+    let config = json!({
+        "version": "0.1",
+        "storage": {"filesystem": {"rootdirectory": folder.join("registry")}},
+        "http": {"addr": address},
+    });
+    write(&folder.join("registry.yaml"), &config.to_string()).unwrap();
+    let mut command = Tool::find("docker-registry", "docker-registry").unwrap().command(None);
+    command.args(["serve", "registry.yaml"]).current_dir(folder);
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    let registry = Background(command.spawn().unwrap());
+    poll::until("the registry listens", || TcpStream::connect(address));
+    registry
+}
+
+#[test]
+#[ignore = "needs Debian's tools, a registry, skopeo and Helm"]
+fn the_pushed_chart_names_one_image_for_both_architectures() {
+    let folder = unpacked();
+    let run = |script: &str| shell(folder.path(), script);
+    let packages = folder.path().join("out");
+    // One archive stands in for both, so that the test needs no cross compiler.
+    run("mv out/*.oci.tar image.tar");
+    for Architecture { name, .. } in Architecture::ALL {
+        run(&format!("cp image.tar out/oxetcd-v{VERSION}-linux-{name}.oci.tar"));
+    }
+    checksums::write(&packages).unwrap();
+    let port = Port::take().unwrap();
+    let address = format!("127.0.0.1:{}", port.number());
+    let _registry = start_registry(folder.path(), &address);
+
+    let repository = push::Repository::parse(&format!("{address}/Owner/oxetcd")).unwrap();
+    let digest = push::push(&packages, &repository).unwrap();
+
+    let image = format!("{address}/owner/oxetcd");
+    let inspect = |reference: &str| {
+        let mut skopeo = Tool::find("skopeo", "skopeo").unwrap().command(None);
+        skopeo.args(["inspect", "--raw", "--tls-verify=false"]);
+        let text = output_of(skopeo.arg(format!("docker://{image}{reference}"))).unwrap();
+        serde_json::from_str::<Value>(&text).unwrap()
+    };
+    let index = inspect(&format!(":{VERSION}"));
+    assert_eq!(index, inspect(&format!("@{digest}")));
+    assert_eq!(index["manifests"][0]["platform"]["architecture"], "amd64");
+    assert_eq!(index["manifests"][1]["platform"]["architecture"], "arm64");
+
+    let chart = inspect(&format!("/charts/oxetcd:{VERSION}"));
+    let hash = chart["layers"][0]["digest"].as_str().unwrap().trim_start_matches("sha256:");
+    run(&format!("grep -Fx '{hash}  {}' out/SHA256SUMS", chart_file()));
+    let values = run("tar -xzOf out/*.tgz oxetcd/values.yaml");
+    assert!(values.contains(&format!("image:\n  repository: \"{image}\"\n")), "{values}");
+
+    // A changed file must not get a new checksum.
+    run("truncate --size=1 out/*.deb");
+    let error = push::push(&packages, &repository).unwrap_err();
+    assert!(error.to_string().contains("SHA256SUMS"), "{error}");
 }
 
 #[test]

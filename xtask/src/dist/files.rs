@@ -2,7 +2,7 @@
 
 use crate::workspace;
 use anyhow::{Context, Result, ensure};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Runs a command and returns its standard output.
@@ -19,6 +19,21 @@ pub fn create_dir(path: &Path) -> Result<()> {
     std::fs::create_dir_all(path).with_context(|| format!("create {}", path.display()))
 }
 
+/// The paths in a directory, sorted.
+pub fn list(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(folder).with_context(|| format!("list {}", folder.display()))? {
+        paths.push(entry?.path());
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+/// Reads a text file.
+pub fn read(path: &Path) -> Result<String> {
+    std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
+}
+
 /// Writes a file, creating its directory.
 pub fn write(path: &Path, text: &str) -> Result<()> {
     create_dir(path.parent().unwrap_or(path))?;
@@ -31,17 +46,10 @@ pub fn copy(from: &Path, to: &Path) -> Result<()> {
     output_of(Command::new("cp").arg("-RT").arg(from).arg(to)).map(drop)
 }
 
-/// Copies the manual and the license into `folder`, keeping the links between the pages valid.
+/// Copies the manual into `folder`, keeping the links between the pages valid.
 pub fn copy_manual(folder: &Path) -> Result<()> {
-    let names = [
-        "README.md",
-        "ARCHITECTURE.md",
-        "CHANGELOG.md",
-        "CONTRIBUTING.md",
-        "SECURITY.md",
-        "LICENSE",
-        "docs",
-    ];
+    let names =
+        ["README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "docs"];
     names.iter().try_for_each(|name| copy(&workspace::root().join(name), &folder.join(name)))
 }
 

@@ -3,14 +3,20 @@
 //!
 //! Each is staged as a directory tree and then archived by `tar` or `dpkg-deb`. The files that are
 //! not generated come from `packaging/`. The image is made by [`harness::image`], because the
-//! tests also run it.
+//! tests also run it. [`notes`] and [`push`] are the release workflow's other steps.
 
+mod checksums;
+mod components;
+mod crates;
 mod deb;
 #[cfg(test)]
 mod dist_test;
 pub mod files;
 mod glibc;
+pub mod notes;
+mod notices;
 mod pgo;
+pub mod push;
 mod tarball;
 
 use crate::{release, workspace};
@@ -21,13 +27,16 @@ use std::process::Command;
 
 const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
+/// The Helm chart's folder in the workspace.
+const CHART: &str = "packaging/helm/oxetcd";
+
 /// oxetcd's own version, which all crates of the workspace share.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Writes the packages of the named architectures, by default all, and their checksums to
 /// `target/dist`. With `OXETCD_BIN`, it packages the programs there instead of building any.
 pub fn run(names: &[&str]) -> Result<()> {
-    let output = workspace::root().join("target/dist");
+    let output = output_folder();
     let folders = if let Some(folder) = release::prebuilt() {
         ensure!(names.is_empty(), "the programs in OXETCD_BIN decide the architecture");
         vec![folder]
@@ -41,8 +50,17 @@ pub fn run(names: &[&str]) -> Result<()> {
             println!("{}", package.display());
         }
     }
-    println!("{}", write_checksums(&output)?.display());
+    println!("{}", checksums::write(&output)?.display());
     Ok(())
+}
+
+fn output_folder() -> PathBuf {
+    workspace::root().join("target/dist")
+}
+
+/// The name that Helm gives the packaged chart.
+fn chart_file() -> String {
+    format!("oxetcd-{VERSION}.tgz")
 }
 
 fn select(names: &[&str]) -> Result<Vec<Architecture>> {
@@ -60,7 +78,7 @@ fn check_tools(architecture: Architecture) -> Result<()> {
         None => vec![pgo::profdata()?.display().to_string(), "fincore".into(), "openssl".into()],
         Some(emulator) => vec![emulator],
     };
-    for tool in tools.chain([architecture.strip()]).chain(others) {
+    for tool in tools.chain([architecture.binutil("strip")]).chain(others) {
         let argument = if tool == "openssl" { "version" } else { "--version" };
         files::output_of(Command::new(&tool).arg(argument)).with_context(|| {
             format!("the {} packages need {tool}; see docs/install.md", architecture.name)
@@ -81,30 +99,35 @@ fn build(architecture: Architecture) -> Result<PathBuf> {
     Ok(binaries)
 }
 
-/// Lists this version's packages in `SHA256SUMS`, also those of an earlier run.
-fn write_checksums(output: &Path) -> Result<PathBuf> {
-    let script = format!("sha256sum oxetcd-v{VERSION}-linux-* oxetcd_{}_*", deb::version());
-    let sums = files::output_of(Command::new("sh").args(["-c", &script]).current_dir(output))?;
-    let path = output.join("SHA256SUMS");
-    files::write(&path, &sums)?;
-    Ok(path)
-}
+/// Packages the programs in `binaries`. Returns the paths of the packages and the component list.
+fn package(binaries: &Path, output: &Path) -> Result<[PathBuf; 4]> {
+    let folder = Folder::new("dist")?;
+    let staging = folder.path();
+    let platform = Platform::of(binaries, staging)?;
+    let architecture = platform.architecture;
+    let crates = crates::linked(architecture)?;
 
-/// Packages the programs in `binaries`, and returns the paths of the packages.
-fn package(binaries: &Path, output: &Path) -> Result<[PathBuf; 3]> {
-    let staging = Folder::new("dist")?;
-    let platform = Platform::of(binaries, staging.path())?;
-    let stripped = staging.path();
+    let stripped = staging;
     for program in PROGRAMS {
         // Symbols stay, for backtraces and profiles.
-        let mut strip = Command::new(platform.architecture.strip());
+        let mut strip = Command::new(architecture.binutil("strip"));
         strip.args(["--strip-debug", "-o"]).arg(stripped.join(program));
         files::output_of(strip.arg(binaries.join(program)))?;
+        components::embed(&crates, &stripped.join(program), architecture)?;
     }
+
+    let list = staging.join(format!("oxetcd-v{VERSION}-linux-{}.cdx.json", architecture.name));
+    files::write(&list, &components::cyclonedx(&crates))?;
+    // The other packages copy the image's documents.
+    let notices = image::documents(staging);
+    notices::write(&crates, &notices)?;
+    files::copy(&list, &notices.join("oxetcd.cdx.json"))?;
+
     let packages = [
-        tarball::build(stripped, staging.path(), platform.architecture.name)?,
-        deb::build(stripped, staging.path(), &platform)?,
-        image::build(stripped, staging.path())?,
+        tarball::build(stripped, &notices, staging, architecture.name)?,
+        deb::build(stripped, &notices, staging, &platform)?,
+        image::build(stripped, staging)?,
+        list,
     ];
     // Moved only now, so that a failure leaves no partial package in `output`.
     let published = packages.clone().map(|path| output.join(path.file_name().unwrap_or_default()));

@@ -14,13 +14,19 @@ const LINKS: [(&str, &str); 3] = [
 ];
 
 /// Makes the tarball in `staging` from the programs in `binaries`, and returns its path.
-pub fn build(binaries: &Path, staging: &Path, architecture: &str) -> Result<PathBuf> {
+pub fn build(
+    binaries: &Path,
+    notices: &Path,
+    staging: &Path,
+    architecture: &str,
+) -> Result<PathBuf> {
     let name = format!("oxetcd-v{VERSION}-linux-{architecture}");
     let tree = staging.join(&name);
     for program in PROGRAMS {
         files::copy(&binaries.join(program), &tree.join(program))?;
     }
     files::copy_manual(&tree)?;
+    files::copy(notices, &tree)?;
     let monitoring = workspace::root().join("packaging/helm/oxetcd/monitoring");
     files::copy(&monitoring, &tree.join("monitoring"))?;
     for (link, target) in LINKS {

@@ -1,0 +1,10 @@
+# The workflows pin their actions by commit, so they get no update by themselves.
+version: 2
+updates:
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: monthly
+    groups:
+      actions:
+        patterns: ["*"]
