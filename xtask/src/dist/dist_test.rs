@@ -134,9 +134,9 @@ fn every_package_has_notices_and_components_that_a_scanner_finds() {
         }
     }
 
-    harness::conda_package("syft=1", &folder.path().join("syft")).unwrap();
+    let program = harness::conda_program("syft=1.44.0", "syft").unwrap();
     let syft = |arguments: &str| {
-        run(&format!("SYFT_CHECK_FOR_APP_UPDATE=false syft/bin/syft --output=purls {arguments}"))
+        run(&format!("SYFT_CHECK_FOR_APP_UPDATE=false {program:?} --output=purls {arguments}"))
     };
     let listed = syft("convert out/*.cdx.json");
     assert!(listed.contains("pkg:cargo/rustls@"), "{listed}");

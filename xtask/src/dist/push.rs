@@ -53,8 +53,8 @@ pub fn push(packages: &Path, repository: &Repository) -> Result<String> {
     checksums::verify(packages)?;
 
     let staging = Folder::new("push")?;
-    harness::conda_package("kubernetes-helm=4", &staging.path().join("helm"))?;
-    let helm = || Command::new(staging.path().join("helm/bin/helm"));
+    let program = harness::conda_program("kubernetes-helm=4.2.0", "helm")?;
+    let helm = || Command::new(&program);
     let chart = staging.path().join("chart");
     stage_chart(&chart, repository)?;
     files::output_of(helm().arg("package").arg(chart).arg("--destination").arg(packages))?;
