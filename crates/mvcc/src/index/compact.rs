@@ -54,7 +54,7 @@ pub(super) fn compact(
     }
     if let Node::Leaf(leaf) = &*child.node {
         *leaves_max -= 1;
-        let leaf = leaf_builder::build_smaller(surviving(leaf, at, removed));
+        let leaf = surviving(leaf, at, removed);
         child.summary = leaf.summary();
         replace(&mut child.node, Node::Leaf(leaf));
         return true;
@@ -70,15 +70,17 @@ pub(super) fn compact(
     true
 }
 
-/// The rows of a leaf that survive a compaction.
-fn surviving<'a>(leaf: &'a Leaf, at: i64, removed: &mut Removed) -> Vec<Item<'a>> {
+/// The part of a leaf that survives a compaction.
+fn surviving(leaf: &Leaf, at: i64, removed: &mut Removed) -> Leaf {
     let mut items = Vec::new();
+    let mut histories = Vec::new();
     let mut unchanged = 0;
     for slot in 0..leaf.len() {
         let Row { head, history } = leaf.row(slot);
         let compactable_at =
             history.map_or_else(|| head.compactable_at(None), |history| history.compactable_at());
         if compactable_at > at {
+            histories.extend(history.cloned());
             continue;
         }
         items.push(Item::Rows(leaf, unchanged..slot));
@@ -86,19 +88,20 @@ fn surviving<'a>(leaf: &'a Leaf, at: i64, removed: &mut Removed) -> Vec<Item<'a>
         removed.histories.extend(history.cloned());
         if head.revision.main > at {
             let history = history.and_then(|history| history.compact(at)).map(Arc::new);
-            items.push(Item::Row { key: leaf.key(slot), head, history });
+            items.push(Item::Row { key: leaf.key(slot), head, has_history: history.is_some() });
+            histories.extend(history);
             continue;
         }
         let is_kept = head.is_live() || head.revision.main == at;
         env::planted!("compaction-takes-tombstone", is_kept = head.is_live());
         if is_kept {
-            items.push(Item::Row { key: leaf.key(slot), head, history: None });
+            items.push(Item::Row { key: leaf.key(slot), head, has_history: false });
         } else {
             removed.tombstones.push(head.revision);
         }
     }
     items.push(Item::Rows(leaf, unchanged..leaf.len()));
-    items
+    leaf_builder::build_smaller(items, histories)
 }
 
 /// Removes empty children, and joins small neighbours if one of them has changed.
@@ -137,7 +140,9 @@ fn joined<'s>(left: &Child, right: &Child, separator: impl FnOnce() -> &'s [u8])
                 return None;
             }
             let rows = |leaf| Item::Rows(leaf, 0..leaf.len());
-            let Siblings { first, others } = leaf_builder::build(vec![rows(left), rows(right)]);
+            let histories = [&left.histories[..], &right.histories].concat();
+            let Siblings { first, others } =
+                leaf_builder::build(vec![rows(left), rows(right)], histories);
             if !others.is_empty() {
                 return None;
             }

@@ -79,10 +79,12 @@ fn check(child: &Child, root: Root, keys: &mut Vec<Vec<u8>>) -> usize {
 
 fn check_leaf(leaf: &Leaf) {
     assert!(leaf.len() <= KEYS_MAX, "{} keys in a leaf", leaf.len());
-    let rebuilt = leaf_builder::build_smaller(vec![leaf_builder::Item::Rows(leaf, 0..leaf.len())]);
+    let rows = vec![leaf_builder::Item::Rows(leaf, 0..leaf.len())];
+    let rebuilt = leaf_builder::build_smaller(rows, leaf.histories.clone());
     assert_eq!(rebuilt.prefix_len, leaf.prefix_len, "the prefix is not the longest");
     let with_history = (0..leaf.len()).filter(|&slot| leaf.row(slot).history.is_some());
-    assert!(with_history.eq(leaf.histories.iter().map(|(slot, _)| *slot as usize)));
+    assert_eq!(with_history.map(|slot| 1 << slot).sum::<u64>(), leaf.history_slots);
+    assert_eq!(leaf.histories.len(), leaf.history_slots.count_ones() as usize);
     for slot in 0..leaf.len() {
         check_row(leaf, slot);
     }

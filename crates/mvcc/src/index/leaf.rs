@@ -9,7 +9,7 @@
 //! overwritten.
 //!
 //! Invariants: keys ascend; the prefix is the longest common prefix of all keys; a leaf is
-//! immutable.
+//! immutable until it is replaced.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use super::entry::{Entry, unpack_varint};
 use super::history::History;
 use super::summary::Summary;
 
-/// The maximum number of keys in a leaf.
-pub(super) const KEYS_MAX: usize = 64;
+/// The maximum number of keys in a leaf. Each has a bit in [`Leaf::history_slots`].
+pub(super) const KEYS_MAX: usize = u64::BITS as usize;
 /// The maximum size of a block in bytes, unless it has only one key.
 pub(super) const BYTES_MAX: usize = 4096;
 
@@ -33,7 +33,10 @@ pub(super) struct Leaf {
     pub(super) block: Box<[u8]>,
     pub(super) count: u32,
     pub(super) prefix_len: u32,
-    pub(super) histories: Box<[(u32, Arc<History>)]>,
+    /// Bit `n` is set if the key in slot `n` has a history.
+    pub(super) history_slots: u64,
+    /// One history for each of those bits.
+    pub(super) histories: Vec<Arc<History>>,
 }
 
 /// A key's current entry and history in a leaf.
@@ -96,7 +99,7 @@ impl Leaf {
     }
 
     /// A key's current entry, and whether the key has a history.
-    fn head(&self, slot: usize) -> (Entry, bool) {
+    pub(super) fn head(&self, slot: usize) -> (Entry, bool) {
         let (_, mut rest) = self.split_row(slot);
         let main = unpack_varint(&mut rest) as i64;
         Entry::unpack(main, &mut rest)
@@ -129,16 +132,17 @@ impl Leaf {
     }
 
     fn history(&self, slot: usize) -> &Arc<History> {
-        let of = |(slot, _): &(u32, Arc<History>)| *slot as usize;
-        let at = self.histories.binary_search_by_key(&slot, of);
-        &self.histories[at.expect("a row with the history bit has a history")].1
+        &self.histories[self.histories_before(slot)]
     }
 
-    /// The histories of the keys in `slots`.
-    pub(super) fn histories_of(&self, slots: &std::ops::Range<usize>) -> &[(u32, Arc<History>)] {
-        let before =
-            |end: usize| self.histories.partition_point(|(slot, _)| (*slot as usize) < end);
-        &self.histories[before(slots.start)..before(slots.end)]
+    /// The number of keys before a slot that have a history.
+    pub(super) const fn histories_before(&self, slot: usize) -> usize {
+        self.history_slots_before(slot).count_ones() as usize
+    }
+
+    /// The bits of [`history_slots`](Self::history_slots) below a slot, which may be `len()`.
+    pub(super) const fn history_slots_before(&self, slot: usize) -> u64 {
+        self.history_slots & !u64::MAX.unbounded_shl(slot as u32)
     }
 
     /// The slot of a key, or the slot at which it would be inserted.
@@ -176,7 +180,7 @@ impl Leaf {
 
     /// The heap memory used by the leaf, excluding the node's own allocation, in bytes.
     pub(super) fn heap_bytes(&self) -> usize {
-        let histories: usize = self.histories.iter().map(|(_, history)| history.heap_bytes()).sum();
-        self.block.len() + size_of_val(&*self.histories) + histories
+        let histories: usize = self.histories.iter().map(|history| history.heap_bytes()).sum();
+        self.block.len() + self.histories.capacity() * size_of::<Arc<History>>() + histories
     }
 }

@@ -1,6 +1,8 @@
 //! Builds new leaves from rows of old leaves and changed rows.
 //!
 //! Rows are copied verbatim if the leaf's prefix stays the same, and re-encoded only if it changes.
+//! The histories of all rows are passed as one list, in key order, so that a write can move them
+//! into the new leaf without touching their reference counts.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +20,7 @@ pub(super) enum Item<'a> {
     /// Consecutive unchanged rows of an existing leaf. The range may be empty.
     Rows(&'a Leaf, Range<usize>),
     /// A new row, or one that replaces an old one.
-    Row { key: Key<'a>, head: Entry, history: Option<Arc<History>> },
+    Row { key: Key<'a>, head: Entry, has_history: bool },
 }
 
 /// The approximate size of a new row without its key, in bytes.
@@ -33,14 +35,6 @@ impl<'a> Item<'a> {
         match self {
             Self::Rows(_, slots) => slots.len(),
             Self::Row { .. } => 1,
-        }
-    }
-
-    /// The number of rows that have a history.
-    fn histories(&self) -> usize {
-        match self {
-            Self::Rows(leaf, slots) => leaf.histories_of(slots).len(),
-            Self::Row { history, .. } => usize::from(history.is_some()),
         }
     }
 
@@ -73,18 +67,26 @@ impl<'a> Item<'a> {
 }
 
 /// Builds one leaf from the rows, or several if they do not fit into one.
-pub(super) fn build(items: Vec<Item<'_>>) -> Siblings<Leaf> {
+pub(super) fn build(items: Vec<Item<'_>>, histories: Vec<Arc<History>>) -> Siblings<Leaf> {
     let items = without_empty(items);
     let prefix_len = prefix_len(&items);
     let keys: usize = items.iter().map(Item::len).sum();
-    let bytes: usize = items.iter().map(|item| item.bytes(prefix_len)).sum();
+    let bytes = bytes_of(&items, prefix_len);
     if keys <= 1 || keys <= KEYS_MAX && bytes <= BYTES_MAX {
-        return Siblings { first: leaf_of(&items, prefix_len), others: Vec::new() };
+        let first = Leaf { histories, ..leaf_of(&items, prefix_len, bytes) };
+        return Siblings { first, others: Vec::new() };
     }
+
     env::cover!("index: a leaf is split");
     let rows = single_rows(items, keys);
     let mut pieces = pieces(&rows, prefix_len).into_iter();
-    let leaf = |rows: &[Item<'_>]| leaf_of(rows, self::prefix_len(rows));
+    let mut histories = histories.into_iter();
+    let mut leaf = |rows: &[Item<'_>]| {
+        let prefix_len = self::prefix_len(rows);
+        let leaf = leaf_of(rows, prefix_len, bytes_of(rows, prefix_len));
+        let count = leaf.histories_before(leaf.len());
+        Leaf { histories: histories.by_ref().take(count).collect(), ..leaf }
+    };
     let first = leaf(&rows[pieces.next().expect("there are rows")]);
     let others = pieces.map(|piece| {
         let separator = separator(rows[piece.start - 1].last_key(), rows[piece.start].first_key());
@@ -94,9 +96,14 @@ pub(super) fn build(items: Vec<Item<'_>>) -> Siblings<Leaf> {
 }
 
 /// Builds one leaf from rows that are a subset of a single existing leaf.
-pub(super) fn build_smaller(items: Vec<Item<'_>>) -> Leaf {
+pub(super) fn build_smaller(items: Vec<Item<'_>>, histories: Vec<Arc<History>>) -> Leaf {
     let items = without_empty(items);
-    leaf_of(&items, prefix_len(&items))
+    let prefix_len = prefix_len(&items);
+    Leaf { histories, ..leaf_of(&items, prefix_len, bytes_of(&items, prefix_len)) }
+}
+
+fn bytes_of(items: &[Item<'_>], prefix_len: usize) -> usize {
+    items.iter().map(|item| item.bytes(prefix_len)).sum()
 }
 
 fn without_empty(mut items: Vec<Item<'_>>) -> Vec<Item<'_>> {
@@ -129,7 +136,7 @@ fn single_rows(items: Vec<Item<'_>>, keys: usize) -> Vec<Item<'_>> {
 
 /// Partitions rows into leaves of about equal size.
 fn pieces(rows: &[Item<'_>], prefix_len: usize) -> Vec<Range<usize>> {
-    let bytes: usize = rows.iter().map(|row| row.bytes(prefix_len)).sum();
+    let bytes = bytes_of(rows, prefix_len);
     let leaves = rows.len().div_ceil(KEYS_MAX).max(bytes.div_ceil(BYTES_MAX));
     let bytes_each = bytes.div_ceil(leaves);
     let mut pieces = Vec::new();
@@ -157,17 +164,17 @@ fn separator(left: Key<'_>, right: Key<'_>) -> Box<[u8]> {
     key.into()
 }
 
-/// Builds a leaf from rows whose longest common prefix has `prefix_len` bytes.
-fn leaf_of(items: &[Item<'_>], prefix_len: usize) -> Leaf {
+/// Builds a leaf, still without its histories, from rows of about `bytes` whose longest common
+/// prefix has `prefix_len` bytes.
+fn leaf_of(items: &[Item<'_>], prefix_len: usize, bytes: usize) -> Leaf {
     let Some(first) = items.first() else { return Leaf::default() };
-    let keys: usize = items.iter().map(Item::len).sum();
-    let bytes: usize = items.iter().map(|item| item.bytes(prefix_len)).sum();
     let mut builder = Builder {
         prefix_len,
         // The sizes of new rows are estimates.
         block: Vec::with_capacity(prefix_len + bytes + ROW_BYTES),
-        offsets: Vec::with_capacity(keys),
-        histories: Vec::with_capacity(items.iter().map(Item::histories).sum()),
+        count: 0,
+        offsets: [[0; OFFSET_BYTES]; KEYS_MAX],
+        history_slots: 0,
     };
     first.first_key().write_range(0..prefix_len, &mut builder.block);
     for item in items {
@@ -180,8 +187,10 @@ struct Builder {
     prefix_len: usize,
     /// The prefix and the rows written so far.
     block: Vec<u8>,
-    offsets: Vec<u32>,
-    histories: Vec<(u32, Arc<History>)>,
+    /// The number of those rows.
+    count: usize,
+    offsets: [[u8; OFFSET_BYTES]; KEYS_MAX],
+    history_slots: u64,
 }
 
 impl Builder {
@@ -191,57 +200,57 @@ impl Builder {
                 self.push_verbatim(leaf, slots);
             }
             Item::Rows(leaf, slots) => {
-                self.push_histories(leaf, slots);
+                self.push_history_slots(leaf, slots);
                 for slot in slots.clone() {
                     let (_, rest) = leaf.split_row(slot);
                     self.begin_row(leaf.key(slot));
                     self.block.extend_from_slice(rest_of_row(leaf, slot, rest));
                 }
             }
-            Item::Row { key, head, history } => {
-                if let Some(history) = history {
-                    self.histories.push((self.offsets.len() as u32, Arc::clone(history)));
-                }
+            Item::Row { key, head, has_history } => {
+                self.history_slots |= u64::from(*has_history) << self.count;
                 self.begin_row(*key);
                 varint::put(&mut self.block, head.revision.main as u64);
-                head.pack(&mut self.block, history.is_some());
+                head.pack(&mut self.block, *has_history);
             }
         }
     }
 
     fn push_verbatim(&mut self, leaf: &Leaf, slots: &Range<usize>) {
-        self.push_histories(leaf, slots);
+        self.push_history_slots(leaf, slots);
         let start = leaf.offset(slots.start);
         let end = leaf.offset(slots.end);
         let to = self.block.len();
         // No offset in the range is above this one, so the sums below are exact.
         let shift = offset_of(to + end - start).wrapping_sub(end as u32);
-        self.offsets.extend(leaf.offsets(slots).map(|offset| offset.wrapping_add(shift)));
+        for (new, old) in self.offsets[self.count..].iter_mut().zip(leaf.offsets(slots)) {
+            *new = old.wrapping_add(shift).to_le_bytes();
+        }
+        self.count += slots.len();
         self.block.extend_from_slice(&leaf.block[start..end]);
     }
 
-    fn push_histories(&mut self, leaf: &Leaf, slots: &Range<usize>) {
-        let to = self.offsets.len();
-        let moved = leaf.histories_of(slots).iter().map(|(slot, history)| {
-            ((*slot as usize - slots.start + to) as u32, Arc::clone(history))
-        });
-        self.histories.extend(moved);
+    fn push_history_slots(&mut self, leaf: &Leaf, slots: &Range<usize>) {
+        let bits = leaf.history_slots_before(slots.end) >> slots.start;
+        self.history_slots |= bits << self.count;
     }
 
     fn begin_row(&mut self, key: Key<'_>) {
-        self.offsets.push(offset_of(self.block.len()));
+        self.offsets[self.count] = offset_of(self.block.len()).to_le_bytes();
+        self.count += 1;
         varint::put(&mut self.block, (key.len() - self.prefix_len) as u64);
         key.write_range(self.prefix_len..key.len(), &mut self.block);
     }
 
     fn finish(self) -> Leaf {
-        let Self { prefix_len, mut block, offsets, histories } = self;
-        block.extend(offsets.iter().flat_map(|offset| offset.to_le_bytes()));
+        let Self { prefix_len, mut block, count, offsets, history_slots } = self;
+        block.extend_from_slice(offsets[..count].as_flattened());
         Leaf {
             block: block.into(),
-            count: offsets.len() as u32,
+            count: count as u32,
             prefix_len: prefix_len as u32,
-            histories: histories.into(),
+            history_slots,
+            histories: Vec::new(),
         }
     }
 }

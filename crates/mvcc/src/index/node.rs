@@ -111,8 +111,9 @@ pub(super) fn apply(
     changes: &[Change<'_>],
     effect: &mut Effect,
 ) -> Others<Child> {
-    if let Node::Leaf(leaf) = &**node {
-        let nodes = leaf_builder::build(merge(leaf, changes, effect));
+    if let Some((leaf, mut histories)) = take_histories(node) {
+        let items = merge(leaf, &mut histories, changes, effect);
+        let nodes = leaf_builder::build(items, histories);
         let (first, others) = nodes.map_others(|leaf| Child::of(Node::Leaf(leaf)));
         replace(node, Node::Leaf(first));
         return others;
@@ -128,6 +129,20 @@ pub(super) fn apply(
     let (first, others) = nodes.map_others(|branch| Child::of(Node::Branch(branch)));
     *branch = first;
     others
+}
+
+/// Returns a leaf that is about to be replaced, and its histories. They are cloned only if a snapshot
+/// shares the leaf. `None` for a branch.
+fn take_histories(node: &mut Arc<Node>) -> Option<(&Leaf, Vec<Arc<History>>)> {
+    if matches!(**node, Node::Branch(_)) {
+        return None;
+    }
+    let moved = match Arc::get_mut(node) {
+        Some(Node::Leaf(leaf)) => Some(std::mem::take(&mut leaf.histories)),
+        _ => None,
+    };
+    let Node::Leaf(leaf) = &**node else { unreachable!("a node is leaf or branch") };
+    Some((leaf, moved.unwrap_or_else(|| leaf.histories.clone())))
 }
 
 /// Applies changes to a branch's children. Returns the new children, with the position of the child
@@ -200,23 +215,43 @@ pub(super) fn split(nodes: Siblings<Child>) -> Siblings<Branch> {
     Siblings { first, others: siblings }
 }
 
-/// Merges changes into a leaf's rows.
-fn merge<'a>(leaf: &'a Leaf, changes: &[Change<'a>], effect: &mut Effect) -> Vec<Item<'a>> {
+/// Merges changes into a leaf's rows, and into the `histories` that were taken from it.
+fn merge<'a>(
+    leaf: &'a Leaf,
+    histories: &mut Vec<Arc<History>>,
+    changes: &[Change<'a>],
+    effect: &mut Effect,
+) -> Vec<Item<'a>> {
     let mut items = Vec::with_capacity(2 * changes.len() + 1);
     let mut slot = 0;
+    let mut added_histories = 0;
     for of_key in changes.chunk_by(|a, b| a.key == b.key) {
         let key = of_key[0].key;
         let position = if slot < leaf.len() { leaf.search(key) } else { Err(slot) };
         let (old, place, next) = match position {
-            Ok(found) => (Some(leaf.row(found)), found, found + 1),
+            Ok(found) => (Some(leaf.head(found)), found, found + 1),
             Err(place) => (None, place, place),
         };
         if slot < place {
             items.push(Item::Rows(leaf, slot..place));
         }
         slot = next;
+
+        let at = leaf.histories_before(place) + added_histories;
+        let had_history = old.is_some_and(|(_, has_history)| has_history);
+        let old = old.map(|(head, _)| Row { head, history: had_history.then(|| &histories[at]) });
         let (head, history) = change(old, of_key, effect);
-        items.push(Item::Row { key: Key { prefix: b"", suffix: key }, head, history });
+        let has_history = history.is_some();
+        items.push(Item::Row { key: Key { prefix: b"", suffix: key }, head, has_history });
+
+        match history {
+            Some(history) if had_history => histories[at] = history,
+            Some(history) => {
+                histories.insert(at, history);
+                added_histories += 1;
+            }
+            None => {}
+        }
     }
     items.push(Item::Rows(leaf, slot..leaf.len()));
     items
