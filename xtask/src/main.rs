@@ -3,6 +3,7 @@
 mod bench;
 mod compiler;
 mod dist;
+mod evidence;
 mod hunt;
 mod jobs;
 mod layers;
@@ -12,6 +13,8 @@ mod manual;
 mod outcome;
 mod process;
 mod programs;
+mod public_api;
+mod quick;
 mod release;
 mod schedule;
 mod source;
@@ -27,16 +30,20 @@ use std::process::ExitCode;
 
 const USAGE: &str = "Usage: cargo xtask <command>
 
-  test         the quick tier: the core crates, simulator seeds and a cluster of the real programs
+  test         the quick tier: each crate's tests that need no network, root or other program
     --portable with the fallbacks that replace Linux's system calls on macOS
     --landing  the tier of CI: the linters and nearly all tests, with fixed seeds; needs Debian and root
-    --full     adds third-party suites, larger counts and new seeds
+    --full     adds third-party suites, an optimized server, larger counts and new seeds
     PREFIX     after any of these, runs only the tests whose names start so, such as mvcc::index::
   advisories   checks the dependencies against the RustSec database
+  api          compares the promised crates' API with the last release's
   lint-clients runs the linters and type checkers of the test clients in other languages
   seeds N M    runs M simulator seeds, starting at N, in an optimized build
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
   dist         writes tarballs, Debian packages and images to target/dist; name amd64 or arm64 for one
+  push IMAGE   pushes those images as IMAGE:VERSION, and the Helm chart to IMAGE/charts; needs micromamba
+  release-notes [TAG]
+               checks the version of the tag, the chart and the changelog, and prints the release's notes
   manual       builds the manual as a web site in target/manual/book; needs micromamba
   hunt         plants each known bug, or the named ones, and reports how soon it is found
   tidy         checks layers, unused dependencies, module cycles, sizes, headers, calls reserved for `env`, and the manual's links
@@ -58,6 +65,7 @@ fn command(arguments: &[&str]) -> Result<()> {
     match arguments {
         [first, ..] if compiler::is_rustc(first) => compiler::run(arguments),
         ["test", arguments @ ..] => test_command::run(arguments),
+        ["api"] => public_api::compare(),
         ["lint-clients"] => linters::clients(),
         ["advisories"] => linters::advisories(),
         ["seeds", first, count] => {
@@ -68,6 +76,9 @@ fn command(arguments: &[&str]) -> Result<()> {
         }
         ["bench", arguments @ ..] => bench::run(arguments),
         ["dist", architectures @ ..] => dist::run(architectures),
+        ["push", image] => dist::push::run(image),
+        ["release-notes"] => dist::notes::print(None),
+        ["release-notes", tag] => dist::notes::print(Some(tag)),
         ["hunt", bugs @ ..] => hunt::run(bugs),
         ["manual"] => manual::build(),
         ["tidy"] => tidy::run(),

@@ -3,13 +3,14 @@
 //! Prints a line per step, the output of each failed job with the command that repeats it, and
 //! finally `N passed, N failed, N skipped`.
 
+use crate::jobs::Binaries;
 use crate::outcome::{Counts, Outcome};
 use crate::process::{cpu_time, succeed};
-use crate::programs::{self, Build, Warnings};
+use crate::programs::{self, Warnings};
 use crate::schedule::{self, Job, Queue};
-use crate::tier::Tier;
+use crate::tier::{SCENARIOS_VARIABLE, Tier};
 use crate::workspace::cargo;
-use crate::{compiler, jobs, linters, tidy};
+use crate::{compiler, jobs, linters, quick, tidy};
 use anyhow::{Context, Result, bail, ensure};
 use signal_hook::consts::SIGINT;
 use std::fs::File;
@@ -26,11 +27,6 @@ const TIMES_FILE: &str = "test-times.tsv";
 /// arms them, so one build serves all tests.
 const EVERYTHING: [&str; 2] =
     ["--workspace", "--features=etcd/failpoints,backend/failpoints,sim/planted-bugs,oxetcd/server"];
-
-/// The quick tier's targets among the default members. The programs' own tests have other names.
-const QUICK_TARGETS: [&str; 3] = ["--lib", "--test=integration", "--test=smoke"];
-/// Its one target that needs fail points. All others reuse the build of `cargo run`.
-const QUICK_WITH_FAIL_POINTS: [&str; 2] = ["--test=backend", "--features=backend/failpoints"];
 
 struct Run<'a> {
     tier: Tier,
@@ -74,26 +70,13 @@ pub fn run(arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Builds the three programs and the quick tier's tests, with the settings of `cargo run`.
-fn build_quick(features: &[&str]) -> Result<Build> {
-    let mut binaries = cargo(&["build", "--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"]);
-    ensure!(binaries.args(features).status()?.success(), "cargo build failed");
-    // A newer compiler has new warnings, which must not keep a user from running the tests.
-    let build = |targets: &[&str]| {
-        programs::build(cargo(&[&["test"], features, targets].concat()), Warnings::Print)
-    };
-    let mut all = build(&QUICK_TARGETS)?;
-    all.programs.extend(build(&QUICK_WITH_FAIL_POINTS)?.programs);
-    Ok(all)
-}
-
 fn test_everything(arguments: &[&str]) -> Result<Command> {
     let mut command = cargo(&["test"]);
     compiler::wrap(command.args(EVERYTHING).args(arguments))?;
     Ok(command)
 }
 
-/// The checks that cargo runs. Except for the doc tests, they build without the tests' features.
+/// The checks that cargo runs. They build without the tests' features.
 fn cargo_jobs(tier: Tier) -> Result<Vec<Job>> {
     let lint = |arguments: &[&str]| {
         let mut command = cargo(arguments);
@@ -109,12 +92,14 @@ fn cargo_jobs(tier: Tier) -> Result<Vec<Job>> {
             lint(&["doc", "--workspace", "--no-deps", "--lib", "--features=oxetcd/server"]),
         ),
         ("lint::client-alone", lint(&["check", "--package=oxetcd"])),
-        ("doc-tests", test_everything(&["--doc", "--no-fail-fast"])?),
         // With `--package`, the dependencies would get other features and be compiled again.
         ("env::production", cargo(&["test", "--workspace", "--test=production"])),
     ];
     if tier != Tier::Landing {
         commands.push(("lint::simulator-alone", lint(&["check", "--package=sim"])));
+        let mut public_api = Command::new(std::env::current_exe()?);
+        public_api.arg("api");
+        commands.push(("lint::public-api", public_api));
     }
     Ok(commands.into_iter().map(|(name, command)| Job::new(name, Queue::Cargo, command)).collect())
 }
@@ -125,12 +110,28 @@ fn workspace_jobs(tier: Tier, filter: &str) -> Result<Vec<Job>> {
     jobs.retain(|job| job.name.starts_with(filter));
     if !filter.starts_with("lint::") {
         let build = programs::build(test_everything(&[])?, Warnings::Deny)?;
-        // Compiles nothing, but fails if a target of the quick tier is gone.
-        let quick = [&QUICK_TARGETS[1..], &QUICK_WITH_FAIL_POINTS].concat();
-        programs::build(test_everything(&quick)?, Warnings::Deny)?;
-        jobs.extend(jobs::of(&build, tier, filter)?);
+        // Compiles nothing, but fails if this target of the quick tier is gone.
+        programs::build(test_everything(&quick::WITH_FAIL_POINTS)?, Warnings::Deny)?;
+        jobs.extend(jobs::of(&build, &binaries(tier, filter, &build)?, tier, filter)?);
+        if "doc-tests".starts_with(filter) {
+            let mut doc_tests = test_everything(&["--doc", "--no-fail-fast"])?;
+            doc_tests.env("OXETCD_BIN", &build.binaries);
+            jobs.insert(0, Job::new("doc-tests", Queue::Cargo, doc_tests));
+        }
     }
     Ok(jobs)
+}
+
+/// Builds the optimized programs, if the run includes end-to-end tests of the full tier.
+fn binaries(tier: Tier, filter: &str, build: &programs::Build) -> Result<Binaries> {
+    let has_end_to_end = filter.starts_with("e2e") || "e2e".starts_with(filter);
+    if tier == Tier::Landing || !has_end_to_end || std::env::var_os("OXETCD_BIN").is_some() {
+        return Ok(Binaries::Built);
+    }
+    let mut release = cargo(&["build", "--quiet", "--release"]);
+    release.args(["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"]);
+    ensure!(release.status()?.success(), "cargo build --release failed");
+    Ok(Binaries::Optimized(build.binaries.with_file_name("release")))
 }
 
 /// Starts a stopwatch, which returns the elapsed time and the CPU time as text.
@@ -147,14 +148,15 @@ impl Run<'_> {
     /// The command that repeats the jobs or checks with this prefix.
     fn command(&self, name: &str) -> String {
         let flag = if self.is_portable { " --portable" } else { "" };
-        let shared = std::env::var("OXETCD_SHARED").map(|it| format!("OXETCD_SHARED={it:?} "));
-        format!("{}{}{flag} {name}", shared.unwrap_or_default(), self.tier.command())
+        let scenarios = std::env::var(SCENARIOS_VARIABLE);
+        let scenarios = scenarios.map(|folder| format!("{SCENARIOS_VARIABLE}={folder:?} "));
+        format!("{}{}{flag} {name}", scenarios.unwrap_or_default(), self.tier.command())
     }
 
     fn prepare_quick(&mut self) -> Option<Vec<Job>> {
-        let (features, filter) =
-            (self.is_portable.then_some("--features=env/portable"), self.filter);
-        self.step("build", || jobs::of(&build_quick(features.as_slice())?, Tier::Quick, filter))
+        let features = self.is_portable.then_some("--features=env/portable");
+        let filter = self.filter;
+        self.step("build", || quick::jobs(filter, features.as_slice()))
     }
 
     /// The quick tier's tests run among the others, with the larger counts.
@@ -171,6 +173,12 @@ impl Run<'_> {
             self.check("lint::manual", crate::manual::build);
             self.check("lint::test-clients", linters::clients);
             self.step("reference", harness::reference);
+            if !filter.starts_with("lint::") {
+                for release in harness::GoRelease::BUILT {
+                    self.step(&format!("Go etcd {}", release.version()), || release.etcd());
+                }
+            }
+            self.check("lint::go", linters::go_modules);
             jobs.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         });
         self.report("build", jobs, &took())

@@ -1,18 +1,17 @@
 //! The three test tiers: the tests that each runs, and their counts.
 //!
-//! The quick tier builds only some targets. The others build all, and include the `#[ignore]`d
+//! The quick tier builds the default members. The others build all, and include the `#[ignore]`d
 //! tests: those that need root or third-party programs, and long variants of others.
 //!
 //! A test's name is its package and its path, such as `e2e::api::sequences::match_go`. The lists
 //! hold prefixes of such names.
 
 use crate::schedule::Queue;
-use std::path::Path;
 
 /// A level of testing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Tier {
-    /// The core crates and `smoke`, with small counts. Needs only Rust and a C compiler.
+    /// The default members, with small counts. Needs only Rust and a C compiler.
     Quick,
     /// The linters and all tests but [`FULL_ONLY`], with fixed seeds.
     Landing,
@@ -51,6 +50,7 @@ const COUNTS: &[(&str, u64, u64)] = &[
 /// Ignored tests that the landing tier skips: other projects' own suites, and variants with
 /// third-party programs of features that keep another end-to-end test.
 const FULL_ONLY: &[&str] = &[
+    "e2e::cluster::mixed::beside_",
     "e2e::cluster::two_sites::larger_layout",
     "e2e::cluster::network_faults::whole_table",
     "e2e::operations::console::browser::",
@@ -71,7 +71,7 @@ const EXCLUSIVE: &[&str] = &[
     "e2e::cluster::faults::",
     "e2e::cluster::incidents::",
     "e2e::cluster::load::",
-    "e2e::cluster::mixed::",
+    "e2e::cluster::mixed::mixed_clusters_stay_consistent",
     "e2e::cluster::network_faults::whole_table",
     "e2e::operations::console::browser::",
     "e2e::startup::process_limits::",
@@ -93,6 +93,8 @@ pub const LONGEST: &str = "sim::seeds::seeds_pass";
 
 /// etcd-raft's scenarios, which are not in this repository.
 const RAFT_SCENARIOS: &str = "raft::scenarios::";
+/// The variable that names their folder.
+pub const SCENARIOS_VARIABLE: &str = "OXETCD_RAFT_SCENARIOS";
 
 impl Tier {
     /// The full tier, from `OXETCD_SEED` on, or else from a new seed.
@@ -131,7 +133,7 @@ impl Tier {
     /// Whether a job includes its ignored tests.
     pub fn runs_ignored(self, job: &str) -> bool {
         match self {
-            _ if job.starts_with(RAFT_SCENARIOS) => has_raft_scenarios(),
+            _ if job.starts_with(RAFT_SCENARIOS) => std::env::var_os(SCENARIOS_VARIABLE).is_some(),
             Self::Quick => false,
             Self::Landing => prefix(FULL_ONLY, job).is_none(),
             Self::Full { .. } => true,
@@ -162,11 +164,6 @@ pub fn listed() -> Vec<&'static str> {
 
 fn prefix(list: &[&'static str], name: &str) -> Option<&'static str> {
     list.iter().copied().find(|prefix| name.starts_with(prefix))
-}
-
-fn has_raft_scenarios() -> bool {
-    let folder = std::env::var_os("OXETCD_SHARED");
-    folder.is_some_and(|folder| Path::new(&folder).join("raft-scenarios").is_dir())
 }
 
 #[cfg(test)]

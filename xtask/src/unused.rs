@@ -4,6 +4,10 @@ use crate::workspace::{self, DependencyKind, Package};
 use anyhow::Result;
 use std::path::Path;
 
+/// Packages and the dependencies that they have only to enable features.
+const FOR_FEATURES: [(&str, &str); 4] =
+    [("smoke", "backup"), ("smoke", "etcd"), ("smoke", "oxetcd"), ("smoke", "tls")];
+
 /// The unused dependencies of the packages and of the root manifest, one line each.
 pub fn check(packages: &[Package]) -> Result<Vec<String>> {
     let mut violations = Vec::new();
@@ -12,7 +16,8 @@ pub fn check(packages: &[Package]) -> Result<Vec<String>> {
         let library = code(&package.folder, &["src", "generated"])?;
         for dependency in &package.dependencies {
             let code = if dependency.kind == DependencyKind::Normal { &library } else { &all };
-            if !is_named(code, &dependency.name) {
+            let is_for_features = FOR_FEATURES.contains(&(&package.name, &dependency.name));
+            if !is_named(code, &dependency.name) && !is_for_features {
                 violations.push(format!("{}: does not use {}", package.name, dependency.name));
             }
         }

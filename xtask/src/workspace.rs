@@ -15,6 +15,8 @@ pub struct Package {
     pub skips_unit_tests: bool,
     /// The number of integration test programs.
     pub test_programs: usize,
+    /// Cargo's flag for each target that has tests and needs no feature, such as `--lib`.
+    pub test_targets: Vec<String>,
 }
 
 /// A dependency of a crate.
@@ -67,6 +69,21 @@ fn package(value: &Value) -> Package {
         dependencies: dependencies.map(dependency).collect(),
         skips_unit_tests: targets("lib").any(|library| library["test"] == false),
         test_programs: targets("test").count(),
+        test_targets: ["lib", "bin", "test"]
+            .into_iter()
+            .flat_map(targets)
+            .filter_map(test_flag)
+            .collect(),
+    }
+}
+
+fn test_flag(target: &Value) -> Option<String> {
+    if target["test"] != true || !target["required-features"].is_null() {
+        return None;
+    }
+    match target["kind"][0].as_str()? {
+        "lib" => Some("--lib".to_owned()),
+        kind => Some(format!("--{kind}={}", target["name"].as_str()?)),
     }
 }
 

@@ -165,7 +165,7 @@ impl Client {
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let (programs, network) = (vec![harness::reference()?.program("etcd")], harness::Network::Loopback);
+    /// # let (programs, network) = (vec![harness::oxetcd()?.join("etcd")], harness::Network::Loopback);
     /// # let cluster = harness::Cluster::started(&harness::ClusterOptions { programs, network, arguments: vec![] })?;
     /// # let client = client::Client::connect(cluster.endpoints()).await?;
     /// let app = client.with_namespace("app/");

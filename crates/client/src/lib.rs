@@ -3,7 +3,7 @@
 //!
 //! ```
 //! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let (programs, network) = (vec![harness::reference()?.program("etcd")], harness::Network::Loopback);
+//! # let (programs, network) = (vec![harness::oxetcd()?.join("etcd")], harness::Network::Loopback);
 //! # let cluster = harness::Cluster::started(&harness::ClusterOptions { programs, network, arguments: vec![] })?;
 //! # let endpoints = cluster.endpoints();
 //! use client::{Client, Compare, Keys, Put, StreamExt};

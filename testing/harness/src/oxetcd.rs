@@ -2,9 +2,15 @@
 
 use crate::folder::{target_folder, workspace_folder};
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
+
+/// The variable for the folder of the programs under test.
+const BIN: &str = "OXETCD_BIN";
+/// The same for a build with fail points and examples, which a release lacks.
+const FAULTY_BIN: &str = "OXETCD_FAULTY_BIN";
 
 static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
 static FAULTY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
@@ -24,13 +30,13 @@ pub fn oxetcd() -> Result<PathBuf> {
 }
 
 /// The path of `etcd-on-faulty-disk` from `crates/etcd/examples`, an oxetcd server whose disk fails
-/// on command. It is taken from `$OXETCD_BIN/examples` if it is there, and built otherwise.
+/// on command. It is taken from `$OXETCD_FAULTY_BIN/examples` if it is there, and built otherwise.
 ///
 /// # Errors
 /// If the build fails.
 pub fn oxetcd_on_faulty_disk() -> Result<PathBuf> {
     const NAME: &str = "etcd-on-faulty-disk";
-    let program = prebuilt_folder().map(|folder| folder.join("examples").join(NAME));
+    let program = prebuilt_folder(FAULTY_BIN).map(|folder| folder.join("examples").join(NAME));
     if let Some(program) = program.filter(|program| program.is_file()) {
         return Ok(program);
     }
@@ -44,7 +50,7 @@ pub fn oxetcd_on_faulty_disk() -> Result<PathBuf> {
     }
 }
 
-/// The path of oxetcd's `etcd` with fail points. If `OXETCD_BIN` is set, it must name such a build.
+/// The path of oxetcd's `etcd` with fail points. `OXETCD_FAULTY_BIN` may name such a build.
 /// Otherwise a release build is made in a separate target directory, so that it overwrites no other
 /// build.
 ///
@@ -52,7 +58,7 @@ pub fn oxetcd_on_faulty_disk() -> Result<PathBuf> {
 /// If the build fails.
 pub fn oxetcd_with_fail_points() -> Result<PathBuf> {
     let built = WITH_FAIL_POINTS.get_or_init(|| {
-        let folder = match prebuilt() {
+        let folder = match prebuilt(FAULTY_BIN) {
             Some(folder) => folder,
             None => {
                 let target = target_folder().join("failpoints");
@@ -69,22 +75,22 @@ pub fn oxetcd_with_fail_points() -> Result<PathBuf> {
 }
 
 fn build() -> Result<PathBuf> {
-    prebuilt()
+    prebuilt(BIN)
         .unwrap_or_else(|| cargo_build(&["--bin", "etcd", "--bin", "etcdctl", "--bin", "etcdutl"]))
 }
 
-/// The directory in `OXETCD_BIN`, if that is set. A relative path starts at the workspace's root,
+/// The directory in `variable`, if that is set. A relative path starts at the workspace's root,
 /// since tests and the servers that they start run in other directories.
-fn prebuilt_folder() -> Option<PathBuf> {
-    Some(workspace_folder().join(std::env::var_os("OXETCD_BIN")?))
+fn prebuilt_folder(variable: &str) -> Option<PathBuf> {
+    Some(workspace_folder().join(std::env::var_os(variable)?))
 }
 
 /// Like [`prebuilt_folder`], but checks that the directory has an `etcd`.
-fn prebuilt() -> Option<Result<PathBuf>> {
-    let folder = prebuilt_folder()?;
+fn prebuilt(variable: &str) -> Option<Result<PathBuf>> {
+    let folder = prebuilt_folder(variable)?;
     Some(match folder.join("etcd").is_file() {
         true => Ok(folder),
-        false => Err(anyhow!("OXETCD_BIN={} has no etcd", folder.display())),
+        false => Err(anyhow!("{variable}={} has no etcd", folder.display())),
     })
 }
 
@@ -93,9 +99,10 @@ fn prebuilt() -> Option<Result<PathBuf>> {
 /// The targets are selected from the whole workspace, so dependencies get the same features as in
 /// `cargo test --workspace` and are not rebuilt.
 fn cargo_build(what: &[&str]) -> Result<PathBuf> {
-    // A test runs from <target>/<profile>/deps.
+    // A test runs from <target>/<profile>/deps, and a doc test from a temporary directory.
     let test = std::env::current_exe().context("find the running test")?;
-    let profile = test.ancestors().nth(2).context("find the folder of the build")?.to_owned();
+    let deps = test.parent().filter(|folder| folder.ends_with("deps"));
+    let profile = deps.and_then(Path::parent).map_or(target_folder().join("debug"), Path::to_owned);
     let mut what = [&["--workspace"], what].concat();
     if profile.ends_with("release") {
         what.push("--release");
@@ -106,6 +113,8 @@ fn cargo_build(what: &[&str]) -> Result<PathBuf> {
 
 /// Runs `cargo build` with the given target directory.
 fn cargo(what: &[&str], target: &Path) -> Result<()> {
+    // Unlike `eprintln!`, this passes the test runner's capture.
+    writeln!(std::io::stderr(), "running cargo build {}", what.join(" "))?;
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(["build", "--quiet"]).args(what);
     command.arg("--target-dir").arg(target).current_dir(workspace_folder());

@@ -13,6 +13,7 @@ macro_rules! on_both_servers {
             }
 
             #[tokio::test]
+            #[ignore = "needs Go etcd"]
             async fn go() {
                 let program = harness::reference().unwrap().program("etcd");
                 crate::support::bounded(Box::pin(super::$scenario(&program))).await;

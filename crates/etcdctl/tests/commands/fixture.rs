@@ -169,7 +169,7 @@ impl Member {
     pub fn txn(&self, operations: impl IntoIterator<Item = String>) {
         let operations: Vec<String> = operations.into_iter().collect();
         let stdin = format!("\n{}\n\n\n", operations.join("\n")).into_bytes();
-        let command = self.command(&go("etcdctl"), "txn");
+        let command = self.command(&etcdctl(), "txn");
         let finished = harness::run(Run { command, stdin, deadline: DEADLINE }).unwrap();
         assert_eq!(finished.code, 0, "{}", finished.err());
     }

@@ -10,7 +10,7 @@
 //! It alternates between clusters of three and five members, injects each kind of fault according
 //! to its weight, includes ten one-minute pauses, and requires a million checked operations; these
 //! numbers scale down with the fault count. Slow disks use a fail point, so the test builds a
-//! release `etcd` with fail points into `target/failpoints`. If `OXETCD_BIN` is set, its `etcd`
+//! release `etcd` with fail points into `target/failpoints`. If `OXETCD_FAULTY_BIN` is set, its `etcd`
 //! must be such a build (`cargo build --release -p etcd --features failpoints`). `OXETCD_SEED` sets
 //! the first seed. Needs root.
 
