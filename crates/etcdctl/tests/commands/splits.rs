@@ -14,6 +14,7 @@ fn etcdctl(endpoints: &[String], line: &str) -> Finished {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn commands_warn_of_a_second_cluster() {
     let members = [Member::oxetcd(), Member::go()];
     let endpoints = members.each_ref().map(Member::endpoint);
@@ -42,6 +43,7 @@ fn commands_warn_of_a_second_cluster() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn status_names_an_endpoint_whose_cluster_is_unknown() {
     let member = Member::go();
     let closed = Port::take().unwrap();
@@ -62,7 +64,11 @@ fn forced_member_is_a_split_although_it_keeps_its_ids() {
     assert_eq!(etcdctl(&endpoints, "member list").err(), "");
 
     cluster.member(2).terminate().unwrap();
-    cluster.member(2).options.arguments.push("--force-new-cluster".to_owned());
+    // If the others reached the forced member, they would learn of their removal and exit.
+    let other_port = Port::take().unwrap();
+    let arguments = &mut cluster.member(2).options.arguments;
+    arguments.push(format!("--listen-peer-urls={}", other_port.url()));
+    arguments.push("--force-new-cluster".to_owned());
     cluster.member(2).start().unwrap();
     for (endpoints, warning) in
         [(&endpoints[..], WARNING), (&endpoints[..1], "several members lead")]
