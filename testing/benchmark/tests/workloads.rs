@@ -55,6 +55,7 @@ impl Reference {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn every_workload_sends_its_requests() -> Result<()> {
     let etcd = Reference::start(|_| vec!["--max-concurrent-streams=8".to_owned()], &[])?;
     // More clients than streams, and enough calls to turn the HPACK table over.
@@ -92,6 +93,7 @@ fn every_workload_sends_its_requests() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn incident_workloads_report_successes_and_failures() -> Result<()> {
     let etcd = Reference::start(|_| vec!["--max-request-bytes=1000".to_owned()], &[])?;
     let probe = |arguments| -> Result<Vec<String>> {
@@ -118,6 +120,7 @@ fn incident_workloads_report_successes_and_failures() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn kubernetes_runs_share_a_store() -> Result<()> {
     let (etcd, folder) = (Reference::start(|_| Vec::new(), &[])?, Folder::new("revisions")?);
     let store = ["--objects=100".to_owned(), "--val-size=1000,3000".to_owned()];
@@ -150,6 +153,7 @@ fn kubernetes_runs_share_a_store() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn mutual_tls_carries_messages_larger_than_the_windows() -> Result<()> {
     let (folder, metrics) = (Folder::new("benchmark-pki")?, Port::take()?);
     let ca = Ca::new(folder.path(), "ca")?;
@@ -175,6 +179,7 @@ fn mutual_tls_carries_messages_larger_than_the_windows() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn server_decodes_the_headers_of_clientv3() -> Result<()> {
     let etcd = Reference::start(|_| Vec::new(), &[("GODEBUG", "http2debug=2")])?;
     etcd.run("--total=200 range 0")?;
@@ -204,6 +209,7 @@ fn server_decodes_the_headers_of_clientv3() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn requests_beside_unrelated_state_succeed() -> Result<()> {
     for request in ["lease-put", "lease-renew", "role-add"] {
         let flags = |_| ["--max-txn-ops=500", "--bcrypt-cost=4"].map(str::to_owned).into();

@@ -19,7 +19,10 @@ use tokio::time::{sleep, timeout};
 use crate::support::start;
 use crate::waits::soon;
 
-on_both_servers!(holders_exclude_each_other_under_faults);
+on_both_servers!(
+    #[ignore = "needs Go's etcdctl"]
+    holders_exclude_each_other_under_faults
+);
 
 const SESSIONS: usize = 5;
 const TASKS: usize = 20;

@@ -54,6 +54,7 @@ async fn put(client: &Client, key: String) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "needs Go etcd"]
 async fn watch_has_no_gaps_or_duplicates_across_server_kills() {
     let setup = Setup::new("watch-resume");
     let mut server = Some(setup.start());
@@ -97,6 +98,7 @@ async fn next(watch: &mut Watch) -> Vec<i64> {
 }
 
 #[tokio::test]
+#[ignore = "needs Go etcd"]
 async fn session_survives_restart_and_is_lost_on_lease_revoke() {
     let setup = Setup::new("session");
     let server = setup.start();

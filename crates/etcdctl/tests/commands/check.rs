@@ -23,6 +23,7 @@ fn throughput(code: i32, output: &str) -> u32 {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn unknown_load_and_used_prefix_are_refused_as_in_go() {
     let member = Member::go();
     member.ok("put used/key 1");
@@ -57,6 +58,7 @@ fn perf_on_a_terminal_shows_progress_and_cleans_up_after_ctrl_c() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn datascale_reads_metrics_over_tls_and_cleans_up_after_a_signal() {
     let member = Member::go_with_tls();
     let check = Background::start(member.command(&etcdctl(), "check datascale --prefix=p/"));

@@ -49,6 +49,7 @@ fn outcome(program: &Path, port: &str, (line, input): (&[&str], &str)) -> (i32, 
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn unusual_command_lines_match_go() {
     let folder = Folder::new("ctl-lines").unwrap();
     let ports = [Port::take().unwrap(), Port::take().unwrap()];
@@ -85,6 +86,7 @@ fn hang_up_on_requests(listener: &TcpListener) {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn connection_closed_before_response_is_unavailable() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port().to_string();

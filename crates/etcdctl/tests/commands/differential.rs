@@ -20,6 +20,7 @@ fn keys_and_transactions_match_go() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn watches_locks_and_elections_match_go() {
     compare("waiting", 50);
 }

@@ -70,6 +70,7 @@ fn peer_port_is_named_as_no_grpc_server() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn lost_quorum_is_no_leader() {
     for server in [program("etcd"), go("etcd")] {
         let (programs, arguments) = (vec![server; 2], vec!["--election-timeout=500".to_owned()]);
@@ -96,6 +97,7 @@ fn port_that_hangs_up_is_a_closed_connection() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn tls_is_suggested_for_a_tls_port_and_not_for_a_silent_one() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let error = assert_names(&silent.local_addr().unwrap().to_string(), "get k", "no response");

@@ -45,6 +45,7 @@ fn exists(process: Pid) -> bool {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn loss_stops_all_descendants_and_no_other_process() {
     let member = Member::go();
     let folder = member.folder.path();
@@ -67,6 +68,7 @@ fn loss_stops_all_descendants_and_no_other_process() {
 
 /// The process group also decides whether the job may read the terminal.
 #[test]
+#[ignore = "needs Go etcd"]
 fn job_gets_the_signals_of_the_process_group() {
     let member = Member::go();
     let mut holder = start(&member, "", "trap 'exit 7' TERM; sh worker plain");
@@ -82,6 +84,7 @@ fn job_gets_the_signals_of_the_process_group() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "needs Go etcd"]
 fn adopted_process_leaves_no_zombie() {
     let member = Member::go();
     let mut holder = start(&member, "", "(sh worker orphan &); sh worker plain");

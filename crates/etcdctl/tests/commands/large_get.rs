@@ -14,6 +14,7 @@ fn fill(member: &Member) {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn paged_output_equals_that_of_go() {
     let member = Member::go();
     fill(&member);
@@ -67,6 +68,7 @@ fn streams_and_filtered_pages_equal_a_single_response() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn later_pages_keep_the_revision_or_fail_once_it_is_compacted() {
     let member = Member::go();
     fill(&member);

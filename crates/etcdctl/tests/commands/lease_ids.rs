@@ -7,6 +7,7 @@ use crate::fixture::{Member, TIMEOUTS, command, go, run};
 use crate::running::program;
 
 #[tokio::test]
+#[ignore = "needs Go etcd"]
 async fn negative_id_is_printed_as_in_go_and_accepted_in_both_spellings() {
     const SIGNED: &str = "-0001234abcd5678";
     let member = Member::go();

@@ -29,6 +29,7 @@ fn start(folder: &Folder) -> (Server, [Port; 2]) {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn message_size_limits_hold() {
     let folder = Folder::new("ctl-limits").unwrap();
     let (server, _ports) = start(&folder);
@@ -44,6 +45,7 @@ fn message_size_limits_hold() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn saved_snapshot_is_accepted_by_etcdutl_and_leaves_no_part_file() {
     let folder = Folder::new("ctl-snapshot").unwrap();
     let (server, _ports) = start(&folder);

@@ -10,6 +10,7 @@ use crate::undo::script;
 use crate::undo_from_backup::ok;
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn password_that_an_earlier_release_stored_with_replacements_still_logs_in() {
     let member = Member::go();
     script(&member, "put a one; user add root:caf\u{fffd}; user grant-role root root; auth enable");

@@ -39,6 +39,7 @@ fn revisions_since(member: &Member, key: &str) -> Vec<i64> {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn destination_has_the_same_keys_and_replayed_revisions_as_with_go() {
     let (source, by_oxetcd, by_go) = (Member::go(), Member::go(), Member::go());
     for (name, flags, mapped) in [
@@ -75,6 +76,7 @@ fn destination_has_the_same_keys_and_replayed_revisions_as_with_go() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn replay_splits_large_revisions_survives_restarts_and_fails_after_compaction() {
     let (mut source, mut destination) = (Member::go(), Member::go());
     source.ok("put p/skipped 1");
@@ -98,6 +100,7 @@ fn replay_splits_large_revisions_survives_restarts_and_fails_after_compaction() 
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn copy_outlasts_compactions_and_deletes_only_its_own_keys() {
     let source = Member::go();
     let mut destination = Member::with_flags(go("etcd"), &["--max-txn-ops=50"]);
@@ -151,6 +154,7 @@ fn copy_outlasts_compactions_and_deletes_only_its_own_keys() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn copy_adapts_to_the_response_limit_and_uses_the_destinations_credentials() {
     let (source, mut destination) = (Member::go(), Member::go_with_tls());
     let value = "v".repeat(1000);

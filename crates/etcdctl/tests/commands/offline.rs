@@ -15,7 +15,7 @@ fn install(folder: &Path) -> PathBuf {
 }
 
 #[test]
-#[ignore = "needs Go etcd 3.5.16, not its fallback"]
+#[ignore = "needs Go etcd"]
 fn output_and_restored_data_equal_those_of_go() {
     let mut member = Member::go();
     let folder = member.folder.path().to_owned();
@@ -60,6 +60,7 @@ fn output_and_restored_data_equal_those_of_go() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn etcdutl_is_taken_from_the_own_directory_and_then_from_path() {
     let [own, path] = ["ctl-own", "ctl-path"].map(|name| Folder::new(name).unwrap());
     let program = install(own.path());

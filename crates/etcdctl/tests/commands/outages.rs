@@ -43,6 +43,7 @@ fn keys(member: &Member, prefix: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn watch_prints_each_event_once() {
     let (member, relay) = relayed();
     relay.cut_at(b"watched", 0);
@@ -79,6 +80,7 @@ fn idle_watch_resumes_although_its_last_event_is_compacted() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn keep_alive_survives_the_loss_of_its_first_renewal() {
     let (member, relay) = relayed();
     let lease = member.ok("lease grant 600").split(' ').nth(1).unwrap().to_owned();
@@ -108,11 +110,13 @@ fn survives_the_loss_of_each_request(line: &str) {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn lock_survives_the_loss_of_each_request() {
     survives_the_loss_of_each_request("lock queue --ttl=60");
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn elect_survives_the_loss_of_each_request() {
     survives_the_loss_of_each_request("elect queue proposal");
 }
@@ -148,6 +152,7 @@ fn lose_lock(member: &Member, flags: &str, script: &str) -> Running {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn lock_reports_its_loss_while_the_program_runs() {
     let member = Member::go();
     for (script, code) in [("WAIT", 1), ("WAIT; exit 7", 7)] {
@@ -159,6 +164,7 @@ fn lock_reports_its_loss_while_the_program_runs() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn lock_can_stop_the_program_at_the_loss() {
     let member = Member::go();
     for script in ["WAIT", "trap '' TERM; WAIT"] {
@@ -167,6 +173,7 @@ fn lock_can_stop_the_program_at_the_loss() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn listener_prints_the_leaders_that_came_and_went_during_an_outage() {
     let (member, relay) = relayed();
     member.ok("put e/1 first");
@@ -183,6 +190,7 @@ fn listener_prints_the_leaders_that_came_and_went_during_an_outage() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn mirror_survives_outages_on_both_sides_and_a_late_write_changes_nothing() {
     let ((source, from), (destination, to)) = (relayed(), relayed());
     let is_mirrored = |_: &Running| destination.ok("get --prefix m") == source.ok("get --prefix m");
@@ -216,6 +224,7 @@ fn mirror_survives_outages_on_both_sides_and_a_late_write_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn mirror_needs_no_read_permission_at_the_destination() {
     let (source, destination) = (Member::go(), Member::go());
     for line in [

@@ -16,6 +16,7 @@ fn member_with_auth() -> Member {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn password_from_a_pipe_leaves_no_prompt_in_the_output() {
     let member = member_with_auth();
     let export = member.ok("export a/ --user=root:secret");
@@ -33,6 +34,7 @@ fn password_from_a_pipe_leaves_no_prompt_in_the_output() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn terminal_gives_the_password_while_the_data_is_in_a_pipe() {
     let member = member_with_auth();
     let flags = format!("{} {} --user=root", member.flags[0], TIMEOUTS.join(" "));

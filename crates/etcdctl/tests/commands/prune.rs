@@ -41,6 +41,7 @@ fn with_quotas(quotas: &str) -> (Member, Folder) {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn nothing_is_deleted_after_a_quota_refuses_a_put() {
     let (member, _folder) = with_quotas("- {prefix: a/z, keys: 150}\n");
     let assert_refused = |finished: Finished| {
@@ -59,6 +60,7 @@ fn nothing_is_deleted_after_a_quota_refuses_a_put() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn nothing_is_deleted_after_a_put_that_is_too_large() {
     let member = Member::go();
     script(&member, "put a/1 old; put a/z old");
@@ -83,6 +85,7 @@ fn rate_limit_only_slows_an_import_and_a_mirror() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn slips_get_a_warning_and_max_deletes_stops_them() {
     let member = Member::go();
     let keys = ["app/a", "other/a", "stage/a", "stage/b", "stage-eu/a"];
@@ -117,6 +120,7 @@ fn slips_get_a_warning_and_max_deletes_stops_them() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revision_for_the_undo_is_printed_before_the_first_write() {
     let member = Member::go();
     script(&member, "put a/key000 first-write; put a/key000 2");
@@ -133,6 +137,7 @@ fn revision_for_the_undo_is_printed_before_the_first_write() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn large_revert_needs_no_temporary_directory() {
     let member = Member::go();
     ok(prune(&member, "a/", "--yes", &export("a/", "key", 5, &"x".repeat(1_000_000))));

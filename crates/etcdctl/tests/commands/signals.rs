@@ -70,6 +70,7 @@ fn etcdutl_stops_as_pid_1() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn lock_stops_while_the_cluster_is_unreachable() {
     let mut member = Member::go();
     let line = "lock q --ttl=600 --dial-timeout=30s --command-timeout=1s";

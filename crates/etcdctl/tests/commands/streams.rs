@@ -46,6 +46,7 @@ fn assert_waits(process: &mut Background, line: &str) {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn tools_print_everything_to_a_full_pipe() {
     let member = Member::go();
     member.txn((0..100).map(|key| format!("put key/{key} {}", "v".repeat(2000))));
@@ -83,6 +84,7 @@ fn tools_print_everything_to_a_full_pipe() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn waiting_for_a_pipe_needs_no_descriptor() {
     let member = Member::go();
     member.txn((0..100).map(|key| format!("put key/{key} {}", "v".repeat(2000))));
@@ -112,6 +114,7 @@ fn waiting_for_a_pipe_needs_no_descriptor() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn etcdctl_waits_for_its_input() {
     let member = Member::go();
     for (line, input, printed) in [

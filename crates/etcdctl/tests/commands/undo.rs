@@ -47,6 +47,7 @@ To undo the last deletions (3), use revert with --to-revision=8.
 ";
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn history_lists_the_changes_of_a_prefix() {
     on_both_servers(&[], |member| {
         assert_eq!(member.ok("history a/ --prefix"), "No key with this prefix has changed.\n");
@@ -73,6 +74,7 @@ fn history_lists_the_changes_of_a_prefix() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revert_lists_the_changes_and_writes_them_only_with_yes() {
     on_both_servers(&[], |member| {
         member.txn(["a/changed", "a/deleted", "a/same", "a0"].map(|key| format!("put {key} old")));
@@ -106,6 +108,7 @@ fn revert_lists_the_changes_and_writes_them_only_with_yes() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revert_attaches_leases_and_skips_those_that_are_gone() {
     on_both_servers(&[], |member| {
         let (live, revoked) = (grant(member), grant(member));
@@ -125,6 +128,7 @@ fn revert_attaches_leases_and_skips_those_that_are_gone() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revert_skips_keys_that_change_while_it_runs() {
     on_both_servers(&[], |member| {
         // The output for these keys fills the pipe, so the command pauses before the keys `a/z*`.
@@ -151,6 +155,7 @@ fn revert_skips_keys_that_change_while_it_runs() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revert_continues_after_a_lost_connection() {
     let member = Member::go();
     member.txn((0..300).map(|number| format!("put a/{number:03} value-{number}")));
@@ -167,6 +172,7 @@ fn revert_continues_after_a_lost_connection() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revert_stays_within_the_limits_of_the_server() {
     on_both_servers(&["--max-txn-ops=5", "--max-request-bytes=20000"], |member| {
         // The comparison repeats the key, so the first put fits only without it.
@@ -183,6 +189,7 @@ fn revert_stays_within_the_limits_of_the_server() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revert_reads_a_compacted_revision_from_another_member() {
     let restored = Member::go();
     script(&restored, "put a/1 first; put a/2 first; put a/1 second");
@@ -206,6 +213,7 @@ fn revert_reads_a_compacted_revision_from_another_member() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revert_rejects_bad_input() {
     let member = Member::go();
     member.ok("put a 1");
@@ -237,6 +245,7 @@ fn revert_rejects_bad_input() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn undo_needs_only_permission_on_the_prefix() {
     on_both_servers(&[], |member| {
         script(member, "put a/1 1; del a/1; user add root:r; user grant-role root root");

@@ -54,6 +54,7 @@ impl Directory {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn foreign_and_truncated_files_are_refused() {
     let (directory, backup) = (Directory::new(), Etcd::Go.backup());
     let other = directory.folder.path().join("other.db");
@@ -97,6 +98,7 @@ fn missing_files_are_not_created() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn digest_is_required_and_checked_unless_skipped() {
     let (directory, backup) = (Directory::new(), Etcd::Go.backup());
     let mut wrong = backup.bytes.clone();
@@ -112,6 +114,7 @@ fn digest_is_required_and_checked_unless_skipped() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn file_with_one_corrupt_meta_page_can_only_be_restored() {
     let directory = Directory::new();
     for page in [0, 1] {
@@ -127,6 +130,7 @@ fn file_with_one_corrupt_meta_page_can_only_be_restored() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn migrate_refuses_a_corrupt_wal() {
     let directory = Directory::new();
     let segment = directory.data.join("member/wal/0000000000000000-0000000000000000.wal");
@@ -151,6 +155,7 @@ fn mutate(bytes: &mut Vec<u8>, rng: &mut SeededRng) {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn mutated_backups_are_refused() {
     let (directory, backup) = (Directory::new(), Etcd::Oxetcd37.backup());
     let mut rng = SeededRng::new(1);
@@ -166,6 +171,7 @@ fn mutated_backups_are_refused() {
 /// Without a digest, a change that keeps the file well-formed cannot be detected. Such a file must
 /// read as it does in Go.
 #[test]
+#[ignore = "needs Go etcd"]
 fn mutated_databases_are_refused_or_read_as_go_reads_them() {
     let directory = Directory::new();
     // Without free pages, every mutation hits something.

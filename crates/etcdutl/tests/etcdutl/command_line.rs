@@ -51,7 +51,7 @@ fn recovery_plan_does_not_dismiss_a_survivor_that_it_cannot_read() {
 }
 
 #[test]
-#[ignore = "needs Go etcd 3.5.16, not its fallback"]
+#[ignore = "needs Go etcd"]
 fn errors_equal_those_of_go() {
     let (folder, file) = Etcd::Go.backup().file();
     let lines = [

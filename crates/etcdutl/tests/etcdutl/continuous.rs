@@ -172,6 +172,7 @@ const FAULTS: [fn(&Path); 6] = [
 ];
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn revisions_times_and_the_printed_flags_restore_the_same_state() {
     let sample = Sample::new(true);
     for (revision, time_ms) in sample.times.clone() {
@@ -191,6 +192,7 @@ fn revisions_times_and_the_printed_flags_restore_the_same_state() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn an_unusable_log_is_named_with_the_point_before_it() {
     for (fault, number) in FAULTS.into_iter().zip(0..) {
         for revision in [4, 5] {
@@ -205,6 +207,7 @@ fn an_unusable_log_is_named_with_the_point_before_it() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn an_unusable_head_fails_only_a_restore_of_the_newest_point() {
     for fault in FAULTS {
         let sample = Sample::new(false);
@@ -216,6 +219,7 @@ fn an_unusable_head_fails_only_a_restore_of_the_newest_point() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn an_older_full_snapshot_replaces_an_unusable_one() {
     for (fault, number) in FAULTS.into_iter().zip(0..) {
         let sample = Sample::new(number % 2 == 0);
@@ -227,6 +231,7 @@ fn an_older_full_snapshot_replaces_an_unusable_one() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn a_point_whose_objects_are_lost_is_not_replaced_by_another() {
     let sample = Sample::new(false);
     let (log, path) = sample.object("log", 2);
@@ -246,6 +251,7 @@ fn a_point_whose_objects_are_lost_is_not_replaced_by_another() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn a_wrong_key_is_named_and_no_point_is_offered() {
     let sample = Sample::new(true);
     let full = sample.object("full", 3).0.to_string();
@@ -261,6 +267,7 @@ fn a_wrong_key_is_named_and_no_point_is_offered() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn points_outside_the_backup_and_malformed_flags_are_refused() {
     let sample = Sample::new(false);
     sample.assert_refused(&["--to-revision=6"], &["revision 6 is outside"], 5);
@@ -285,6 +292,7 @@ fn points_outside_the_backup_and_malformed_flags_are_refused() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
     let sample = Sample::new(false);
     let (log, path) = sample.object("log", 5);
@@ -308,6 +316,7 @@ fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn verify_compares_with_the_recorded_hash() {
     let sample = Sample::new(true);
     assert_eq!(json(sample.etcdutl("verify", &["-w=json"]))[0]["revision"], 5);
@@ -323,6 +332,7 @@ fn verify_compares_with_the_recorded_hash() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
     let sample = Sample::new(false);
     let old = tree(&sample.path("store"));
@@ -346,6 +356,7 @@ fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn verify_reports_the_timelines_after_one_that_fails() {
     let sample = Sample::new(false);
     let (intact, old) = (sample.timeline(), Timeline { generation: 0, id: 1 });
@@ -360,6 +371,7 @@ fn verify_reports_the_timelines_after_one_that_fails() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn a_point_between_snapshots_with_no_later_log_is_in_a_gap() {
     let sample = Sample::new(false);
     std::fs::remove_dir_all(sample.path("store").join(sample.timeline().path("log"))).unwrap();
@@ -367,6 +379,7 @@ fn a_point_between_snapshots_with_no_later_log_is_in_a_gap() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn a_directory_in_place_of_its_url_is_refused_with_the_url() {
     let sample = Sample::new(false);
     let (store, data) = (sample.path("store").canonicalize().unwrap(), sample.path("new"));
@@ -383,6 +396,7 @@ fn refused_start(flags: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn a_killed_restore_is_named_by_the_server_and_by_the_next_restore() {
     let sample = Sample::new(false);
     let staged = sample.path("new/data/member.restoring");

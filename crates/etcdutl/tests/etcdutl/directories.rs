@@ -53,6 +53,7 @@ impl Stopped {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn defrag_shrinks_the_file_and_keeps_every_row() {
     for etcd in [Etcd::Oxetcd37, Etcd::Go] {
         let mut member = Stopped::new(etcd);
@@ -73,6 +74,7 @@ fn defrag_shrinks_the_file_and_keeps_every_row() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn migrate_takes_a_go_directory_up_and_down() {
     let mut member = Stopped::new(Etcd::Go);
     let before = status(&member.database);
@@ -88,6 +90,7 @@ fn migrate_takes_a_go_directory_up_and_down() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn migrate_takes_an_oxetcd_directory_down_and_up() {
     let mut member = Stopped::new(Etcd::Oxetcd37);
     assert_failed(&member.migrate(&["3.8"]), 1, &["version \"3.8.0\" is not supported"]);
@@ -113,6 +116,7 @@ fn migrate_takes_an_oxetcd_directory_down_and_up() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn changed_value_is_detected_by_the_page_checksums() {
     let member = Stopped::new(Etcd::Oxetcd37);
     let mut bytes = std::fs::read(&member.database).unwrap();
@@ -160,6 +164,7 @@ fn waiting_defrag(data: &Path) -> (Child, BufReader<ChildStderr>) {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn directory_in_use_is_refused_or_waited_for() {
     for etcd in [Etcd::Oxetcd37, Etcd::Go] {
         let mut cluster = etcd.cluster(1);

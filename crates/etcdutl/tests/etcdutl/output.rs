@@ -7,6 +7,7 @@ use crate::fixture::{
 
 /// Go 3.6 added the version, and counts live keys instead of rows. The rest is as in 3.5.
 #[test]
+#[ignore = "needs Go etcd"]
 fn status_equals_that_of_go() {
     for (source, version) in [(Etcd::Go, ""), (Etcd::Oxetcd37, "3.7.0")] {
         let (_folder, file) = source.backup().file();
@@ -40,6 +41,7 @@ fn cells(table: &str, line: usize) -> String {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn hashkv_equals_that_of_the_server() {
     for source in [Etcd::Go, Etcd::Oxetcd37] {
         let backup = source.backup();

@@ -79,6 +79,7 @@ fn assert_boots(dir: &Path, flags: &[&str], server: Etcd, (v2, v3): (&[&str], u6
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn backup_of_one_of_three_go_members_boots_alone() {
     let mut cluster = started(Etcd::Go, 3, &["--snapshot-count=8", "--election-timeout=3000"]);
     set_v2(&cluster, "early");
@@ -96,6 +97,7 @@ fn backup_of_one_of_three_go_members_boots_alone() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn backup_of_a_running_member_has_its_last_v2_write() {
     let mut cluster = started(Etcd::Oxetcd35, 1, &[]);
     put_v3(&cluster, 1);
@@ -112,6 +114,7 @@ fn backup_of_a_running_member_has_its_last_v2_write() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn backup_of_3_7_data_boots_and_bad_input_leaves_nothing() {
     let folder = Folder::new("etcdutl").unwrap();
     let wal = folder.path().join("wal");
@@ -152,6 +155,7 @@ fn backup_of_3_7_data_boots_and_bad_input_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs Go etcd"]
 fn v2_data_is_found_in_the_wal_and_the_snapshot_and_is_never_dropped_silently() {
     // With `--enable-v2`, a health check would already put a v2 request into the WAL.
     let mut cluster = Etcd::Go.cluster(1);

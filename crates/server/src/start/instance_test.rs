@@ -125,6 +125,7 @@ async fn assert_unnoticed(cluster: &Cluster, client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Go etcd"]
 async fn go_client_moves_to_other_members_and_back_without_an_error() {
     let cluster = Cluster::start(3).await;
     let port = Port::take().unwrap();

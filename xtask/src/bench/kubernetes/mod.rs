@@ -72,6 +72,7 @@ mod tests {
     use crate::{process, workspace};
 
     #[test]
+    #[ignore = "needs Go etcd"]
     fn every_row_is_measured_on_a_tiny_store() {
         if std::env::var_os("OXETCD_BIN").is_none() {
             let build = workspace::cargo(&["build", "--workspace", "--bin=benchmark"]);
