@@ -27,6 +27,8 @@ pub(crate) fn run(sim: &mut Sim, plan: &Plan) -> Option<()> {
     plan.flags.snapshot_count = 0;
     plan.flags.catchup_entries = 5000;
     plan.flags.limits = Limits::default();
+    // The deposed leader must cause no election when it returns.
+    plan.flags.pre_vote = true;
     plan.flags.has_priorities = false;
     side_cluster::run(sim, &plan, "overwritten entries", check_restart)
 }
@@ -46,7 +48,9 @@ fn check_restart(sim: &mut Sim) -> Result<(), String> {
     call(sim, put(all[successor].clone()))?;
     sim.terminate(stale, Exit::Killed);
     sim.net.restore_links();
-    wait_until_all_serve(sim)?;
+    expect(sim, SERVE_TIMEOUT, "the deposed leader catches up", |_| {
+        all[deposed].view().index == all[successor].view().index
+    })?;
     call(sim, put(all[successor].clone()))?;
     let acknowledged = all[successor].view().read.revision();
 
