@@ -119,16 +119,17 @@ pub(crate) fn change(sim: &mut Sim, rng: &mut SeededRng) {
     match (rng.below(8), spare, learner) {
         (0, _, Some(learner)) => promote(sim, target, learner.id),
         (1..4, Some(spare), _) => add(sim, target, spare, rng.below(4) > 0, rng.below(3) == 0),
-        (4..7, ..) if !members.is_empty() => {
-            let any = &members[rng.below(members.len() as u64) as usize];
-            let Member { id, peer_urls, .. } = learner.filter(|_| rng.below(2) == 0).unwrap_or(any);
-            let peer_urls = peer_urls.iter().map(|at| updated_url(sim, at, rng)).collect();
-            request_change(sim, target, Change::Update { id: *id, peer_urls });
-        }
         // Keep at least three members, because a smaller cluster would soon lose its quorum.
         (7, ..) if members.len() > 3 => {
             let chosen = members[rng.below(members.len() as u64) as usize].id;
             request_change(sim, target, Change::Remove(chosen));
+        }
+        // An update also replaces each change that is not possible now.
+        _ if !members.is_empty() => {
+            let any = &members[rng.below(members.len() as u64) as usize];
+            let Member { id, peer_urls, .. } = learner.filter(|_| rng.below(2) == 0).unwrap_or(any);
+            let peer_urls = peer_urls.iter().map(|at| updated_url(sim, at, rng)).collect();
+            request_change(sim, target, Change::Update { id: *id, peer_urls });
         }
         _ => {}
     }
