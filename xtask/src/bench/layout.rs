@@ -99,13 +99,13 @@ const MILLION: [Entry; 10] = [
     (
         "million.first-old",
         "range with limit 1 at an old revision, median ms",
-        Some(FractionOfReference(0.0086)),
+        Some(FractionOfReference(0.0035)),
     ),
     ("million.page", "range with limit 500, median ms", Some(FractionOfReference(0.002))),
     (
         "million.page-old",
         "range with limit 500 at an old revision, median ms",
-        Some(FractionOfReference(0.0072)),
+        Some(FractionOfReference(0.0035)),
     ),
     ("million.count", "count, median ms", Some(FractionOfReference(0.000_45))),
     ("million.restart", "restart until the first read, s", Some(FractionOfReference(0.18))),
