@@ -7,18 +7,15 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 /// Messages that depend on how busy the machine is, or on when a connection breaks.
-const TIMING: [&str; 20] = [
+const TIMING: [&str; 17] = [
     // Slow requests.
     "apply request took too long",
     "request stats",
     "waiting for ReadIndex response took too long, retrying",
     "ignored out-of-date read index response",
     "timed out waiting for read index response",
-    "timed out sending read state",
     // The tests probe a member's health during startup, when a read finds no leader.
     "Health check error",
-    "/health error",
-    "serving /health false; Range fails",
     "failed to publish local member to cluster through raft",
     // Late heartbeats and slow syncs.
     "leader failed to send out heartbeat on time",
