@@ -81,6 +81,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
     async fn dial_uses_the_first_reachable_address() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let open = listener.local_addr().unwrap();

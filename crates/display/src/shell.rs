@@ -62,6 +62,11 @@ mod tests {
             assert_eq!(through("sh", word.as_bytes()), word.as_bytes(), "{word:?}");
         }
         assert_eq!(through("sh", b"a\xff"), b"a\xff");
+    }
+
+    #[test]
+    #[ignore = "needs bash"]
+    fn bash_also_gets_final_newlines() {
         assert_eq!(through("bash", b"a\n\n"), b"a\n\n");
     }
 }

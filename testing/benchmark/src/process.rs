@@ -79,6 +79,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn own_memory_and_cpu_time_are_readable() {
         let pid = std::process::id();
         assert!(resident_bytes(pid).expect("memory") > 0);

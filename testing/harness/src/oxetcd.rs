@@ -96,14 +96,14 @@ fn prebuilt(variable: &str) -> Option<Result<PathBuf>> {
 
 /// Builds targets with the running test's profile and returns the profile's directory.
 ///
-/// The targets are selected from the whole workspace, so dependencies get the same features as in
-/// `cargo test --workspace` and are not rebuilt.
+/// The targets are selected from the default members, so dependencies get the same features as in
+/// `cargo test` and are not rebuilt.
 fn cargo_build(what: &[&str]) -> Result<PathBuf> {
     // A test runs from <target>/<profile>/deps, and a doc test from a temporary directory.
     let test = std::env::current_exe().context("find the running test")?;
     let deps = test.parent().filter(|folder| folder.ends_with("deps"));
     let profile = deps.and_then(Path::parent).map_or(target_folder().join("debug"), Path::to_owned);
-    let mut what = [&["--workspace"], what].concat();
+    let mut what = what.to_vec();
     if profile.ends_with("release") {
         what.push("--release");
     }

@@ -39,6 +39,7 @@ fn unknown_load_and_used_prefix_are_refused_as_in_go() {
 }
 
 #[test]
+#[ignore = "needs util-linux's script"]
 fn perf_on_a_terminal_shows_progress_and_cleans_up_after_ctrl_c() {
     let member = Member::oxetcd();
     let mut terminal = command(Path::new("script"), "--quiet --return /dev/null --command");

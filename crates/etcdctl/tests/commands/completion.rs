@@ -7,6 +7,7 @@ use harness::Folder;
 use crate::fixture::{command, etcdctl, run};
 
 #[test]
+#[ignore = "needs bash"]
 fn bash_completes_commands_flags_and_values() {
     let folder = Folder::new("ctl-completion").unwrap();
     let script = run(command(&etcdctl(), "completion bash")).stdout;

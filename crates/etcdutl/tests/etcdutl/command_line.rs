@@ -110,6 +110,7 @@ fn errors_of_newer_commands_have_the_text_of_go_3_7() {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn bash_completes_a_flag() {
     let script = r#"source <("$0" completion bash)
         COMP_WORDS=(etcdutl snapshot restore --bump) COMP_CWORD=3

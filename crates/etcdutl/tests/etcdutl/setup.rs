@@ -27,6 +27,7 @@ fn verifies(dir: &Path, ca: &str, certificate: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn files_are_private_and_each_side_has_its_own_ca() {
     let folder = Folder::new("init").unwrap();
     let dir = folder.path();
@@ -100,6 +101,7 @@ fn bad_input_is_refused_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn one_ca_rotates_in_order_and_a_step_can_be_repeated() {
     let folder = Folder::new("rotate").unwrap();
     let dir = folder.path();
@@ -126,6 +128,7 @@ fn passes(dir: &Path, checks: &[&str], certificate: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn revocation_lists_one_holder_and_gives_root_a_new_certificate() {
     let folder = Folder::new("revoke").unwrap();
     let (dir, list) = (folder.path(), folder.path().join("a/tls/revoked.crl"));
@@ -161,6 +164,7 @@ fn rotation_is_printed_until_a_revoked_members_jwt_key_is_dropped() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn server_names_outlast_renewals() {
     let folder = Folder::new("names").unwrap();
     let dir = folder.path();

@@ -84,6 +84,7 @@ fn status(to: &Member, outcome: SnapshotOutcome) -> Event {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn large_snapshot_is_transferred_in_bounded_memory() {
     const SIZE: u64 = 200 << 20;
     // Memory is measured per process.
