@@ -152,13 +152,15 @@ async fn http_endpoints_are_served_on_both_listeners(program: &Path) {
     let ((cluster, _), metrics) = (start(program, 1, &[]).await, Port::take().unwrap());
     let flags = [&format!("--metrics-addr={}", metrics.url()), "--enable-pprof"];
     let proxy = Proxy::start(&cluster.endpoints(), &flags).await;
+    let process_metric =
+        if env::os::IS_PORTABLE { "process_open_fds" } else { "process_resident_memory_bytes" };
     for port in [proxy.port.number(), metrics.number()] {
         for (path, status, content) in [
             ("/health", 200, r#"{"health":"true","reason":""}"#),
             ("/proxy/health", 200, r#"{"health":"true","reason":""}"#),
             ("/metrics", 200, "etcd_server_has_leader 1"),
             ("/proxy/metrics", 200, "etcd_grpc_proxy_cache_hits_total 0"),
-            ("/proxy/metrics", 200, "process_resident_memory_bytes"),
+            ("/proxy/metrics", 200, process_metric),
             ("/version", 404, "404 page not found"),
         ] {
             let get = async || harness::http_get(port, path).ok().filter(|it| it.status == status);
