@@ -22,6 +22,14 @@ const PROMISED: [&str; 11] = [
     "bolt", "client", "config", "env", "oxetcd", "proto", "raft", "server", "snap", "types", "wal",
 ];
 
+/// Findings that break no promise: the crate, the checker's lint, and the start of its line.
+const ALLOWED: [(&str, &str, &str); 2] = [
+    // The settings that `config::parse` returns may gain fields.
+    ("config", "constructible_struct_adds_field", "field Config."),
+    // It is re-exported from another crate, which the checker cannot follow.
+    ("config", "function_missing", "function config::redact_arguments,"),
+];
+
 /// JSON output is unstable. If cargo itself had `RUSTC_BOOTSTRAP`, it would rebuild everything.
 const JSON_RUSTDOC: &str = "#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc \"$@\"\n";
 const JSON_FLAGS: &str = "-Zunstable-options --output-format=json --cap-lints=allow \
@@ -47,15 +55,34 @@ pub fn compare() -> Result<()> {
         let file = format!("{name}.json");
         let mut check = Command::new(&checker);
         // Before 1.0, the checker would allow any change in a new minor version.
-        check.args(["semver-checks", "--release-type=minor"]);
+        check.args(["semver-checks", "--release-type=minor", "--color=never"]);
         check.arg("--baseline-rustdoc").arg(released.join(&file));
         check.arg("--current-rustdoc").arg(current.join(&file));
-        if let Err(error) = succeed(check) {
+        if let Err(error) = succeed(check)
+            && !has_only_allowed_findings(name, &error.to_string())
+        {
             failures.push(format!("{name}: {error:#}"));
         }
     }
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
+}
+
+/// False also for a report without findings, which means that the checker itself has failed.
+fn has_only_allowed_findings(package: &str, report: &str) -> bool {
+    let is_allowed = |failure: &str| {
+        let Some((lint, rest)) = failure.split_once(':') else { return false };
+        let Some((_, findings)) = rest.split_once("Failed in:\n") else { return false };
+        findings.lines().take_while(|line| !line.is_empty()).all(|finding| {
+            ALLOWED.iter().any(|&(allowed_package, allowed_lint, start)| {
+                package == allowed_package
+                    && lint == allowed_lint
+                    && finding.trim_start().starts_with(start)
+            })
+        })
+    };
+    let failures: Vec<&str> = report.split("--- failure ").skip(1).collect();
+    !failures.is_empty() && failures.into_iter().all(is_allowed)
 }
 
 fn install_checker() -> Result<PathBuf> {
@@ -108,4 +135,23 @@ fn document(source: &Path, compiler_wrapper: &str, output: &Path) -> Result<()> 
             .with_context(|| format!("find {file}"))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listed_findings_are_allowed() {
+        let allowed = "--- failure constructible_struct_adds_field: title ---\n\n\
+                       Failed in:\n  field Config.new in config.rs:1\n";
+        assert!(has_only_allowed_findings("config", &format!("{allowed}\n  Summary")));
+        assert!(!has_only_allowed_findings("raft", allowed));
+
+        let other_struct = format!("{allowed}  field Build.new in build.rs:1\n");
+        assert!(!has_only_allowed_findings("config", &other_struct));
+        let other_lint = format!("{allowed}\n{}", allowed.replace("adds", "hides"));
+        assert!(!has_only_allowed_findings("config", &other_lint));
+        assert!(!has_only_allowed_findings("config", "error: unsupported rustdoc format"));
+    }
 }
