@@ -126,7 +126,8 @@ fn stale_nospace_alarm_is_disarmed_and_the_history_stays() {
     let (_, report) = diagnose(endpoint, "", &["alarm-nospace"]);
     let disarm = format!("etcdctl alarm disarm --endpoints=http://{endpoint}");
     assert!(finding(&report, "alarm-nospace").contains(&disarm), "{report}");
-    page_with(endpoint, "/ui/", &[&disarm]);
+    let in_console = format!("ETCDCTL_ENDPOINTS=http://{endpoint} etcdctl alarm disarm");
+    page_with(endpoint, "/ui/", &[&in_console]);
     assert!(succeed(endpoint, "space").ends_with("run: etcdctl alarm disarm\n"));
     follow(named(&report, "alarm-nospace"));
     succeed(endpoint, "put k newer");
