@@ -20,12 +20,18 @@ struct Outage {
     until: Time,
 }
 
+/// An interval in which the test deposed a leader.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Cause {
+    from: Time,
+    until: Time,
+}
+
 /// The outages of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Outages {
     outages: Vec<Outage>,
-    /// The times at which the test deposed a leader.
-    causes: Vec<Time>,
+    causes: Vec<Cause>,
     /// Elections that the responses reveal but the test did not cause.
     pub spontaneous_elections: usize,
 }
@@ -45,7 +51,13 @@ impl Outages {
 
     /// Records that the test deposed the leader at this time.
     pub fn election(&mut self, from: Time) {
-        self.causes.push(from);
+        self.election_between(from, from);
+    }
+
+    /// Records that the test deposed the leader at some time in this interval. After SIGTERM,
+    /// Go etcd waits for its clients for up to 7 s before it transfers leadership.
+    pub fn election_between(&mut self, from: Time, until: Time) {
+        self.causes.push(Cause { from, until });
     }
 
     /// Infers elections from the terms in `history`. An election's outage starts at the last
@@ -63,7 +75,7 @@ impl Outages {
                     let cause = self.cause(last, response.at);
                     self.spontaneous_elections += usize::from(cause.is_none());
                     matched.extend(cause);
-                    let from = cause.map_or(last, |cause| cause.min(last));
+                    let from = cause.map_or(last, |cause| cause.from.min(last));
                     let later = &responses[position..];
                     for member in &members {
                         let until = first_response_in_term(later, *member, response.term);
@@ -80,16 +92,16 @@ impl Outages {
         // Causes without a visible election: the same leader returned, or no request was made
         // meanwhile.
         let unmatched = self.causes.iter().filter(|cause| !matched.contains(cause));
-        self.outages.extend(unmatched.map(|from| Outage {
+        self.outages.extend(unmatched.map(|cause| Outage {
             member: None,
-            from: *from,
-            until: from.after(ELECTION),
+            from: cause.from,
+            until: cause.until.after(ELECTION),
         }));
     }
 
-    /// The time at which the test deposed the leader whose term ended between these two responses.
-    fn cause(&self, from: Time, until: Time) -> Option<Time> {
-        let near = |cause: &&Time| from < cause.after(ELECTION) && **cause < until;
+    /// The test's action against the leader whose term ended between these two responses.
+    fn cause(&self, from: Time, until: Time) -> Option<Cause> {
+        let near = |cause: &&Cause| from < cause.until.after(ELECTION) && cause.from < until;
         self.causes.iter().filter(near).max().copied()
     }
 

@@ -96,10 +96,11 @@ impl Scenario {
     /// Stops a member, and records an election if it was the leader.
     pub async fn stop(&mut self, position: usize, mode: StopMode) -> Stopped {
         let was_leader = self.leader().await == position;
+        let stopped = self.stop_without_leader_check(position, mode);
         if was_leader {
-            self.outages.election(self.load.now());
+            self.outages.election_between(stopped.from, stopped.exited);
         }
-        Stopped { was_leader, ..self.stop_without_leader_check(position, mode) }
+        Stopped { was_leader, ..stopped }
     }
 
     /// Stops a member without checking whether it is the leader.
@@ -113,7 +114,7 @@ impl Scenario {
         self.load.restarted(self.numbers[position]);
         // Its clients fail until it is restarted.
         self.outages.down(self.numbers[position], from, checker::Time::NEVER);
-        Stopped { position, from, since, was_leader: false }
+        Stopped { position, from, exited: self.load.now(), since, was_leader: false }
     }
 
     /// Restarts a stopped member and waits until it is ready.
@@ -141,7 +142,7 @@ impl Scenario {
         }
         for one in stopped {
             self.outages.up(self.numbers[one.position], one.from, self.load.now());
-            self.outages.election(one.from);
+            self.outages.election_between(one.from, one.exited);
         }
         self.outages.election(self.load.now());
     }
@@ -284,6 +285,7 @@ async fn wait_for_count<T: Ord>(what: &str, target: T, counter: impl Fn() -> T) 
 pub struct Stopped {
     position: usize,
     from: checker::Time,
+    exited: checker::Time,
     since: Instant,
     /// Whether the member was the leader when it was stopped.
     pub was_leader: bool,
