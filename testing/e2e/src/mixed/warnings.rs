@@ -1,13 +1,13 @@
 //! The warnings that Go etcd logs in a cluster with another implementation.
 
 use harness::{GoRelease, LogLine};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::Write as _;
 use std::path::PathBuf;
 
 /// Messages that depend on how busy the machine is, or on when a connection breaks.
-const TIMING: [&str; 17] = [
+const TIMING: &[&str] = &[
     // Slow requests.
     "apply request took too long",
     "request stats",
@@ -16,6 +16,7 @@ const TIMING: [&str; 17] = [
     "timed out waiting for read index response",
     // The tests probe a member's health during startup, when a read finds no leader.
     "Health check error",
+    "serving /health false; no leader",
     "failed to publish local member to cluster through raft",
     // Late heartbeats and slow syncs.
     "leader failed to send out heartbeat on time",
@@ -31,6 +32,9 @@ const TIMING: [&str; 17] = [
     "server has stopped; skipping GoAttach",
     // The tests retry a membership change until all connections are old enough.
     "rejecting member add request; local member has not been connected to all peers",
+    "rejecting member add request; local member has not been connected to majority peers",
+    // They retry a promotion until the learner has caught up.
+    "rejecting promote learner: learner is not ready",
 ];
 
 const DAY_SECONDS: u32 = 86_400;
@@ -38,8 +42,8 @@ const DAY_SECONDS: u32 = 86_400;
 /// The distinct warnings and errors, as level and message.
 #[derive(Clone, Default, Debug)]
 pub struct Warnings {
-    /// One line for each.
-    pub found: BTreeSet<String>,
+    /// One line for each, with the fields of its first occurrence.
+    pub found: BTreeMap<String, String>,
 }
 
 /// The allow list of a release. That of the reference also applies to the later releases.
@@ -75,6 +79,13 @@ fn is_dropped_between_streams(line: &LogLine, lines: &[LogLine]) -> bool {
         && lines.iter().any(is_stream_change)
 }
 
+/// Whether a new Go member learned the cluster version before its first commit had stored a term.
+/// That also happens among Go members, and the member tries again.
+fn is_before_first_commit(line: &LogLine) -> bool {
+    line.message == "failed to update storage version"
+        && line.fields["error"] == "cannot detect storage schema version: missing term information"
+}
+
 fn second_of_day(line: &LogLine) -> Option<u32> {
     let mut time = line.fields["ts"].as_str()?.get(11..19)?.split(':');
     time.try_fold(0, |sum, part| Some(sum * 60 + part.parse::<u32>().ok()?))
@@ -95,11 +106,13 @@ impl Warnings {
             |line: &LogLine| snapshot_file(line).is_some_and(|name| empty.contains(name));
         for line in lines.iter().filter(|line| line.is_warning_or_worse() && !is_of_empty(line)) {
             let timing = TIMING.iter().any(|text| line.message.starts_with(text))
+                || is_before_first_commit(line)
                 || is_dropped_between_streams(line, &lines);
             // The gRPC library prints broken connections directly, with a timestamp.
             let by_grpc = line.level == "none" && line.message.contains("WARNING: [core]");
             if !timing && !by_grpc {
-                self.found.insert(format!("{} {}", line.level, without_ids(&line.message)));
+                let warning = format!("{} {}", line.level, without_ids(&line.message));
+                self.found.entry(warning).or_insert_with(|| line.fields.to_string());
             }
         }
     }
@@ -108,7 +121,7 @@ impl Warnings {
     pub fn allow(&self, release: GoRelease) {
         let mut file = File::options().create(true).append(true).open(list(release)).unwrap();
         file.lock().unwrap();
-        for line in self.unknown(release) {
+        for (line, _) in self.unknown(release) {
             writeln!(file, "{line}").unwrap();
         }
     }
@@ -122,10 +135,10 @@ impl Warnings {
         );
     }
 
-    fn unknown(&self, release: GoRelease) -> Vec<&String> {
+    fn unknown(&self, release: GoRelease) -> Vec<(&String, &String)> {
         let read = |release| std::fs::read_to_string(list(release)).unwrap();
         let lists = [GoRelease::V3_5, release].map(read).concat();
         let known: BTreeSet<&str> = lists.lines().collect();
-        self.found.iter().filter(|line| !known.contains(line.as_str())).collect()
+        self.found.iter().filter(|(line, _)| !known.contains(line.as_str())).collect()
     }
 }

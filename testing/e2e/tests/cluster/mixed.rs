@@ -14,7 +14,6 @@ use e2e::mixed::script::{Mixture, Side, run_script};
 use e2e::mixed::warnings::Warnings;
 use e2e::server_under_test;
 use harness::{GoRelease, LogLine};
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// The executable that replaces the server under test while a list is recorded.
@@ -122,5 +121,18 @@ fn empty_snapshot_file_warnings_are_ignored_but_corrupt_ones_are_not() {
         ]
         .concat(),
     );
-    assert_eq!(warnings.found, BTreeSet::from(["warn failed to read a snap file".to_owned()]));
+    assert_eq!(Vec::from_iter(warnings.found.keys()), ["warn failed to read a snap file"]);
+}
+
+#[test]
+fn failed_storage_update_is_excused_only_before_the_first_commit() {
+    let is_reported = |error| {
+        let message = "failed to update storage version";
+        let line = format!(r#"{{"level":"error","msg":"{message}","error":"{error}"}}"#);
+        let mut warnings = Warnings::default();
+        warnings.add(vec![LogLine::parse(&line)]);
+        !warnings.found.is_empty()
+    };
+    assert!(!is_reported("cannot detect storage schema version: missing term information"));
+    assert!(is_reported("cannot downgrade storage, WAL contains newer entries"));
 }
