@@ -49,17 +49,21 @@ impl Outcome {
     /// # Errors
     /// If the command cannot be started.
     pub fn of(command: Command) -> Result<Self> {
-        Self::within(command, TIME_MAX)
+        Self::within(command, TIME_MAX, || false)
     }
 
-    /// Like [`of`](Self::of), with another time limit.
-    pub fn within(command: Command, limit: Duration) -> Result<Self> {
+    /// Like [`of`](Self::of), with another time limit, which starts once `is_waiting` is false.
+    pub fn within(
+        command: Command,
+        limit: Duration,
+        is_waiting: impl Fn() -> bool,
+    ) -> Result<Self> {
         let start = Instant::now();
         let mut outcome = Self::default();
         let mut has_tests = false;
         // The output since the last test summary.
         let mut pending: Vec<String> = Vec::new();
-        let (status, cpu) = lines_within(command, limit, |line| {
+        let (status, cpu) = lines_within(command, limit, is_waiting, |line| {
             if line.starts_with(REMARK) {
                 outcome.remarks.push(line.to_owned());
             }
@@ -171,7 +175,7 @@ mod tests {
         let outcome = harness::poll::until("the shell prints in time", || {
             let mut command = Command::new("sh");
             command.args(["-c", "echo 'test a has been running'; sleep 600"]);
-            let outcome = Outcome::within(command, Duration::from_secs(1)).unwrap();
+            let outcome = Outcome::within(command, Duration::from_secs(1), || false).unwrap();
             (!outcome.failures[0].is_empty()).then_some(outcome)
         });
         assert_eq!(outcome.counts, Counts { failed: 1, ..Counts::default() });

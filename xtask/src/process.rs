@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 /// The capacity of the queue between the reader thread and the caller.
 const LINES_MAX: usize = 1024;
+/// The interval between checks of the time limit.
+const LIMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a command, by default in the workspace's root, and passes each line of its standard output
 /// and error to `each`.
@@ -19,7 +21,8 @@ const LINES_MAX: usize = 1024;
 /// # Errors
 /// If the command cannot be started.
 pub fn lines(command: Command, each: impl FnMut(&str)) -> Result<ExitStatus> {
-    lines_within(command, Duration::MAX, each)?.0.context("a command without a limit was killed")
+    let (status, _) = lines_within(command, Duration::MAX, || false, each)?;
+    status.context("a command without a limit was killed")
 }
 
 /// Runs a command. If it fails, its output is the error.
@@ -31,13 +34,14 @@ pub fn succeed(command: Command) -> Result<()> {
 }
 
 /// Like [`lines`], but kills the command and its descendants after `limit` and returns `None`.
-/// Also returns their CPU time.
+/// The limit starts once `is_waiting` is false. Also returns their CPU time.
 ///
 /// # Errors
 /// If the command cannot be started.
 pub fn lines_within(
     mut command: Command,
     limit: Duration,
+    is_waiting: impl Fn() -> bool,
     mut each: impl FnMut(&str),
 ) -> Result<(Option<ExitStatus>, Duration)> {
     let (reader, writer) = std::io::pipe().context("make a pipe")?;
@@ -50,12 +54,18 @@ pub fn lines_within(
     let mut child = command.spawn().with_context(|| format!("run {program}"))?;
     // `command` holds the pipe's write ends, and the reader sees no EOF until they are closed.
     drop(command);
-    let (start, lines) = (Instant::now(), read(reader));
+    let lines = read(reader);
+    let mut start = Instant::now();
     let has_finished = loop {
-        let Some(left) = limit.checked_sub(start.elapsed()) else { break false };
-        match lines.recv_timeout(left) {
+        if is_waiting() {
+            start = Instant::now();
+        } else if start.elapsed() >= limit {
+            break false;
+        }
+        match lines.recv_timeout(LIMIT_INTERVAL) {
             Ok(line) => each(&String::from_utf8_lossy(&line.context("read a command's output")?)),
-            Err(error) => break error == RecvTimeoutError::Disconnected,
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => break true,
         }
     };
     if !has_finished {
@@ -138,14 +148,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn limit_does_not_run_while_the_command_waits() {
+        for is_waiting in [true, false] {
+            let result = lines_within(Command::new("true"), Duration::ZERO, || is_waiting, |_| {});
+            assert_eq!(result.unwrap().0.is_some(), is_waiting);
+        }
+    }
+
+    #[test]
     fn timeout_kills_descendants() {
         // A slow shell is killed before it prints.
         let grandchild = harness::poll::until("the shell prints in time", || {
             let mut command = Command::new("sh");
             command.args(["-c", "sh -c 'sleep 600 & echo $!; wait'; true"]);
             let mut grandchild = String::new();
-            let status =
-                lines_within(command, Duration::from_secs(1), |line| grandchild.push_str(line));
+            let limit = Duration::from_secs(1);
+            let status = lines_within(command, limit, || false, |line| grandchild.push_str(line));
             assert_eq!(status.unwrap().0, None);
             grandchild.parse::<u32>()
         });

@@ -4,6 +4,7 @@
 use crate::outcome::{Outcome, TIME_MAX};
 use crate::process::when_idle;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, SyncSender};
 use std::sync::{Mutex, PoisonError};
 
@@ -36,12 +37,14 @@ impl Job {
         Self { name: name.to_owned(), queue, command }
     }
 
-    fn run(self) -> (String, Outcome) {
+    /// `is_busy` is true until the shared and exclusive jobs have finished.
+    fn run(self, is_busy: &AtomicBool) -> (String, Outcome) {
         let outcome = match self.queue {
             Queue::Shared | Queue::Exclusive => Outcome::of(self.command),
-            // The limit includes the wait for idle time.
+            // Those jobs may leave no idle time for an hour.
             Queue::Computing | Queue::Cargo => {
-                Outcome::within(when_idle(&self.command), 3 * TIME_MAX)
+                let is_waiting = || is_busy.load(Ordering::Relaxed);
+                Outcome::within(when_idle(&self.command), 2 * TIME_MAX, is_waiting)
             }
         };
         (self.name, outcome.unwrap_or_else(|error| Outcome::not_started(&error)))
@@ -52,27 +55,34 @@ impl Job {
 pub fn run(mut jobs: Vec<Job>, mut report: impl FnMut(String, Outcome)) {
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut take = |queue| jobs.extract_if(.., |job| job.queue == queue).collect::<Vec<_>>();
-    let sequences = [
-        vec![(take(Queue::Shared), SHARED_PER_CORE * cores), (take(Queue::Exclusive), 1)],
-        vec![(take(Queue::Computing), cores)],
-        vec![(take(Queue::Cargo), 1)],
-    ];
+    let shared = take(Queue::Shared);
+    let exclusive = take(Queue::Exclusive);
+    let idle_queues = [(take(Queue::Computing), cores), (take(Queue::Cargo), 1)];
+
+    let is_busy = &AtomicBool::new(true);
     let (sender, receiver) = mpsc::sync_channel(cores);
     std::thread::scope(|scope| {
-        for sequence in sequences {
+        for (jobs, lanes) in idle_queues {
             let sender = sender.clone();
-            scope.spawn(move || {
-                sequence.into_iter().for_each(|(jobs, lanes)| run_in_lanes(jobs, lanes, &sender));
-            });
+            scope.spawn(move || run_in_lanes(jobs, lanes, is_busy, &sender));
         }
-        drop(sender);
+        scope.spawn(move || {
+            run_in_lanes(shared, SHARED_PER_CORE * cores, is_busy, &sender);
+            run_in_lanes(exclusive, 1, is_busy, &sender);
+            is_busy.store(false, Ordering::Relaxed);
+        });
         for (name, outcome) in receiver {
             report(name, outcome);
         }
     });
 }
 
-fn run_in_lanes(jobs: Vec<Job>, lanes: usize, sender: &SyncSender<(String, Outcome)>) {
+fn run_in_lanes(
+    jobs: Vec<Job>,
+    lanes: usize,
+    is_busy: &AtomicBool,
+    sender: &SyncSender<(String, Outcome)>,
+) {
     let jobs = Mutex::new(jobs.into_iter());
     let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
     std::thread::scope(|scope| {
@@ -80,7 +90,7 @@ fn run_in_lanes(jobs: Vec<Job>, lanes: usize, sender: &SyncSender<(String, Outco
             scope.spawn(|| {
                 while let Some(job) = next() {
                     // The receiver outlives all lanes.
-                    let _ = sender.send(job.run());
+                    let _ = sender.send(job.run(is_busy));
                 }
             });
         }

@@ -184,7 +184,8 @@ impl Store {
 /// The output of a command that succeeds; `None` if it was killed at `limit`.
 fn output_within(command: Command, limit: Duration) -> Result<Option<String>> {
     let mut lines = Vec::new();
-    let (status, _) = process::lines_within(command, limit, |line| lines.push(line.to_owned()))?;
+    let (status, _) =
+        process::lines_within(command, limit, || false, |line| lines.push(line.to_owned()))?;
     ensure!(status.is_none_or(|status| status.success()), "{}", lines.join("\n"));
     Ok(status.map(|_| lines.join("\n")))
 }
