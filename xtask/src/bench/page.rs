@@ -20,8 +20,9 @@ const PAGE: &str = "docs/performance.md";
 const FOLDER: &str = "docs/performance";
 const RESULTS: &str = "results.tsv";
 const END_MARKER: &str = "<!-- /bench -->";
-/// The table that the manual leaves out, because it describes neither server.
-const REPORT_ONLY: &str = "generator";
+/// The tables that the manual leaves out. The first describes neither server, and the median
+/// latency follows from the throughput.
+const REPORT_ONLY: [&str; 2] = ["generator", "p50"];
 
 /// Files and their contents.
 type Files = Vec<(PathBuf, String)>;
@@ -77,7 +78,8 @@ fn plot_of(section: &Section, medians: &Medians, version: &str) -> Option<(Strin
 
 /// Puts each table, and a link to its plot, between its markers.
 fn with_tables(mut page: String, medians: &Medians) -> Result<String> {
-    for section in layout::sections(medians).into_iter().filter(|it| it.name != REPORT_ONLY) {
+    let sections = layout::sections(medians).into_iter();
+    for section in sections.filter(|it| !REPORT_ONLY.contains(&it.name)) {
         let marker = format!("<!-- bench: {} -->\n", section.name);
         let start = page.find(&marker).with_context(|| format!("no line {}", marker.trim_end()))?;
         let start = start + marker.len();

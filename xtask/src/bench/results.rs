@@ -134,13 +134,19 @@ pub fn shown(figure: f64) -> String {
         size if size >= 100.0 => format!("{figure:.0}"),
         size if size >= 10.0 => format!("{figure:.1}"),
         size if size >= 1.0 => format!("{figure:.2}"),
-        _ => format!("{figure:.3}"),
+        size if size >= 0.01 || size == 0.0 => format!("{figure:.3}"),
+        _ => format!("{figure:.4}"),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn small_ratio_is_not_shown_as_zero() {
+        assert_eq!([0.000_16, 0.0034, 0.012].map(shown), ["0.0002", "0.0034", "0.012"]);
+    }
 
     #[test]
     fn median_is_the_lower_middle_value() {
