@@ -97,6 +97,7 @@ fn add_member(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     let member = Member::parse(&arguments.argument(0), &folders.inventory.members)?;
     let names = parse_server_names(&arguments.get(SERVER_NAMES))?;
     let dir = folders.dir.join(&member.name);
+    let former_endpoints = folders.inventory.endpoints();
     let mut notes = String::new();
     files::fill_new(&dir, || {
         let shared =
@@ -107,6 +108,8 @@ fn add_member(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
         folders.create_member(&member, "", &shared.text)?;
         folders.save()
     })?;
+    // A list that the operator has edited stays.
+    folders.update_endpoints(|list| list == former_endpoints)?;
     Ok(format!(
         "{notes}Copy {} to any path on {}, and start the member there. It joins by itself:\n\n{}",
         word(&dir)?,

@@ -196,20 +196,31 @@ unset etcd_env etcd_tls
         files::write(dir, &[(name, text)])
     }
 
-    /// Gives the current members' endpoints to each `.env` file that lists the `removed` member.
-    pub fn drop_endpoint(&self, removed: &Member) -> Result<()> {
-        const START: &str = "export ETCDCTL_ENDPOINTS=";
-        let [url, _] = removed.urls();
-        let current = format!("{START}'{}'\n", self.inventory.endpoints());
-        let is_stale =
-            |line: &str| line.starts_with(START) && line.split([',', '\'']).any(|it| it == url);
-        self.inventory.users.iter().try_for_each(|user| {
+    /// Puts the current members' endpoints in place of each outdated list in the `.env` files and
+    /// the members' `join` settings.
+    pub fn update_endpoints(&self, is_outdated: impl Fn(&str) -> bool) -> Result<()> {
+        let current = self.inventory.endpoints();
+        let update = |file: &str, prefix: &str| -> String {
+            let update_line = |line: &str| {
+                let value = line.strip_prefix(prefix).and_then(|it| it.split_whitespace().next());
+                match value.map(|value| value.trim_matches(['\'', '"'])) {
+                    Some(list) if is_outdated(list) => line.replacen(list, &current, 1),
+                    _ => line.to_owned(),
+                }
+            };
+            file.split_inclusive('\n').map(update_line).collect()
+        };
+
+        for user in &self.inventory.users {
             let dir = if user == "root" { self.dir.clone() } else { self.user_dir(user) };
-            files::edit(&dir, &format!("{user}.env"), |file| {
-                let lines = file.split_inclusive('\n');
-                lines.map(|line| if is_stale(line) { current.as_str() } else { line }).collect()
-            })
-        })
+            let name = format!("{user}.env");
+            files::edit(&dir, &name, |file| update(file, "export ETCDCTL_ENDPOINTS="))?;
+        }
+        for member in &self.inventory.members {
+            let dir = self.dir.join(&member.name);
+            files::edit(&dir, config_file::NAME, |file| update(file, "join:"))?;
+        }
+        Ok(())
     }
 
     /// The indented command that starts a member.

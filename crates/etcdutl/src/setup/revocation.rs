@@ -85,7 +85,8 @@ fn remove_member(folders: &mut Folders, name: &str) -> Result<String> {
         let member = inventory.members.remove(position);
         inventory.own_server_names.remove(name);
         inventory.token_keys.expose(inventory.step >= Step::Members);
-        folders.drop_endpoint(&member)?;
+        let [url, _] = member.urls();
+        folders.update_endpoints(|list| list.split(',').any(|listed| listed == url))?;
     }
     Ok(format!(
         "If {name} is still a member, run etcdctl member remove first. You can then delete {}.\n\

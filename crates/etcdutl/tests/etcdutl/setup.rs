@@ -120,6 +120,27 @@ fn one_ca_rotates_in_order_and_a_step_can_be_repeated() {
     assert!(verifies(dir, "ca/client-1.crt", "b/tls/server.crt"));
 }
 
+#[test]
+fn endpoint_lists_follow_the_members_unless_they_were_edited() {
+    let folder = Folder::new("endpoints").unwrap();
+    let dir = folder.path();
+    let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    succeeded(init(dir, "a=h,b=i,c=j"));
+    let initial = "https://h:2379,https://i:2379,https://j:2379";
+    let edited = read("b/etcd.yaml").replace(initial, "https://balancer:2379");
+    fs::write(dir.join("b/etcd.yaml"), &edited).unwrap();
+
+    for (words, list) in [
+        ("member d=k", "https://h:2379,https://i:2379,https://j:2379,https://k:2379"),
+        ("revoke c", "https://h:2379,https://i:2379,https://k:2379"),
+    ] {
+        succeeded(cert(dir, words));
+        assert!(read("root.env").contains(&format!("ENDPOINTS='{list}'\n")), "{words}");
+        assert!(read("a/etcd.yaml").contains(&format!("\njoin: {list}\n")), "{words}");
+        assert_eq!(read("b/etcd.yaml"), edited);
+    }
+}
+
 /// Whether OpenSSL accepts a certificate from the client CA, with these further checks.
 fn passes(dir: &Path, checks: &[&str], certificate: &str) -> bool {
     let (ca, certificate) = (dir.join("ca/client-1.crt"), dir.join(certificate));
