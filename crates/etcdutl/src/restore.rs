@@ -1,12 +1,14 @@
 //! `snapshot restore`: makes the data directory of one member of a new cluster from a backup
 //! (`docs/formats/snapshot.md`).
 
+use backup::layout::Point;
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag, Spec, flags};
 use data_dir::MemberDir;
 use env::{Clock as _, RealClock, RealDisk};
 use membership::Url;
+use offline::continuous::Restore;
 use offline::database::{Database, Summary};
 use offline::digest;
 use offline::error::{Result, failure};
@@ -16,6 +18,7 @@ use offline::origin::Origin;
 use offline::progress::catch_interrupts;
 use offline::restore::{self, Destination, NewCluster, Staging, wal_tail};
 use std::fmt::Display;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use crate::continuous;
@@ -96,7 +99,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         (DATA_DIR.name(), path_flag(arguments, DATA_DIR).unwrap_or_else(default)),
         (WAL_DIR.name(), path_flag(arguments, WAL_DIR)),
     )?;
-    let job = Job { arguments, cluster, destination };
+    let waiting_user = destination.waiting_user();
+    let job = Job { arguments, cluster, destination, waiting_user };
     if continuous::is_url(file) {
         return job.restore_url(file);
     }
@@ -109,6 +113,8 @@ struct Job<'a> {
     arguments: &'a Arguments,
     cluster: NewCluster,
     destination: Destination,
+    /// The user of the member that waits at the destination, if one does.
+    waiting_user: Option<u32>,
 }
 
 impl Job<'_> {
@@ -181,9 +187,30 @@ impl Job<'_> {
         let staging = self.stage(&restore.url())?;
         let (point, summary) =
             restore.stage(&staging.member, RealClock::new().wall().unix_millis())?;
+        self.check_bump(&restore, point)?;
         self.publish(staging, summary, &restore.url())?;
         let next = self.next_steps(restore.flags_for(point))?;
         cli::write_out(format!("Restored {point}.\n{next}\n").as_bytes())
+    }
+
+    /// Reports a `--bump-revision` that leaves the revision below one that clients may have seen.
+    fn check_bump(&self, restore: &Restore, point: Point) -> Result<()> {
+        let bump = self.arguments.get(BUMP_REVISION);
+        if bump == 0 {
+            return Ok(());
+        }
+        let Some(larger) = restore.larger_bump(point, bump) else { return Ok(()) };
+
+        let problem = format!("with --bump-revision={bump}, the revision would go backwards");
+        // A waiting member would serve before the operator has read a warning.
+        if self.waiting_user.is_some() && self.cluster.members.len() == 1 {
+            return Err(failure(format!("{problem}; use --bump-revision={larger}")));
+        }
+        tracing::warn!(
+            "{problem}; unless other members of the new cluster run already, restore all with \
+             --bump-revision={larger}"
+        );
+        Ok(())
     }
 
     /// How to get the other members into the same cluster. `flags` select the restored point.
@@ -196,7 +223,13 @@ impl Job<'_> {
             checked_word(&self.arguments.get(flag))
                 .map(|value| format!("--{}={value}", flag.name()))
         };
-        let steps = if self.cluster.members.len() == 1 {
+        let is_sole = self.cluster.members.len() == 1;
+        let steps = if is_sole && self.waiting_user.is_some() {
+            format!(
+                "The exact point is: {flags}\nThe waiting member now starts by itself, unless you \
+                 have stopped it.\nDo not restore other members: they join it through --join."
+            )
+        } else if is_sole {
             format!(
                 "The exact point is: {flags}\nThis is a whole cluster of one member. Start it with {} \
                  {}.\nDo not restore other members: start them with empty data directories, and with \
@@ -228,7 +261,22 @@ impl Job<'_> {
         // Scripts wait for these lines, so they follow the rename.
         self.cluster.log_members();
         self.log(source, "restored snapshot");
+        self.warn_of_other_owner();
         Ok(())
+    }
+
+    fn warn_of_other_owner(&self) {
+        let Destination { member, wal, .. } = &self.destination;
+        if let Some(user) = self.waiting_user
+            && member.0.metadata().is_ok_and(|restored| restored.uid() != user)
+        {
+            let [wal, member] =
+                [wal, &member.0].map(|dir| display::shell_word(dir.as_os_str().as_encoded_bytes()));
+            tracing::warn!(
+                command = format!("chown -R {user} {member} {wal}"),
+                "the waiting member has another user, and cannot start until you run the command"
+            );
+        }
     }
 
     fn log(&self, source: &dyn Display, message: &str) {

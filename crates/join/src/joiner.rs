@@ -174,6 +174,10 @@ impl Joiner {
             let Survey { view, client } = self.endpoints.survey().await?;
             let mut round = self.observe(view, earlier.clone(), network).await;
             round.holding = holding.take();
+            if let Some(reason) = self.denied_access() {
+                self.wait(&mut waiting, reason).await;
+                continue;
+            }
             if self.has_wal() {
                 tracing::info!("the data directory was restored; starting from it");
                 return self.store(&Record::Restored);
@@ -217,10 +221,25 @@ impl Joiner {
                 },
             };
             if let Some(reason) = failure {
-                types::locked(&self.reason).clone_from(&reason);
-                waiting.pause(host, "waiting to join the cluster", reason).await;
+                self.wait(&mut waiting, reason).await;
             }
         }
+    }
+
+    async fn wait(&self, waiting: &mut Waiting, reason: String) {
+        types::locked(&self.reason).clone_from(&reason);
+        waiting.pause(&*self.endpoints.host, "waiting to join the cluster", reason).await;
+    }
+
+    /// The reason to wait after another user has restored into the member's directory.
+    fn denied_access(&self) -> Option<String> {
+        let error = self.disk.list(&self.paths.wal).err()?;
+        (error.kind() == std::io::ErrorKind::PermissionDenied).then(|| {
+            format!(
+                "cannot read {}: {error}; give the restored files to this member's user with chown -R",
+                self.paths.wal.display()
+            )
+        })
     }
 
     /// Records that the member has a WAL. To be called before it serves.

@@ -130,6 +130,14 @@ impl Sample {
         self.etcdutl("restore", &[&["--data-dir", text(&self.path("new/data"))], flags].concat())
     }
 
+    /// Makes the destination look like that of a member that waits to join. Returns its `member`.
+    fn waiting_member(&self) -> PathBuf {
+        let member = self.path("new/data/member");
+        std::fs::create_dir_all(&member).unwrap();
+        std::fs::write(member.join(data_dir::state_file::StateFile::Join.name()), "").unwrap();
+        member
+    }
+
     /// The output of a restore, and the status of its database.
     #[track_caller]
     fn restored(&self, flags: &[&str]) -> (Finished, Value) {
@@ -353,6 +361,37 @@ fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
     assert_eq!(sample.restored(&["--to-revision=4", &flags[0]]).1["totalKey"], 3);
     assert_eq!(sample.restored(&["--to-revision=4", &flags[1]]).1["totalKey"], 0);
     assert_eq!(sample.restored(&["--to-revision=5"]).1["totalKey"], 4);
+
+    let hint = format!("Another timeline has that point: {}", flags[0]);
+    assert_failed(&sample.restore(&["--to-revision=5", &flags[1]]), 1, &[&hint]);
+}
+
+#[test]
+#[ignore = "needs Go etcd"]
+fn a_bump_that_is_too_small_is_reported_and_refused_for_a_waiting_member() {
+    let sample = Sample::new(false);
+    let flags = |bump| ["--to-revision=2", "--mark-compacted", bump];
+    let larger = "--bump-revision=1000000004";
+    let (finished, _) = sample.restored(&flags("--bump-revision=1"));
+    assert!(finished.err().contains(larger), "{}", finished.err());
+
+    let member = sample.waiting_member();
+    assert_failed(&sample.restore(&flags("--bump-revision=1")), 1, &["backwards", larger]);
+    assert!(!member.join("snap").exists());
+
+    let (finished, status) = sample.restored(&flags(larger));
+    assert_eq!(status["revision"], 1_000_000_006);
+    assert!(finished.out().contains("starts by itself"), "{}", finished.out());
+    assert!(!finished.err().contains("chown"), "{}", finished.err());
+}
+
+#[test]
+#[ignore = "needs root and Go etcd"]
+fn a_restore_for_the_waiting_member_of_another_user_prints_the_chown_command() {
+    let sample = Sample::new(false);
+    std::os::unix::fs::chown(sample.waiting_member(), Some(4711), None).unwrap();
+    let (finished, _) = sample.restored(&[]);
+    assert!(finished.err().contains("chown -R 4711 "), "{}", finished.err());
 }
 
 #[test]

@@ -66,7 +66,15 @@ pub fn why_unrestorable(source: &Source, catalog: &Catalog, target: Target) -> S
         return format!("timeline {timeline} of {} has no full snapshot", source.location);
     }
     if !catalog.spans(target) {
-        return format!("{name} is outside the restorable ranges of {}", source.location);
+        let url = &source.location;
+        // `--timeline` may have excluded the right one.
+        let all = source.catalogs(None).unwrap_or_default();
+        let mut message = format!("{name} is outside the restorable ranges of {url}");
+        for other in all.iter().filter(|it| it.timeline != timeline && it.spans(target)) {
+            let other = other.timeline;
+            let _ = write!(message, "\nAnother timeline has that point: --timeline={other}");
+        }
+        return message;
     }
     let log = catalog.break_before(target).map(|link| source.url(&catalog.log_pattern(link)));
     let object = log.unwrap_or_else(|| format!("an object of {}", source.url(&timeline.folder())));

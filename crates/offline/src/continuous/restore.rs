@@ -74,6 +74,16 @@ impl Restore {
         Ok((point, summary))
     }
 
+    /// A sufficient `--bump-revision`, if `bump` does not take `point` above the revisions of all
+    /// timelines. `None` also if they cannot be listed, which must not prevent a restore.
+    pub fn larger_bump(&self, point: Point, bump: u64) -> Option<u64> {
+        let catalogs = self.source.catalogs(None).ok()?;
+        let ranges = catalogs.iter().flat_map(Catalog::ranges);
+        let highest = ranges.map(|range| range.last.revision).max()?;
+        let is_too_small = point.revision.saturating_add_unsigned(bump) <= highest;
+        is_too_small.then(|| backup::newest::bump(&catalogs, Some(self.catalog.timeline)))
+    }
+
     /// The flags of `etcdutl` that restore exactly this point.
     pub fn flags_for(&self, point: Point) -> String {
         point::flags_for(&self.catalog, point)

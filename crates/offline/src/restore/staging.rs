@@ -14,7 +14,7 @@ use std::fs::{self, DirBuilder};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use crate::error::{IoContext as _, Result, failure};
@@ -44,6 +44,13 @@ impl Destination {
             let member = MemberDir::inside(dir);
             Ok(fs::read_dir(dir)?.all(|entry| entry.is_ok_and(|it| it.path() != member.0)))
         })
+    }
+
+    /// The owner of the directory, if a member waits in it to join. That member starts as soon as a
+    /// restore is in place.
+    pub fn waiting_user(&self) -> Option<u32> {
+        let metadata = fs::metadata(&self.member.0).ok()?;
+        is_waiting(&self.member.0).then_some(metadata.uid())
     }
 
     fn checked(
