@@ -11,6 +11,8 @@ pub const LEADER_PRIORITY: &str = "leader-priority";
 
 /// Another such key. Its value is the name of a variable that asks for a root password.
 pub const ROOT_PASSWORD_VARIABLE: &str = "root-password-variable";
+/// Another such key. Its value names the voters that the member's `--join` lacks.
+pub const MISSING_FROM_JOIN: &str = "missing-from-join";
 
 /// The input of the rules. Reasons and errors in it must be printable.
 #[derive(Clone, Debug)]

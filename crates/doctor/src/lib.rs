@@ -21,8 +21,8 @@ mod rules;
 mod shell;
 
 pub use facts::{
-    Cause, Facts, Hash, LEADER_PRIORITY, Member, Presented, ROOT_PASSWORD_VARIABLE, State, View,
-    is_hidden, label,
+    Cause, Facts, Hash, LEADER_PRIORITY, MISSING_FROM_JOIN, Member, Presented,
+    ROOT_PASSWORD_VARIABLE, State, View, is_hidden, label,
 };
 pub use metrics::{HeldBack, Metrics};
 pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shortage};

@@ -167,6 +167,30 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
     }
 }
 
+pub fn join_outdated(facts: &Facts) -> Finding {
+    let voters = facts.members.iter().filter(|member| !member.info.is_learner);
+    let urls: Vec<_> = voters.flat_map(|voter| voter.info.client_urls.clone()).collect();
+    let flag = format!("--join={}", shell_word(urls.join(",")));
+    let (evidence, command) = facts.cases(|member, observation| {
+        let trial = observation.check.trial.as_ref();
+        let missing = trial.and_then(|trial| trial.settings.get(crate::MISSING_FROM_JOIN));
+        let case =
+            missing.map(|names| (format!("--join lacks {}", line(names)), member.etcd(&flag)));
+        Vec::from_iter(case)
+    });
+    Finding {
+        name: "join-outdated",
+        severity: Severity::Warning,
+        summary: "After a restore on a voter that its --join lacks, a member would keep waiting."
+            .to_owned(),
+        evidence,
+        advice: "List every voter in --join, or in the key join of the configuration file. Restart \
+                 one member at a time.",
+        command,
+        last_resort: None,
+    }
+}
+
 fn keep_command(backup: &Backup, timeline: &str) -> String {
     format!("etcdutl snapshot keep {} --timeline={}", shell_word(&backup.url), shell_word(timeline))
 }
@@ -182,8 +206,8 @@ pub fn backup_failing(facts: &Facts) -> Finding {
         summary: "A member's last attempt to back up failed.".to_owned(),
         evidence,
         advice: "Check that the member reaches the store, that its credentials are valid, that the \
-                 store has room, and that all members have the same --backup-recipient. \
-                 The member retries by itself.",
+                 store has room, and that all members have the same --backup-recipient. A \
+                 directory must be mounted, and belong to the member's user. The member retries by itself.",
         command: facts.etcdctl_for_all("backup status --cluster"),
         last_resort: None,
     }

@@ -88,6 +88,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     backup::backup_not_shared,
     backup::backup_forked,
     backup::auto_restore_blocked,
+    backup::join_outdated,
     flags::setting_ignored,
     restart::settings_differ,
     restart::restart_changes_settings,

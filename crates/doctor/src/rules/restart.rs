@@ -55,7 +55,8 @@ pub fn settings_differ(facts: &Facts) -> Finding {
             settings.entry(name).or_default().entry(value).or_default().push(member.label());
         }
     }
-    let may_differ = [crate::LEADER_PRIORITY, crate::ROOT_PASSWORD_VARIABLE];
+    let may_differ =
+        [crate::LEADER_PRIORITY, crate::MISSING_FROM_JOIN, crate::ROOT_PASSWORD_VARIABLE];
     settings.retain(|name, values| values.len() > 1 && !may_differ.contains(name));
     // The rotation's own finding covers the keys, and needs no restart.
     if super::rotation::is_rotating_token_key(facts) {

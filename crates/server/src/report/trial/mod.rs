@@ -8,6 +8,7 @@
 
 mod authorities;
 mod dials;
+mod join_list;
 mod moved;
 mod settings;
 mod start;
@@ -61,6 +62,10 @@ impl Trials {
         trial.settings.insert(doctor::LEADER_PRIORITY.to_owned(), priority);
         if let Some(variable) = self.config.root_password_variable {
             trial.settings.insert(doctor::ROOT_PASSWORD_VARIABLE.to_owned(), variable.to_owned());
+        }
+        let missing = join_list::missing_voters(&self.config, &self.node);
+        if !missing.is_empty() {
+            trial.settings.insert(doctor::MISSING_FROM_JOIN.to_owned(), missing.join(", "));
         }
         trial.build = config::Build::current().to_string();
         trial.moved_to = moved::new_urls(&self.config, &self.node);

@@ -10,7 +10,9 @@ use super::restore::{
     AUTO, assert_keys, etcdctl, json, put, restart_empty, run_printed, set, sole_member, url, wipe,
     with_backup,
 };
-use super::{add_flags, initial_members, join_flag, join_the_first, run, spawn, wait_for_log};
+use super::{
+    add_flags, initial_members, join_another, join_flag, join_the_first, run, spawn, wait_for_log,
+};
 
 const REPLACED: &str = "history-replaced";
 const BLOCKED: &str = "auto-restore-blocked";
@@ -211,4 +213,26 @@ fn a_current_member_beside_a_quorum_that_started_empty_is_reported_without_a_bac
     spawn(cluster.member(2));
     let found = await_finding(&cluster, "quorum-rolled-back", "# on m3");
     assert!(found["command"].as_str().unwrap().contains("# on m3"), "{found}");
+}
+
+#[test]
+fn doctor_reports_a_join_list_that_lacks_a_new_voter() {
+    const OUTDATED: &str = "join-outdated";
+    let mut cluster = with_backup(initial_members());
+    set(&mut cluster, "--restore-from-backup=wait");
+    cluster.start().unwrap();
+    assert!(!json(&cluster, 0, "doctor").to_string().contains(OUTDATED));
+
+    join_another(&mut cluster, &[]);
+    let finding = await_finding(&cluster, OUTDATED, "m1: --join lacks m4");
+    let mut words = finding["command"].as_str().unwrap().split(' ');
+    let flag = words.find(|word| word.starts_with("--join=")).unwrap();
+    set(&mut cluster, flag);
+    for position in 0..3 {
+        let member = cluster.member(position);
+        member.terminate().unwrap();
+        spawn(member);
+        member.wait_ready_within(poll::DEADLINE).unwrap();
+    }
+    assert!(!json(&cluster, 0, "doctor").to_string().contains(OUTDATED));
 }
