@@ -109,7 +109,9 @@ fn add_member(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
         folders.save()
     })?;
     // A list that the operator has edited stays.
-    folders.update_endpoints(|list| list == former_endpoints)?;
+    folders.update_endpoints(|list| {
+        (list == former_endpoints).then(|| folders.inventory.endpoints())
+    })?;
     Ok(format!(
         "{notes}Copy {} to any path on {}, and start the member there. It joins by itself:\n\n{}",
         word(&dir)?,

@@ -196,16 +196,16 @@ unset etcd_env etcd_tls
         files::write(dir, &[(name, text)])
     }
 
-    /// Puts the current members' endpoints in place of each outdated list in the `.env` files and
-    /// the members' `join` settings.
-    pub fn update_endpoints(&self, is_outdated: impl Fn(&str) -> bool) -> Result<()> {
-        let current = self.inventory.endpoints();
+    /// Passes each list of endpoints in the `.env` files and the members' `join` settings to
+    /// `replacement`, which returns `None` to keep the list.
+    pub fn update_endpoints(&self, replacement: impl Fn(&str) -> Option<String>) -> Result<()> {
         let update = |file: &str, prefix: &str| -> String {
             let update_line = |line: &str| {
                 let value = line.strip_prefix(prefix).and_then(|it| it.split_whitespace().next());
-                match value.map(|value| value.trim_matches(['\'', '"'])) {
-                    Some(list) if is_outdated(list) => line.replacen(list, &current, 1),
-                    _ => line.to_owned(),
+                let list = value.map(|value| value.trim_matches(['\'', '"']));
+                match list.zip(list.and_then(&replacement)) {
+                    Some((old, new)) => line.replacen(old, &new, 1),
+                    None => line.to_owned(),
                 }
             };
             file.split_inclusive('\n').map(update_line).collect()

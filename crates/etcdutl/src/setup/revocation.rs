@@ -86,7 +86,8 @@ fn remove_member(folders: &mut Folders, name: &str) -> Result<String> {
         inventory.own_server_names.remove(name);
         inventory.token_keys.expose(inventory.step >= Step::Members);
         let [url, _] = member.urls();
-        folders.update_endpoints(|list| list.split(',').any(|listed| listed == url))?;
+        let current = inventory.endpoints();
+        folders.update_endpoints(|list| replace_endpoint(list, &url, &current))?;
     }
     Ok(format!(
         "If {name} is still a member, run etcdctl member remove first. You can then delete {}.\n\
@@ -94,4 +95,20 @@ fn remove_member(folders: &mut Folders, name: &str) -> Result<String> {
         word(&folders.dir.join(name))?,
         word(&folders.dir.join("root.env"))?
     ))
+}
+
+/// Replaces `revoked` with the `current` endpoints that the list lacks. Other URLs, such as a load
+/// balancer's, stay. Returns `None` if the list does not have `revoked`.
+fn replace_endpoint(list: &str, revoked: &str, current: &str) -> Option<String> {
+    let mut urls: Vec<&str> = list.split(',').collect();
+    if !urls.contains(&revoked) {
+        return None;
+    }
+    urls.retain(|url| *url != revoked);
+    for url in current.split(',') {
+        if !urls.contains(&url) {
+            urls.push(url);
+        }
+    }
+    Some(urls.join(","))
 }

@@ -141,6 +141,26 @@ fn endpoint_lists_follow_the_members_unless_they_were_edited() {
     }
 }
 
+#[test]
+fn revocation_keeps_a_load_balancer_in_an_endpoint_list() {
+    let folder = Folder::new("balancer").unwrap();
+    let dir = folder.path();
+    let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    succeeded(init(dir, "a=h,b=i"));
+    let files = ["a/etcd.yaml", "root.env"];
+    for file in files {
+        let edited = read(file).replace("https://i:2379", "https://i:2379,https://balancer:2379");
+        fs::write(dir.join(file), edited).unwrap();
+    }
+
+    succeeded(cert(dir, "member c=j"));
+    succeeded(cert(dir, "revoke b"));
+    for file in files {
+        let expected = "https://h:2379,https://balancer:2379,https://j:2379";
+        assert!(read(file).contains(expected), "{}", read(file));
+    }
+}
+
 /// Whether OpenSSL accepts a certificate from the client CA, with these further checks.
 fn passes(dir: &Path, checks: &[&str], certificate: &str) -> bool {
     let (ca, certificate) = (dir.join("ca/client-1.crt"), dir.join(certificate));
