@@ -225,9 +225,13 @@ impl Job<'_> {
         };
         let is_sole = self.cluster.members.len() == 1;
         let steps = if is_sole && self.waiting_user.is_some() {
+            let start = match self.user_without_access() {
+                Some(_) => "starts after the chown command above",
+                None => "now starts by itself",
+            };
             format!(
-                "The exact point is: {flags}\nThe waiting member now starts by itself, unless you \
-                 have stopped it.\nDo not restore other members: they join it through --join."
+                "The exact point is: {flags}\nThe waiting member {start}, unless you have stopped \
+                 it.\nDo not restore other members: they join it through --join."
             )
         } else if is_sole {
             format!(
@@ -265,11 +269,15 @@ impl Job<'_> {
         Ok(())
     }
 
+    /// The waiting member's user, if another user owns the restored files.
+    fn user_without_access(&self) -> Option<u32> {
+        let owner = self.destination.member.0.metadata().ok()?.uid();
+        self.waiting_user.filter(|user| *user != owner)
+    }
+
     fn warn_of_other_owner(&self) {
         let Destination { member, wal, .. } = &self.destination;
-        if let Some(user) = self.waiting_user
-            && member.0.metadata().is_ok_and(|restored| restored.uid() != user)
-        {
+        if let Some(user) = self.user_without_access() {
             let [wal, member] =
                 [wal, &member.0].map(|dir| display::shell_word(dir.as_os_str().as_encoded_bytes()));
             tracing::warn!(
