@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use harness::{Background, Port, poll};
 use serde_json::Value;
 
-use super::results::median;
+use super::results::{Side, median};
 use super::subject::{Run, Subject, log_tail, write_certificates};
 
 /// How the API server and the three members are configured.
@@ -38,7 +38,9 @@ const LISTS: u64 = 100;
 const IDLE_MS: u64 = 5000;
 
 pub fn measure(run: &mut Run, Layout { row, endpoints, interval }: Layout) -> Result<()> {
-    let flag = format!("--experimental-watch-progress-notify-interval={interval}");
+    // Go 3.5 has only the experimental name, and Go 3.7 only the other.
+    let prefix = if run.side == Side::Reference { "experimental-" } else { "" };
+    let flag = format!("--{prefix}watch-progress-notify-interval={interval}");
     let subject = run.subjects.start_program(run.subjects.program(run.side), 3, &[&flag])?;
     // Most API servers of a control plane use a follower.
     run.subjects.move_leader(&subject, 2)?;

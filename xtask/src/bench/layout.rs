@@ -235,10 +235,7 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         Some(Line { row, label: label.to_owned(), figures, is_count, floor, aim })
     };
     let listed = |entries: &[Entry]| -> Vec<Line> {
-        let lines =
-            entries.iter().filter_map(|(name, label, floor)| line(name, label, *floor, None));
-        // The latest Go has too few of these figures for a column.
-        lines.map(|it| Line { figures: Sides { latest: f64::NAN, ..it.figures }, ..it }).collect()
+        entries.iter().filter_map(|(name, label, floor)| line(name, label, *floor, None)).collect()
     };
     let loads = |measure: &str| -> Vec<Line> {
         let lines = LOADS.iter().filter_map(|load| {

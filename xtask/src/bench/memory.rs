@@ -45,7 +45,7 @@ pub fn idle_streams(run: &mut Run) -> Result<()> {
 pub fn large_lists(run: &mut Run) -> Result<()> {
     let keys = run.scale.of(LISTED_KEYS);
     let needed = REFERENCE_MEMORY_FACTOR * LISTS as u64 * keys * VALUE_BYTES;
-    if run.side == Side::Reference && available_bytes()? < needed {
+    if run.side != Side::Oxetcd && available_bytes()? < needed {
         eprintln!("    skipped: less than {} MiB of memory is available", needed >> 20);
         return Ok(());
     }

@@ -125,21 +125,24 @@ mod tests {
     fn new_results_replace_only_their_rows() {
         let page =
             |changes| manual_files(&results::from_tsv(changes).unwrap()).unwrap().pop().unwrap().1;
-        let (before, after) = (page(""), page("million.count\t80\t8"));
+        let (before, after) = (page(""), page("million.count\t80\t8\t40"));
         let changed = before.lines().zip(after.lines()).filter(|(old, new)| old != new);
         let changed: Vec<&str> = changed.map(|(_, new)| new).collect();
         assert_eq!(changed.len(), 1);
-        assert!(changed[0].contains("| `million` | 80.0 | 8.00 | 0.100 |"), "{changed:?}");
+        assert!(changed[0].contains("| `million` | 80.0 | 40.0 | 8.00 | 0.100 |"), "{changed:?}");
     }
 
     #[test]
     fn incidents_change_only_their_section() {
-        let changes = "leader-killed.gap\t7000\t70\nleader-killed.at+0000\t7000\t70";
+        let changes = "leader-killed.gap\t7000\t70\t700\nleader-killed.at+0000\t7000\t70";
         let mut files = manual_files(&results::from_tsv(changes).unwrap()).unwrap();
         let (file, after) = files.pop().unwrap();
         let (others, incidents) = after.split_once("## Incidents").unwrap();
         assert!(read(&file).unwrap().starts_with(others));
-        assert!(incidents.contains("| `leader-killed` | 7,000 | 70.0 | 0.010 |"), "{incidents}");
+        assert!(
+            incidents.contains("| `leader-killed` | 7,000 | 700 | 70.0 | 0.010 |"),
+            "{incidents}"
+        );
         assert!(incidents.contains("](performance/incidents.svg)"), "{incidents}");
         assert!(files.iter().any(|(file, _)| file.ends_with("performance/incidents.svg")));
     }

@@ -91,14 +91,15 @@ impl Task {
     /// In how many of `rounds` the task runs on `side`.
     fn rounds(&self, side: Side, rounds: usize) -> usize {
         match (self, side) {
-            (task, Side::Latest) if !matches!(task, Self::Loads(..)) => 0,
+            // The latest Go comes without an etcdctl.
+            (Self::Command, Side::Latest) => 0,
             (Self::Loads(..) | Self::Command | Self::Incident(..), _)
             | (Self::OneKey, Side::Oxetcd) => rounds,
             (Self::IdleMember | Self::Ordinary(_) | Self::DistantReads(_) | Self::FarLeader, _)
             | (Self::Journaled(_) | Self::ResumeTogether | Self::ConsistentLists(_), _)
             | (Self::Growth(_), Side::Oxetcd) => rounds.min(SHORT_ROUNDS_MAX),
             // The reference has no RangeStream, and growth compares oxetcd with itself.
-            (Self::RangeStream | Self::Growth(_), Side::Reference) => 0,
+            (Self::RangeStream, Side::Reference) | (Self::Growth(_), _) => 0,
             _ => 1,
         }
     }
@@ -143,7 +144,7 @@ pub fn usage() -> String {
   --rounds N   number of runs from which medians are taken (default {ROUNDS})
   --only       run only these parts or rows; one-key runs only if it is named
   --skip-go    measure only oxetcd, for example to compare two builds named by OXETCD_BIN
-  --latest-go  also run the request rows on this server of Go etcd {LATEST_VERSION}
+  --latest-go  also measure this server of Go etcd {LATEST_VERSION}
   --render     run nothing; rewrite docs/performance.md from docs/performance/results.tsv
 
 A run writes its tables and plots to target/bench. With at least {ROUNDS} rounds and without --quick
@@ -278,14 +279,12 @@ mod tests {
     }
 
     #[test]
-    fn latest_go_takes_turns_in_the_request_rows_only() {
+    fn latest_go_takes_turns_with_the_other_servers() {
         let steps = steps(&["--rounds", "2", "--only", "cas,slow-link", "--latest-go", "etcd"]);
-        assert_eq!(steps[..3], ["Go cas", "oxetcd cas", "Go 3.7.1 cas"]);
-        assert_eq!(steps[3..6], ["oxetcd cas", "Go 3.7.1 cas", "Go cas"]);
-        assert_eq!(
-            steps[6..],
-            ["Go slow-link", "oxetcd slow-link", "oxetcd slow-link", "Go slow-link"]
-        );
+        assert_eq!(steps[..3], ["Go cas", "oxetcd cas", "Go 3.7.5 cas"]);
+        assert_eq!(steps[3..6], ["oxetcd cas", "Go 3.7.5 cas", "Go cas"]);
+        assert_eq!(steps[6..9], ["Go slow-link", "oxetcd slow-link", "Go 3.7.5 slow-link"]);
+        assert_eq!(steps[9..], ["oxetcd slow-link", "Go 3.7.5 slow-link", "Go slow-link"]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::fmt;
 use anyhow::{Context, Result};
 
 /// The version of the Go etcd that `--latest-go` names.
-pub const LATEST_VERSION: &str = "3.7.1";
+pub const LATEST_VERSION: &str = "3.7.5";
 
 const HEADING: &str = "figure\tgo\toxetcd\tlatest go";
 
@@ -20,7 +20,7 @@ pub enum Side {
     Reference,
     /// This project's server.
     Oxetcd,
-    /// Go etcd [`LATEST_VERSION`]. It runs only the request workloads, and no floor depends on it.
+    /// Go etcd [`LATEST_VERSION`]. No floor depends on it.
     Latest,
 }
 

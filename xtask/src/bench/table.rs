@@ -42,6 +42,7 @@ fn markdown(section: &Section, version: &str) -> String {
 
 fn cells(line: &Line) -> [String; COLUMNS] {
     let value = if line.is_count { shown_count } else { shown };
+    let ratio = |ratio| if line.is_count { String::new() } else { shown(ratio) };
     let floor = match line.floor {
         None => String::new(),
         Some(Floor::FractionOfReference(part)) if part < 0.01 => format!("ratio ≤ {part}"),
@@ -56,8 +57,8 @@ fn cells(line: &Line) -> [String; COLUMNS] {
         value(line.figures.reference),
         value(line.figures.latest),
         value(line.figures.oxetcd),
-        if line.is_count { String::new() } else { shown(line.figures.ratio()) },
-        shown(line.figures.oxetcd / line.figures.latest),
+        ratio(line.figures.ratio()),
+        ratio(line.figures.oxetcd / line.figures.latest),
         floor,
         line.is_met().map_or("", |met| if met { "yes" } else { "NO" }).to_owned(),
         line.aim.map(|aim| format!("{aim:.2}")).unwrap_or_default(),
@@ -88,13 +89,13 @@ mod tests {
     }
 
     #[test]
-    fn latest_go_has_columns_only_for_requests_and_no_floor() {
+    fn latest_go_has_columns_but_no_floor() {
         let medians = from_tsv("cas.cpu\t10\t2\t4\nput-1000.resident\t10\t2\t4").unwrap();
         let report = report(&medians, "3.5.16");
         for expected in [
-            "| Go 3.5.16 | Go 3.7.1 | oxetcd | ratio | ratio to 3.7.1 | floor |",
+            "| Go 3.5.16 | Go 3.7.5 | oxetcd | ratio | ratio to 3.7.5 | floor |",
             "| `cas` | 10.0 | 4.00 | 2.00 | 0.200 | 0.500 | ratio ≤ 0.30 | yes |",
-            "| `put-1000` | 10.0 | 2.00 | 0.200 |\n",
+            "| `put-1000` | 10.0 | 4.00 | 2.00 | 0.200 | 0.500 |\n",
         ] {
             assert!(report.contains(expected), "{expected}\n{report}");
         }
