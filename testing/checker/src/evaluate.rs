@@ -50,16 +50,26 @@ pub fn evaluate(call: &Call, store: &Store, at: i64) -> Option<Result> {
     Some(Result { reply, changes })
 }
 
-/// Whether one member may serve a transaction locally: it is read-only, and all its ranges are
-/// serializable.
+/// Whether one member may serve a transaction locally: it has operations, and all are serializable
+/// ranges. Go etcd also serves one with only compares locally, which this does not allow.
 #[must_use]
 pub fn is_serializable(request: &TxnRequest) -> bool {
+    let is_serializable_range = |op: &RequestOp| match &op.request {
+        Some(Request::RequestRange(range)) => range.serializable,
+        _ => false,
+    };
+    let mut operations = request.success.iter().chain(&request.failure).peekable();
+    operations.peek().is_some() && operations.all(is_serializable_range)
+}
+
+/// Whether neither branch of a transaction writes.
+#[must_use]
+pub fn is_read_only(request: &TxnRequest) -> bool {
     let mut operations = request.success.iter().chain(&request.failure);
     operations.all(|op| match &op.request {
-        Some(Request::RequestRange(range)) => range.serializable,
-        Some(Request::RequestTxn(txn)) => is_serializable(txn),
+        Some(Request::RequestRange(_)) | None => true,
+        Some(Request::RequestTxn(txn)) => is_read_only(txn),
         Some(Request::RequestPut(_) | Request::RequestDeleteRange(_)) => false,
-        None => true,
     })
 }
 

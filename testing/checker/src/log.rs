@@ -1,7 +1,7 @@
 //! Reconstructs the changes of each revision from watches on the whole key space and, where no
 //! watch saw a revision, from acknowledged writes.
 
-use crate::evaluate::evaluate;
+use crate::evaluate::{evaluate, is_read_only};
 use crate::history::{Call, History, Operation, Watch, show};
 use crate::report::{Kind, Report};
 use crate::store::{Change, Store};
@@ -112,7 +112,11 @@ fn writes_by_revision(history: &History) -> BTreeMap<i64, Vec<&Operation>> {
 
 /// Whether a call may change keys.
 pub fn may_write(call: &Call) -> bool {
-    matches!(call, Call::Put(_) | Call::Delete(_) | Call::Txn(_) | Call::Revoke(_))
+    match call {
+        Call::Put(_) | Call::Delete(_) | Call::Revoke(_) => true,
+        Call::Txn(request) => !is_read_only(request),
+        _ => false,
+    }
 }
 
 fn acknowledged_changes(store: &Store, calls: &[&Operation]) -> Option<Vec<Change>> {

@@ -115,6 +115,8 @@ impl Plan {
             compactors: [1, 1, 2, 3][rng.below(4) as usize],
             compacts_anywhere: rng.below(2) == 0,
             administrator: rng.below(3) == 0,
+            // Five is coprime with the strides below, so these seeds meet each of their choices.
+            varies_reads: seed.is_multiple_of(5),
             pause: Duration::from_millis(20 + rng.below(400)),
             compaction: Duration::from_millis(500 + rng.below(10_000)),
         };

@@ -159,6 +159,8 @@ impl Counts {
             ("watches checked", checked.watches),
             ("revisions checked", checked.revisions),
             ("lease expiries checked", checked.expiries),
+            ("reads: streamed", tally.ranges_streamed),
+            ("reads: transactions", tally.read_txns),
             ("leases: keys moved", tally.keys_moved),
             ("leases: keys detached", tally.keys_freed),
             ("compaction: rounds won", tally.rounds_won),

@@ -86,6 +86,17 @@ fn a_serializable_read_may_be_stale() {
 }
 
 #[test]
+fn a_transaction_with_only_a_compare_must_not_be_stale() {
+    let mut recorder = sample();
+    let compare = vec![checker::unchanged_since("missing".into(), 0)];
+    let call = Call::Txn(TxnRequest { compare, ..TxnRequest::default() });
+    let reply = Reply::Txn(TxnResponse { succeeded: true, ..TxnResponse::default() });
+    recorder.done(1, call, 3, reply);
+    recorder.watch(0, all_keys());
+    recorder.assert_found(&[Kind::OutOfOrder]);
+}
+
+#[test]
 fn a_serializable_read_must_not_be_wrong() {
     let mut recorder = sample();
     // The value of revision 2 with the header of revision 4.

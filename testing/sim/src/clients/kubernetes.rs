@@ -76,7 +76,7 @@ async fn change(session: &mut Session, made: &mut u64) -> Option<()> {
     session.call(Call::Txn(txn)).await.map(drop)
 }
 
-/// Lists all objects in pages, at the revision of the first page.
+/// Lists all objects in pages, at the revision of the first page. A stream returns all the rest.
 async fn list(session: &mut Session) -> Option<()> {
     let mut key = Bytes::from_static(b"registry/");
     let mut revision = 0;
@@ -84,7 +84,7 @@ async fn list(session: &mut Session) -> Option<()> {
         let page = RangeRequest {
             key: key.clone(),
             range_end: Bytes::from_static(b"registry0"),
-            limit: PAGE,
+            limit: if session.streams_next() { 0 } else { PAGE },
             revision,
             ..RangeRequest::default()
         };

@@ -9,6 +9,8 @@ mod kubernetes;
 mod lease_client;
 pub(crate) mod login;
 mod operator;
+mod range_stream;
+mod read_forms;
 mod requirements;
 mod send;
 mod session;
@@ -28,6 +30,7 @@ use env::{Rng as _, SeededRng};
 use service::ConnectionId;
 
 use crate::clients::guest_leases::GuestLeases;
+use crate::clients::read_forms::ReadTxns;
 use crate::clients::session::Session;
 use crate::record::Record;
 use crate::sim::Sim;
@@ -63,6 +66,8 @@ pub struct ClientMix {
     /// Whether a client changes users and roles and toggles authentication. Also enables the guest
     /// clients.
     pub administrator: bool,
+    /// Whether reads also take the form of transactions and streams.
+    pub varies_reads: bool,
     /// Maximum pause of a writer between two calls.
     pub pause: Duration,
     /// The mean pause between two compactions.
@@ -76,7 +81,8 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
     let mut session = |rng: &mut SeededRng| {
         number += 1;
         let own = SeededRng::new(rng.next_u64());
-        Session::new(Arc::clone(record), number, own)
+        let session = Session::new(Arc::clone(record), number, own);
+        if clients.varies_reads { session.varying_handlers() } else { session }
     };
     // A leader with a fast clock expires leases early, and drift is disabled only in plans with
     // lease clients.
@@ -147,7 +153,8 @@ pub fn begin_watch_caches(sim: &mut Sim, record: &Arc<Record>, clients: ClientMi
         Session::new(Arc::clone(record), number, SeededRng::new(rng.next_u64()))
             .on_connection(ConnectionId(0))
     };
-    run(sim, record, write(session(), ClientMix { pause: PAUSE, ..clients }, false));
+    let writer = ClientMix { pause: PAUSE, varies_reads: false, ..clients };
+    run(sim, record, write(session(), writer, false));
     run(sim, record, compactor::in_rounds(session(), 5 * PAUSE));
     let mut watches = vec![
         (WatchTarget::Any, watcher::everything()),
@@ -191,8 +198,13 @@ async fn write(mut session: Session, clients: ClientMix, has_leases: bool) {
     if has_leases {
         calls = calls.with_leases();
     }
+    let mut read_txns = ReadTxns::default();
+
     while !session.record.is_stopped() {
-        let call = calls.next(&mut session.rng);
+        let mut call = calls.next(&mut session.rng);
+        if clients.varies_reads {
+            call = read_txns.wrap(call);
+        }
         let Some(outcome) = session.call(call).await else { return };
         calls.observe(&outcome);
         session.pause(pause).await;

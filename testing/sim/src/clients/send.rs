@@ -1,6 +1,5 @@
 //! Calls a member's API and converts the result to the checker's types.
 
-use api::Server;
 use bytes::Bytes;
 use checker::{Call, Header, Reply};
 use prost::{Message, Name};
@@ -11,16 +10,26 @@ use proto::etcdserverpb::{
 use service::{Caller, Service as _};
 use types::LeaseId;
 
+use crate::clients::range_stream;
+use crate::clients::read_forms::Handler;
+use crate::servers::ServerHandle;
+
 /// Sends a call and returns its response or error.
 pub(super) async fn send(
-    server: &Server,
+    handle: &ServerHandle,
     caller: &Caller,
     call: Call,
+    handler: Handler,
 ) -> Result<(Header, Reply), Status> {
+    let server = &handle.server;
     Ok(match call {
         Call::Range(request) => {
-            let reply: proto::etcdserverpb::RangeResponse =
-                plain(&server.range(caller, request).await?)?;
+            let reply = match handler {
+                Handler::Whole => server.range(caller, request).await?,
+                Handler::Chunked => whole(server.range_chunked(caller, request).await?),
+                Handler::Stream => range_stream::read(handle, caller, request).await?,
+            };
+            let reply: proto::etcdserverpb::RangeResponse = plain(&reply)?;
             (header(reply.header.as_ref())?, Reply::Range(reply))
         }
         Call::Put(request) => {
@@ -34,8 +43,12 @@ pub(super) async fn send(
             (header(reply.header.as_ref())?, Reply::Delete(reply))
         }
         Call::Txn(request) => {
-            let reply: proto::etcdserverpb::TxnResponse =
-                plain(&server.txn(caller, request).await?)?;
+            let reply = if handler == Handler::Whole {
+                server.txn(caller, request).await?
+            } else {
+                whole(server.txn_chunked(caller, request).await?)
+            };
+            let reply: proto::etcdserverpb::TxnResponse = plain(&reply)?;
             (header(reply.header.as_ref())?, Reply::Txn(reply))
         }
         Call::Compact(request) => {
@@ -65,6 +78,13 @@ pub(super) async fn send(
             (header(reply.header.as_ref())?, Reply::TimeToLive(reply))
         }
     })
+}
+
+fn whole<T>(reply: service::Reply<T>) -> T {
+    match reply {
+        service::Reply::Whole(response, _) => response,
+        service::Reply::Chunked(_) => unreachable!("no simulated client reads that much"),
+    }
 }
 
 /// Encodes a response and decodes it as a client would.

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use crate::clients::access::Access;
 use crate::clients::alarm;
 use crate::clients::login::{self, APP, GUEST, READER};
+use crate::clients::read_forms::Handler;
 use crate::clients::send::send;
 use crate::clients::tally::Tally;
 use crate::kernel::Owner;
@@ -43,6 +44,8 @@ pub(super) struct Session {
     /// The user to log in as when auth is enabled.
     pub(super) user: &'static str,
     caller: Caller,
+    /// The handler for the next call. `None` if all calls use [`Handler::Whole`].
+    handler: Option<Handler>,
 }
 
 impl Session {
@@ -50,7 +53,16 @@ impl Session {
         // Two clients share a connection.
         let connection = Some(ConnectionId(u64::from(client / 2)));
         let (cursor, caller) = (client as usize, Caller { connection, ..Caller::default() });
-        Self { record, client, rng, cursor, call_timeout: CALL_TIMEOUT, user: APP, caller }
+        Self {
+            record,
+            client,
+            rng,
+            cursor,
+            call_timeout: CALL_TIMEOUT,
+            user: APP,
+            caller,
+            handler: None,
+        }
     }
 
     /// Sets the user to log in as.
@@ -69,6 +81,17 @@ impl Session {
     pub(super) const fn with_timeout(mut self, time: Duration) -> Self {
         self.call_timeout = time;
         self
+    }
+
+    /// Lets the handlers take turns.
+    pub(super) const fn varying_handlers(mut self) -> Self {
+        self.handler = Some(Handler::Whole);
+        self
+    }
+
+    /// Whether the next call, if it is a plain range, is streamed.
+    pub(super) fn streams_next(&self) -> bool {
+        self.handler == Some(Handler::Stream)
     }
 
     /// Sends the next call to a random member.
@@ -223,9 +246,23 @@ impl Session {
 
     /// Executes a call in the member's process. `None` if the process exits first or the call times
     /// out.
-    async fn send(&self, handle: &ServerHandle, call: Call) -> Option<Sent> {
-        let (server, caller) = (Arc::clone(&handle.server), self.caller.clone());
-        self.serve(handle, async move { Box::pin(send(&server, &caller, call)).await }).await
+    async fn send(&mut self, handle: &ServerHandle, call: Call) -> Option<Sent> {
+        let handler = self.handler.unwrap_or(Handler::Whole).for_call(&call);
+        self.handler = self.handler.map(Handler::next);
+        let is_read_txn = matches!(&call, Call::Txn(txn) if proto::access::is_read_only(txn));
+
+        let member = handle.clone();
+        let caller = self.caller.clone();
+        let sending = async move { Box::pin(send(&member, &caller, call, handler)).await };
+        let sent = self.serve(handle, sending).await?;
+
+        if sent.is_ok() {
+            self.count(|tally| {
+                tally.ranges_streamed += u64::from(handler == Handler::Stream);
+                tally.read_txns += u64::from(is_read_txn);
+            });
+        }
+        Some(sent)
     }
 
     /// The credentials from the last login.

@@ -4,6 +4,10 @@
 /// Counts of noteworthy client events in one run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Tally {
+    /// Successful calls of `KV.RangeStream`.
+    pub ranges_streamed: u64,
+    /// Successful read-only transactions.
+    pub read_txns: u64,
     /// Keys moved from one lease to another.
     pub keys_moved: u64,
     /// Leased keys that were deleted, or put without a lease.

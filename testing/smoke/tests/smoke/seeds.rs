@@ -5,4 +5,6 @@ fn simulated_clusters_survive_their_faults() {
     let summary = sim::Summary::of(9..11, 2);
     assert!(summary.failed.is_empty(), "{summary}");
     assert!(summary.count("operations checked") >= 2000, "{summary}");
+    assert!(summary.count("reads: streamed") > 0, "{summary}");
+    assert!(summary.count("reads: transactions") > 0, "{summary}");
 }
