@@ -16,6 +16,8 @@ mod alarm;
 mod alarms;
 mod applied;
 mod applier;
+#[cfg(test)]
+mod applier_test;
 mod auth;
 mod cluster;
 mod content;

@@ -214,4 +214,11 @@ mod tests {
             assert_eq!(run(stored, None), Err(Error::AuthFailed));
         }
     }
+
+    #[test]
+    fn verify_accepts_only_the_password_of_the_hash() {
+        let stored = hash("secret", Cost::MIN, [7; 16]).unwrap();
+        assert!(verify(stored.clone(), "secret", Cost::MIN));
+        assert!(!verify(stored, "other", Cost::MIN));
+    }
 }

@@ -248,3 +248,18 @@ fn random_histories_agree_with_a_plain_model() {
         }
     }
 }
+
+#[test]
+fn leases_age_only_within_the_allowance() {
+    let mut deadlines = promoted(Options::default(), &[lease(1, 9)]);
+    assert_eq!(deadlines.run_for(at(1), 2 * SECOND), Duration::ZERO);
+    assert_eq!(deadlines.remaining(at(2), LeaseId(1)), Ok(8 * SECOND));
+    assert_eq!(deadlines.remaining(at(100), LeaseId(1)), Ok(7 * SECOND));
+    assert_eq!(deadlines.expired(at(100), 1), []);
+
+    // The clock does not make up for the time during which it stood still.
+    assert_eq!(deadlines.run_for(at(100), 60 * SECOND), 97 * SECOND);
+    assert_eq!(deadlines.next_due(), Some(at(107)));
+    assert_eq!(deadlines.expired(at(106), 1), []);
+    assert_eq!(deadlines.expired(at(107), 1), ids(&[1]));
+}

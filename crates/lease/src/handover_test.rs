@@ -66,3 +66,15 @@ fn inherited_time_only_shortens_an_idle_lease_in_its_term() {
     let left = [1, 2, 3, 4].map(|id| new.remaining(at(2), LeaseId(id)).unwrap());
     assert_eq!(left, [5, 14, 14, 14].map(seconds));
 }
+
+#[test]
+fn handover_lasts_until_its_deadline() {
+    let mut deadlines = handing_over();
+    assert!(deadlines.is_handing_over());
+    deadlines.demote();
+
+    deadlines.run_for(at(8), Duration::MAX);
+    assert!(deadlines.is_handing_over());
+    deadlines.run_for(at(9), Duration::MAX);
+    assert!(!deadlines.is_handing_over());
+}

@@ -1,5 +1,5 @@
-//! Claims, headers and limits. Key files and the other signing methods are tested with real
-//! servers, in the `authorization` tests of `harness`.
+//! Claims, headers and limits. RSA and ECDSA keys are tested with real
+//! servers, in the `authorization` tests of `e2e`.
 
 use std::time::Duration;
 

@@ -117,3 +117,7 @@ impl KeySet {
         }
     }
 }
+
+#[cfg(test)]
+#[path = "key_set_test.rs"]
+mod tests;

@@ -243,4 +243,51 @@ mod tests {
         let verdict = clock.reconcile(at(3, 0), at(3, 0), stamp(3, HOUR));
         assert_eq!((verdict.is_better, verdict.shift_ms), (true, 0));
     }
+
+    #[test]
+    fn drift_is_followed_at_once() {
+        let clock = &mut SteadyClock::new(at(0, 0));
+        let errors = [STEP_MS, 2 * STEP_MS, 3 * STEP_MS + 1];
+        assert_eq!(
+            errors.map(|it| round(clock, at(1, it), None)),
+            [STEP_MS, 2 * STEP_MS, 2 * STEP_MS]
+        );
+    }
+
+    #[test]
+    fn the_settled_time_moves_only_with_a_clock_that_has_lasted_or_is_confirmed() {
+        let (last, _) = stamp(0, 0).unwrap();
+        let is_settled =
+            |clock: &mut SteadyClock, at| clock.stamp(at, Some(last)).settled_ms != last.settled_ms;
+        let clock = &mut SteadyClock::new(at(100, 0));
+        round(clock, at(100, 0), stamp(0, 0));
+        assert!(!is_settled(clock, at(219, 0)));
+        assert!(is_settled(clock, at(220, 0)));
+
+        round(clock, at(300, HOUR), None);
+        assert!(clock.stamp(at(300, HOUR), None).disputed);
+        assert_eq!(clock.reconcile(at(420, HOUR), at(420, HOUR), None).shift_ms, HOUR);
+        assert!(!is_settled(clock, at(421, HOUR)));
+        round(clock, at(422, HOUR), stamp(422, HOUR));
+        assert!(is_settled(clock, at(422, HOUR)));
+    }
+
+    #[test]
+    fn a_step_of_all_members_is_followed_but_not_that_of_one() {
+        for (disputed, error) in [(true, HOUR), (false, 0)] {
+            let clock = &mut SteadyClock::new(at(0, 0));
+            let errors = [1, 61, 121].map(|seconds| {
+                let (stamp, _) = stamp(seconds, 0).unwrap();
+                round(clock, at(seconds, HOUR), Some((Stamp { disputed, ..stamp }, true)))
+            });
+            assert_eq!(errors, [0, 0, error]);
+        }
+    }
+
+    #[test]
+    fn a_return_to_a_time_that_had_not_lasted_is_held_like_any_step() {
+        let clock = &mut SteadyClock::new(at(0, HOUR));
+        let readings = [at(0, HOUR), at(5, 0), at(6, HOUR), at(7, 0), at(200, -10_000)];
+        assert_eq!(readings.map(|it| round(clock, it, stamp(-30, 0))), [HOUR, 0, 0, 0, 0]);
+    }
 }

@@ -22,6 +22,8 @@ mod source;
 mod status;
 mod timeline;
 mod uploader;
+#[cfg(test)]
+mod uploader_test;
 
 pub use self::job::{Done, Job};
 pub use self::source::{Context, Source, Wait};

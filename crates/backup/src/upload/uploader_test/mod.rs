@@ -1,0 +1,13 @@
+//! Tests of the uploader's decisions, round by round, on one member and a store in memory.
+//!
+//! A test edits the store to play other uploaders. The simulator's `backup_test` runs whole clusters.
+
+mod encryption;
+mod fixture;
+mod forks;
+mod jobs;
+mod member;
+mod retention;
+mod rounds;
+mod store;
+mod timelines;
