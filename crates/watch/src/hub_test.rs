@@ -23,6 +23,10 @@ mod earlier_views;
 mod pause;
 #[path = "probes_test.rs"]
 mod probing;
+#[path = "replacement_test.rs"]
+mod replacement;
+#[path = "responses_test.rs"]
+mod responses;
 
 /// An in-memory history.
 #[derive(Clone, Debug)]
@@ -268,6 +272,8 @@ impl Clients {
                 if prev_kv.is_some() || kv.mod_revision > self.list.compacted {
                     assert_eq!(prev_kv, self.list.value(&kv.key, kv.mod_revision - 1));
                 }
+            } else {
+                assert_eq!(event.prev_kv, None);
             }
             watch.events.push((kv.mod_revision, kv.key));
         }

@@ -85,3 +85,7 @@ fn read(
     }
     Ok(read)
 }
+
+#[cfg(test)]
+#[path = "mvcc_history_test.rs"]
+mod tests;

@@ -130,3 +130,12 @@ fn compaction_cancels_a_paused_watcher_only_after_its_view_has_expired() {
         }
     }
 }
+
+#[test]
+fn watch_is_refused_if_its_permission_is_lost_before_its_creation() {
+    let mut fixture = Fixture::new(0);
+    fixture.set(Some(Denial::NotGranted));
+    let created = fixture.handle(Event::Create(STREAM, create(KeyRange::All, 0, 0)));
+    assert_eq!(created, ["-1: canceled at 1"]);
+    assert_eq!(fixture.write(), NOTHING);
+}
