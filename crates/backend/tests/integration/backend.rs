@@ -13,6 +13,7 @@ use simenv::{Fault, Operation, SimDisk};
 use types::{Index, RecordKey, Revision, Term};
 
 use crate::support;
+use crate::support::database::{Database, read_rest};
 use crate::support::state::State;
 
 const PATH: &str = "/data/member/snap/db";
@@ -412,4 +413,113 @@ fn compaction_step_that_rewrites_many_leaves_finishes_early() {
     assert!((300..500).contains(&compacted.deleted), "{}", compacted.deleted);
     assert!(written < 5 << 20, "{written}");
     assert_eq!(compacted.done.state().get(Bucket::Meta, b"finishedCompactRev").expect("get"), None);
+}
+
+#[test]
+fn records_and_rows_are_committed_even_at_an_unchanged_position() {
+    let writes: [fn(&mut Backend); 2] =
+        [|backend| put(backend, 2, "a"), |backend| backend.put(Bucket::Lease, "k", "v")];
+    for write in writes {
+        let (_, mut backend, mut committer) = new();
+        commit(&mut backend, &mut committer, 4);
+        let before = State::read(committer.state());
+
+        write(&mut backend);
+        let job = backend.freeze(position(4));
+        assert!(!job.is_empty());
+        committer.prepare(job).expect("prepare");
+        backend.committed(committer.finish().expect("finish"));
+        assert_ne!(State::read(committer.state()), before);
+        assert!(backend.freeze(position(5)).is_empty());
+    }
+}
+
+#[test]
+fn image_starts_at_any_offset() {
+    let database = Database::with(2..30, 300);
+    let whole = read_rest(&mut database.state().image());
+    assert_eq!(whole.len() as u64, database.state().size());
+    for offset in [9000, 0, 100] {
+        let mut image = database.state().image();
+        image.seek(offset as u64);
+        assert!(read_rest(&mut image) == whole[offset..], "from {offset}");
+    }
+}
+
+#[test]
+fn reader_finds_values_in_the_file_and_in_both_buffers() {
+    let mut database = Database::with(2..3, 1);
+    let _frozen = database.freeze(4..5, 1);
+    put(&mut database.backend, 6, "\x06");
+
+    let view = database.backend.view();
+    let mut reader = view.reader();
+    for main in 1..8_u8 {
+        let found = reader.get(Revision::new(main.into(), 0)).expect("read");
+        assert_eq!(found, main.is_multiple_of(2).then_some(&[main][..]));
+    }
+}
+
+#[test]
+fn negative_revision_in_the_file_is_corruption() {
+    for revision in [Revision::new(-1, 0), Revision::new(1, -1)] {
+        let (_, mut backend, mut committer) = new();
+        backend.put_record(RecordKey { revision, tombstone: false }, Bytes::new());
+        commit(&mut backend, &mut committer, 4);
+
+        let error = committer.state().last_record().expect_err("a negative revision");
+        assert!(matches!(error, Error::Corrupted { .. }), "{error}");
+        assert!(!error.would_block());
+    }
+}
+
+#[test]
+#[should_panic(expected = "is not compacted")]
+fn deleting_a_record_above_the_compact_revision_panics() {
+    let mut database = Database::with(2..10, 1);
+    database.compact(&[5, 4], 2);
+}
+
+#[test]
+#[should_panic(expected = "already frozen")]
+fn freezing_a_second_buffer_panics() {
+    let (_, mut backend, _committer) = new();
+    let _first = backend.freeze(position(1));
+    let _second = backend.freeze(position(2));
+}
+
+#[test]
+#[should_panic(expected = "follows")]
+fn result_from_before_a_received_database_panics() {
+    let mut database = Database::with(2..10, 1);
+    let done = database.committer.find_free_pages().expect("free pages");
+    let file = read_rest(&mut database.state().image());
+    database.install(&file);
+    database.backend.committed(done);
+}
+
+#[test]
+fn sizes_count_the_records_and_rows_of_both_buffers() {
+    let mut database = Database::with(2..3, 1);
+    let sizes = database.backend.sizes();
+    let _frozen = database.freeze(3..4, 50_000);
+    database.backend.put(Bucket::Lease, "k", vec![0; 1000]);
+
+    // Each has a key, a value and a leaf element.
+    let buffered = (17 + 50_000 + 16) + (1 + 5 + 16) + (1 + 1000 + 16);
+    assert_eq!(database.backend.size(), sizes.referenced() + buffered);
+    assert_eq!(sizes.reported_in_use(), sizes.referenced() + 12 * 4096);
+    assert_eq!(sizes.reported(), sizes.reported_in_use());
+}
+
+/// A commit on a full disk is fatal.
+#[test]
+fn large_catch_up_of_a_defragmentation_does_not_fill_the_disk() {
+    let mut database = Database::with(2..3, 1);
+    let mut defrag = database.committer.start_defrag().expect("start");
+    database.commit(3..12, 1 << 20);
+    database.disk.set_capacity(database.disk.used() + (4 << 20));
+
+    assert!(matches!(defrag.catch_up(database.state()), Err(Error::Defrag(_))));
+    assert_eq!(database.disk.counts().full, 0);
 }

@@ -1,5 +1,6 @@
 //! Helpers shared by this crate's tests: disks, a model of a file's contents, and Go etcd's files.
 
+pub mod database;
 pub mod golden;
 pub mod state;
 
@@ -8,7 +9,7 @@ use std::path::Path;
 use simenv::SimDisk;
 
 /// The path of the database file.
-const PATH: &str = "/data/member/snap/db";
+pub const PATH: &str = "/data/member/snap/db";
 
 /// A disk with only the database's directory.
 pub fn disk() -> SimDisk {
