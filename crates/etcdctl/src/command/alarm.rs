@@ -32,7 +32,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     let client = context.client().await?;
     let response = match which {
         "list" => context.timed(list(&client)).await?,
-        _ => context.timed(disarm(&client)).await?,
+        "disarm" => context.timed(disarm(&client)).await?,
+        other => unreachable!("{other:?} is declared and not dispatched"),
     };
     context.print(&response)
 }

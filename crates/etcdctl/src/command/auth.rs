@@ -61,10 +61,11 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
             context.timed(client.send(Safety::Write, &request)).await?;
             write_out(b"Authentication Disabled\n")
         }
-        _ => {
+        "status" => {
             let request = AuthStatusRequest {};
             context.print(&context.timed(client.send(Safety::Read, &request)).await?)
         }
+        other => unreachable!("{other:?} is declared and not dispatched"),
     }
 }
 

@@ -90,12 +90,26 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     let first = statuses.iter().find(|status| status.backup.is_some());
     let first = first.map(|status| status.endpoint.clone());
     let first = first.ok_or_else(|| no_backup(context, &errors, gap.is_some()));
-    if which == "now" {
-        let endpoint = first_in_service(context, &statuses).await.map_or(first, Ok)?;
-        return now(context, endpoint, is_json).await;
+
+    match which {
+        "now" => {
+            let endpoint = first_in_service(context, &statuses).await.map_or(first, Ok)?;
+            now(context, endpoint, is_json).await
+        }
+        "status" => {
+            let problem = problem_of(&statuses, &errors);
+            context.print(&Statuses(statuses))?;
+            first?;
+            problem.map_or(Ok(()), |problem| Err(Failure::new(ERROR, problem)))
+        }
+        other => unreachable!("{other:?} is declared and not dispatched"),
     }
+}
+
+/// The most serious reason for `backup status` to fail although a backup exists.
+fn problem_of(statuses: &[Status], errors: &[String]) -> Option<&'static str> {
     let backups: Vec<_> = statuses.iter().filter_map(|status| status.backup.as_ref()).collect();
-    let problem = if backups.iter().any(|backup| !backup.replaced.is_empty()) {
+    if backups.iter().any(|backup| !backup.replaced.is_empty()) {
         Some("the cluster's history was replaced; run `etcdctl doctor`")
     } else if backups.iter().any(|backup| backup.stale || !backup.error.is_empty()) {
         Some("the backup is stale or failing")
@@ -103,10 +117,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         Some("the store is not shared: the endpoints find different timelines at the same URL")
     } else {
         (!errors.is_empty()).then_some("not all endpoints responded")
-    };
-    context.print(&Statuses(statuses))?;
-    first?;
-    problem.map_or(Ok(()), |problem| Err(Failure::new(ERROR, problem)))
+    }
 }
 
 /// The first endpoint that has a backup and is in service.

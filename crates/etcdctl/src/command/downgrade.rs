@@ -34,7 +34,8 @@ pub async fn run(context: &Context, which: &'static str) -> Result<(), Failure> 
     let (action, version) = match which {
         "cancel" => (DowngradeAction::Cancel, String::new()),
         "enable" => (DowngradeAction::Enable, target(context)?),
-        _ => (DowngradeAction::Validate, target(context)?),
+        "validate" => (DowngradeAction::Validate, target(context)?),
+        other => unreachable!("{other:?} is declared and not dispatched"),
     };
     let request = DowngradeRequest { action: action.into(), version };
     let client = context.client().await?;

@@ -65,7 +65,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     match which {
         "health" => health(context).await,
         "status" => status(context).await,
-        _ => hash_kv(context).await,
+        "hashkv" => hash_kv(context).await,
+        other => unreachable!("{other:?} is declared and not dispatched"),
     }
 }
 

@@ -53,7 +53,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         "revoke" => revoke(context).await,
         "timetolive" => time_to_live(context).await,
         "list" => list(context).await,
-        _ => keep_alive(context).await,
+        "keep-alive" => keep_alive(context).await,
+        other => unreachable!("{other:?} is declared and not dispatched"),
     }
 }
 

@@ -66,7 +66,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         "remove" => remove(context).await,
         "resync" => super::resync::run(context).await,
         "update" => update(context).await,
-        _ => promote(context).await,
+        "promote" => promote(context).await,
+        other => unreachable!("{other:?} is declared and not dispatched"),
     }
 }
 

@@ -59,7 +59,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         "get" => get(context).await,
         "list" => list(context).await,
         "grant-permission" => grant(context).await,
-        _ => revoke(context).await,
+        "revoke-permission" => revoke(context).await,
+        other => unreachable!("{other:?} is declared and not dispatched"),
     }
 }
 

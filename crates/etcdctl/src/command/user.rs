@@ -63,7 +63,8 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
         "list" => list(context).await,
         "passwd" => change_password(context).await,
         "grant-role" => grant_role(context).await,
-        _ => revoke_role(context).await,
+        "revoke-role" => revoke_role(context).await,
+        other => unreachable!("{other:?} is declared and not dispatched"),
     }
 }
 

@@ -88,7 +88,8 @@ pub fn run(arguments: &Arguments, which: &str) -> Result<()> {
         "revoke" => revocation::run(folders, &arguments.argument(0)),
         "upgrade" => upgrade::run(folders),
         "rotate" => rotation::run(folders, arguments),
-        _ => renew(folders, arguments),
+        "renew" => renew(folders, arguments),
+        other => unreachable!("{other:?} is declared and not dispatched"),
     };
     write_out(text?.as_bytes())
 }

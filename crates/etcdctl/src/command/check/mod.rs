@@ -71,7 +71,8 @@ pub async fn run(context: &Arc<Context>, which: &str) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let check = match which {
         "perf" => runtime.spawn(perf::run(context.clone(), size)),
-        _ => runtime.spawn(datascale::run(context.clone(), size)),
+        "datascale" => runtime.spawn(datascale::run(context.clone(), size)),
+        other => unreachable!("{other:?} is declared and not dispatched"),
     };
     let outcome = check.await;
     runtime.shutdown_background();
