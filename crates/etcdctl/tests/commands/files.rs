@@ -7,7 +7,9 @@ use std::path::Path;
 use env::{Rng as _, SeededRng};
 use harness::{Finished, Run, poll};
 
-use crate::fixture::{Background, Member, TIMEOUTS, command, etcdctl, go, outcome, run};
+use crate::fixture::{
+    Background, Etcd, Member, TIMEOUTS, command, etcdctl, on_both_servers, outcome, run,
+};
 use crate::relay::Relay;
 use crate::running::program;
 use crate::undo::{grant, script};
@@ -33,9 +35,9 @@ pub fn typed(key: &str, value: &str) -> String {
     format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}\n")
 }
 
-/// The output of Go's `etcdctl get`.
+/// The output of `etcdctl get`. A Go member is read with Go's `etcdctl`.
 fn get(member: &Member, arguments: &str) -> String {
-    ok(run(member.command(&go("etcdctl"), &format!("get {arguments}"))))
+    ok(run(member.command(&member.bundled_etcdctl(), &format!("get {arguments}"))))
 }
 
 pub fn revision(member: &Member) -> i64 {
@@ -60,10 +62,10 @@ fn put_generated(member: &Member) {
     member.txn((0..300).map(|it| format!("put \"a/{}{it:03}\" \"{}\"", escaped(), escaped())));
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn generated_keys_survive_a_round_trip_between_go_and_oxetcd() {
-    let (first, second) = (Member::go(), Member::oxetcd());
+on_both_servers!(generated_keys_survive_a_round_trip_through_oxetcd);
+fn generated_keys_survive_a_round_trip_through_oxetcd(etcd: Etcd) {
+    let first = Member::start(etcd);
+    let second = Member::oxetcd();
     put_generated(&first);
     let (expected, export) = (get(&first, "a/ --prefix --hex"), first.ok("export a/"));
     for part in ["\"key\":", "key_base64", "value_base64", "\"value\":\"\"", "🦀"] {
@@ -90,10 +92,9 @@ fn generated_keys_survive_a_round_trip_between_go_and_oxetcd() {
     assert_eq!(get(&first, "a/ --prefix --hex"), expected);
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn invalid_input_writes_nothing() {
-    let member = Member::go();
+on_both_servers!(invalid_input_writes_nothing);
+fn invalid_input_writes_nothing(etcd: Etcd) {
+    let member = Member::start(etcd);
     // More keys than one transaction takes.
     member.txn((0..200).map(|number| format!("put a/{number} 1")));
     let (export, snapshot) = (member.ok("export a/"), path(&member, "out.db"));
@@ -131,10 +132,9 @@ fn invalid_input_writes_nothing() {
     assert_fails(create(&export, &path(&member, "log")), 1, "log exists");
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn base64_from_get_is_not_silently_stored_as_text() {
-    let member = Member::go();
+on_both_servers!(base64_from_get_is_not_silently_stored_as_text);
+fn base64_from_get_is_not_silently_stored_as_text(etcd: Etcd) {
+    let member = Member::start(etcd);
     let import = |input: &str| {
         let mut import = member.command(&program("etcdctl"), "import --yes");
         import.args(["", "-"]);
@@ -169,10 +169,9 @@ fn wrong_json_file_is_not_held_in_memory() {
     assert_fails(import.finish(), 3, r#"line 1: the field "key" is missing"#);
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn diff_shows_changes_and_import_leaves_leased_keys_alone() {
-    let member = Member::go();
+on_both_servers!(diff_shows_changes_and_import_leaves_leased_keys_alone);
+fn diff_shows_changes_and_import_leaves_leased_keys_alone(etcd: Etcd) {
+    let member = Member::start(etcd);
     let lease = grant(&member);
     script(&member, "put a/changed old; put a/deleted k8s:enc:x; put a/taken old");
     member.ok(&format!("put a/gone 1 --lease={lease}"));
@@ -198,10 +197,9 @@ fn diff_shows_changes_and_import_leaves_leased_keys_alone() {
     assert_eq!(get(&member, "a --prefix"), "a/changed\nold\na/deleted\nk8s:enc:x\na0\n1\n");
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn second_import_completes_the_first_and_keeps_a_concurrent_change() {
-    let member = Member::go();
+on_both_servers!(second_import_completes_the_first_and_keeps_a_concurrent_change);
+fn second_import_completes_the_first_and_keeps_a_concurrent_change(etcd: Etcd) {
+    let member = Member::start(etcd);
     // The output for these keys fills the pipe, so the command pauses before the key `a/z`.
     let filler = (0..1300).map(|it| typed(&format!("a/{it:01000}"), &format!("value-{it:04}")));
     let file = path(&member, "keys.jsonl");
@@ -222,10 +220,9 @@ fn second_import_completes_the_first_and_keeps_a_concurrent_change() {
     assert_eq!(get(&member, "a/z"), "a/z\nconcurrent\n");
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn created_snapshot_keeps_revisions_versions_and_leases() {
-    let old = Member::go();
+on_both_servers!(created_snapshot_keeps_revisions_versions_and_leases);
+fn created_snapshot_keeps_revisions_versions_and_leases(etcd: Etcd) {
+    let old = Member::start(etcd);
     let [live, revoked, foreign] = [(); 3].map(|()| grant(&old));
     put_generated(&old);
     script(&old, &format!("put a/! 1; put a/! 2 --lease={live}; put a/~ 1 --lease={revoked}"));
@@ -239,9 +236,9 @@ fn created_snapshot_keeps_revisions_versions_and_leases() {
 
     let kvs = |json: String| json.split_once("\"kvs\"").unwrap().1.to_owned();
     let expected = kvs(get(&old, "a/ --prefix --rev=6 -w json"));
-    for etcd in [program("etcd"), go("etcd")] {
+    for destination in etcd.destinations() {
         for (bump, flags) in [(0, ""), (100, "--bump-revision=100 --mark-compacted")] {
-            let new = Member::restored(&etcd, &format!("{snapshot} {flags}"));
+            let new = Member::restored(&destination.program(), &format!("{snapshot} {flags}"));
             let all = format!("! --from-key --rev={} -w json", 6 + bump);
             assert_eq!(kvs(get(&new, &all)), expected);
             let earlier = run(new.command(&etcdctl(), &format!("get a --rev={}", 5 + bump)));

@@ -46,6 +46,50 @@ pub fn outcome(finished: &Finished) -> (i32, String, String) {
     (finished.code, finished.out(), messages.join("\n"))
 }
 
+/// An implementation of the server.
+#[derive(Clone, Copy)]
+pub enum Etcd {
+    Go,
+    Oxetcd,
+}
+
+impl Etcd {
+    /// The path of its `etcd`.
+    pub fn program(self) -> PathBuf {
+        match self {
+            Self::Go => go("etcd"),
+            Self::Oxetcd => harness::oxetcd().unwrap().join("etcd"),
+        }
+    }
+
+    /// The servers to which a test moves this server's keys. Only a test of Go may start Go.
+    pub fn destinations(self) -> &'static [Self] {
+        match self {
+            Self::Go => &[Self::Oxetcd, Self::Go],
+            Self::Oxetcd => &[Self::Oxetcd],
+        }
+    }
+}
+
+/// Declares two tests that call the function `$test`: `$test::oxetcd`, and the ignored `$test::go`.
+macro_rules! on_both_servers {
+    ($test:ident) => {
+        mod $test {
+            #[test]
+            fn oxetcd() {
+                super::$test($crate::fixture::Etcd::Oxetcd);
+            }
+
+            #[test]
+            #[ignore = "needs Go etcd"]
+            fn go() {
+                super::$test($crate::fixture::Etcd::Go);
+            }
+        }
+    };
+}
+pub(crate) use on_both_servers;
+
 /// A single-member cluster.
 pub struct Member {
     server: Option<Server>,
@@ -58,14 +102,19 @@ pub struct Member {
 }
 
 impl Member {
+    /// Starts either server.
+    pub fn start(etcd: Etcd) -> Self {
+        Self::new(etcd.program()).started()
+    }
+
     /// Starts Go's server.
     pub fn go() -> Self {
-        Self::new(go("etcd")).started()
+        Self::start(Etcd::Go)
     }
 
     /// Starts oxetcd's server.
     pub fn oxetcd() -> Self {
-        Self::new(harness::oxetcd().unwrap().join("etcd")).started()
+        Self::start(Etcd::Oxetcd)
     }
 
     /// Starts the server at `program` with additional flags.
@@ -146,6 +195,11 @@ impl Member {
     /// The client address.
     pub fn endpoint(&self) -> String {
         format!("127.0.0.1:{}", self.ports[0].number())
+    }
+
+    /// The `etcdctl` that is released with this member's server.
+    pub fn bundled_etcdctl(&self) -> PathBuf {
+        self.options.program.with_file_name("etcdctl")
     }
 
     /// A command of the `etcdctl` at `program` for this member.

@@ -4,7 +4,7 @@ use std::io::Read;
 
 use harness::Run;
 
-use crate::fixture::{Background, Member, etcdctl, go, outcome, run};
+use crate::fixture::{Background, Etcd, Member, etcdctl, go, on_both_servers, outcome, run};
 
 /// More keys than the first page has, written in revisions 2 and 3, and a key on either side.
 fn fill(member: &Member) {
@@ -67,10 +67,9 @@ fn streams_and_filtered_pages_equal_a_single_response() {
     }
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn later_pages_keep_the_revision_or_fail_once_it_is_compacted() {
-    let member = Member::go();
+on_both_servers!(later_pages_keep_the_revision_or_fail_once_it_is_compacted);
+fn later_pages_keep_the_revision_or_fail_once_it_is_compacted(etcd: Etcd) {
+    let member = Member::start(etcd);
     fill(&member);
     let before = member.ok("get --prefix k/");
     // The first page is larger than a pipe, so each process blocks before it requests the second.

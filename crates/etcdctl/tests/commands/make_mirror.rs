@@ -6,7 +6,9 @@ use std::path::Path;
 use harness::poll::until;
 
 use crate::files::revision;
-use crate::fixture::{Background, Member, TIMEOUTS, command, etcdctl, go, outcome, run};
+use crate::fixture::{
+    Background, Etcd, Member, TIMEOUTS, command, etcdctl, go, on_both_servers, outcome, run,
+};
 use crate::relay::Relay;
 use crate::running::{Running, program};
 use crate::undo::script;
@@ -75,10 +77,10 @@ fn destination_has_the_same_keys_and_replayed_revisions_as_with_go() {
     }
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn replay_splits_large_revisions_survives_restarts_and_fails_after_compaction() {
-    let (mut source, mut destination) = (Member::go(), Member::go());
+on_both_servers!(replay_splits_large_revisions_survives_restarts_and_fails_after_compaction);
+fn replay_splits_large_revisions_survives_restarts_and_fails_after_compaction(etcd: Etcd) {
+    let mut source = Member::start(etcd);
+    let mut destination = Member::start(etcd);
     source.ok("put p/skipped 1");
     source.txn((1..=5).map(|number| format!("put p/{number} 1")));
     let flags = "--prefix=p/ --rev=3 --max-txn-ops=2";
@@ -99,11 +101,10 @@ fn replay_splits_large_revisions_survives_restarts_and_fails_after_compaction() 
     assert_eq!(message, "Error: etcdserver: mvcc: required revision has been compacted");
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn copy_outlasts_compactions_and_deletes_only_its_own_keys() {
-    let source = Member::go();
-    let mut destination = Member::with_flags(go("etcd"), &["--max-txn-ops=50"]);
+on_both_servers!(copy_outlasts_compactions_and_deletes_only_its_own_keys);
+fn copy_outlasts_compactions_and_deletes_only_its_own_keys(etcd: Etcd) {
+    let source = Member::start(etcd);
+    let mut destination = Member::with_flags(etcd.program(), &["--max-txn-ops=50"]);
     script(&destination, "put to/1050 own; put to/own own; user add root:r; role add writer");
     script(&destination, "user add writer:w; role grant-permission writer write to/ --prefix");
     script(&destination, "user grant-role writer writer; user grant-role root root; auth enable");
@@ -156,7 +157,8 @@ fn copy_outlasts_compactions_and_deletes_only_its_own_keys() {
 #[test]
 #[ignore = "needs Go etcd"]
 fn copy_adapts_to_the_response_limit_and_uses_the_destinations_credentials() {
-    let (source, mut destination) = (Member::go(), Member::go_with_tls());
+    let source = Member::go();
+    let mut destination = Member::go_with_tls();
     let value = "v".repeat(1000);
     source.txn((10..30).map(|number| format!("put {number} {value}")));
     let tls = destination.flags[1..].join(" ").replace("--", "--dest-");

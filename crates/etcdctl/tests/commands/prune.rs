@@ -5,7 +5,7 @@ use std::fs;
 use harness::{Finished, Folder};
 
 use crate::files::{END, piped, revision, typed};
-use crate::fixture::{Member, TIMEOUTS, command, outcome, run};
+use crate::fixture::{Etcd, Member, TIMEOUTS, command, on_both_servers, outcome, run};
 use crate::relay::Relay;
 use crate::running::{Running, program};
 use crate::undo::script;
@@ -41,7 +41,6 @@ fn with_quotas(quotas: &str) -> (Member, Folder) {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn nothing_is_deleted_after_a_quota_refuses_a_put() {
     let (member, _folder) = with_quotas("- {prefix: a/z, keys: 150}\n");
     let assert_refused = |finished: Finished| {
@@ -59,10 +58,9 @@ fn nothing_is_deleted_after_a_quota_refuses_a_put() {
     assert_refused(prune(&member, "a/", "--yes", &export("a/", "z-second", 150, "1")));
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn nothing_is_deleted_after_a_put_that_is_too_large() {
-    let member = Member::go();
+on_both_servers!(nothing_is_deleted_after_a_put_that_is_too_large);
+fn nothing_is_deleted_after_a_put_that_is_too_large(etcd: Etcd) {
+    let member = Member::start(etcd);
     script(&member, "put a/1 old; put a/z old");
     let large = typed("a/large", &"x".repeat(2000));
     let file = export("a/", "small", 1, "1").replace(END, &(large + END));
@@ -84,10 +82,9 @@ fn rate_limit_only_slows_an_import_and_a_mirror() {
     mirror.runs_until("the copy", &|_| count(&member, "/b/") == 130);
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn slips_get_a_warning_and_max_deletes_stops_them() {
-    let member = Member::go();
+on_both_servers!(slips_get_a_warning_and_max_deletes_stops_them);
+fn slips_get_a_warning_and_max_deletes_stops_them(etcd: Etcd) {
+    let member = Member::start(etcd);
     let keys = ["app/a", "other/a", "stage/a", "stage/b", "stage-eu/a"];
     member.txn(keys.map(|key| format!("put {key} 1")));
     for (from, to, warning) in [
@@ -119,10 +116,9 @@ fn slips_get_a_warning_and_max_deletes_stops_them() {
     assert!(ok(pruned).starts_with("delete stage/b\n\n"));
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn revision_for_the_undo_is_printed_before_the_first_write() {
-    let member = Member::go();
+on_both_servers!(revision_for_the_undo_is_printed_before_the_first_write);
+fn revision_for_the_undo_is_printed_before_the_first_write(etcd: Etcd) {
+    let member = Member::start(etcd);
     script(&member, "put a/key000 first-write; put a/key000 2");
     let file = path(&member, "keys.jsonl");
     fs::write(&file, export("a/", "key", 1, "first-write")).unwrap();
@@ -136,10 +132,9 @@ fn revision_for_the_undo_is_printed_before_the_first_write() {
     assert_eq!(revision(&member), 3);
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn large_revert_needs_no_temporary_directory() {
-    let member = Member::go();
+on_both_servers!(large_revert_needs_no_temporary_directory);
+fn large_revert_needs_no_temporary_directory(etcd: Etcd) {
+    let member = Member::start(etcd);
     ok(prune(&member, "a/", "--yes", &export("a/", "key", 5, &"x".repeat(1_000_000))));
     let line = format!("revert a/ --prefix --to-revision={} --yes", revision(&member));
     member.ok("del a/ --prefix");
