@@ -5,7 +5,9 @@ use harness::{Finished, Folder};
 use std::fs;
 use std::path::PathBuf;
 
-use crate::fixture::{Etcd, assert_failed, etcdutl, go_etcdutl, json, succeeded, text, tree};
+use crate::fixture::{
+    Etcd, assert_failed, etcdutl, go_etcdutl, json, on_both_servers, succeeded, text, tree,
+};
 
 const PAGE_BYTES: usize = 4096;
 
@@ -17,8 +19,8 @@ struct Directory {
 }
 
 impl Directory {
-    fn new() -> Self {
-        let (folder, file) = Etcd::Go.backup().file();
+    fn new(etcd: Etcd) -> Self {
+        let (folder, file) = etcd.backup().file();
         let data = folder.path().join("data");
         succeeded(etcdutl(&["snapshot", "restore", text(&file), "--data-dir", text(&data)]));
         fs::remove_file(data.join("member/db.sums")).unwrap();
@@ -53,10 +55,10 @@ impl Directory {
     }
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn foreign_and_truncated_files_are_refused() {
-    let (directory, backup) = (Directory::new(), Etcd::Go.backup());
+on_both_servers!(foreign_and_truncated_files_are_refused);
+fn foreign_and_truncated_files_are_refused(etcd: Etcd) {
+    let directory = Directory::new(etcd);
+    let backup = etcd.backup();
     let other = directory.folder.path().join("other.db");
     let (mut writer, _) = bolt::open(&RealDisk, &other, &bolt::Options::default()).unwrap();
     writer.create_bucket(b"other").unwrap();
@@ -97,10 +99,10 @@ fn missing_files_are_not_created() {
     assert_failed(&etcdutl(&["snapshot", "status", dir]), 1, &["is not a regular file"]);
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn digest_is_required_and_checked_unless_skipped() {
-    let (directory, backup) = (Directory::new(), Etcd::Go.backup());
+on_both_servers!(digest_is_required_and_checked_unless_skipped);
+fn digest_is_required_and_checked_unless_skipped(etcd: Etcd) {
+    let directory = Directory::new(etcd);
+    let backup = etcd.backup();
     let mut wrong = backup.bytes.clone();
     wrong[..512].fill(0);
     let cases = [
@@ -113,12 +115,11 @@ fn digest_is_required_and_checked_unless_skipped() {
     }
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn file_with_one_corrupt_meta_page_can_only_be_restored() {
-    let directory = Directory::new();
+on_both_servers!(file_with_one_corrupt_meta_page_can_only_be_restored);
+fn file_with_one_corrupt_meta_page_can_only_be_restored(etcd: Etcd) {
+    let directory = Directory::new(etcd);
     for page in [0, 1] {
-        let mut bytes = Etcd::Go.backup().database().to_vec();
+        let mut bytes = etcd.backup().database().to_vec();
         bytes[page * PAGE_BYTES + 40] ^= 1;
         let [status, hashkv, restore, defrag, migrate] =
             directory.run_all(&bytes, "--skip-hash-check");
@@ -129,10 +130,9 @@ fn file_with_one_corrupt_meta_page_can_only_be_restored() {
     }
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn migrate_refuses_a_corrupt_wal() {
-    let directory = Directory::new();
+on_both_servers!(migrate_refuses_a_corrupt_wal);
+fn migrate_refuses_a_corrupt_wal(etcd: Etcd) {
+    let directory = Directory::new(etcd);
     let segment = directory.data.join("member/wal/0000000000000000-0000000000000000.wal");
     let file = fs::File::options().write(true).open(&segment).unwrap();
     std::os::unix::fs::FileExt::write_all_at(&file, b"corrupt", 100).unwrap();
@@ -155,9 +155,10 @@ fn mutate(bytes: &mut Vec<u8>, rng: &mut SeededRng) {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
+#[ignore = "long run"]
 fn mutated_backups_are_refused() {
-    let (directory, backup) = (Directory::new(), Etcd::Oxetcd37.backup());
+    let directory = Directory::new(Etcd::Oxetcd37);
+    let backup = Etcd::Oxetcd37.backup();
     let mut rng = SeededRng::new(1);
     for round in 0..30 {
         let mut bytes = backup.bytes.clone();
@@ -173,7 +174,7 @@ fn mutated_backups_are_refused() {
 #[test]
 #[ignore = "needs Go etcd"]
 fn mutated_databases_are_refused_or_read_as_go_reads_them() {
-    let directory = Directory::new();
+    let directory = Directory::new(Etcd::Go);
     // Without free pages, every mutation hits something.
     succeeded(etcdutl(&["defrag", "--data-dir", text(&directory.data)]));
     let original = fs::read(&directory.database).unwrap();

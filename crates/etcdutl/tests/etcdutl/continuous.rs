@@ -180,7 +180,6 @@ const FAULTS: [fn(&Path); 6] = [
 ];
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn revisions_times_and_the_printed_flags_restore_the_same_state() {
     let sample = Sample::new(true);
     for (revision, time_ms) in sample.times.clone() {
@@ -200,7 +199,6 @@ fn revisions_times_and_the_printed_flags_restore_the_same_state() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn an_unusable_log_is_named_with_the_point_before_it() {
     for (fault, number) in FAULTS.into_iter().zip(0..) {
         for revision in [4, 5] {
@@ -215,7 +213,6 @@ fn an_unusable_log_is_named_with_the_point_before_it() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn an_unusable_head_fails_only_a_restore_of_the_newest_point() {
     for fault in FAULTS {
         let sample = Sample::new(false);
@@ -227,7 +224,6 @@ fn an_unusable_head_fails_only_a_restore_of_the_newest_point() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn an_older_full_snapshot_replaces_an_unusable_one() {
     for (fault, number) in FAULTS.into_iter().zip(0..) {
         let sample = Sample::new(number % 2 == 0);
@@ -239,7 +235,6 @@ fn an_older_full_snapshot_replaces_an_unusable_one() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn a_point_whose_objects_are_lost_is_not_replaced_by_another() {
     let sample = Sample::new(false);
     let (log, path) = sample.object("log", 2);
@@ -259,7 +254,6 @@ fn a_point_whose_objects_are_lost_is_not_replaced_by_another() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn a_wrong_key_is_named_and_no_point_is_offered() {
     let sample = Sample::new(true);
     let full = sample.object("full", 3).0.to_string();
@@ -275,7 +269,6 @@ fn a_wrong_key_is_named_and_no_point_is_offered() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn points_outside_the_backup_and_malformed_flags_are_refused() {
     let sample = Sample::new(false);
     sample.assert_refused(&["--to-revision=6"], &["revision 6 is outside"], 5);
@@ -300,7 +293,6 @@ fn points_outside_the_backup_and_malformed_flags_are_refused() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
     let sample = Sample::new(false);
     let (log, path) = sample.object("log", 5);
@@ -324,7 +316,6 @@ fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn verify_compares_with_the_recorded_hash() {
     let sample = Sample::new(true);
     assert_eq!(json(sample.etcdutl("verify", &["-w=json"]))[0]["revision"], 5);
@@ -340,7 +331,6 @@ fn verify_compares_with_the_recorded_hash() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
     let sample = Sample::new(false);
     let old = tree(&sample.path("store"));
@@ -367,7 +357,6 @@ fn a_restored_member_starts_a_timeline_and_a_shared_revision_needs_a_choice() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn a_bump_that_is_too_small_is_reported_and_refused_for_a_waiting_member() {
     let sample = Sample::new(false);
     let flags = |bump| ["--to-revision=2", "--mark-compacted", bump];
@@ -386,7 +375,7 @@ fn a_bump_that_is_too_small_is_reported_and_refused_for_a_waiting_member() {
 }
 
 #[test]
-#[ignore = "needs root and Go etcd"]
+#[ignore = "needs root"]
 fn a_restore_for_the_waiting_member_of_another_user_prints_the_chown_command() {
     let sample = Sample::new(false);
     std::os::unix::fs::chown(sample.waiting_member(), Some(4711), None).unwrap();
@@ -395,7 +384,6 @@ fn a_restore_for_the_waiting_member_of_another_user_prints_the_chown_command() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn verify_reports_the_timelines_after_one_that_fails() {
     let sample = Sample::new(false);
     let (intact, old) = (sample.timeline(), Timeline { generation: 0, id: 1 });
@@ -410,7 +398,6 @@ fn verify_reports_the_timelines_after_one_that_fails() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn a_point_between_snapshots_with_no_later_log_is_in_a_gap() {
     let sample = Sample::new(false);
     std::fs::remove_dir_all(sample.path("store").join(sample.timeline().path("log"))).unwrap();
@@ -418,7 +405,6 @@ fn a_point_between_snapshots_with_no_later_log_is_in_a_gap() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn a_directory_in_place_of_its_url_is_refused_with_the_url() {
     let sample = Sample::new(false);
     let (store, data) = (sample.path("store").canonicalize().unwrap(), sample.path("new"));
@@ -435,7 +421,6 @@ fn refused_start(flags: &[&str]) -> String {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn a_killed_restore_is_named_by_the_server_and_by_the_next_restore() {
     let sample = Sample::new(false);
     let staged = sample.path("new/data/member.restoring");

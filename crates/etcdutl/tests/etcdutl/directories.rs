@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, Stdio};
 
 use crate::fixture::{
-    ETCDUTL, Etcd, assert_failed, contents, etcdutl, go_etcdutl, json, run, status, succeeded,
-    text, tree,
+    ETCDUTL, Etcd, assert_failed, contents, etcdutl, go_etcdutl, json, on_both_servers, run,
+    status, succeeded, text, tree,
 };
 
 /// A stopped member with the sample data.
@@ -53,24 +53,33 @@ impl Stopped {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn defrag_shrinks_the_file_and_keeps_every_row() {
-    for etcd in [Etcd::Oxetcd37, Etcd::Go] {
-        let mut member = Stopped::new(etcd);
-        let (before, files) = (status(&member.database), tree(&member.data));
-        let log = succeeded(etcdutl(&["defrag", "--data-dir", text(&member.data)])).err();
-        assert!(log.contains("\tfinished defragmenting directory\t"), "{log}");
-        let after = json(go_etcdutl(&["snapshot", "status", "-w=json", text(&member.database)]));
-        assert_eq!(after["hash"], before["hash"]);
-        let size = member.database.metadata().unwrap().len();
-        assert_eq!(after["totalSize"], size);
-        assert!(size < before["totalSize"].as_u64().unwrap() / 2, "{before} became {after}");
-        assert!(tree(&member.data).keys().eq(files.keys()));
-        if matches!(etcd, Etcd::Oxetcd37) {
-            member.assert_checksums_match();
-        }
-        member.assert_boots(etcd);
+    assert_defragments(Etcd::Oxetcd37, etcdutl);
+}
+
+#[test]
+#[ignore = "needs Go etcd"]
+fn go_reads_every_row_after_defrag() {
+    assert_defragments(Etcd::Oxetcd37, go_etcdutl);
+    assert_defragments(Etcd::Go, go_etcdutl);
+}
+
+/// Defragments a directory of `etcd`. `reader` is the `etcdutl` that checks the result.
+fn assert_defragments(etcd: Etcd, reader: fn(&[&str]) -> harness::Finished) {
+    let mut member = Stopped::new(etcd);
+    let (before, files) = (status(&member.database), tree(&member.data));
+    let log = succeeded(etcdutl(&["defrag", "--data-dir", text(&member.data)])).err();
+    assert!(log.contains("\tfinished defragmenting directory\t"), "{log}");
+    let after = json(reader(&["snapshot", "status", "-w=json", text(&member.database)]));
+    assert_eq!(after["hash"], before["hash"]);
+    let size = member.database.metadata().unwrap().len();
+    assert_eq!(after["totalSize"], size);
+    assert!(size < before["totalSize"].as_u64().unwrap() / 2, "{before} became {after}");
+    assert!(tree(&member.data).keys().eq(files.keys()));
+    if matches!(etcd, Etcd::Oxetcd37) {
+        member.assert_checksums_match();
     }
+    member.assert_boots(etcd);
 }
 
 #[test]
@@ -90,7 +99,6 @@ fn migrate_takes_a_go_directory_up_and_down() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn migrate_takes_an_oxetcd_directory_down_and_up() {
     let mut member = Stopped::new(Etcd::Oxetcd37);
     assert_failed(&member.migrate(&["3.8"]), 1, &["version \"3.8.0\" is not supported"]);
@@ -116,7 +124,6 @@ fn migrate_takes_an_oxetcd_directory_down_and_up() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn changed_value_is_detected_by_the_page_checksums() {
     let member = Stopped::new(Etcd::Oxetcd37);
     let mut bytes = std::fs::read(&member.database).unwrap();
@@ -163,33 +170,29 @@ fn waiting_defrag(data: &Path) -> (Child, BufReader<ChildStderr>) {
     (child, log)
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn directory_in_use_is_refused_or_waited_for() {
-    for etcd in [Etcd::Oxetcd37, Etcd::Go] {
-        let mut cluster = etcd.cluster(1);
-        cluster.start().unwrap();
-        let data = cluster.members()[0].options.data_dir.clone();
-        let (database, new) = (data.join("member/snap/db"), cluster.folder().join("new"));
-        let lines: [&[&str]; 5] = [
-            &["defrag", "--data-dir", text(&data)],
-            &["migrate", "--data-dir", text(&data), "--target-version=3.6"],
-            &["hashkv", text(&database)],
-            &["snapshot", "status", text(&database)],
-            &["snapshot", "restore", text(&database), "--data-dir", text(&new)],
-        ];
-        for line in lines {
-            let refused = etcdutl(&[line, &["--timeout=10ms"]].concat());
-            assert_failed(&refused, 1, &[text(&database), "locked by another process"]);
-        }
-        let [(mut interrupted, _log), (mut patient, mut log)] =
-            [(); 2].map(|()| waiting_defrag(&data));
-        succeeded(run(Path::new("sh"), &["-c", &format!("kill -TERM {}", interrupted.id())]));
-        assert_eq!(interrupted.wait().unwrap().code(), Some(5));
-        cluster.member(0).terminate().unwrap();
-        let mut rest = String::new();
-        log.read_to_string(&mut rest).unwrap();
-        assert!(patient.wait().unwrap().success(), "{rest}");
-        assert!(rest.contains("finished defragmenting directory"), "{rest}");
+on_both_servers!(directory_in_use_is_refused_or_waited_for);
+fn directory_in_use_is_refused_or_waited_for(etcd: Etcd) {
+    let mut cluster = etcd.cluster(1);
+    cluster.start().unwrap();
+    let data = cluster.members()[0].options.data_dir.clone();
+    let (database, new) = (data.join("member/snap/db"), cluster.folder().join("new"));
+    let lines: [&[&str]; 5] = [
+        &["defrag", "--data-dir", text(&data)],
+        &["migrate", "--data-dir", text(&data), "--target-version=3.6"],
+        &["hashkv", text(&database)],
+        &["snapshot", "status", text(&database)],
+        &["snapshot", "restore", text(&database), "--data-dir", text(&new)],
+    ];
+    for line in lines {
+        let refused = etcdutl(&[line, &["--timeout=10ms"]].concat());
+        assert_failed(&refused, 1, &[text(&database), "locked by another process"]);
     }
+    let [(mut interrupted, _log), (mut patient, mut log)] = [(); 2].map(|()| waiting_defrag(&data));
+    succeeded(run(Path::new("sh"), &["-c", &format!("kill -TERM {}", interrupted.id())]));
+    assert_eq!(interrupted.wait().unwrap().code(), Some(5));
+    cluster.member(0).terminate().unwrap();
+    let mut rest = String::new();
+    log.read_to_string(&mut rest).unwrap();
+    assert!(patient.wait().unwrap().success(), "{rest}");
+    assert!(rest.contains("finished defragmenting directory"), "{rest}");
 }

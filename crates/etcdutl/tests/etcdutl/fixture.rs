@@ -34,6 +34,19 @@ impl Etcd {
         }
     }
 
+    /// The `etcdctl` that is released with this server.
+    fn etcdctl(self) -> PathBuf {
+        self.program().with_file_name("etcdctl")
+    }
+
+    /// The servers that can start on this server's data.
+    pub fn readers(self) -> &'static [Self] {
+        match self {
+            Self::Go | Self::Oxetcd35 => &[Self::Oxetcd37, Self::Go],
+            Self::Oxetcd37 => &[Self::Oxetcd37],
+        }
+    }
+
     /// A cluster that is not started yet.
     pub fn cluster(self, size: usize) -> Cluster {
         let mut flags = vec!["--bcrypt-cost=4"];
@@ -51,7 +64,7 @@ impl Etcd {
         cluster.start().unwrap();
         let endpoint = cluster.members()[0].endpoint();
         let run = |line: &str, input: &str| {
-            let mut command = Command::new(reference().unwrap().program("etcdctl"));
+            let mut command = Command::new(self.etcdctl());
             command.arg(format!("--endpoints={endpoint}")).args(TIMEOUTS).args(line.split(' '));
             succeeded(finish(command, input)).out()
         };
@@ -80,7 +93,7 @@ impl Etcd {
             let cluster = self.with_data();
             let endpoint = cluster.members()[0].endpoint();
             let path = cluster.folder().join("backup.db");
-            succeeded(etcdctl(&endpoint, &["snapshot", "save", text(&path)]));
+            succeeded(as_root(&self.etcdctl(), &endpoint, &["snapshot", "save", text(&path)]));
             let hashes = [0, COMPACTED + 1].map(|revision| {
                 let line = ["endpoint", "hashkv", "-w=json", &format!("--rev={revision}")];
                 json(etcdctl(&endpoint, &line))[0]["HashKV"]["hash"].as_u64().unwrap()
@@ -89,6 +102,25 @@ impl Etcd {
         })
     }
 }
+
+/// Declares two tests that call the function `$test`: `$test::oxetcd`, and the ignored `$test::go`.
+macro_rules! on_both_servers {
+    ($test:ident) => {
+        mod $test {
+            #[test]
+            fn oxetcd() {
+                super::$test($crate::fixture::Etcd::Oxetcd37);
+            }
+
+            #[test]
+            #[ignore = "needs Go etcd"]
+            fn go() {
+                super::$test($crate::fixture::Etcd::Go);
+            }
+        }
+    };
+}
+pub(crate) use on_both_servers;
 
 /// A backup, and what its server reported at the time.
 pub struct Backup {
@@ -144,10 +176,14 @@ pub fn go_etcdutl(words: &[&str]) -> Finished {
     run(&reference().unwrap().program("etcdutl"), words)
 }
 
-/// Runs Go's `etcdctl` as the user `root`.
+/// Runs oxetcd's `etcdctl` as the user `root`.
 pub fn etcdctl(endpoint: &str, words: &[&str]) -> Finished {
+    as_root(&Etcd::Oxetcd37.etcdctl(), endpoint, words)
+}
+
+fn as_root(etcdctl: &Path, endpoint: &str, words: &[&str]) -> Finished {
     let global = ["--endpoints", endpoint, "--user=root:pw"];
-    run(&reference().unwrap().program("etcdctl"), &[&global[..], &TIMEOUTS, words].concat())
+    run(etcdctl, &[&global[..], &TIMEOUTS, words].concat())
 }
 
 pub fn run(program: &Path, words: &[&str]) -> Finished {

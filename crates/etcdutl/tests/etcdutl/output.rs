@@ -1,8 +1,8 @@
 //! The output of `snapshot status` and `hashkv`.
 
 use crate::fixture::{
-    COMPACTED, Etcd, LIVE_KEYS, REVISION, assert_failed, etcdutl, go_etcdutl, json, status,
-    succeeded, text,
+    COMPACTED, Etcd, LIVE_KEYS, REVISION, assert_failed, etcdutl, go_etcdutl, json,
+    on_both_servers, status, succeeded, text,
 };
 
 /// Go 3.6 added the version, and counts live keys instead of rows. The rest is as in 3.5.
@@ -40,31 +40,28 @@ fn cells(table: &str, line: usize) -> String {
     cells.map(str::trim).collect::<Vec<_>>().join(", ")
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn hashkv_equals_that_of_the_server() {
-    for source in [Etcd::Go, Etcd::Oxetcd37] {
-        let backup = source.backup();
-        let (_folder, file) = backup.file();
-        let hashkv = |flag| etcdutl(&["hashkv", text(&file), flag]);
-        let [hash, earlier] = backup.hashes;
-        let cases = [
-            ("-w=simple", format!("{hash}, 7, 4\n")),
-            ("--rev=5", format!("{earlier}, 5, 4\n")),
-            ("-w=json", format!("{{\"hash\":{hash},\"hashRevision\":7,\"compactRevision\":4}}\n")),
-            (
-                "-w=fields",
-                format!("\"Hash\" : {hash}\n\"Hash revision\" : 7\n\"Compact revision\" : 4\n"),
-            ),
-        ];
-        for (flag, expected) in cases {
-            assert_eq!(succeeded(hashkv(flag)).out(), expected, "{source:?}");
-        }
-        let table = succeeded(hashkv("-w=table")).out();
-        assert_eq!(cells(&table, 1), "HASH, HASH REVISION, COMPACT REVISION");
-        assert_eq!(cells(&table, 3), format!("{hash}, {REVISION}, {COMPACTED}"));
-        assert_failed(&hashkv("--rev=3"), 1, &["mvcc: required revision has been compacted"]);
-        assert_failed(&hashkv("--rev=8"), 1, &["mvcc: required revision is a future revision"]);
-        assert_eq!(std::fs::read(&file).unwrap(), backup.bytes);
+on_both_servers!(hashkv_equals_that_of_the_server);
+fn hashkv_equals_that_of_the_server(etcd: Etcd) {
+    let backup = etcd.backup();
+    let (_folder, file) = backup.file();
+    let hashkv = |flag| etcdutl(&["hashkv", text(&file), flag]);
+    let [hash, earlier] = backup.hashes;
+    let cases = [
+        ("-w=simple", format!("{hash}, 7, 4\n")),
+        ("--rev=5", format!("{earlier}, 5, 4\n")),
+        ("-w=json", format!("{{\"hash\":{hash},\"hashRevision\":7,\"compactRevision\":4}}\n")),
+        (
+            "-w=fields",
+            format!("\"Hash\" : {hash}\n\"Hash revision\" : 7\n\"Compact revision\" : 4\n"),
+        ),
+    ];
+    for (flag, expected) in cases {
+        assert_eq!(succeeded(hashkv(flag)).out(), expected, "{flag}");
     }
+    let table = succeeded(hashkv("-w=table")).out();
+    assert_eq!(cells(&table, 1), "HASH, HASH REVISION, COMPACT REVISION");
+    assert_eq!(cells(&table, 3), format!("{hash}, {REVISION}, {COMPACTED}"));
+    assert_failed(&hashkv("--rev=3"), 1, &["mvcc: required revision has been compacted"]);
+    assert_failed(&hashkv("--rev=8"), 1, &["mvcc: required revision is a future revision"]);
+    assert_eq!(std::fs::read(&file).unwrap(), backup.bytes);
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::fixture::{
     ETCDUTL, Etcd, REVISION, assert_failed, contents, etcdctl, etcdutl, finish, go_etcdutl, json,
-    restore_all, status, succeeded, text, tree,
+    on_both_servers, restore_all, status, succeeded, text, tree,
 };
 
 fn assert_boots(source: Etcd, target: Etcd) {
@@ -42,7 +42,6 @@ fn go_backup_boots_in_go() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn oxetcd_backup_boots_in_oxetcd() {
     assert_boots(Etcd::Oxetcd37, Etcd::Oxetcd37);
 }
@@ -53,12 +52,11 @@ fn oxetcd_backup_of_3_5_data_boots_in_go() {
     assert_boots(Etcd::Oxetcd35, Etcd::Go);
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn bumped_revision_is_current_and_compacted() {
-    let backup = Etcd::Go.backup();
+on_both_servers!(bumped_revision_is_current_and_compacted);
+fn bumped_revision_is_current_and_compacted(etcd: Etcd) {
+    let backup = etcd.backup();
     let (_folder, file) = backup.file();
-    for target in [Etcd::Oxetcd37, Etcd::Go] {
+    for &target in etcd.readers() {
         let mut cluster = target.cluster(1);
         restore_all(&cluster, &file, &["--bump-revision=1000", "--mark-compacted"]);
         cluster.start().unwrap();
@@ -107,7 +105,6 @@ fn rows_and_wal_equal_those_that_go_restores() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
 fn database_file_restores_into_an_empty_directory_with_a_separate_wal() {
     let backup = Etcd::Oxetcd37.backup();
     let (folder, file) = backup.file();
@@ -123,20 +120,18 @@ fn database_file_restores_into_an_empty_directory_with_a_separate_wal() {
     assert_eq!(contents(&cluster.endpoints()[0]), backup.contents);
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn default_data_dir_is_named_after_the_member() {
-    let (folder, _) = Etcd::Go.backup().file();
+on_both_servers!(default_data_dir_is_named_after_the_member);
+fn default_data_dir_is_named_after_the_member(etcd: Etcd) {
+    let (folder, _) = etcd.backup().file();
     let mut command = Command::new(ETCDUTL);
     command.args(["snapshot", "restore", "backup.db"]).current_dir(folder.path());
     assert_eq!(succeeded(finish(command, "")).out(), "");
     assert_eq!(status(&folder.path().join("default.etcd/member/snap/db"))["revision"], REVISION);
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn failed_restore_leaves_the_file_system_as_it_was() {
-    let (folder, file) = Etcd::Go.backup().file();
+on_both_servers!(failed_restore_leaves_the_file_system_as_it_was);
+fn failed_restore_leaves_the_file_system_as_it_was(etcd: Etcd) {
+    let (folder, file) = etcd.backup().file();
     for dir in ["empty", "full", "wal.restoring"] {
         std::fs::create_dir(folder.path().join(dir)).unwrap();
     }
@@ -165,10 +160,9 @@ fn failed_restore_leaves_the_file_system_as_it_was() {
     }
 }
 
-#[test]
-#[ignore = "needs Go etcd"]
-fn write_error_leaves_no_directory() {
-    let (folder, file) = Etcd::Go.backup().file();
+on_both_servers!(write_error_leaves_no_directory);
+fn write_error_leaves_no_directory(etcd: Etcd) {
+    let (folder, file) = etcd.backup().file();
     let before = tree(folder.path());
     // Files are limited to a few KiB, and writes beyond that fail instead of raising a signal.
     let script = "trap '' XFSZ; ulimit -f 8; exec \"$0\" snapshot restore \"$1\" --data-dir=\"$2\"";

@@ -114,7 +114,7 @@ fn backup_of_a_running_member_has_its_last_v2_write() {
 }
 
 #[test]
-#[ignore = "needs Go etcd"]
+#[ignore = "long run"]
 fn backup_of_3_7_data_boots_and_bad_input_leaves_nothing() {
     let folder = Folder::new("etcdutl").unwrap();
     let wal = folder.path().join("wal");
