@@ -1,35 +1,8 @@
 //! An etcd client: keys, transactions, watches, leases, locks, elections and administration, with
 //! balancing, failover and token renewal.
 //!
-//! ```
-//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let (programs, network) = (vec![harness::oxetcd()?.join("etcd")], harness::Network::Loopback);
-//! # let cluster = harness::Cluster::started(&harness::ClusterOptions { programs, network, arguments: vec![] })?;
-//! # let endpoints = cluster.endpoints();
-//! use client::{Client, Compare, Keys, Put, StreamExt};
-//!
-//! let client = Client::connect(endpoints).await?;
-//! let mut changes = client.watch(Keys::prefix("jobs/")).await?;
-//!
-//! client.put("jobs/1", "queued").await?;
-//! assert_eq!(client.get("jobs/1").await?.kvs[0].value, "queued");
-//! assert_eq!(changes.try_next().await?.expect("a response").events.len(), 1);
-//!
-//! let lease = client.lease_grant(60).await?.id;
-//! let claim = Put::new("owners/1", "worker-7").lease(lease);
-//! assert!(client.txn().when(Compare::missing("owners/1")).then(claim).await?.succeeded);
-//! # Ok(()) }
-//! ```
-//!
-//! The methods of [`Client`] cover etcd's API, and [`messages`] has their responses. A [`Session`]
-//! provides locks and elections. [`Client::local_copy`], [`Client::register`], [`Client::update`]
-//! and [`Get::pages`] are recipes for common tasks. At a lower level,
-//! [`Client::send`] takes any unary request, [`Client::call`] a client from [`grpc`], [`Watch`] and
-//! [`KeepAlive`] are streams that survive reconnects, and [`connect`] opens a single connection.
-//! A [`Relay`] forwards the encoded requests of other clients.
-//!
-//! Any future may be dropped, as `select!` and `timeout` do. One that is *cancel safe* then loses no
-//! response and leaves nothing behind. A write is not: it may still take effect, at most once.
+//! Start with [`Client::connect`]. The crate `oxetcd` re-exports this one. Its front page has the
+//! introduction and the examples, and defines *cancel safe*.
 //!
 //! Invariant: a request that may have changed state is never sent twice.
 

@@ -41,17 +41,3 @@ mod retries;
 mod streams;
 mod support;
 mod waits;
-
-/// The crate's first example runs as a doc test, so the manual's copy of it works too.
-#[test]
-fn manual_shows_the_example_that_runs() {
-    let example = |text: &str, fence| {
-        let block = text.split_once(fence).unwrap().1.split_once("```").unwrap().0;
-        let lines = block.lines().map(|line| line.trim_start_matches("//!").trim());
-        let shown = lines.filter(|line| !line.is_empty() && !line.starts_with("# "));
-        shown.map(str::to_owned).collect::<Vec<_>>()
-    };
-    let manual = include_str!("../../../../docs/client.md").replace("use oxetcd::", "use client::");
-    let manual = example(&manual, "```rust");
-    assert_eq!(manual, example(include_str!("../../src/lib.rs"), "```"));
-}

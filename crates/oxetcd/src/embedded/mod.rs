@@ -27,6 +27,18 @@ pub struct Server {
 
 impl Server {
     /// The default settings: a single member on free loopback ports, with a temporary directory.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let server = oxetcd::Server::builder().flag("max-txn-ops", 256).start().await?;
+    ///
+    /// let client = server.client();
+    /// client.put("greeting", "hello").await?;
+    /// assert_eq!(client.get("greeting").await?.kvs[0].value, "hello");
+    ///
+    /// server.shutdown().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn builder() -> ServerBuilder {
         ServerBuilder::default()
     }
