@@ -7,6 +7,9 @@ use proto::oxetcd::v1::{Certificate, Peer, SelfCheckResponse, Trial, Validity};
 use crate::Observation;
 
 /// A key of a [`Trial`]'s settings in which members may differ.
+///
+/// Add no further key of this kind: an older `etcdctl` would report it as a flag that differs. A
+/// new fact gets its own field in [`Trial`].
 pub const LEADER_PRIORITY: &str = "leader-priority";
 
 /// Another such key. Its value is the name of a variable that asks for a root password.

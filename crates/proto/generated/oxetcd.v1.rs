@@ -772,8 +772,13 @@ pub struct Trial {
     /// A new connection to each registered peer URL of each other member.
     #[prost(message, repeated, tag = "1")]
     pub dials: crate::runtime::alloc::vec::Vec<Dial>,
-    /// The settings that must be equal on all members, and `leader-priority`, by flag name. A key is
-    /// given by a fingerprint.
+    /// The settings that must be equal on all members, by flag name. A token key is given by a
+    /// fingerprint. Three further entries may differ between members. `leader-priority` has the value
+    /// of that flag. `root-password-variable` names the variable that asks for a root password, if
+    /// any. `missing-from-join` names the voters that `--join` lacks, if any.
+    ///
+    /// Give each new fact its own field: an older `etcdctl` takes any other entry for a flag, and
+    /// warns if its values differ.
     #[prost(btree_map = "string, string", tag = "2")]
     pub settings: crate::runtime::alloc::collections::BTreeMap<
         crate::runtime::alloc::string::String,

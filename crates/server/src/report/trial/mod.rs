@@ -58,6 +58,8 @@ impl Trials {
         trial.token_keys = self.node.tokens().reload_keys();
         let tokens = self.node.tokens().describe();
         trial.settings = settings::shared(&self.config, &tokens);
+
+        // Released versions of `etcdctl` read these three keys. A new fact gets its own field.
         let priority = self.config.leader_priority.to_string();
         trial.settings.insert(doctor::LEADER_PRIORITY.to_owned(), priority);
         if let Some(variable) = self.config.root_password_variable {
@@ -67,6 +69,7 @@ impl Trials {
         if !missing.is_empty() {
             trial.settings.insert(doctor::MISSING_FROM_JOIN.to_owned(), missing.join(", "));
         }
+
         trial.build = config::Build::current().to_string();
         trial.moved_to = moved::new_urls(&self.config, &self.node);
         trial.start_errors = start::errors(&self.config, &*self.disk, &self.node);
