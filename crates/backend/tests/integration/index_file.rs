@@ -147,3 +147,11 @@ fn draft_leaves_the_reserved_space() {
     draft.write_keys(b"fits").unwrap();
     assert!(matches!(draft.write_keys(&vec![0; 20_000]), Err(Error::NoSpace)));
 }
+
+#[test]
+fn file_of_a_database_that_differs_only_in_its_values_is_stale() {
+    let file = indexed().disk.content(Path::new(INDEX)).unwrap();
+    let other = Database::with(2..10, 11);
+    other.disk.put_file(Path::new(INDEX), &file);
+    assert!(matches!(load(&other), Err(Error::Stale)));
+}

@@ -183,7 +183,6 @@ fn index_before_it_is_attached(member: &mut Database, file: &[u8]) {
 
 fn index_attached(member: &mut Database, file: &[u8]) {
     member.attach_index();
-    // Both files now have the same transaction ID.
     member.commit(22..24, SMALL);
     member.install(file);
     let error = member.index_file().open(member.state()).err();
