@@ -162,6 +162,7 @@ impl Joiner {
         outcome.and_then(|()| self.discard_staged())
     }
 
+    /// Observes the cluster and takes the decided step, until the member may start.
     async fn run_rounds(&self, mut record: Record, network: &dyn Network) -> Result<(), Error> {
         let host = &*self.endpoints.host;
         let mut waiting = Waiting::default();
@@ -169,11 +170,15 @@ impl Joiner {
         let mut holding = None;
         let mut restorer =
             self.backup.as_ref().map(|it| Restorer::new(it, &self.identity, &self.paths));
+
         loop {
             host.read_credentials().map_err(Error)?;
             let Survey { view, client } = self.endpoints.survey().await?;
             let mut round = self.observe(view, earlier.clone(), network).await;
             round.holding = holding.take();
+
+            // `etcdutl` may have restored the directory during the requests above. Access is checked
+            // first, because `has_wal` takes an unreadable WAL for a missing one.
             if let Some(reason) = self.denied_access() {
                 self.wait(&mut waiting, reason).await;
                 continue;
@@ -182,6 +187,8 @@ impl Joiner {
                 tracing::info!("the data directory was restored; starting from it");
                 return self.store(&Record::Restored);
             }
+
+            // One step for each round, so that every decision rests on a fresh observation.
             let restorer = restorer.as_mut();
             let backup = || restorer.expect("a policy comes with a backup");
             let client = || client.as_deref().expect("a change needs a member list");
@@ -190,7 +197,8 @@ impl Joiner {
                 Step::Fail(reason) => return Err(Error(reason)),
                 Step::Store(next) => {
                     record = next;
-                    self.store(&record).map(|()| None)?
+                    self.store(&record)?;
+                    None
                 }
                 Step::Bootstrap => {
                     tracing::info!("all initial members confirm that the cluster is new");
@@ -211,15 +219,19 @@ impl Joiner {
                 Step::Defer(name) => Some(format!("{name:?} restores the backup; see its log")),
                 Step::Withhold(reason) => {
                     earlier.is_staged = false;
-                    self.discard_staged().map(|()| Some(reason))?
+                    self.discard_staged()?;
+                    Some(reason)
                 }
                 Step::Install => match backup().record().await {
                     Ok(()) => {
-                        return self.store(&Record::Restoring).and_then(|()| self.move_files());
+                        // The record comes first, so that a start after a crash finishes the move.
+                        self.store(&Record::Restoring)?;
+                        return self.move_files();
                     }
                     Err(reason) => Some(reason),
                 },
             };
+
             if let Some(reason) = failure {
                 self.wait(&mut waiting, reason).await;
             }

@@ -45,11 +45,15 @@ impl Wal {
             .iter()
             .map(|name| Segment::open(&*disk, dir, *name))
             .collect::<Result<Vec<_>>>()?;
+
+        // Before any read: after a failed sync, the cache can hold records that the disk lacks.
         if options.durability == Durability::Synced
             && let Some(tail) = segments.last()
         {
             sync_and_evict(&*tail.file, &tail.path)?;
         }
+
+        // Every check precedes the first write, so the segments of a rejected WAL stay unchanged.
         let mut sources = Vec::with_capacity(segments.len());
         for segment in &segments {
             let len = segment.file.len().context("read the size of", &segment.path)?;
@@ -60,10 +64,13 @@ impl Wal {
         let mut durable_offsets = options.open_durable_offsets(&*disk, dir)?;
         let mut check = durable_offsets.as_ref().map(DurableOffsets::check).unwrap_or_default();
         scan.run(&mut records, &mut check)?;
-        durable_offsets.iter_mut().for_each(|offsets| offsets.clear_if_foreign(&check));
+        if let Some(offsets) = &mut durable_offsets {
+            offsets.clear_if_foreign(&check);
+        }
         scan.check_reaches(options.needed)?;
         let earlier = scan.find_earlier_snapshot(&*disk, dir, at)?;
         let (contents, positions, last_index) = scan.finish()?;
+
         let mut wal = Self {
             disk,
             dir: dir.to_path_buf(),
@@ -83,9 +90,14 @@ impl Wal {
             poisoned: false,
             durable_offsets,
         };
+
+        // The caller may act on the contents only once this has made them durable.
         wal.make_ready()?;
+
         // The snapshot record is in an unlocked segment that may now be purged, so write it again.
-        if let Some(record) = earlier.filter(|record| record.conf_state.is_some()) {
+        if let Some(record) = earlier
+            && record.conf_state.is_some()
+        {
             wal.save_snapshot(&record)?;
         }
         Ok((wal, contents))

@@ -82,6 +82,7 @@ impl<'a> Scan<'a> {
         let plan = ReadPlan::new(views.newest(), watchers, last);
         let mut batch = Batch::new(from, limits);
         let mut read_bytes = 0;
+
         'scan: while batch.through < last && read_bytes <= limits.read_bytes_max {
             // With `prev_kv`, the batch fills faster than history is read.
             let room = limits.read_bytes_max.saturating_sub(batch.bytes());
@@ -90,9 +91,12 @@ impl<'a> Scan<'a> {
             let chunk_bytes = chunk_bytes.min(limits.read_bytes_max - read_bytes);
             let (view, read) = plan.changes(views, (batch.through + 1, last), chunk_bytes)?;
             let ahead = &ReadAhead::new(&read.changes);
+
             for changes in read.revisions() {
+                // Watchers join before the match, or they would miss their first revision.
                 let revision = changes[0].revision;
                 self.join(revision);
+
                 let index = &self.index;
                 let watchers = self.watchers;
                 let matcher = Matcher { view, value_at: H::value_at, ahead, index, watchers };
@@ -108,17 +112,25 @@ impl<'a> Scan<'a> {
                     }
                     budget.used += bytes;
                 };
+
                 if !batch.add(changes, &matcher, charge)? {
                     break 'scan;
                 }
-                overdrawn.into_iter().for_each(|stream| self.leave(stream, revision));
+
+                // Streams leave only between revisions, so that no watcher gets a part of one.
+                for stream in overdrawn {
+                    self.leave(stream, revision);
+                }
                 if self.active == 0 {
                     break 'scan;
                 }
                 read_bytes += changes.iter().map(|change| change.kv.len()).sum::<usize>();
             }
+
+            // Pass the revisions without changes too. After an early exit, this would skip events.
             batch.through = read.through;
         }
+
         Ok(Scanned { batch, budgets: self.budgets })
     }
 

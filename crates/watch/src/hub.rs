@@ -174,11 +174,14 @@ impl<H: History> Hub<H> {
 
     fn create(&mut self, stream: StreamId, create: Create, actions: &mut Vec<Action>) {
         let revision = self.revision;
+
         // The permissions may have changed since the request was authorized.
         if let Some(denial) = self.denial(stream, &create.range) {
             let reason = proto::error::Status::from(denial.error()).to_string();
             return self.send(stream, response::refused(revision, reason), actions);
         }
+
+        // The checks come first, so that a refused request uses up no watch id.
         let Some(entry) = self.streams.get_mut(&stream) else { return };
         let is_negative = create.start_revision < 0;
         env::planted!("negative-start-taken", is_negative = false);
@@ -199,10 +202,13 @@ impl<H: History> Hub<H> {
                 return self.send(stream, response::refused(revision, reason.to_owned()), actions);
             }
         };
+
         let id = self.next_watcher;
         self.next_watcher += 1;
         entry.watchers.insert(watch_id, id);
         entry.take_compacted(watch_id);
+
+        // Earlier views serve only existing watchers, so the newest view decides what is compacted.
         let next = match create.start_revision {
             0 => revision + 1,
             start if start < self.views.newest().compacted() => COMPACTED,
@@ -217,6 +223,8 @@ impl<H: History> Hub<H> {
         }
         self.probes.insert(entry.connection, &watcher, id);
         self.watchers.insert(id, watcher);
+
+        // The client needs the id before any event or cancellation, so those are left to `catch_up`.
         self.send(stream, response::created(revision, watch_id), actions);
         self.update_ready(stream);
     }
