@@ -248,3 +248,18 @@ fn received_database_never_fills_the_disk() {
     assert!(matches!(error, Some(Error::DiskFull { .. })));
     assert!((3 << 20..6 << 20).contains(&disk.used()), "{}", disk.used());
 }
+
+#[test]
+fn database_that_changed_after_its_receipt_is_not_installed() {
+    let disk = disk();
+    let live = Path::new(DIR).join("db");
+    disk.put_file(&live, b"live");
+    let mut writer = on(&disk).receive(Index(3)).expect("receive");
+    writer.write(b"received").expect("write");
+    let received = writer.finish().expect("finish");
+
+    disk.damage(&received.path, 7, b"D");
+    let installed = on(&disk).install_database(Index(3));
+    assert!(matches!(installed, Err(Error::Corrupted { .. })), "{installed:?}");
+    assert_eq!(read(&disk, &live), b"live");
+}
