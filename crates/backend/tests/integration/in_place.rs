@@ -28,5 +28,5 @@ fn repacking_leaves_the_reserved_space() {
 
     let error = database.committer.repack(Revision::default(), 2 << 20).err();
     assert!(matches!(error, Some(Error::Defrag(_))), "{error:?}");
-    assert_eq!(database.repack(Revision::default()), 1);
+    database.committer.repack(Revision::default(), 512 << 10).unwrap();
 }
