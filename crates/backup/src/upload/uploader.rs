@@ -322,12 +322,15 @@ impl Uploader {
         Ok(after(Duration::ZERO))
     }
 
+    /// Uploads the next log and then the head, unless another member is doing that.
     fn upload_or_stand_by(&mut self, timeline: Timeline, head: Head) -> io::Result<Next> {
         let interval = self.interval();
         let stagger = self.stagger();
         let me = self.context.source.node.ids().1.get();
-        let is_urgent = self.full.is_some() || !self.requested.is_empty() && !self.is_job_running;
+        let is_urgent = self.full.is_some() || (!self.requested.is_empty() && !self.is_job_running);
         let objection = self.objection(timeline, &head);
+
+        // Stand by while another member keeps changing the head.
         if head.member != me && !is_urgent && objection.is_none() {
             // Less than two intervals after the last upload. An old head that has just changed
             // belongs to a member with a backlog.
@@ -338,9 +341,14 @@ impl Uploader {
                 return Ok(after(wait));
             }
         }
+
+        // The time precedes the read index, and the sample follows it. So on a current member, `end`
+        // includes every entry that was committed by `start_ms`.
         let start_ms = self.context.source.time_ms();
         let is_current = self.context.linearize();
         let end = self.context.durable_sample()?;
+
+        // Upload the log first: the head must name only objects that are stored.
         let last = self.prepare(timeline, head);
         let Some(mut next) = log::extend(&mut self.context, timeline, &last, end)? else {
             return self.bridge(timeline, head);
@@ -349,10 +357,15 @@ impl Uploader {
             // A member without a quorum leaves the head to one that has news.
             return Ok(after(interval));
         }
+
+        // Write the head. A backlog takes several logs, and only the head after the last one may
+        // claim `start_ms` and take the jobs' results.
         let is_complete = next.applied >= end.index;
         next.member = me;
         if is_complete {
-            next.time_ms = next.time_ms.max(if is_current { start_ms } else { 0 });
+            if is_current {
+                next.time_ms = next.time_ms.max(start_ms);
+            }
             self.add_results(timeline, &mut next);
         }
         self.write_head(timeline, &next)?;
@@ -362,17 +375,21 @@ impl Uploader {
                 reason = if is_urgent { "a full backup was requested" } else { reason },
                 "took over the backup");
         }
+
+        // Only a stored head may release the WAL and the samples, and show in the status.
         self.finder.adopt(timeline, next.link);
         self.observe(timeline, &next);
         if !is_complete {
             return Ok(after(Duration::ZERO));
         }
-        // Before a caller of `backup now` reads the status.
+
+        // Clear the errors before responding: a caller of `backup now` reads the status next.
         self.report(None, None);
         if self.schedule.take_repair(&next) {
             self.report(Some(Kind::Check), None);
         }
         self.settle_results(&next);
+
         // A log ends at a request, and an automatic restore must know the voters. After a failure,
         // the next round tries again.
         let has_news = is_current
