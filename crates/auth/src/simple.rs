@@ -205,4 +205,14 @@ mod tests {
         assert_eq!(simple.user(at(100), "a.10"), None);
         assert_eq!(simple.user(at(100), "a.90"), Some("alice"));
     }
+
+    #[test]
+    fn token_expires_one_ttl_after_its_last_use() {
+        let mut tokens = Simple::new(Duration::from_nanos(10));
+        tokens.enable();
+        tokens.assign(Monotonic(100), "alice", "abc.1");
+
+        let users = [110, 120, 131].map(|now| tokens.user(Monotonic(now), "abc.1"));
+        assert_eq!(users, [Some("alice"), Some("alice"), None]);
+    }
 }

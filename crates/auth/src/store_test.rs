@@ -464,3 +464,50 @@ fn change_copies_few_of_the_users_and_roles_that_a_view_shares() {
     assert!(copied < 100, "{copied}");
     assert_eq!((before.holders(b"27").len(), after.holders(b"27").len()), (1, 0));
 }
+
+#[test]
+fn changed_password_replaces_the_hash_only_in_later_views() {
+    let mut fixture = Fixture::enabled();
+    let earlier = fixture.store.view().clone();
+
+    fixture.change_password(ROOT, "bmV3").unwrap();
+
+    assert_eq!(earlier.password_hash(ROOT).unwrap(), b"hash");
+    assert_eq!(fixture.store.view().password_hash(ROOT).unwrap(), b"new");
+    assert_eq!(fixture.store.view().digest(), earlier.digest());
+}
+
+#[test]
+fn digest_follows_every_change_of_access() {
+    let changes: [fn(&mut Fixture) -> Outcome; 7] = [
+        |it| it.user_add(ROOT),
+        |it| it.grant_role(ROOT, ROOT),
+        |it| it.call(Store::enable),
+        |it| it.role_add("app"),
+        |it| it.grant("app", Type::Read, "a", ""),
+        |it| it.grant("app", Type::Write, "a", ""),
+        |it| it.grant("app", Type::Write, "a", "b"),
+    ];
+    let mut fixture = Fixture::new();
+    let mut digests = vec![fixture.store.view().digest()];
+    assert_eq!(digests, [0]);
+
+    for change in changes {
+        change(&mut fixture).unwrap();
+        let digest = fixture.store.view().digest();
+        assert!(!digests.contains(&digest), "change {}", digests.len());
+        digests.push(digest);
+    }
+}
+
+#[test]
+fn roles_of_a_user_are_sorted_and_distinct() {
+    let mut fixture = Fixture::enabled();
+    for role in ["writer", "app", "tester"] {
+        fixture.role_add(role).unwrap();
+        fixture.grant_role(ROOT, role).unwrap();
+    }
+    fixture.grant_role(ROOT, "app").unwrap();
+
+    assert_eq!(fixture.store.view().user_get(ROOT).unwrap(), ["app", ROOT, "tester", "writer"]);
+}

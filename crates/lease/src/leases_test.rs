@@ -250,3 +250,23 @@ fn seek_finds_the_next_key_of_the_same_lease() {
         }
     }
 }
+
+#[test]
+fn view_keeps_its_leases_and_its_digest_tells_their_ids_apart() {
+    let mut temp = open();
+    let backend = &mut temp.backend;
+    let mut leases = Leases::open(backend, TTL_MIN).unwrap();
+
+    let [first, other, again] = [(1, 10), (2, 10), (1, 20)].map(|(id, ttl)| {
+        leases.grant(backend, LeaseId(id), ttl).unwrap();
+        let view = leases.view().clone();
+        leases.revoke(backend, LeaseId(id)).unwrap();
+        view
+    });
+
+    assert!(leases.view().is_empty());
+    assert!(!first.is_empty());
+    assert_eq!(first.len(), 1);
+    assert_ne!(first.digest(), other.digest());
+    assert_eq!(first.digest(), again.digest());
+}

@@ -91,3 +91,21 @@ fn only_small_writes_that_read_no_record_are_quick() {
     }
     assert!(!applier.is_quick(&Entry { entry_type: EntryType::ConfChange, ..normal(&put("new")) }));
 }
+
+#[test]
+fn only_responses_with_keys_have_an_encoded_size() {
+    let mut replica = Replica::empty(SETTINGS);
+    let size = replica.send(&request!(auth_status {})).outcome.unwrap().encoded_len();
+    assert_eq!(size, None);
+
+    replica.run(&[request!(put { key: "key", value: vec![0; 1000] })]);
+    for request in [
+        get("key"),
+        txn(&[get("key")], &[]),
+        request!(put { key: "key", ignore_value: true, prev_kv: true }),
+        request!(delete_range { key: "key", prev_kv: true }),
+    ] {
+        let size = replica.send(&request).outcome.unwrap().encoded_len();
+        assert!(matches!(size, Some(1000..1100)), "{size:?} for {request:?}");
+    }
+}

@@ -90,3 +90,9 @@ fn oversized_tokens_are_neither_issued_nor_accepted() {
     assert_eq!(jwt.verify(at(0), &token), Err(VerifyError::TooLarge));
     assert_eq!(jwt.sign(at(0), &Identity { user, revision: 1 }), Err(SignError::TooLarge));
 }
+
+#[test]
+fn signature_is_verified_before_any_json_is_parsed() {
+    let token = jwt("HS256", "other").sign_raw(b"{", b"{").unwrap();
+    assert_eq!(jwt("HS256", "secret").verify(at(0), &token), Err(VerifyError::Signature));
+}

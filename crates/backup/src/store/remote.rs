@@ -319,4 +319,32 @@ mod tests {
     fn ordinary_snapshot_has_the_smallest_parts() {
         assert_eq!([0, 76 * GIB].map(part_bytes), [PART_BYTES; 2]);
     }
+
+    #[test]
+    fn upload_buffers_one_part_and_appears_only_when_finished() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Remote::new(Location::Directory(dir.path().into()), Box::new(|| None)).unwrap();
+        let content = vec![7; PART_BYTES + 1];
+
+        let mut upload = store.create("v1/full").unwrap();
+        assert_eq!(upload.write(&content).unwrap(), PART_BYTES);
+        upload.write_all(&content[PART_BYTES..]).unwrap();
+        assert_eq!(store.open("v1/full").err().unwrap().kind(), io::ErrorKind::NotFound);
+
+        upload.finish().unwrap();
+        assert_eq!(store.list("v1").unwrap(), [("full".to_owned(), content.len() as u64)]);
+    }
+
+    #[test]
+    fn hung_request_ends_at_its_timeout_or_when_the_guard_fails() {
+        let hang = |guard: Guard, limit| {
+            let store = Remote::new(Location::Directory("unused".into()), guard).unwrap();
+            store.request::<()>(limit, &|| Box::pin(std::future::pending())).unwrap_err()
+        };
+        assert!(Failure::is(&hang(Box::new(|| None), Duration::ZERO)));
+
+        let has_waited = std::cell::Cell::new(false);
+        let guard = move || has_waited.replace(true).then(|| "stopping".to_owned());
+        assert_eq!(hang(Box::new(guard), TIMEOUT).to_string(), "stopping");
+    }
 }

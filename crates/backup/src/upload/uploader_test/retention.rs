@@ -230,6 +230,18 @@ fn earlier_timeline_keeps_what_is_left_after_a_loss() {
 }
 
 #[test]
+fn earlier_timeline_keeps_the_logs_after_the_snapshot_that_its_head_names() {
+    let mut backup = restored(None);
+    let head = Head::read(&backup.store, SECOND).unwrap();
+    backup.store.extend(SECOND, 4, None);
+    head.write(&backup.store, SECOND).unwrap();
+
+    backup.settle();
+    backup.after(RETENTION);
+    assert_eq!(earlier_objects(&backup), [6, 3]);
+}
+
+#[test]
 fn unreachable_earlier_head_keeps_its_age() {
     let mut backup = restored(Some(FIRST));
     backup.settle();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use env::WallTime;
+use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest};
 use proto::outage::Outage;
 use proto::raftpb::EntryType;
 
@@ -265,4 +266,27 @@ fn backup_is_stale_when_its_head_or_its_full_snapshot_is_overdue() {
         backup.settle();
         assert!(backup.status().stale, "{part}");
     }
+}
+
+#[test]
+fn head_within_a_backlog_claims_no_time_after_its_log() {
+    let mut backup = Backup::started();
+    // Large entries that leave the database small.
+    let delete_range =
+        Some(DeleteRangeRequest { key: vec![1; 1 << 20].into(), ..Default::default() });
+    let request = InternalRaftRequest { delete_range, ..Default::default() };
+    for _ in 0..32 {
+        backup.member.propose(request.clone());
+    }
+    sample(&backup);
+    let cut_ms = backup.time_ms();
+    let revision = backup.member.put();
+    backup.clock.advance(INTERVAL);
+
+    assert_eq!(backup.uploader.round().wait, Duration::ZERO);
+    assert_eq!(backup.head().revision, revision - 1);
+    assert_eq!(backup.head().time_ms, cut_ms);
+
+    backup.settle();
+    backup.assert_current();
 }
