@@ -210,6 +210,8 @@ impl<T> ApplyCore<T> {
         let mut changed = false;
         let mut installed = false;
         let mut finished = Vec::new();
+
+        // Take the events. Entries and received snapshots share a queue, which keeps raft's order.
         for event in events {
             match event {
                 ApplyEvent::Entries { entries, responses } => {
@@ -237,9 +239,13 @@ impl<T> ApplyCore<T> {
             }
         }
         self.migrate_late()?;
+
+        // Apply after the events, since a finished commit or installation lets entries proceed.
         let mut applied = Vec::new();
         let mut done = Vec::new();
         let install = self.apply(scope, waiter, clock, &mut applied, &mut done)?;
+
+        // Publish before any result, so that a client can read its own write.
         let has_changes = changed || installed || !applied.is_empty();
         if has_changes {
             let origin = if installed { Origin::Installed } else { Origin::Applied };
@@ -247,15 +253,13 @@ impl<T> ApplyCore<T> {
         }
         // After the publish, so that a caller waiting for a compaction sees no removed record.
         actions.extend(finished);
-        actions.extend(installed.then(|| self.installed_action()));
-        for (result, _) in &mut applied {
-            self.keep_compactions(result);
-            actions.extend(effects_of(result));
+        if installed {
+            actions.push(self.installed_action());
         }
-        actions.extend(has_changes.then(|| ApplyAction::Applied(self.applier.index())));
-        actions.extend((!done.is_empty()).then_some(ApplyAction::AckToRaft(done)));
-        let respond = |(result, cost)| ApplyAction::Respond(result, cost);
-        actions.extend(applied.into_iter().map(respond));
+        self.report(applied, done, has_changes, &mut actions);
+
+        // Start work on the commit thread, but none for a file that is being replaced. The commit
+        // comes last, because a snapshot and a compaction each request one.
         if let Some(snapshot) = install {
             self.installing = true;
             self.last_snapshot = Index(snapshot.metadata.index);
@@ -269,7 +273,35 @@ impl<T> ApplyCore<T> {
         Ok(actions)
     }
 
+    /// Reports a round's entries, after their view is published. `done` has the responses for raft.
+    fn report(
+        &mut self,
+        mut applied: Vec<(Applied, Cost)>,
+        done: Vec<Message>,
+        has_changes: bool,
+        actions: &mut Vec<ApplyAction<T>>,
+    ) {
+        // Effects precede the applied index: a caller that has waited for the index expects a new
+        // lease to have its deadline, and a new token its user.
+        for (result, _) in &mut applied {
+            self.keep_compactions(result);
+            actions.extend(effects_of(result));
+        }
+        if has_changes {
+            actions.push(ApplyAction::Applied(self.applier.index()));
+        }
+
+        // Raft precedes the clients, or it would drop a client's next configuration change.
+        if !done.is_empty() {
+            actions.push(ApplyAction::AckToRaft(done));
+        }
+        for (result, cost) in applied {
+            actions.push(ApplyAction::Respond(result, cost));
+        }
+    }
+
     /// Applies queued entries until the round's time is up or a snapshot must be installed first.
+    /// Returns that snapshot.
     fn apply(
         &mut self,
         scope: Scope,
@@ -283,6 +315,7 @@ impl<T> ApplyCore<T> {
         // Each auth state gets a view, so that a watch ends even if its user is soon added again.
         let mut has_auth_change = false;
         self.applier.set_wall_time(clock.wall());
+
         while !self.installing
             && let Some(work) = self.waiting.pop_front()
         {
@@ -290,11 +323,13 @@ impl<T> ApplyCore<T> {
                 Work::Apply { entries, responses } => (entries, responses),
                 Work::Install(snapshot) => return Ok(Some(snapshot)),
             };
+
             // Raft must learn of a configuration change before the client does, or it would drop
             // the client's next one. So a batch with such a change is never split.
             let mut has_change = false;
             applied.reserve(entries.len());
             while let Some(entry) = entries.pop_front() {
+                // If the round ends here, the rest of the batch stays first in the queue.
                 let is_full = self.applier.is_full();
                 let is_slow = scope == Scope::Quick && !self.applier.is_quick(&entry);
                 let is_over = has_auth_change || before.since(began) >= ROUND_MAX;
@@ -306,9 +341,11 @@ impl<T> ApplyCore<T> {
                     self.waiting.push_front(Work::Apply { entries, responses });
                     return Ok(None);
                 }
+
                 let result = self.applier.apply(&entry, &waiter)?;
                 has_change |= entry.entry_type != EntryType::Normal;
                 has_auth_change |= result.effects.iter().any(|it| matches!(it, Effect::Auth(_)));
+
                 let now = clock.now();
                 let took = now.since(before);
                 before = now;
@@ -316,6 +353,8 @@ impl<T> ApplyCore<T> {
                 let slow = (took > self.slow).then(|| request_text(&entry));
                 applied.push((result, Cost { took, slow }));
             }
+
+            // Raft's responses cover the whole batch, so they wait for its last entry.
             done.append(&mut responses);
         }
         Ok(None)

@@ -159,8 +159,11 @@ impl RaftDriver {
 
     /// Passes the queued events to the core and performs its actions, except for sending.
     fn run(&mut self, wake_on: WakeOn) {
+        // Entries that do not fit are dropped before raft sees them: a failed write is fatal.
         self.queues.raft().drain_for(wake_on, &mut self.events, Some(Duration::ZERO));
         drop_unfit(self.context.disk_space(), &self.core.status(), &mut self.events);
+
+        // Completed appends are recorded before the check for a stall below.
         let now = self.context.now();
         for event in &self.events {
             if let RaftEvent::Appended(append) = event {
@@ -168,6 +171,8 @@ impl RaftDriver {
                 self.mark(Stage::Synced, now, &append.entries);
             }
         }
+
+        // The tick follows the messages, so that a queued heartbeat prevents an election.
         if now >= self.next_tick {
             if now.since(self.next_tick) > self.tick {
                 self.late_tick(now.since(self.next_tick));
@@ -178,16 +183,22 @@ impl RaftDriver {
             self.events.push(RaftEvent::Tick);
             self.next_tick = now + self.tick;
         }
+
+        // This filter must see the tick too, or a removed member would campaign.
         if self.context.outages().has(Outage::Removed) {
             let is_leader = self.core.status().is_leader;
             self.events.retain(|event| removal::may_take(event, is_leader));
         }
+
         let is_stalled = self.appending.is_stalled(now);
         self.core.raw.set_applies_ahead(!is_stalled);
+
+        // An append of only a commit index completes at once, and its event needs another round.
         loop {
             let reads_began = self.core.read_round_began().unwrap_or(now);
             let actions = self.core.round(now, self.events.drain(..));
             self.mark_round(&actions, now, reads_began);
+
             // Before the actions: nothing that this round commits or sends may be visible earlier.
             let read_index = self.core.local_read_index();
             let status = self.core.status();
@@ -197,11 +208,14 @@ impl RaftDriver {
                 None if status.is_leader => Role::Leader,
                 None => Role::Follower,
             });
+
+            // The status precedes the demotion, or apply could promote the lessor again.
             let last_contact = |leader| self.core.contacts.last(leader, &self.core.raw);
             let stepped_down = self.state.publish_raft_status(status, now, last_contact);
             if stepped_down {
                 self.deadlines.lock().demote();
             }
+
             for action in actions {
                 self.perform(action);
             }
@@ -209,6 +223,8 @@ impl RaftDriver {
                 break;
             }
         }
+
+        // Judge the WAL and apply by the state after the rounds. New work waits while apply lags.
         self.report_stall(is_stalled && (self.lags_quorum() || self.core.raw.is_sole_voter()));
         let is_lagging = self.core.is_apply_lagging();
         self.hold.on_progress(self.core.status().committed, is_lagging);

@@ -139,6 +139,28 @@ impl WalRound {
     }
 }
 
+/// What the tasks of a batch leave to be done after the last of them.
+#[derive(Default)]
+struct Deferred {
+    /// The last local snapshot.
+    to_record: Option<Box<Snapshot>>,
+    /// The commit index must be written even if no result waits for a flush.
+    must_write: bool,
+    /// The index of the last received snapshot.
+    restored: Option<Index>,
+    /// The applied index of each purge.
+    purges: Vec<Index>,
+    shrinks: Vec<ShrinkRequest>,
+    corrupt: Vec<(SegmentName, wal::Error)>,
+}
+
+/// The fields of a [`WalTask::Shrink`].
+struct ShrinkRequest {
+    how: Shrink,
+    keep_from: Option<Index>,
+    caller: oneshot::Sender<(Index, Index)>,
+}
+
 impl WalWriter {
     /// Creates the writer over open files.
     #[must_use]
@@ -152,14 +174,12 @@ impl WalWriter {
     /// If a file operation fails. The error is fatal: nothing incomplete may be acknowledged.
     pub fn run(&mut self, tasks: &mut Vec<WalTask>) -> Result<WalRound, WalWriterError> {
         let mut round = WalRound::default();
+        // Results wait here until a flush has made their records durable.
         let mut pending = Vec::new();
         let mut sync = Sync::Skippable;
-        let mut must_write = false;
-        let mut restored = None;
-        let mut to_record = None;
-        let mut corrupt = Vec::new();
-        let mut purges = Vec::new();
-        let mut shrinks = Vec::new();
+        let mut deferred = Deferred::default();
+
+        // Buffer the records in the order of the tasks: a later append may overwrite entries.
         for task in tasks.drain(..) {
             match task {
                 WalTask::Append(append) => {
@@ -169,58 +189,83 @@ impl WalWriter {
                         env::fail_point!("raftBeforeSaveSnap");
                         self.save_snapshot(snapshot, &mut round)?;
                         env::fail_point!("raftAfterSaveSnap");
+
                         // Earlier segments may be released only once a commit index that covers the
                         // snapshot is durable.
-                        restored = Some(Index(snapshot.metadata.index));
+                        deferred.restored = Some(Index(snapshot.metadata.index));
                         sync = Sync::Required;
                         let known = append.hard_state.unwrap_or(self.wal.hard_state());
                         self.wal.append(Some(covering(known, snapshot)), &[])?;
                     }
+
                     self.wal.append(append.hard_state, &append.entries)?;
                     pending.push(WalDone::Appended(append));
                 }
                 WalTask::Commit(hard_state) => self.wal.append(Some(hard_state), &[])?,
-                WalTask::Flush => must_write = true,
+                WalTask::Flush => deferred.must_write = true,
                 WalTask::Sync(index) => {
                     let commit = self.wal.hard_state().commit;
                     assert!(commit >= index.0, "a commit at {index} before the log's {commit}");
                     sync = Sync::Required;
                     pending.push(WalDone::Synced(index));
                 }
-                WalTask::Snapshot(snapshot) => to_record = Some(snapshot),
+                WalTask::Snapshot(snapshot) => deferred.to_record = Some(snapshot),
                 WalTask::Release(index) => self.wal.release_to(index),
                 WalTask::Prepared(outcome) => self.accept(*outcome),
                 WalTask::Check => round.done.push(WalDone::Check(self.wal.check_jobs())),
-                WalTask::Corrupt(segment, error) => corrupt.push((segment, error)),
-                WalTask::Purge { applied } => purges.push(applied),
-                WalTask::Shrink(how, from, caller) => shrinks.push(((how, from), caller)),
+                WalTask::Corrupt(segment, error) => deferred.corrupt.push((segment, error)),
+                WalTask::Purge { applied } => deferred.purges.push(applied),
+                WalTask::Shrink(how, keep_from, caller) => {
+                    deferred.shrinks.push(ShrinkRequest { how, keep_from, caller });
+                }
                 WalTask::Read { low, high, bytes_max } => {
+                    // The job reads the files, so they must have the earlier appends.
                     self.flush(sync, &mut pending, &mut round)?;
                     env::cover!("raft: entries are read from the log");
                     round.done.push(WalDone::Read(low, self.wal.read(low, high, bytes_max)?));
                 }
             }
         }
-        if let Some(snapshot) = to_record {
+
+        // Make the batch durable. A snapshot record goes first, so that the appends share its sync.
+        if let Some(snapshot) = deferred.to_record.take() {
             self.record_snapshot(snapshot, &mut pending, &mut round)?;
         }
         self.flush(sync, &mut pending, &mut round)?;
-        if must_write {
+        if deferred.must_write {
             round.add(self.wal.flush(Sync::Skippable)?);
         }
-        if let Some(index) = restored {
+
+        self.remove_obsolete(deferred, &mut round)?;
+        Ok(round)
+    }
+
+    /// Releases, purges and sets aside files. This must follow the batch's sync: a restart needs the
+    /// older files until the commit index that covers a received snapshot is durable.
+    fn remove_obsolete(
+        &mut self,
+        deferred: Deferred,
+        round: &mut WalRound,
+    ) -> Result<(), WalWriterError> {
+        // The release comes first, because the other steps take only released segments.
+        if let Some(index) = deferred.restored {
             self.wal.release_to(index);
             env::fail_point!("raftAfterWALRelease");
         }
-        // Purge last: a restart can use a received snapshot only once the commit index that covers
-        // it is durable.
-        for applied in purges {
+
+        for applied in deferred.purges {
             round.done.push(WalDone::Purged(self.purge(applied, &mut round.purged)?));
         }
-        shrinks.into_iter().try_for_each(|(how, caller)| self.shrink(how, caller, &mut round))?;
-        corrupt.retain(|(segment, error)| !self.set_aside(*segment, error));
-        round.done.extend(corrupt.into_iter().map(|(_, error)| WalDone::Corrupt(error)));
-        Ok(round)
+        for request in deferred.shrinks {
+            self.shrink(request, round)?;
+        }
+
+        for (segment, error) in deferred.corrupt {
+            if !self.set_aside(segment, &error) {
+                round.done.push(WalDone::Corrupt(error));
+            }
+        }
+        Ok(())
     }
 
     /// Without a preallocated segment, the WAL creates one on demand.
@@ -327,10 +372,10 @@ impl WalWriter {
 
     fn shrink(
         &mut self,
-        (how, keep_from): (Shrink, Option<Index>),
-        caller: oneshot::Sender<(Index, Index)>,
+        request: ShrinkRequest,
         round: &mut WalRound,
     ) -> Result<(), WalWriterError> {
+        let ShrinkRequest { how, keep_from, caller } = request;
         self.wal.discard_prepared()?;
         let keep_from = keep_from.unwrap_or(Index(u64::MAX));
         let mut removed = wal::purge_before(&*self.disk, self.wal.dir(), keep_from)?;

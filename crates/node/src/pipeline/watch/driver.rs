@@ -99,6 +99,7 @@ impl WatchDriver {
     /// # Errors
     /// If the history cannot be read. The error is fatal.
     pub(crate) fn step(&mut self, wait: Option<Duration>) -> Result<(), mvcc::Error> {
+        // Wait for events. During a pause, views collect in the queue.
         let was_lagging = self.hub.needs_catch_up();
         let (wake_on, wait) = match self.paused_until.since(self.context.now()) {
             Duration::ZERO => (WakeOn::Anything, wait),
@@ -106,21 +107,28 @@ impl WatchDriver {
         };
         self.queues.watch().drain_for(wake_on, &mut self.events, wait);
         self.context.controller().on_watches_busy(self.context.now());
+
         keep_needed_views(&mut self.events, &mut self.compacted);
         if (was_lagging || !self.events.is_empty()) && self.gauges_due.is_none() {
             self.gauges_due = Some(self.context.now() + GAUGES_INTERVAL);
         }
+
         // A client that has its response finds its watcher counted.
         let deliver = |hub: &Hub<ReadView>, actions| {
             self.context.metrics().watches.counts(hub.streams(), hub.watchers());
             self.streams.deliver(actions);
         };
+
+        // Events keep their order, so that permissions take effect before the writes after them. A
+        // request's permits return only once it is handled, which bounds the queue.
         let mut responses = 0;
         for event in self.events.drain(..) {
             let permits = permits_of(&event);
             let is_view = matches!(event, Event::View(_));
             let actions = self.hub.handle(event)?;
-            responses += if is_view { actions.len() } else { 0 };
+            if is_view {
+                responses += actions.len();
+            }
             deliver(&self.hub, actions);
             if let Some((stream, permits)) = permits {
                 self.streams.release_permits(stream, permits);
@@ -129,8 +137,12 @@ impl WatchDriver {
         if responses > 0 {
             self.paused_until = self.context.now() + pause_after(responses);
         }
+
+        // Probes follow the views, whose revisions they wait for.
         let notifications = self.hub.respond_to_probes();
         self.streams.deliver(notifications);
+
+        // Lagging watchers come last and get one step, so that they do not hold up synced ones.
         if self.hub.needs_catch_up() {
             let mut actions = self.hub.catch_up()?;
             if self.hub.queued_bytes() / 2 >= self.context.limits().watch.total_bytes {
@@ -138,9 +150,13 @@ impl WatchDriver {
             }
             deliver(&self.hub, actions);
         }
+
+        // Earlier views are dropped after the catch-up, which may read compacted history in them.
         if needs_held_pages(&self.context, &self.sizes) {
             self.hub.drop_earlier_views();
         }
+
+        // Report the resulting state to flow control, the metrics and operators.
         if !self.hub.owes_recent_events(RECENT_REVISIONS) {
             self.context.controller().on_watches_caught_up();
         }

@@ -84,10 +84,13 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
     options: &Options,
     open: impl Fn() -> F,
 ) -> Result<T, Error> {
+    // A WAL that is half replaced must not be opened.
     finish_wal_replacement(&*env.disk, &options.paths.wal)?;
+
     let mut repairs = 0;
     let mut unreadable_since = None;
     loop {
+        // A rolled-back directory would open without an error, so its marker is checked first.
         let opened = match records::check_rollback(&*env.disk, options) {
             Ok(()) => open().await,
             Err(error) => Err(error),
@@ -98,6 +101,8 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
             outcome => return outcome,
         };
         let Some((corruption, certainty)) = CorruptFile::of(&error) else { return Err(error) };
+
+        // A read error may be transient, so the file is replaced only if the error persists.
         let now = env.clock.now();
         let unreadable = now.since(*unreadable_since.get_or_insert(now));
         if certainty == Certainty::Unreadable && unreadable < UNREADABLE_TIMEOUT {
@@ -105,10 +110,13 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
             env.tasks.sleep(RETRY_INTERVAL).await;
             continue;
         }
+
         let _ = options.repair_began.set(());
         unreadable_since = None;
         repairs += 1;
         tracing::error!(%error, ?corruption, "found corrupt data; repairing it from a peer");
+
+        // If the repair fails, the start reports the original error, which names the file.
         let snapshots =
             Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
         let boot = BootContext { env, options, snapshots: &snapshots };
@@ -124,6 +132,8 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
                 return Err(error);
             }
         }
+
+        // This clears the marker of a rollback, so it must follow the repair.
         records::on_repair(&*env.disk, &options.paths, corruption)?;
     }
 }
@@ -259,7 +269,8 @@ impl RepairClient<'_> {
         decode_metadata(&found.ok()??).ok()
     }
 
-    /// Requests a copy from each peer in turn until one is stored.
+    /// Requests a copy from each peer in turn until one is stored. `known` has the IDs in the WAL.
+    /// `oldest` is the index that the WAL continues from, or `None` if it has lost promises.
     async fn find_copy(
         &self,
         known: Option<(ClusterId, MemberId)>,
@@ -270,6 +281,7 @@ impl RepairClient<'_> {
         let mut reason = "no other member responds".to_owned();
         let mut has_response = false;
         let mut since = self.began;
+
         loop {
             for url in self.in_service_first(&urls).await {
                 let Ok(MemberList { cluster, members }) = self
@@ -280,6 +292,9 @@ impl RepairClient<'_> {
                     continue;
                 };
                 has_response = true;
+
+                // Check the cluster before using the peer's members or data. Without readable IDs,
+                // the member finds itself by its peer URLs.
                 let own: Vec<String> =
                     self.boot.options.peer_urls.iter().map(ToString::to_string).collect();
                 let by_url = members.iter().find(|member| member.peer_urls == own);
@@ -288,13 +303,17 @@ impl RepairClient<'_> {
                     reason = format!("{url} is of another cluster, or does not know this member");
                     continue;
                 };
+
+                // The next pass also tries the members that only this peer knows.
                 let others = members.into_iter().filter(|member| member.id != me.1);
                 urls.extend(others.flat_map(|member| member.peer_urls));
+
                 match self.fetch(&url, me, oldest, kind).await {
                     Ok(copy) => return Ok((me, copy)),
                     Err(FetchError::Other(why)) => reason = format!("{url}: {why}"),
                     Err(FetchError::Broken(why)) => {
                         reason = format!("{url}: {why}");
+                        // Restart the timeout, which the transfer may have used up.
                         since = self.boot.env.clock.now();
                     }
                     Err(FetchError::Busy) => {
@@ -304,6 +323,8 @@ impl RepairClient<'_> {
                     }
                 }
             }
+
+            // Give up only after a whole pass. `BUSY_TIMEOUT` bounds the restarted timeouts.
             let timeout = if has_response { COPY_TIMEOUT } else { NO_PEER_TIMEOUT };
             let now = self.boot.env.clock.now();
             if now.since(since) >= self.scaled(timeout)

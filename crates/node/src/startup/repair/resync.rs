@@ -43,17 +43,24 @@ pub(crate) async fn resync_if_requested(
         }
         _ => return Ok(None),
     };
+
+    // Files that a running member has open must not be replaced.
     if database::is_in_use(&*env.disk, options) {
         return Ok(Some(Err("another process uses the data directory".to_owned())));
     }
+
     let snapshots =
         Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
     let boot = &BootContext { env, options, snapshots: &snapshots };
+
+    // The request has the sources' URLs and, if they have another history, its record.
     let record = urls.lines().find_map(|line| line.strip_prefix(HISTORY_PREFIX));
     let lines = urls.lines().filter(|line| !line.starts_with(HISTORY_PREFIX));
     let mut peer_urls: BTreeSet<_> = lines.map(str::to_owned).collect();
     let needs_majority = peer_urls.remove(MAJORITY_LINE);
     let client = RepairClient { boot, peer_urls, began: env.clock.now() };
+
+    // The fetch opens the WAL, which an interrupted attempt may have left half replaced.
     wal::finish_replace(&*env.disk, &options.paths.wal)?;
     let outcome = match client.fetch_chosen(needs_majority, record.is_none()).await {
         Ok((log, me, copy)) => {
@@ -66,16 +73,20 @@ pub(crate) async fn resync_if_requested(
                 if !markers.has(StateFile::Unconfirmed)? {
                     markers.write_numbers(StateFile::Resynced, &[index.get()])?;
                 }
+                // Before the installation, which keeps the old database only if it is marked.
                 markers.write(StateFile::Unconfirmed, "")?;
                 client.install_chosen(log, me, copy)?;
                 options.paths.kept_database(index)
             };
+
+            // After the installation, so that a crash never leaves diverged data unmarked.
             markers.remove(StateFile::Diverged)?;
             records::on_resync(&*env.disk, &options.paths);
             tracing::warn!(index = index.get(), kept = %kept.display(),
                 "resynced the database from a peer");
             Ok(kept)
         }
+        // An earlier attempt has moved the database aside, so there is none to start with.
         Err(reason)
             if record.is_some() && !env.disk.exists(&options.paths.database()).unwrap_or(false) =>
         {
@@ -87,6 +98,8 @@ pub(crate) async fn resync_if_requested(
             Err(reason)
         }
     };
+
+    // The request is removed last, so that a crash repeats the resync.
     markers.remove(StateFile::Resync)?;
     Ok(Some(outcome))
 }
