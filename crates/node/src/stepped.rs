@@ -6,6 +6,8 @@
 //!
 //! Invariant: a worker is idle exactly when its thread would block.
 
+pub use crate::pipeline::Worker;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,32 +20,12 @@ use crate::error::Error;
 use crate::handle::Node;
 use crate::member::start_background_tasks;
 use crate::options::Options;
-use crate::pipeline::apply::{ApplyEvent, Step};
+use crate::pipeline::apply::Step;
 use crate::pipeline::commit::{Begun, CommitTask, Finished};
 use crate::pipeline::wal::WalRound;
-use crate::pipeline::{Drivers, Lifecycle, Owners, Queues};
+use crate::pipeline::{Drivers, Lifecycle, Owners, Queues, stop_workers};
 use crate::startup::{Assembled, assemble};
 use crate::state::{Context, KnownPeers};
-
-/// The workers of a member. Each is a thread in a real server.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Worker {
-    /// Runs raft.
-    Raft,
-    /// Writes the WAL.
-    Log,
-    /// Applies committed entries.
-    Apply,
-    /// Writes the database file.
-    Commit,
-    /// Serves watches.
-    Watch,
-}
-
-impl Worker {
-    /// All workers.
-    pub const ALL: [Self; 5] = [Self::Raft, Self::Log, Self::Apply, Self::Commit, Self::Watch];
-}
 
 /// A write whose completion has not been delivered yet.
 #[must_use]
@@ -135,7 +117,7 @@ impl SteppedNode {
                 CommitPhase::Idle => {
                     !self.drivers.commit.is_idle() || !self.queues.commit().is_empty()
                 }
-                CommitPhase::Waiting(index) => self.queues.durable_index().has_reached(index),
+                CommitPhase::Waiting(index) => self.drivers.commit.can_finish(index),
             }),
             Worker::Watch if !self.queues.watch().is_empty() => now,
             Worker::Watch => self.drivers.watch.wait().map(|wait| self.context.now() + wait),
@@ -194,8 +176,8 @@ impl SteppedNode {
     fn step_commit(&mut self) -> Result<Option<PendingIo>, String> {
         assert!(!self.commit_busy, "a write must be delivered before the next step");
         let completion = match self.commit_phase {
-            CommitPhase::Waiting(index) if self.queues.durable_index().has_reached(index) => {
-                Completion::Finished(self.drivers.commit.finish(true)?)
+            CommitPhase::Waiting(index) if self.drivers.commit.can_finish(index) => {
+                Completion::Finished(self.drivers.commit.finish(index)?)
             }
             CommitPhase::Waiting(_) => return Ok(None),
             CommitPhase::Idle => {
@@ -255,19 +237,26 @@ impl SteppedNode {
         assert!(self.can_stop(), "all writes must be delivered before stopping");
         self.peers.stop();
         self.lifecycle.set_stopping();
-        self.queues.watch().close();
-        self.drivers.watch.close();
-        self.queues.raft().close();
-        self.queues.apply().push(ApplyEvent::Tick);
-        while self.drivers.apply.step()? == Step::More {
-            self.write_all()?;
-        }
-        self.last_commit_task.take().into_iter().for_each(|task| self.queues.commit().push(task));
-        self.queues.commit().close();
-        self.write_all()?;
-        self.queues.wal().close();
-        self.write_all()?;
+
+        let queues = Arc::clone(&self.queues);
+        let last_commit_task = self.last_commit_task.take().expect("a member stops only once");
+        stop_workers(&queues, last_commit_task, |worker| self.run_to_end(worker))?;
         self.drivers.wal.close()
+    }
+
+    /// Does what a worker's thread does between the end of its input and its exit.
+    fn run_to_end(&mut self, worker: Worker) -> Result<(), String> {
+        match worker {
+            Worker::Watch => self.drivers.watch.close(),
+            Worker::Raft => {}
+            Worker::Apply => {
+                while self.drivers.apply.step()? == Step::More {
+                    self.write_all()?;
+                }
+            }
+            Worker::Commit | Worker::Log => self.write_all()?,
+        }
+        Ok(())
     }
 
     /// Steps the WAL and commit workers until both are idle.

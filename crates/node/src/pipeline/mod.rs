@@ -23,6 +23,7 @@ pub(crate) mod raft;
 mod threads;
 pub(crate) mod wal;
 pub(crate) mod watch;
+mod workers;
 
 pub(crate) use self::lifecycle::Lifecycle;
 pub(crate) use self::owners::Owners;
@@ -31,6 +32,8 @@ pub(crate) use self::pending::{PendingRequests, ProposalOutcome};
 pub(crate) use self::queues::{Queues, ReadWaiter, SnapshotWaiter};
 pub use self::threads::THREAD_STACK_BYTES;
 pub(crate) use self::threads::Threads;
+pub use self::workers::Worker;
+pub(crate) use self::workers::stop_workers;
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! An error or panic in a thread fails the member, and its work in progress is never acknowledged.
 
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
@@ -10,7 +12,8 @@ use super::Drivers;
 use super::lifecycle::Lifecycle;
 use super::owners::Owners;
 use super::queues::Queues;
-use crate::pipeline::apply::{ApplyDriver, ApplyEvent, Step};
+use super::workers::{Worker, stop_workers};
+use crate::pipeline::apply::{ApplyDriver, Step};
 use crate::pipeline::commit::{Begun, CommitDriver, CommitTask};
 use crate::pipeline::raft::RaftDriver;
 use crate::pipeline::wal::WalDriver;
@@ -23,11 +26,7 @@ pub const THREAD_STACK_BYTES: usize = if cfg!(debug_assertions) { 16 << 20 } els
 
 /// The running threads.
 pub(crate) struct Threads {
-    raft: JoinHandle<()>,
-    apply: JoinHandle<()>,
-    commit: JoinHandle<()>,
-    wal: JoinHandle<()>,
-    watch: JoinHandle<()>,
+    handles: BTreeMap<Worker, JoinHandle<()>>,
     /// In a mutex only to keep the member `Sync`.
     last_commit_task: Mutex<CommitTask>,
     queues: Arc<Queues>,
@@ -43,15 +42,21 @@ impl Threads {
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
         };
+
+        let raft = runner().spawn("raft", |runner| {
+            runner.run_raft(raft);
+            Ok(())
+        })?;
+        let handles = BTreeMap::from([
+            (Worker::Raft, raft),
+            (Worker::Log, runner().spawn("log", |runner| runner.run_wal(wal))?),
+            (Worker::Apply, runner().spawn("apply", |runner| runner.run_apply(apply))?),
+            (Worker::Commit, runner().spawn("commit", |runner| runner.run_commit(commit))?),
+            (Worker::Watch, runner().spawn("watch", |runner| runner.run_watch(watch))?),
+        ]);
+
         Ok(Self {
-            raft: runner().spawn("raft", |runner| {
-                runner.run_raft(raft);
-                Ok(())
-            })?,
-            wal: runner().spawn("log", |runner| runner.run_wal(wal))?,
-            apply: runner().spawn("apply", |runner| runner.run_apply(apply))?,
-            commit: runner().spawn("commit", |runner| runner.run_commit(commit))?,
-            watch: runner().spawn("watch", |runner| runner.run_watch(watch))?,
+            handles,
             last_commit_task: Mutex::new(owners.last_commit_task()),
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
@@ -65,23 +70,16 @@ impl Threads {
 
     /// Stops the threads, each once it has no more input: applied entries are committed to the
     /// database, and the WAL is closed last.
-    pub(crate) fn stop(self) {
-        let join = |thread: JoinHandle<()>| {
+    pub(crate) fn stop(mut self) {
+        self.lifecycle.begin_stop();
+
+        let last_commit_task = self.last_commit_task.into_inner().expect("it is never locked");
+        let Ok(()) = stop_workers::<Infallible>(&self.queues, last_commit_task, |worker| {
+            let thread = self.handles.remove(&worker).expect("each worker stops once");
             // A panicking thread has already failed the member.
             let _ = thread.join();
-        };
-        self.lifecycle.begin_stop();
-        self.queues.watch().close();
-        join(self.watch);
-        self.queues.raft().close();
-        join(self.raft);
-        self.queues.apply().push(ApplyEvent::Tick);
-        join(self.apply);
-        self.queues.commit().push(self.last_commit_task.into_inner().expect("it is never locked"));
-        self.queues.commit().close();
-        join(self.commit);
-        self.queues.wal().close();
-        join(self.wal);
+            Ok(())
+        });
     }
 }
 
@@ -157,8 +155,7 @@ impl Runner {
                     Begun::Finished(finished) => finished,
                     Begun::Waiting(index) => {
                         commit.request_wal_sync(index);
-                        let is_synced = self.queues.durable_index().wait(index);
-                        commit.finish(is_synced)?
+                        commit.finish(index)?
                     }
                 };
                 commit.deliver(finished);

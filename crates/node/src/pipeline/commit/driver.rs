@@ -74,13 +74,21 @@ impl CommitDriver {
         self.queues.wal().push(WalTask::Sync(index));
     }
 
-    /// Runs the second half, or abandons the commit if the WAL never became durable.
-    pub(crate) fn finish(&mut self, is_synced: bool) -> Result<Finished, String> {
+    /// Whether [`finish`](Self::finish) would run without waiting for the WAL.
+    pub(crate) fn can_finish(&self, index: Index) -> bool {
+        !self.queues.durable_index().would_block(index)
+    }
+
+    /// Waits until the WAL is durable up to `index`, and then runs the second half. Abandons the
+    /// commit if the WAL never will be.
+    pub(crate) fn finish(&mut self, index: Index) -> Result<Finished, String> {
+        let is_synced = self.queues.durable_index().wait(index);
         let now = self.context.now();
         if !is_synced {
             self.core.give_up();
             return Ok(Finished::Nothing);
         }
+
         let finished = self.core.finish().map_err(|error| error.to_string())?;
         if let Some((prepared, index)) = self.prepared {
             let after = self.context.now().since(now);

@@ -17,6 +17,12 @@ struct State {
     is_closed: bool,
 }
 
+impl State {
+    fn blocks(&self, index: Index) -> bool {
+        self.index < index && !self.is_closed
+    }
+}
+
 impl DurableIndex {
     /// Records that the WAL is durable up to `index`.
     pub fn advance(&self, index: Index) {
@@ -31,16 +37,16 @@ impl DurableIndex {
         self.reached.notify_all();
     }
 
-    /// Whether the WAL is durable up to `index`.
+    /// Whether [`wait`](Self::wait) would block.
     #[must_use]
-    pub fn has_reached(&self, index: Index) -> bool {
-        locked(&self.state).index >= index
+    pub fn would_block(&self, index: Index) -> bool {
+        locked(&self.state).blocks(index)
     }
 
     /// Blocks until the WAL is durable up to `index`. Returns `false` if it never will be.
     pub fn wait(&self, index: Index) -> bool {
         let state = locked(&self.state);
-        let waits = |state: &mut State| state.index < index && !state.is_closed;
+        let waits = |state: &mut State| state.blocks(index);
         let state = self.reached.wait_while(state, waits).unwrap_or_else(PoisonError::into_inner);
         state.index >= index
     }
