@@ -2,16 +2,23 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod admission;
+mod agreement;
+mod auditing;
 mod bootstrap;
 mod cluster;
+mod durability;
 mod expiry;
+mod follower;
 #[cfg(debug_assertions)]
 mod jobs;
+mod limits;
 mod member;
+mod received;
 mod renewals;
 mod repair;
 mod support;
 mod tokens;
 mod unused_snapshots;
+mod watch_feed;
 mod watches;
 mod wiped;

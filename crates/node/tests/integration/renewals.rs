@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use node::stepped::Worker;
-use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest};
+use proto::error::Error as EtcdError;
+use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
 use types::LeaseId;
 
 use crate::support::stepped::{COMMITTING, SteppedMember};
@@ -58,4 +59,24 @@ async fn lease_is_renewed_while_the_leaders_apply_lags() {
         assert_eq!(member.done(renewal).await, Ok(TTL));
         assert!(member.node().view().leases.lookup(LEASE).is_some());
     }
+}
+
+/// etcd #20615. Another member may already have applied the revocation and responded to its client.
+#[tokio::test]
+async fn lease_whose_revocation_is_committed_is_not_reported_as_renewed() {
+    let mut member = with_lease().await;
+    let lease_revoke = Some(LeaseRevokeRequest { id: LEASE.get() });
+    member.propose(InternalRaftRequest { lease_revoke, ..InternalRaftRequest::default() });
+    member.run(4, &COMMITTING).await;
+
+    // Both renewals find the lease, which is removed while they wait.
+    let node = member.node();
+    let single = tokio::spawn(async move { node.leases().renew(LEASE, &|_| Ok(())).await });
+    let node = member.node();
+    let batch = tokio::spawn(async move { node.leases().renew_batch(&[LEASE], |_, _| true).await });
+    member.run(4, &COMMITTING).await;
+    assert!(member.node().view().leases.lookup(LEASE).is_some());
+
+    assert_eq!(member.done(single).await, Err(EtcdError::LeaseNotFound.into()));
+    assert_eq!(member.done(batch).await, [None]);
 }

@@ -394,7 +394,7 @@ async fn send(node: &Node, method: Method, path: String, body: &str) -> PeerResp
 }
 
 /// Starts fetching a copy. Returns its ID, its size and the length of the first chunk.
-async fn begin_copy(node: &Node, member: &str) -> Result<(u64, u64, u64), u16> {
+pub async fn begin_copy(node: &Node, member: &str) -> Result<(u64, u64, u64), u16> {
     let body = format!("any {member}");
     let response = send(node, Method::Post, "/members/copies".to_owned(), &body).await;
     if response.status != 200 {

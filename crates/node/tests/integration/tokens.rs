@@ -9,7 +9,7 @@ use proto::etcdserverpb::InternalRaftRequest;
 use crate::support::stepped::{COMMITTING, SteppedMember};
 
 /// The requests that create a root user and enable authentication.
-fn enabling() -> [InternalRaftRequest; 4] {
+pub fn enabling() -> [InternalRaftRequest; 4] {
     let root = || "root".to_owned();
     let user =
         pb::AuthUserAddRequest { name: root(), hashed_password: root(), ..Default::default() };

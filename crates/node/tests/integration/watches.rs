@@ -77,7 +77,7 @@ impl SteppedMember {
 }
 
 /// A watch on all keys from the current revision.
-fn from_now() -> Create {
+pub fn from_now() -> Create {
     Create {
         watch_id: 1,
         range: KeyRange::All,

@@ -572,3 +572,7 @@ fn request_text(entry: &Entry) -> String {
 #[cfg(test)]
 #[path = "core_test.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "jobs_test.rs"]
+mod jobs_tests;

@@ -20,7 +20,11 @@ fn new_core() -> ApplyCore<()> {
 }
 
 fn with_committer() -> (ApplyCore<()>, Committer) {
-    let (mut backend, committer) = empty_backend();
+    let (backend, committer) = empty_backend();
+    (ApplyCore::new(new_applier(backend), None, 1000, Index(0)), committer)
+}
+
+pub(super) fn new_applier(mut backend: backend::Backend) -> Applier {
     let leases = lease::Leases::open(&backend, 2).unwrap();
     let restored = mvcc::Store::restore(backend.last_committed()).unwrap();
     let auth = auth::Store::open(&mut backend).unwrap();
@@ -32,8 +36,7 @@ fn with_committer() -> (ApplyCore<()>, Committer) {
     let member = MemberId(1);
     let quota = Quota::Unlimited;
     let settings = Settings { member, quota, persist_checkpoints: false, learners_max: 1 };
-    let applier = Applier::new(parts, settings).unwrap();
-    (ApplyCore::new(applier, None, 1000, Index(0)), committer)
+    Applier::new(parts, settings).unwrap()
 }
 
 /// `count` entries, each the first of its term, with one response for raft.

@@ -345,3 +345,133 @@ fn follower_campaigns_after_its_leaders_removal_and_again_after_a_split_vote() {
         member.round(now, [message(MessageType::VoteResp, 2, term, true)].into_iter());
     }
 }
+
+fn from_member_2(message: Message) -> RaftEvent<Read> {
+    RaftEvent::Message(Box::new(Message { from: 2, to: 1, ..message }))
+}
+
+/// Runs a round with one event.
+fn after(member: &mut RaftCore<Read>, event: RaftEvent<Read>) -> Vec<RaftAction<Read>> {
+    member.round(Monotonic(0), [event].into_iter())
+}
+
+/// An append of term 5 with one entry, which follows the entry `index` of `log_term`.
+fn append_after(index: u64, log_term: u64, commit: u64) -> RaftEvent<Read> {
+    let entries = vec![Entry { index: index + 1, term: 5, ..Entry::default() }];
+    let message_type = MessageType::App;
+    from_member_2(Message {
+        message_type,
+        term: 5,
+        index,
+        log_term,
+        entries,
+        commit,
+        ..Message::default()
+    })
+}
+
+/// A follower that has stored the entries 11 and 12. Only the first is committed.
+fn follower(voters: &[u64]) -> RaftCore<Read> {
+    let mut member = member(voters);
+    for append in [append_after(10, 1, 11), append_after(11, 5, 11)] {
+        let actions = after(&mut member, append);
+        member.round(Monotonic(0), stored(actions).into_iter());
+    }
+    member
+}
+
+#[test]
+fn entry_commits_only_once_a_quorum_has_synced_it() {
+    for is_leader_first in [true, false] {
+        let mut member = leader();
+        let proposed = after(&mut member, RaftEvent::Propose { id: 7, data: "put".into() });
+        let (Term(term), Index(index)) = member.status().last;
+        let message_type = MessageType::AppResp;
+        let response = from_member_2(Message { message_type, term, index, ..Message::default() });
+        let own = stored(proposed).pop().unwrap();
+        let [first, second] = if is_leader_first { [own, response] } else { [response, own] };
+
+        after(&mut member, first);
+        assert!(member.status().committed < Index(index));
+        after(&mut member, second);
+        assert_eq!(member.status().committed, Index(index));
+    }
+}
+
+#[test]
+fn snapshot_is_installed_once_stored_and_before_later_entries_are_applied() {
+    let mut member = member(&[1, 2, 3]);
+    let conf_state = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
+    let metadata = SnapshotMetadata { conf_state, index: 20, term: 5 };
+    let snapshot = Some(Box::new(Snapshot { metadata, ..Snapshot::default() }));
+    let message =
+        Message { message_type: MessageType::Snap, term: 5, snapshot, ..Message::default() };
+    let for_apply = |action: &RaftAction<Read>| match action {
+        RaftAction::Install(snapshot) => Some(snapshot.metadata.index),
+        RaftAction::Apply { entries, .. } => Some(entries[0].index),
+        _ => None,
+    };
+
+    let mut actions = after(&mut member, from_member_2(message));
+    actions.extend(after(&mut member, append_after(20, 5, 21)));
+    assert_eq!(actions.iter().find_map(for_apply), None);
+
+    let actions = member.round(Monotonic(0), stored(actions).into_iter());
+    assert_eq!(actions.iter().filter_map(for_apply).collect::<Vec<_>>(), [20, 21]);
+}
+
+#[test]
+fn only_committed_entries_are_offered_for_a_peers_repair() {
+    let member = follower(&[1, 2, 3]);
+    let offered = [11, 12, 13].map(|index| member.committed(Index(index)).map(|entry| entry.index));
+    assert_eq!(offered, [Some(11), None, None]);
+}
+
+#[test]
+fn rolled_back_member_ignores_the_appends_of_the_leader_that_revealed_it() {
+    // In the last case, the member is not a voter.
+    for (voters, expected) in [(&[1, 2][..], true), (&[1, 2, 3], false), (&[2, 3], false)] {
+        let mut member = follower(voters);
+        let message_type = MessageType::Heartbeat;
+        let heartbeat = Message { message_type, term: 5, commit: 13, ..Message::default() };
+
+        let actions = after(&mut member, from_member_2(heartbeat));
+        let [RaftAction::RolledBack { is_one_of_two, .. }] = actions[..] else {
+            panic!("the rollback is not reported");
+        };
+        assert_eq!(is_one_of_two, expected, "of {voters:?}");
+        assert!(after(&mut member, append_after(13, 5, 13)).is_empty());
+    }
+}
+
+#[test]
+fn conflict_is_reported_only_for_a_committed_entry() {
+    for (index, log_term, expected) in [(11, 5, false), (12, 4, false), (11, 4, true)] {
+        let mut member = follower(&[1, 2, 3]);
+        after(&mut member, append_after(index, log_term, 11));
+        assert_eq!(member.status().has_conflict, expected, "at {index} of term {log_term}");
+    }
+}
+
+#[test]
+fn log_is_trimmed_only_once_a_snapshot_covers_the_index() {
+    let mut member = follower(&[1, 2, 3]);
+    assert!(after(&mut member, RaftEvent::TrimLog(Index(11))).is_empty());
+
+    let metadata = SnapshotMetadata { conf_state: ConfState::default(), index: 11, term: 5 };
+    let snapshot = Box::new(Snapshot { metadata, ..Snapshot::default() });
+    let actions = after(&mut member, RaftEvent::SnapshotSaved { snapshot, compact_to: Index(1) });
+    assert!(matches!(actions[..], [RaftAction::Release(Index(12))]));
+    assert_eq!(member.raw.storage().first_index(), Index(12));
+}
+
+#[test]
+fn only_proposals_of_an_earlier_term_are_reported_as_lost() {
+    let mut member = member(&[1, 2, 3]);
+    // The applied entry has term 1.
+    member.orphans.accepted(Term(0), [7].into_iter());
+    member.orphans.accepted(Term(1), [8].into_iter());
+
+    let lost: Vec<_> = (0..4).map(|_| member.orphans.tick(&member.raw)).collect();
+    assert_eq!(lost, [vec![], vec![], vec![7], vec![]]);
+}

@@ -110,4 +110,21 @@ mod tests {
         assert!(!passes(MessageType::App, 0, Some(&put)));
         assert!(space.refused() > 0);
     }
+
+    #[test]
+    fn only_a_full_leader_drops_forwarded_puts() {
+        let space = DiskSpace::default();
+        space.allow(0, Allowance { clients: 0, peers: 0, essential: 1000 }, 3, 1000);
+        let put = InternalRaftRequest { put: Some(Default::default()), ..Default::default() };
+        let entries = vec![Entry { data: put.encode_to_vec().into(), ..Entry::default() }];
+        let proposal = Message { message_type: MessageType::Prop, entries, ..Message::default() };
+
+        for is_leader in [false, true] {
+            let last = (types::Term(2), types::Index(9));
+            let status = RaftStatus { is_leader, last, ..RaftStatus::default() };
+            let mut events = vec![RaftEvent::<()>::Message(Box::new(proposal.clone()))];
+            drop_unfit(&space, &status, &mut events);
+            assert_eq!(events.is_empty(), is_leader);
+        }
+    }
 }

@@ -224,3 +224,71 @@ fn wal_recovers_from_a_torn_write_after_a_snapshot() {
     std::fs::remove_dir_all(&dir).unwrap();
     assert_eq!(found[..5], [(10, 2), (10, 1), (10, 0), (0, 2), (0, 2)]);
 }
+
+/// The hard state and the number of entries that a power cut would leave now.
+fn durable(disk: &simenv::SimDisk) -> (HardState, usize) {
+    let left = Arc::new(disk.crash(disk.operations()).nothing());
+    let options = wal::Options::new(Arc::new(RealClock::new()));
+    let opened = Wal::recover(left, Path::new("/member/wal"), &walpb::Snapshot::default(), options);
+    let (_, contents, _) = opened.unwrap();
+    (contents.hard_state, contents.entries.len())
+}
+
+#[test]
+fn completed_task_survives_a_power_cut() {
+    let (mut log, disk) = simulated_log(Path::new("/member"));
+    let state = |commit| HardState { term: 2, vote: 1, commit };
+    let vote = Append { hard_state: Some(state(0)), ..Append::default() };
+    let entries = Append { entries: vec![entry(1), entry(2)], ..Append::default() };
+
+    for (mut tasks, expected) in [
+        (vec![WalTask::Append(vote)], (state(0), 0)),
+        (vec![WalTask::Append(entries)], (state(0), 2)),
+        (vec![WalTask::Commit(state(1)), WalTask::Sync(Index(1))], (state(1), 2)),
+        (vec![WalTask::Commit(state(2)), WalTask::Snapshot(snapshot_at(2))], (state(2), 2)),
+    ] {
+        assert_eq!(log.run(&mut tasks).unwrap().done.len(), 1);
+        assert_eq!(durable(&disk), expected);
+    }
+}
+
+#[test]
+fn received_snapshot_survives_a_power_cut() {
+    let (mut log, disk) = simulated_log(Path::new("/member"));
+    // The second changes neither the term nor the vote, which would cause a sync anyway.
+    log.run(&mut vec![received(10)]).unwrap();
+    log.run(&mut vec![received(12)]).unwrap();
+
+    let left = Arc::new(disk.crash(disk.operations()).nothing());
+    let options = wal::Options::new(Arc::new(RealClock::new()));
+    let at = record_of(&snapshot_at(12).metadata);
+    let (_, contents, _) = Wal::recover(left, Path::new("/member/wal"), &at, options).unwrap();
+    assert_eq!(contents.hard_state.commit, 12);
+}
+
+/// Runs a shrink that keeps the entries from `keep_from` on, and returns the number of segments.
+fn shrink(log: &mut WalWriter, how: Shrink, keep_from: Option<Index>) -> usize {
+    log.run(&mut vec![WalTask::Shrink(how, keep_from, oneshot::channel().0)]).unwrap();
+    log.wal.check_jobs().len()
+}
+
+#[test]
+fn only_segments_that_are_no_longer_needed_are_set_aside_or_trimmed() {
+    let (mut log, _) = simulated_log(Path::new("/member"));
+    for index in 1..=3 {
+        let append = Append { entries: vec![entry(index)], ..Append::default() };
+        log.run(&mut vec![WalTask::Append(append)]).unwrap();
+        assert_eq!(shrink(&mut log, Shrink::CutAndPurge, None), index as usize + 1);
+    }
+
+    let first = log.wal.check_jobs()[0].name();
+    let corrupt = || {
+        let source = std::io::ErrorKind::Other.into();
+        WalTask::Corrupt(first, wal::Error::Io { action: "read", path: PathBuf::new(), source })
+    };
+    assert!(matches!(log.run(&mut vec![corrupt()]).unwrap().done[..], [WalDone::Corrupt(_)]));
+    assert!(log.run(&mut vec![corrupt(), WalTask::Release(Index(4))]).unwrap().done.is_empty());
+
+    assert_eq!(shrink(&mut log, Shrink::Purge, Some(Index(2))), 3);
+    assert_eq!(shrink(&mut log, Shrink::Purge, None), 2);
+}

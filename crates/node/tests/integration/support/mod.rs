@@ -1,6 +1,7 @@
 //! Members in one process, and the network between them.
 
 pub mod cluster;
+pub mod follower;
 pub mod stall;
 pub mod stepped;
 pub mod wire;
@@ -83,13 +84,17 @@ pub fn stop(member: Member) {
 
 /// Puts a key and returns the revision.
 pub async fn put(node: &Node, key: &str, value: &str) -> Result<i64, Status> {
+    Ok(node.propose(Identity::default(), put_request(key, value)).await?.revision)
+}
+
+/// The request that puts a key.
+pub fn put_request(key: &str, value: &str) -> InternalRaftRequest {
     let put = PutRequest {
         key: key.to_owned().into(),
         value: value.to_owned().into(),
         ..PutRequest::default()
     };
-    let request = InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() };
-    Ok(node.propose(Identity::default(), request).await?.revision)
+    InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() }
 }
 
 /// Reads a key, linearizably.

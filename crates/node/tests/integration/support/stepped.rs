@@ -1,4 +1,4 @@
-//! A single member whose workers and clock the test advances.
+//! A member whose workers and clock the test advances.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use auth::Identity;
 use env::{Clock, Monotonic, Task, Tasks, Work};
+use node::peer_api::Network;
 use node::stepped::{SteppedNode, Worker};
-use node::{ApplyResult, Env, Node};
+use node::{ApplyResult, Env, Node, Options};
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
 use simenv::{SimClock, SimDisk};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::options;
@@ -22,8 +24,26 @@ const ROUND: Duration = Duration::from_millis(10);
 /// The steps that commit an entry without applying it.
 pub const COMMITTING: [Worker; 4] = [Worker::Raft, Worker::Log, Worker::Raft, Worker::Commit];
 
-/// The tokio runtime with the simulated clock.
-struct SimTasks(SimClock);
+/// The steps of a member whose WAL hangs.
+pub const WITHOUT_WAL: [Worker; 4] = [Worker::Raft, Worker::Apply, Worker::Commit, Worker::Watch];
+
+/// The simulated time after which a task counts as stuck.
+const TASK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The tokio runtime with the simulated clock. Blocking work runs on the test's thread, so the
+/// clock cannot outrun it.
+struct SimTasks {
+    clock: SimClock,
+    /// Wakes the sleeping tasks. If they polled, those of a dropped member would starve the others.
+    advanced: Arc<Notify>,
+}
+
+impl SimTasks {
+    fn advance(&self) {
+        self.clock.advance(ROUND);
+        self.advanced.notify_waiters();
+    }
+}
 
 impl Tasks for SimTasks {
     fn spawn(&self, task: Task) {
@@ -31,15 +51,16 @@ impl Tasks for SimTasks {
     }
 
     fn spawn_blocking(&self, work: Work) {
-        tokio::task::spawn_blocking(move || work()());
+        tokio::spawn(async move { work()() });
     }
 
     fn sleep(&self, duration: Duration) -> Task {
-        let clock = self.0.clone();
+        let clock = self.clock.clone();
+        let advanced = Arc::clone(&self.advanced);
         let end = clock.now() + duration;
         Box::pin(async move {
             while clock.now() < end {
-                tokio::task::yield_now().await;
+                advanced.notified().await;
             }
         })
     }
@@ -47,25 +68,64 @@ impl Tasks for SimTasks {
 
 /// A stepped member and its clock.
 pub struct SteppedMember {
-    member: SteppedNode,
-    clock: SimClock,
+    member: Box<SteppedNode>,
+    pub disk: SimDisk,
+    tasks: Arc<SimTasks>,
     registry: telemetry::Registry,
 }
 
 impl SteppedMember {
-    /// Starts the member and runs it until it leads and has set the cluster version.
+    /// Starts a single member and runs it until it leads and has set the cluster version.
     pub async fn start() -> Self {
-        let clock = SimClock::new();
+        Self::start_on(SimDisk::new(), &options(Path::new("/data"))).await
+    }
+
+    /// Like [`start`](Self::start), on a disk that may have the member's files.
+    pub async fn start_on(disk: SimDisk, options: &Options) -> Self {
         let network = Arc::<Wire>::default().endpoint("http://127.0.0.1:2380");
-        let mut env = Env::new(Arc::new(SimDisk::new()), Arc::new(clock.clone()), network);
-        env.tasks = Arc::new(SimTasks(clock.clone()));
-        let (registry, options) = (telemetry::Registry::new(), options(Path::new("/data")));
-        let member = Box::pin(SteppedNode::start(&env, &registry, &options)).await.unwrap();
-        let mut member = Self { member, clock, registry };
+        let mut member = Self::open(disk, network, options).await.unwrap();
+        let began = member.now();
         while member.node().view().cluster.version().is_none() {
+            assert!(member.now().since(began) < TASK_TIMEOUT, "the start is stuck");
             member.work(&Worker::ALL).await;
         }
         member
+    }
+
+    /// Opens a member's files, and steps no worker. Time passes while the start waits for peers.
+    pub async fn open(
+        disk: SimDisk,
+        network: Arc<dyn Network>,
+        options: &Options,
+    ) -> Result<Self, node::Error> {
+        let clock = SimClock::new();
+        let mut env = Env::new(Arc::new(disk.clone()), Arc::new(clock.clone()), network);
+        let tasks = Arc::new(SimTasks { clock, advanced: Arc::default() });
+        env.tasks = Arc::<SimTasks>::clone(&tasks);
+        let registry = telemetry::Registry::new();
+
+        let mut starting = Box::pin(SteppedNode::start(&env, &registry, options));
+        let member = loop {
+            tokio::select! {
+                biased;
+                started = &mut starting => break Box::new(started?),
+                () = tokio::task::yield_now() => tasks.advance(),
+            }
+        };
+        drop(starting);
+        Ok(Self { member, disk, tasks, registry })
+    }
+
+    /// Stops the member gracefully, and returns its files.
+    pub fn stop(self) -> SimDisk {
+        self.member.stop().unwrap();
+        self.disk.killed(self.disk.operations())
+    }
+
+    /// Kills the member, and returns only what it has synced.
+    pub fn after_power_cut(self) -> SimDisk {
+        self.member.kill();
+        self.disk.crash(self.disk.operations()).nothing()
     }
 
     pub fn node(&self) -> Node {
@@ -78,19 +138,31 @@ impl SteppedMember {
     }
 
     pub fn now(&self) -> Monotonic {
-        self.clock.now()
+        self.tasks.clock.now()
     }
 
     /// Steps each of these workers once, then yields to the tasks.
     pub async fn work(&mut self, workers: &[Worker]) {
-        self.clock.advance(ROUND);
+        self.tasks.advance();
         workers.iter().for_each(|worker| self.step(*worker));
         tokio::task::yield_now().await;
     }
 
+    /// Repeats [`work`](Self::work).
+    pub async fn run(&mut self, rounds: usize, workers: &[Worker]) {
+        for _ in 0..rounds {
+            self.work(workers).await;
+        }
+    }
+
+    /// Runs enough rounds for a queued request or message to pass through all workers.
+    pub async fn settle(&mut self) {
+        self.run(8, &Worker::ALL).await;
+    }
+
     /// Steps a worker if it is due.
     pub fn step(&mut self, worker: Worker) {
-        if self.member.due(worker).is_some_and(|due| due <= self.clock.now()) {
+        if self.member.due(worker).is_some_and(|due| due <= self.tasks.clock.now()) {
             let io = self.member.step(worker);
             io.into_iter().for_each(|io| self.member.deliver(io));
         }
@@ -98,10 +170,24 @@ impl SteppedMember {
 
     /// Steps all workers until the task has finished.
     pub async fn done<T>(&mut self, task: JoinHandle<T>) -> T {
+        let began = self.now();
         while !task.is_finished() {
+            assert!(self.now().since(began) < TASK_TIMEOUT, "the task is stuck");
             self.work(&Worker::ALL).await;
         }
         task.await.unwrap()
+    }
+
+    /// Requests a commit of everything that is applied.
+    pub fn commit(&self) -> JoinHandle<()> {
+        let node = self.node();
+        tokio::spawn(async move { drop(node.maintenance().committed_snapshot().await.unwrap()) })
+    }
+
+    /// Proposes a request, and steps all workers until it has a result.
+    pub async fn apply(&mut self, request: InternalRaftRequest) -> Result<ApplyResult, Status> {
+        let proposal = self.propose(request);
+        self.done(proposal).await
     }
 
     /// Proposes a request.

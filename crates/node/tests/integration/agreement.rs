@@ -1,0 +1,75 @@
+//! A member whose data differs from the majority's, from its detection to its resync.
+
+use std::sync::Arc;
+
+use data_dir::Paths;
+use data_dir::state_file::StateFile;
+use env::RealDisk;
+use harness::poll::{until, until_async};
+use node::Failure;
+use prost::Message as _;
+use proto::mvccpb::KeyValue;
+use proto::outage::Outage;
+use proto::oxetcd::v1::ResyncRequest;
+use types::{RecordKey, Revision};
+
+use crate::repair::begin_copy;
+use crate::support::cluster::Cluster;
+use crate::support::{get, soon};
+
+/// Writes the key `stray` at revision 3 into a stopped member's database.
+fn add_stray_key(paths: &Paths) {
+    let mut options = backend::Options::new(paths.database());
+    options.checksums = Some(paths.checksums());
+    let open = || backend::open(Arc::new(RealDisk), options.clone());
+    let (mut backend, mut committer) = until("the database is unlocked", open);
+
+    let stray = KeyValue {
+        key: "stray".into(),
+        create_revision: 3,
+        mod_revision: 3,
+        version: 1,
+        ..KeyValue::default()
+    };
+    let key = RecordKey { revision: Revision::new(3, 0), tombstone: false };
+    backend.put_record(key, bytes::Bytes::from(stray.encode_to_vec()));
+
+    let position = backend.last_committed().position().clone();
+    committer.prepare(backend.freeze(position)).unwrap();
+    committer.finish().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_differs_from_the_majority_is_out_of_service_and_keeps_its_database() {
+    let mut cluster = Cluster::with_fixed_leader("diverged", 3, |_| {}).await;
+    let paths = cluster.options[2].paths.clone();
+    cluster.put(3, "k", "v").await;
+    cluster.stop(3);
+    add_stray_key(&paths);
+    cluster.start(3).unwrap();
+
+    let is_marked = async || paths.state_files(&RealDisk).has(StateFile::Diverged).unwrap();
+    until_async("the marker", is_marked).await;
+    until_async("the outage", async || cluster.node(3).outages().has(Outage::Diverged)).await;
+    assert!(!cluster.node(1).outages().has(Outage::Diverged));
+    assert_eq!(begin_copy(cluster.node(3), "a1").await, Err(503));
+
+    // A restart does not wait for another comparison.
+    cluster.stop(3);
+    cluster.start(3).unwrap();
+    assert!(cluster.node(3).outages().has(Outage::Diverged));
+
+    let member = cluster.node(3).ids().1.get();
+    let resync =
+        async || cluster.node(3).agreement().resync(ResyncRequest { member, from: 0 }).await;
+    until_async("the request for a resync", resync).await;
+    assert_eq!(soon("the restart", cluster.node(3).failed()).await, Failure::Resync);
+    cluster.stop(3);
+    cluster.start(3).unwrap();
+
+    until_async("its return", async || cluster.node(3).outages().current().is_none()).await;
+    assert_eq!(get(cluster.node(3), "stray").await, None);
+    let kept = paths.kept_database(cluster.node(3).agreement().resynced_at());
+    assert!(std::fs::read(kept).unwrap().windows(5).any(|bytes| bytes == b"stray"));
+    cluster.stop_all();
+}

@@ -1,0 +1,154 @@
+//! A stepped member of a cluster of three. The test plays both of its peers.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use env::Monotonic;
+use node::Options;
+use node::peer_api::{
+    Alone, Database, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers, ResolveFuture,
+    ResponseFuture,
+};
+use prost::Message as _;
+use proto::etcdserverpb::InternalRaftRequest;
+use proto::raftpb::{Entry, Message, MessageType};
+use proto::version::Version;
+use simenv::SimDisk;
+use types::MemberId;
+
+use super::stepped::SteppedMember;
+
+/// A network that records raft messages and delivers nothing.
+#[derive(Clone, Default)]
+pub struct Recorder {
+    sent: Arc<Mutex<Vec<Message>>>,
+    responds: Arc<AtomicBool>,
+}
+
+impl Recorder {
+    /// Takes the messages since the last call.
+    pub fn take_all(&self) -> Vec<Message> {
+        std::mem::take(&mut self.sent.lock().unwrap())
+    }
+
+    /// Like [`take_all`](Self::take_all), but returns only the messages of one type.
+    pub fn take(&self, message_type: MessageType) -> Vec<Message> {
+        let mut sent = self.take_all();
+        sent.retain(|message| message.message_type == message_type);
+        sent
+    }
+
+    /// Responds to requests from now on, as Go etcd does to a route that it lacks.
+    pub fn respond_not_found(&self) {
+        self.responds.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Network for Recorder {
+    fn request(&self, request: PeerRequest) -> ResponseFuture {
+        if !self.responds.load(Ordering::Relaxed) {
+            return Alone.request(request);
+        }
+        Box::pin(async { Ok(PeerResponse { status: 404, ..PeerResponse::default() }) })
+    }
+
+    fn resolve(&self, host: &str) -> ResolveFuture {
+        Alone.resolve(host)
+    }
+
+    fn enter(&self, _: &Identity) -> Arc<dyn Peers> {
+        Arc::new(self.clone())
+    }
+}
+
+impl Peers for Recorder {
+    fn send(&self, messages: Vec<Message>) {
+        self.sent.lock().unwrap().extend(messages);
+    }
+
+    fn send_snapshot(&self, message: Message, _: Database) {
+        self.send(vec![message]);
+    }
+
+    fn active_since(&self, _: MemberId) -> Option<Monotonic> {
+        None
+    }
+
+    fn add_peer(&self, _: MemberId, _: &[String]) {}
+    fn update_peer(&self, _: MemberId, _: &[String]) {}
+    fn remove_peer(&self, _: MemberId) {}
+    fn set_advertised_version(&self, _: Version) {}
+    fn stop(&self) {}
+}
+
+/// The options of the follower.
+pub fn options() -> Options {
+    let members = "m1=http://127.0.0.1:2380,m2=http://127.0.0.2:2380,m3=http://127.0.0.3:2380";
+    Options {
+        initial_cluster: members.to_owned(),
+        skip_first_ticks: false,
+        ..super::options(Path::new("/data"))
+    }
+}
+
+/// The member, and the term of the leader that the test plays.
+pub struct Follower {
+    pub member: SteppedMember,
+    pub network: Recorder,
+    pub term: u64,
+}
+
+impl Follower {
+    /// Starts a member that has not heard from a leader.
+    pub async fn open(disk: SimDisk, options: &Options) -> Result<Self, node::Error> {
+        let network = Recorder::default();
+        let mut member = SteppedMember::open(disk, Arc::new(network.clone()), options).await?;
+        member.settle().await;
+        Ok(Self { member, network, term: 2 })
+    }
+
+    /// Starts a new member, which applies a put of the key `first`.
+    pub async fn start(options: &Options) -> Self {
+        let mut follower = Self::open(SimDisk::new(), options).await.unwrap();
+        follower.replicate(&super::put_request("first", "the first value"));
+        follower.member.settle().await;
+        follower.network.take_all();
+        follower
+    }
+
+    /// A message from the leader, which refers to the member's last entry. The peers lead in turns.
+    pub fn message(&self, message_type: MessageType) -> Message {
+        let node = self.member.node();
+        let to = node.ids().1.get();
+        let view = node.view();
+        let mut peers = view.cluster.members().map(|member| member.id.get()).filter(|id| *id != to);
+        let from = peers.nth(self.term as usize % 2).unwrap();
+
+        let (log_term, index) = node.raft().last;
+        Message {
+            message_type,
+            from,
+            to,
+            term: self.term,
+            log_term: log_term.get(),
+            index: index.get(),
+            ..Message::default()
+        }
+    }
+
+    /// Queues a message for raft.
+    pub fn receive(&self, message: Message) {
+        self.member.node().receive(Incoming::Message(Box::new(message)));
+    }
+
+    /// Queues the next entry, which both peers have stored, and returns its index.
+    pub fn replicate(&self, request: &InternalRaftRequest) -> u64 {
+        let append = self.message(MessageType::App);
+        let index = append.index + 1;
+        let data = request.encode_to_vec().into();
+        let entry = Entry { index, term: self.term, data, ..Entry::default() };
+        self.receive(Message { entries: vec![entry], commit: index, ..append });
+        index
+    }
+}
