@@ -10,8 +10,8 @@ use super::ClusterService;
 use crate::pipeline::raft::RaftEvent;
 
 impl ClusterService {
-    /// Proposes a configuration change and waits until it is applied locally. The strict
-    /// reconfiguration checks run first, if enabled.
+    /// Proposes a configuration change and waits until it is applied locally, or until a peer reports
+    /// the requested removal of this member. The strict reconfiguration checks run first, if enabled.
     ///
     /// # Errors
     /// If the change is rejected, or on timeout.
@@ -30,7 +30,17 @@ impl ClusterService {
                 ConfChangeEntry::V1(change.to_conf_change_in(&self.state.view().cluster, id));
             Ok(RaftEvent::ProposeConfChange { id, change })
         };
-        let result = self.raft.submit(id, event).await?;
+
+        // The leader stops sending to a member once it has applied that member's removal. A lagging
+        // member then never applies the entry, and learns of it only from a peer's report.
+        let is_own_removal = change == Change::Remove(self.context.member_id());
+        let result = tokio::select! {
+            biased;
+            result = self.raft.submit(id, event) => result?,
+            () = self.lifecycle.removed(), if is_own_removal => {
+                return Ok(self.state.other_members());
+            }
+        };
         match result.response {
             apply::Response::Members(members) => Ok(members),
             // If another change is pending, the leader substitutes an empty entry, whose result

@@ -14,6 +14,7 @@ mod jobs;
 mod limits;
 mod member;
 mod received;
+mod removal;
 mod renewals;
 mod repair;
 mod support;
