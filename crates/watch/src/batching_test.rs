@@ -341,3 +341,26 @@ fn unread_streams_queue_a_bounded_total_and_miss_nothing_once_they_read() {
         assert_eq!(clients.hub.queued_bytes(), 0);
     }
 }
+
+#[test]
+fn streams_of_a_connection_take_turns_while_the_hub_stays_full() {
+    let mut clients = Clients::new(3);
+    let unread = StreamId(0);
+    let first = StreamId(1);
+    let second = StreamId(2);
+    for (stream, connection) in [(unread, 0), (first, 1), (second, 1)] {
+        clients.event(Event::Connection(stream, connection));
+        sent(&mut clients.hub, Event::Create(stream, create(KeyRange::All, 0, 0)));
+        clients.event(Event::Drained(stream, usize::MAX));
+    }
+
+    clients.list.commit(Kind::Put, [0], 10 * LIMITS.total_bytes_max);
+    clients.event(Event::View(clients.list.clone()));
+    assert_eq!(clients.queues[&first].len(), 1);
+
+    for (drained_bytes, responses) in [(1, 0), (usize::MAX, 1)] {
+        clients.event(Event::Drained(first, drained_bytes));
+        clients.catch_up_once();
+        assert_eq!(clients.queues[&second].len(), responses);
+    }
+}
