@@ -24,9 +24,13 @@ pub(crate) async fn downgrade(
             enabled.inspect_err(|error| tracing::warn!(%error, "reject downgrade request"))?;
         }
         Ok(DowngradeAction::Cancel) => {
-            // As in Go, the call succeeds even if there was nothing to cancel.
             if let Err(error) = cancel(server, principal).await {
                 tracing::warn!(%error, "failed to cancel downgrade");
+                // As in Go, the call succeeds if there was nothing to cancel. Go also hides the other
+                // errors, after which the downgrade may still be enabled.
+                if error != EtcdError::NoInflightDowngrade.into() {
+                    return Err(error);
+                }
             }
         }
         Err(_) => return Err(EtcdError::UnknownMethod.into()),
