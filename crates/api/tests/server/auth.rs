@@ -25,15 +25,18 @@ async fn add_user(member: &TestMember, name: &str, role: &str) {
     member.user_grant_role(&anonymous(), grant).await.unwrap();
 }
 
-async fn login(member: &TestMember, name: &str) -> Caller {
+pub async fn login(member: &TestMember, name: &str) -> Caller {
     let request = pb::AuthenticateRequest { name: name.to_owned(), password: format!("{name}'s") };
     let token = member.authenticate(&anonymous(), request).await.unwrap().token;
     Caller { token: Some(token), ..Caller::default() }
 }
 
-/// Starts a member with the users `root` and `ann`; `ann` may read and write the prefix `a`.
-async fn with_users(name: &str) -> TestMember {
-    let member = TestMember::start(name).await;
+pub async fn with_users(name: &str) -> TestMember {
+    enable_auth(TestMember::start(name).await).await
+}
+
+/// Adds the users `root` and `ann`; `ann` may read and write the prefix `a`.
+pub async fn enable_auth(member: TestMember) -> TestMember {
     add_user(&member, "root", "root").await;
     add_user(&member, "ann", "a").await;
     let perm =

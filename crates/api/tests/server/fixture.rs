@@ -12,7 +12,7 @@ use data_dir::Paths;
 use env::{RealClock, RealDisk};
 use harness::poll::until_async;
 use node::peer_api::{Alone, Network};
-use node::{Member, Options};
+use node::{Member, Node, Options};
 use proto::error::{Error as EtcdError, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -29,14 +29,20 @@ pub struct TestMember {
 
 impl TestMember {
     pub async fn start(name: &str) -> Self {
-        Self::with_quota(name, Quota::Bytes(2 << 30)).await
+        Self::with_options(name, &|_| {}).await
     }
 
     pub async fn with_quota(name: &str, quota: Quota) -> Self {
+        Self::with_options(name, &|options| options.settings.quota = quota).await
+    }
+
+    pub async fn with_options(name: &str, change: &dyn Fn(&mut Options)) -> Self {
         let data_dir =
             std::env::temp_dir().join(format!("oxetcd-api-{}-{name}", std::process::id()));
         let _ = std::fs::remove_dir_all(&data_dir);
-        let options = options(Paths::new(&data_dir, None), quota);
+        let mut options = options(Paths::new(&data_dir, None), Quota::Bytes(2 << 30));
+        change(&mut options);
+
         let clock = Arc::new(RealClock::new());
         let registry = telemetry::Registry::new();
         let alone: Arc<dyn Network> = Arc::new(Alone);
@@ -46,6 +52,14 @@ impl TestMember {
         let server = Server::new(member.node().clone(), settings());
         member.node().ready().await;
         Self { server, member: Some(member), data_dir }
+    }
+
+    pub fn node(&self) -> &Node {
+        self.member.as_ref().unwrap().node()
+    }
+
+    pub fn paths(&self) -> Paths {
+        Paths::new(&self.data_dir, None)
     }
 
     /// Returns when the cluster has decided on its version.
@@ -69,7 +83,7 @@ impl TestMember {
     /// Moves all records into a new file, of which neither the member nor the OS caches a leaf.
     pub async fn evict(&self) {
         self.defragment(&anonymous(), pb::DefragmentRequest {}).await.unwrap();
-        let path = Paths::new(&self.data_dir, None).database();
+        let path = self.paths().database();
         let file = env::Disk::open(&RealDisk, &path, env::OpenMode::Read).unwrap();
         file.forget_cached(0, file.len().unwrap());
     }

@@ -3,7 +3,9 @@
 
 mod allocations;
 mod auth;
+mod calls;
 mod cluster;
+mod every_rpc;
 mod fixture;
 mod kv;
 mod lagging;
@@ -12,6 +14,8 @@ mod lease;
 mod maintenance;
 mod quotas;
 mod refusals;
+mod reports;
+mod revocation;
 mod stepping;
 mod tenants;
 mod two_tenants;

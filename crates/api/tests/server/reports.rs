@@ -1,0 +1,120 @@
+//! The console's lists, the reports of `Inspect`, and the audit log.
+
+use std::sync::Arc;
+
+use env::RealClock;
+use proto::error::Error as EtcdError;
+use proto::etcdserverpb as pb;
+use proto::oxetcd::v1;
+use service::Service;
+
+use crate::auth::with_users;
+use crate::fixture::{TestMember, range, refusal};
+use crate::tenants::caller;
+
+/// Lease 1 has only keys of `ann`, lease 2 has one that she may not read, and lease 3 has none.
+async fn with_leases(name: &str) -> TestMember {
+    let member = with_users(name).await;
+    let root = caller("root");
+    for id in 1..=3 {
+        member.lease_grant(&root, pb::LeaseGrantRequest { ttl: 3600, id }).await.unwrap();
+    }
+    for (key, lease) in [("a/1", 1), ("a/2", 1), ("a/3", 2), ("b/1", 2)] {
+        let put = pb::PutRequest { key: key.into(), lease, ..Default::default() };
+        member.put(&root, put).await.unwrap();
+    }
+    member
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn console_lists_only_the_leases_and_accounts_of_its_user() {
+    let member = with_leases("console-lists").await;
+    for (user, leases, users, roles) in [
+        ("root", &[1, 2, 3][..], &["ann", "root"][..], &["a", "root"][..]),
+        ("ann", &[1], &["ann"], &["a"]),
+    ] {
+        let (count, listed) = member.visible_leases(&caller(user), 0, 9).await.unwrap();
+        assert_eq!(count, leases.len());
+        assert_eq!(Vec::from_iter(listed.iter().map(|lease| lease.id)), leases);
+
+        let (listed_users, listed_roles) = member.accounts(&caller(user)).await.unwrap();
+        assert_eq!(Vec::from_iter(listed_users.iter().map(|user| user.name.clone())), users);
+        assert_eq!(Vec::from_iter(listed_roles.iter().map(|role| role.name.clone())), roles);
+        assert_eq!(listed_users[0].roles, ["a"]);
+        assert!(!listed_users[0].options.unwrap().no_password);
+        assert!(listed_users.iter().all(|user| user.password.is_empty()));
+    }
+
+    let ann = caller("ann");
+    let second_page = member.lease_keys(&ann, 1, 1, 1).await.unwrap().unwrap();
+    assert_eq!(second_page.count, 2);
+    assert_eq!(second_page.keys, ["a/2"]);
+    assert_eq!(member.members_to_inspect(&caller("root")).await.unwrap()[0].name, "m1");
+
+    let denied = Some(EtcdError::PermissionDenied);
+    assert_eq!(refusal(member.lease_keys(&ann, 2, 0, 1).await), denied);
+    assert_eq!(refusal(member.members_to_inspect(&ann).await), denied);
+    assert_eq!(refusal(member.lease_keys(&caller("unknown"), 3, 0, 1).await), denied);
+    assert!(member.is_auth_enabled());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_describe_the_stored_state() {
+    let member = with_leases("reports").await;
+    let root = caller("root");
+    let alarm = pb::AlarmMember { member_id: 1, alarm: pb::AlarmType::Corrupt.into() };
+    let action = pb::alarm_request::AlarmAction::Activate.into();
+    member
+        .alarm(&root, pb::AlarmRequest { action, member_id: 1, alarm: alarm.alarm })
+        .await
+        .unwrap();
+
+    let report = member.report(&root, v1::ReportRequest::default()).await.unwrap();
+    assert_eq!(report.header.unwrap().revision, 5);
+    assert_eq!(report.status.unwrap().errors, ["memberID:1 alarm:CORRUPT "]);
+    assert_eq!(report.members[0].name, "m1");
+    assert_eq!(report.alarms, [alarm]);
+    assert_eq!(member.health().alarms, ["CORRUPT"]);
+
+    let check = member.self_check(&root, v1::SelfCheckRequest::default()).await.unwrap();
+    assert_eq!(check.users, 2);
+    assert!(check.has_root_user);
+
+    let space = member.space(&root, v1::SpaceRequest::default()).await.unwrap();
+    assert_eq!(space.total.unwrap().keys, 4);
+    assert_eq!(space.prefixes[0].prefix, "a/");
+    assert_eq!(space.prefixes[0].keys, 3);
+
+    let refused = member.backup_now(&root, v1::BackupNowRequest::default()).await.unwrap_err();
+    assert_eq!(refused.message, "the member runs without --backup-url");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_log_has_changes_and_calls_for_root_without_their_secrets() {
+    let member = with_users("audit").await;
+    member.version_decided().await;
+    let log = audit::Log::new(Arc::new(RealClock::new()), "m1", &[]);
+    member.node().audit_to(&log);
+
+    let root = caller("root");
+    member.put_as(&root, "the-key", "secret").await.unwrap();
+    member.range(&root, range("the-key", "")).await.unwrap();
+    member.hash(&root, pb::HashRequest {}).await.unwrap();
+    let change = pb::AuthUserChangePasswordRequest {
+        name: "missing".to_owned(),
+        password: "secret".to_owned(),
+        ..Default::default()
+    };
+    member.user_change_password(&root, change).await.unwrap_err();
+    let peer_urls = vec!["http://user:secret@127.0.0.1:3".to_owned()];
+    member.member_update(&root, pb::MemberUpdateRequest { id: 1, peer_urls }).await.unwrap_err();
+
+    let mut lines = String::new();
+    log.take_lines(&mut lines);
+    for expected in ["the-key", r#""Hash""#, r#""UserChangePassword""#, "127.0.0.1:3"] {
+        assert!(lines.contains(expected), "{expected}: {lines}");
+    }
+    for unexpected in ["secret", r#""Range""#, r#""denied""#] {
+        assert!(!lines.contains(unexpected), "{unexpected}: {lines}");
+    }
+}
