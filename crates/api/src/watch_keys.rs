@@ -61,3 +61,28 @@ impl WatchKeys {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use service::ConnectionId;
+
+    #[test]
+    fn long_keys_take_from_the_budget_until_they_are_dropped() {
+        let plan = MemoryPlan::new(1 << 30);
+        let keys = WatchKeys::new(&plan);
+        let caller = Caller { connection: Some(ConnectionId::unique()), ..Caller::default() };
+        let half = plan.bytes(Budget::WatchKeys) / CONNECTION_DIVISOR / 2;
+        let long = KeyRange::Range(vec![1; half / 2].into(), vec![2; half / 2].into());
+        let ordinary = KeyRange::Key(vec![1; ORDINARY_KEY_BYTES_MAX].into());
+
+        let first = keys.charge(&caller, &long).unwrap();
+        let _second = keys.charge(&caller, &long).unwrap();
+        assert!(first == long);
+        assert!(keys.charge(&caller, &long).is_err());
+        assert!(keys.charge(&caller, &ordinary).is_ok());
+
+        drop(first);
+        assert!(keys.charge(&caller, &long).is_ok());
+    }
+}

@@ -229,3 +229,16 @@ const fn room_needed(cost: u64, charge: Option<u64>) -> u64 {
         _ => cost,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_cost_far_above_the_charge_needs_room_twice() {
+        let cost = SPARE_BYTES + 100;
+        assert_eq!(room_needed(cost, None), cost);
+        assert_eq!(room_needed(cost, Some(100)), cost);
+        assert_eq!(room_needed(cost, Some(99)), 2 * cost);
+    }
+}

@@ -170,3 +170,41 @@ async fn lock_and_campaign_above_a_quota_keep_the_code_of_the_refusal() {
         assert!(is_over_quota(&result), "{result:?}");
     }
 }
+
+#[tokio::test]
+async fn refusal_blames_history_only_if_a_compaction_would_make_room() {
+    let mut tenants = Tenants::start("history", bytes_limit(1000), Limits::default()).await;
+    for _ in 0..2 {
+        tenants.call("a", put("/t/a/1", 400)).await.unwrap();
+    }
+
+    let refusal = tenants.call("a", put("/t/a/2", 400)).await.unwrap_err();
+    assert!(refusal.message.contains("the cause is history"), "{refusal}");
+    assert!(refusal.message.contains("stay until a client compacts them"), "{refusal}");
+    let refusal = tenants.call("a", put("/t/a/2", 900)).await.unwrap_err();
+    assert!(!refusal.message.contains("the cause is history"), "{refusal}");
+
+    tenants.compact().await;
+    tenants.call("a", put("/t/a/2", 400)).await.unwrap();
+    let refusal = tenants.call("a", put("/t/a/3", 400)).await.unwrap_err();
+    assert!(!refusal.message.contains("the cause is history"), "{refusal}");
+}
+
+#[tokio::test]
+async fn report_lists_the_use_of_each_prefix_with_the_fullest_first() {
+    let mut tenants = Tenants::start("report", bytes_limit(BYTES), Limits::default()).await;
+    tenants.call("a", put("/t/a/1", 10_000)).await.unwrap();
+    tenants.call("b", put("/t/b/1", 20_000)).await.unwrap();
+    tenants.compact().await;
+
+    let server = tenants.server.clone();
+    let check = async move { server.self_check(&caller("root"), Default::default()).await };
+    let report = tenants.finish(tokio::spawn(check)).await.unwrap().quotas.unwrap();
+
+    assert_eq!(report.prefixes.len(), 3);
+    for (row, prefix) in report.prefixes.iter().zip(["/t/b/", "/t/a/", "/t/"]) {
+        assert_eq!(row.prefix, prefix);
+        assert_eq!(row.bytes, tenants.bytes(prefix));
+        assert_eq!(row.keys, tenants.keys(prefix));
+    }
+}

@@ -6,7 +6,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{self as pb, AlarmType, InternalRaftRequest, RequestOp};
 use service::Service;
 
-use crate::fixture::refusal;
+use crate::fixture::{TestMember, anonymous, refusal};
 use crate::tenants::{
     Tenants, bytes_limit, caller, delete_prefix, is_over_quota, many_puts, put, put_with, touch,
     txn,
@@ -124,4 +124,14 @@ async fn malformed_requests_and_alarms_take_precedence_over_a_denial() {
         set_alarm(&mut tenants, alarm, AlarmAction::Deactivate).await;
     }
     tenants.call("a", put("/t/a/1", 1)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn put_with_an_unknown_lease_raises_no_alarm_without_auth_either() {
+    let member = TestMember::with_quota("unknown-lease", apply::Quota::Bytes(256 << 10)).await;
+    let value = vec![0; 512 << 10].into();
+    let put = pb::PutRequest { key: "k".into(), value, lease: 7, ..Default::default() };
+
+    assert_eq!(refusal(member.put(&anonymous(), put).await), Some(EtcdError::LeaseNotFound));
+    assert!(member.health().alarms.is_empty());
 }

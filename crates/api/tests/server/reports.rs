@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use api::{Deployment, Server};
 use env::RealClock;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::oxetcd::v1;
 use service::Service;
+use service::stream::Boxed;
 
 use crate::auth::with_users;
-use crate::fixture::{TestMember, range, refusal};
+use crate::fixture::{TestMember, anonymous, range, refusal};
 use crate::tenants::caller;
 
 /// Lease 1 has only keys of `ann`, lease 2 has one that she may not read, and lease 3 has none.
@@ -85,6 +87,9 @@ async fn reports_describe_the_stored_state() {
     assert_eq!(space.prefixes[0].prefix, "a/");
     assert_eq!(space.prefixes[0].keys, 3);
 
+    let below = v1::SpaceRequest { prefix: "b/".into(), ..Default::default() };
+    assert_eq!(member.space(&root, below).await.unwrap().total.unwrap().keys, 1);
+
     let refused = member.backup_now(&root, v1::BackupNowRequest::default()).await.unwrap_err();
     assert_eq!(refused.message, "the member runs without --backup-url");
 }
@@ -117,4 +122,72 @@ async fn audit_log_has_changes_and_calls_for_root_without_their_secrets() {
     for unexpected in ["secret", r#""Range""#, r#""denied""#] {
         assert!(!lines.contains(unexpected), "{unexpected}: {lines}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_show_a_missing_root_user_and_a_missing_quota() {
+    let member = TestMember::with_quota("no-root", apply::Quota::Unlimited).await;
+    let user = pb::AuthUserAddRequest { name: "ann".to_owned(), ..Default::default() };
+    member.user_add(&anonymous(), user).await.unwrap();
+
+    let check = member.self_check(&anonymous(), Default::default()).await.unwrap();
+    assert!(!check.has_root_user);
+    assert_eq!(member.status(&anonymous(), pb::StatusRequest {}).await.unwrap().db_size_quota, -1);
+}
+
+/// A program with one of everything, whose backup fails.
+struct Program;
+
+impl Deployment for Program {
+    fn listeners(&self) -> Vec<v1::Listener> {
+        vec![Default::default()]
+    }
+
+    fn certificates(&self) -> Vec<v1::Certificate> {
+        vec![Default::default()]
+    }
+
+    fn check(&self, _: &mut v1::SelfCheckResponse) {}
+
+    fn dial_peers(&self) -> Boxed<'_, Vec<v1::Dial>> {
+        Box::pin(async { vec![Default::default()] })
+    }
+
+    fn authors(&self, _: Vec<i64>) -> Boxed<'_, Result<Vec<v1::Author>, String>> {
+        Box::pin(async { Ok(vec![Default::default()]) })
+    }
+
+    fn backup(&self) -> Option<v1::Backup> {
+        Some(Default::default())
+    }
+
+    fn backup_now(&self) -> Option<Boxed<'_, Result<(), String>>> {
+        Some(Box::pin(async { Err("the store is down".to_owned()) }))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_include_the_leases_and_the_facts_of_the_program() {
+    let member = with_leases("deployment").await;
+    let server = Server::clone(&member).with_deployment(Program);
+    let root = caller("root");
+
+    let check = server.self_check(&root, Default::default()).await.unwrap();
+    let leases = check.leases.unwrap();
+    assert_eq!((leases.count, leases.bytes), (3, 87));
+    assert_eq!((leases.keyless_count, leases.keyless_bytes), (1, 29));
+    assert_eq!(leases.clients[0].name, "user root from the member's host");
+    assert_eq!((leases.clients[0].count, leases.clients[0].latest_id), (1, 3));
+    assert_eq!(check.trial.unwrap().dials.len(), 1);
+
+    let report = server.report(&root, Default::default()).await.unwrap();
+    assert_eq!(report.listeners.len(), 1);
+    assert_eq!(report.certificates.len(), 1);
+
+    let authors = server.authors(&root, v1::AuthorsRequest { revisions: vec![2] }).await.unwrap();
+    assert_eq!(authors.authors.len(), 1);
+
+    assert!(server.backup_status(&root, Default::default()).await.unwrap().backup.is_some());
+    let failed = server.backup_now(&root, Default::default()).await.unwrap_err();
+    assert_eq!(failed.message, "backup failed: the store is down");
 }
