@@ -1,5 +1,5 @@
-//! Checks the manual's table of known data faults: each row links to a test that exists, or says
-//! that it has none.
+//! Checks the architecture's invariants and the manual's table of known data faults: each entry links
+//! to tests that exist, or says that it has none.
 
 use crate::links::{prose, read};
 use crate::source::blank;
@@ -11,16 +11,45 @@ const HEADING: &str = "## Known ways to lose or misreport data";
 const NO_TEST: &str = "not tested";
 const TESTED_ROWS_MIN: usize = 20;
 
-/// The violations in the table, one line each.
+const INVARIANTS_PAGE: &str = "ARCHITECTURE.md";
+const INVARIANTS_HEADING: &str = "## Invariants";
+
+/// The violations, one line each.
 pub fn check(root: &Path) -> Result<Vec<String>> {
+    Ok([check_invariants(root)?, check_faults(root)?].concat())
+}
+
+/// An invariant is a list item. Each item nested in it is a test, or [`NO_TEST`].
+fn check_invariants(root: &Path) -> Result<Vec<String>> {
+    let page = root.join(INVARIANTS_PAGE);
+    let text = read(&page)?;
+    let section = prose(&text).skip_while(|(_, line)| *line != INVARIANTS_HEADING).skip(1);
+    let section = section.take_while(|(_, line)| !line.starts_with("## "));
+    let mut items = section.filter(|(_, line)| line.trim_start().starts_with("- ")).peekable();
+
+    let mut violations = Vec::new();
+    if items.peek().is_none() {
+        violations.push(format!("{INVARIANTS_PAGE}: no list under {INVARIANTS_HEADING:?}"));
+    }
+    while let Some((number, item)) = items.next() {
+        let place = format!("{INVARIANTS_PAGE}:{number}");
+        if let Some(test) = item.strip_prefix("  - ") {
+            if test != NO_TEST && !links_to_test(&page, test) {
+                violations.push(format!("{place}: not a link to an existing test: {test}"));
+            }
+        } else if !items.peek().is_some_and(|(_, next)| next.starts_with("  - ")) {
+            violations.push(format!("{place}: the invariant lists neither a test nor {NO_TEST:?}"));
+        }
+    }
+    Ok(violations)
+}
+
+fn check_faults(root: &Path) -> Result<Vec<String>> {
     let page = root.join(PAGE);
     let mut violations = Vec::new();
     let mut tested_rows = 0;
     for (number, cell) in last_cells(&read(&page)?).filter(|(_, cell)| *cell != NO_TEST) {
-        let exists = linked_test(cell).is_some_and(|(name, file)| {
-            read(&page.with_file_name(file)).is_ok_and(|source| has_test(&source, name))
-        });
-        if exists {
+        if links_to_test(&page, cell) {
             tested_rows += 1;
         } else {
             violations.push(format!("{PAGE}:{number}: not a link to an existing test: {cell}"));
@@ -37,6 +66,12 @@ fn last_cells(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let section = prose(text).skip_while(|(_, line)| *line != HEADING);
     let body = section.skip_while(|(_, line)| !line.starts_with("|-")).skip(1);
     body.map_while(|(number, row)| Some((number, row.rsplit('|').nth(1)?.trim())))
+}
+
+fn links_to_test(page: &Path, link: &str) -> bool {
+    linked_test(link).is_some_and(|(name, file)| {
+        read(&page.with_file_name(file)).is_ok_and(|source| has_test(&source, name))
+    })
 }
 
 /// The name and the file in a cell of the form ``[`name`](file)``.
@@ -69,7 +104,26 @@ mod tests {
         std::fs::create_dir(root.join("docs")).unwrap();
         std::fs::write(root.join(PAGE), page).unwrap();
         std::fs::write(root.join("a.rs"), SOURCE).unwrap();
-        check(root).unwrap()
+        check_faults(root).unwrap()
+    }
+
+    #[test]
+    fn each_invariant_lists_existing_tests_or_says_that_it_has_none() {
+        let folder = harness::Folder::new("invariants").unwrap();
+        let root = folder.path();
+        std::fs::write(root.join("a.rs"), SOURCE).unwrap();
+
+        for (list, expected) in [
+            ("- One,\n  continued.\n  - [`awaits`](a.rs)\n- Two.\n  - not tested", 0),
+            ("- One.\n- Two.\n  - [`awaits`](a.rs)", 1),
+            ("- One.\n  - [`awaits`](a.rs)\n- Two.", 1),
+            ("- One.\n  - [`awaits`](a.rs)\n  - [`helper`](a.rs)", 1),
+            ("", 1),
+        ] {
+            let page = format!("{INVARIANTS_HEADING}\n\n{list}\n\n## Next\n\n- Another list.\n");
+            std::fs::write(root.join(INVARIANTS_PAGE), page).unwrap();
+            assert_eq!(check_invariants(root).unwrap().len(), expected, "{list}");
+        }
     }
 
     #[test]
