@@ -17,12 +17,17 @@ use crate::repair::begin_copy;
 use crate::support::cluster::Cluster;
 use crate::support::{get, soon};
 
-/// Writes the key `stray` at revision 3 into a stopped member's database.
-fn add_stray_key(paths: &Paths) {
+/// Opens a stopped member's database, once the last of its tasks has released the file.
+fn open_database(paths: &Paths) -> (backend::Backend, backend::Committer) {
     let mut options = backend::Options::new(paths.database());
     options.checksums = Some(paths.checksums());
     let open = || backend::open(Arc::new(RealDisk), options.clone());
-    let (mut backend, mut committer) = until("the database is unlocked", open);
+    until("the database is unlocked", open)
+}
+
+/// Writes the key `stray` at revision 3 into a stopped member's database.
+fn add_stray_key(paths: &Paths) {
+    let (mut backend, mut committer) = open_database(paths);
 
     let stray = KeyValue {
         key: "stray".into(),
@@ -65,6 +70,8 @@ async fn member_that_differs_from_the_majority_is_out_of_service_and_keeps_its_d
     until_async("the request for a resync", resync).await;
     assert_eq!(soon("the restart", cluster.node(3).failed()).await, Failure::Resync);
     cluster.stop(3);
+    // A resync leaves a locked database alone. A server shuts its runtime down before it restarts.
+    drop(open_database(&paths));
     cluster.start(3).unwrap();
 
     until_async("its return", async || cluster.node(3).outages().current().is_none()).await;

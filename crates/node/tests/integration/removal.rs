@@ -37,12 +37,14 @@ async fn member_confirms_its_own_removal_without_applying_it() {
         let other = leaving.cluster().change_members(Change::Remove(cluster.node(2).ids().1));
         let stop = async {
             soon("the exit", leaving.removed()).await;
+            // After a stall, the delay can be over before either call has seen the report.
+            tokio::task::yield_now().await;
             leaving.begin_stop();
         };
         assert_eq!(tokio::join!(other, stop).0, Err(EtcdError::Stopped.into()));
     };
     let own_removal = leaving.cluster().change_members(Change::Remove(id));
-    let (members, ()) = tokio::join!(own_removal, exit);
+    let (members, ()) = tokio::join!(biased; own_removal, exit);
 
     let ids = Vec::from_iter(members.unwrap().iter().map(|member| member.id));
     assert_eq!(ids, Vec::from_iter(cluster.node(1).view().cluster.members().map(|it| it.id)));
