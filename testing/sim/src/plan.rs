@@ -116,7 +116,7 @@ impl Plan {
             compacts_anywhere: rng.below(2) == 0,
             administrator: rng.below(3) == 0,
             // Five is coprime with the strides below, so these seeds meet each of their choices.
-            varies_reads: seed.is_multiple_of(5),
+            varies_reads: seed % 5 == 4,
             pause: Duration::from_millis(20 + rng.below(400)),
             compaction: Duration::from_millis(500 + rng.below(10_000)),
         };
