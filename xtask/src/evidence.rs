@@ -34,8 +34,9 @@ fn check_invariants(root: &Path) -> Result<Vec<String>> {
     while let Some((number, item)) = items.next() {
         let place = format!("{INVARIANTS_PAGE}:{number}");
         if let Some(test) = item.strip_prefix("  - ") {
-            if test != NO_TEST && !links_to_test(&page, test) {
-                violations.push(format!("{place}: not a link to an existing test: {test}"));
+            let runs = find_test(&page, test).is_some_and(|found| !found.is_ignored);
+            if !runs && test != NO_TEST {
+                violations.push(format!("{place}: the test is missing or ignored: {test}"));
             }
         } else if !items.peek().is_some_and(|(_, next)| next.starts_with("  - ")) {
             violations.push(format!("{place}: the invariant lists neither a test nor {NO_TEST:?}"));
@@ -49,7 +50,7 @@ fn check_faults(root: &Path) -> Result<Vec<String>> {
     let mut violations = Vec::new();
     let mut tested_rows = 0;
     for (number, cell) in last_cells(&read(&page)?).filter(|(_, cell)| *cell != NO_TEST) {
-        if links_to_test(&page, cell) {
+        if find_test(&page, cell).is_some() {
             tested_rows += 1;
         } else {
             violations.push(format!("{PAGE}:{number}: not a link to an existing test: {cell}"));
@@ -68,21 +69,24 @@ fn last_cells(text: &str) -> impl Iterator<Item = (usize, &str)> {
     body.map_while(|(number, row)| Some((number, row.rsplit('|').nth(1)?.trim())))
 }
 
-fn links_to_test(page: &Path, link: &str) -> bool {
-    linked_test(link).is_some_and(|(name, file)| {
-        read(&page.with_file_name(file)).is_ok_and(|source| has_test(&source, name))
-    })
-}
-
 /// The name and the file in a cell of the form ``[`name`](file)``.
 fn linked_test(cell: &str) -> Option<(&str, &str)> {
     cell.strip_prefix("[`")?.strip_suffix(')')?.split_once("`](")
 }
 
-fn has_test(source: &str, name: &str) -> bool {
-    let code = blank(source).replace("#[tokio::test", "#[test");
+struct Test {
+    is_ignored: bool,
+}
+
+/// The test that a link on `page` names.
+fn find_test(page: &Path, link: &str) -> Option<Test> {
+    let (name, file) = linked_test(link)?;
+    let source = read(&page.with_file_name(file)).ok()?;
+
+    let code = blank(&source).replace("#[tokio::test", "#[test");
     let mut tests = code.split("#[test").skip(1).filter_map(|rest| rest.split_once("fn "));
-    tests.any(|(_, signature)| signature.split('(').next() == Some(name))
+    let (attributes, _) = tests.find(|(_, signature)| signature.split('(').next() == Some(name))?;
+    Some(Test { is_ignored: attributes.contains("#[ignore") })
 }
 
 #[cfg(test)]
@@ -118,6 +122,7 @@ mod tests {
             ("- One.\n- Two.\n  - [`awaits`](a.rs)", 1),
             ("- One.\n  - [`awaits`](a.rs)\n- Two.", 1),
             ("- One.\n  - [`awaits`](a.rs)\n  - [`helper`](a.rs)", 1),
+            ("- One.\n  - [`plain`](a.rs)", 1),
             ("", 1),
         ] {
             let page = format!("{INVARIANTS_HEADING}\n\n{list}\n\n## Next\n\n- Another list.\n");

@@ -10,6 +10,15 @@ fn planted_bugs_do_nothing() {
 }
 
 #[test]
+fn fail_points_discard_their_action() {
+    let defragment = || {
+        env::fail_point!("defragdbFail", compile_error!("the action is compiled"));
+        "finished"
+    };
+    assert_eq!(defragment(), "finished");
+}
+
+#[test]
 fn coverage_marks_are_not_counted() {
     env::cover!("watch: a stream is full");
     assert!(env::marks::take().iter().all(|count| *count == 0));

@@ -23,8 +23,11 @@ fn watch_gets_no_event_before_its_start_across_an_installed_snapshot() {
             clients.pending_creates.entry(STREAM).or_default().push(create.clone());
             clients.event(Event::Create(STREAM, create));
 
-            let steps: [(i64, fn(List) -> _); 3] =
-                [(3, Event::View), (installed, Event::Replaced), (11, Event::View)];
+            let steps = [
+                (3, Event::View as fn(List) -> _),
+                (installed, Event::Replaced),
+                (11, Event::View),
+            ];
             for (revision, event) in steps {
                 clients.write_through(revision);
                 clients.event(event(clients.list.clone()));

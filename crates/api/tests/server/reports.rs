@@ -132,6 +132,7 @@ async fn reports_show_a_missing_root_user_and_a_missing_quota() {
 
     let check = member.self_check(&anonymous(), Default::default()).await.unwrap();
     assert!(!check.has_root_user);
+    assert!(!member.is_auth_enabled());
     assert_eq!(member.status(&anonymous(), pb::StatusRequest {}).await.unwrap().db_size_quota, -1);
 }
 
