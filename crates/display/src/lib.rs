@@ -2,8 +2,8 @@
 //! Kubernetes objects. It also reads the quantities that people type, and hides secrets.
 //!
 //! Invariants: no result has a control, bidirectional or invisible character, except the line
-//! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`]
-//! and [`shell_word`].
+//! breaks and tabs of a [`block`]; the length of a result is bounded, except for [`json_string`],
+//! [`log_string`] and [`shell_word`].
 //! [`indented_json`], [`kubernetes`] and the `redact_*` functions only prepare the input of the
 //! others. Results are plain text, so HTML still needs its own escaping.
 
@@ -23,4 +23,6 @@ pub use parse::{parse_duration, parse_size};
 pub use quantity::{count, duration, human_size, size};
 pub use secrets::{REDACTED, has_age_key, redact_arguments, redact_setting, redact_text};
 pub use shell::shell_word;
-pub use text::{Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, name};
+pub use text::{
+    Excerpt, NAME_CHARS, as_text, block, hex_dump, json_string, line, log_string, name,
+};

@@ -22,6 +22,8 @@ const JWT_PREFIX: &str = "eyJ";
 const JWT_CLAIMS_PREFIX: &str = ".eyJ";
 const PEM_BEGIN: &str = "-----BEGIN ";
 const PEM_KEY_LABEL_END: &str = "PRIVATE KEY-----";
+/// What follows the `@` in the name of a container image.
+const DIGEST_PREFIXES: [&str; 2] = ["sha256:", "sha512:"];
 
 /// The value of a setting without the secrets in it. `name` is that of a flag, without dashes, or
 /// that of a variable which sets no flag. If it is empty, only the value's shape counts.
@@ -119,7 +121,10 @@ fn words_starting_with(text: &str, prefix: &str) -> impl Iterator<Item = Range<u
         let start = position + text[position..].find(prefix)?;
         let length = text[start..].find(|it| !is_in_word(it));
         position = length.map_or(text.len(), |length| start + length);
-        Some(start..position)
+
+        // The first character may be the last digit of a JSON escape, such as `\u001e`.
+        let is_in_escape = matches!(text.as_bytes()[..start], [.., b'\\', b'u', _, _, _]);
+        Some(start + usize::from(is_in_escape)..position)
     })
 }
 
@@ -130,7 +135,7 @@ fn pem_keys(text: &str) -> Vec<Range<usize>> {
     while let Some(offset) = text[position..].find(PEM_BEGIN) {
         let start = position + offset;
         position = start + PEM_BEGIN.len();
-        let label = text[position..].split('-').next().unwrap_or_default();
+        let label = text[position..].split(['-', '"']).next().unwrap_or_default();
         if !label.ends_with("PRIVATE KEY") {
             continue;
         }
@@ -150,21 +155,37 @@ fn pem_keys(text: &str) -> Vec<Range<usize>> {
 /// The passwords in the words that are URLs, or that end like `@host:port`. Others, such as a key
 /// with an e-mail address, stay.
 fn url_passwords_in_words(text: &str) -> Vec<Range<usize>> {
-    let has_port = |address: &str| {
-        let port = address.split(':').nth(1);
-        port.is_some_and(|port| port.starts_with(|it: char| it.is_ascii_digit()))
-    };
     let mut passwords = Vec::new();
     let mut start = 0;
     // Each separator is one byte long.
     for word in text.split(|it: char| it.is_ascii_whitespace() || matches!(it, '"' | '\\')) {
         if word.contains("://") || word.rsplit_once('@').is_some_and(|(_, rest)| has_port(rest)) {
-            let found = url_passwords(word).into_iter();
+            let found = url_passwords(word).into_iter().filter(|it| !is_part_of_path(word, it));
             passwords.extend(found.map(|password| start + password.start..start + password.end));
         }
         start += word.len() + 1;
     }
     passwords
+}
+
+/// Whether a supposed password in `word` is an image's tag before its digest, or a port and a path
+/// that has an `@`. If a host and a port follow, it is more likely a password with a slash.
+fn is_part_of_path(word: &str, password: &Range<usize>) -> bool {
+    let after = &word[password.end + 1..];
+    let password = &word[password.clone()];
+    if password.contains('@') {
+        return false;
+    }
+
+    let is_digest = DIGEST_PREFIXES.iter().any(|prefix| after.starts_with(prefix));
+    let is_address = has_port(after) || after.starts_with('[');
+    let is_path = password.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
+    is_digest || (is_path && !is_address)
+}
+
+fn has_port(address: &str) -> bool {
+    let port = address.split(':').nth(1);
+    port.is_some_and(|port| port.starts_with(|it: char| it.is_ascii_digit()))
 }
 
 /// The passwords in a URL or a list of URLs, with or without schemes. A password extends to the last
@@ -228,6 +249,43 @@ mod tests {
                         --name discovery-password x";
         let words: Vec<String> = given.split(' ').map(str::to_owned).collect();
         assert_eq!(redact_arguments(&words).join(" "), expected.replace('#', REDACTED));
+    }
+
+    #[test]
+    fn a_key_with_an_at_sign_in_its_path_is_not_a_password() {
+        for key in [
+            "https://reg:5000/app@sha256:ab",
+            "https://[::1]:5000/app@sha256:12",
+            "reg:5000/app@sha256:12",
+            "docker://app:1.2@sha512:ab",
+            "https://h:8080/users/a@example.com",
+            "https://h:4873/@scope/name",
+        ] {
+            assert_eq!(redact_text(key), key);
+        }
+        for url in [
+            "https://u:hunter2@reg:5000/app@sha256:ab",
+            "http://u:12/hunter2@h:1",
+            "http://u:12/hunter2@[::1]:1",
+            "http://u:a/hunter2@h",
+        ] {
+            assert!(!redact_text(url).contains("hunter2"), "{url}");
+        }
+        assert_eq!(redact_setting("", "http://u:12/a@h"), "http://u:[redacted]@h");
+    }
+
+    #[test]
+    fn parts_of_secrets_cannot_break_a_json_line() {
+        let parts = ["\u{1e}", "yJ.eyJ", PEM_BEGIN, PEM_KEY_LABEL_END, "\\", "\"", "u:", "@h:1"];
+        let texts = parts.map(|first| parts.map(|second| format!("{first}{second}"))).concat();
+        for first in &texts {
+            for second in &texts {
+                let line = serde_json::json!({ "a": [first], "b": second }).to_string();
+                let read: serde_json::Value =
+                    serde_json::from_str(&redact_text(&line)).expect(&line);
+                assert!(read["a"][0].is_string() && read["b"].is_string(), "{line}");
+            }
+        }
     }
 
     #[test]

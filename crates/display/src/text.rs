@@ -1,6 +1,6 @@
 //! Untrusted bytes as text. Characters that are not printable get the escapes of Go's `%q`.
 
-use go_format::{is_printable, quote};
+use go_format::{is_printable, json, quote};
 use std::fmt::Write as _;
 
 /// The length at which keys, user names and addresses are cut, in characters.
@@ -95,8 +95,20 @@ pub fn hex_dump(bytes: &[u8], bytes_max: usize) -> Excerpt {
 /// escaped too.
 #[must_use]
 pub fn json_string(text: &str) -> String {
-    let mut out = String::with_capacity(text.len() + 2);
-    for character in go_format::json::string(text).chars() {
+    printable_json(&json::string(text))
+}
+
+/// Like [`json_string`], for a field of a log line, in which `<`, `>` and `&` are not escaped.
+#[must_use]
+pub fn log_string(text: &str) -> String {
+    let mut encoded = String::new();
+    json::push_string(&mut encoded, text, json::Encoder::Zap);
+    printable_json(&encoded)
+}
+
+fn printable_json(encoded: &str) -> String {
+    let mut out = String::with_capacity(encoded.len());
+    for character in encoded.chars() {
         if is_printable(character) {
             out.push(character);
             continue;

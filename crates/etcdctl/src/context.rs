@@ -7,7 +7,6 @@ use cli::{Arguments, Format, errln, write_out};
 use client::{
     Client, Config, Options, Problem, Safety, Security, Tls, TlsOptions, UnaryRequest, User,
 };
-use go_format::quote;
 use prost::Message;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -356,7 +355,7 @@ impl Context {
 
 /// Logs an endpoint's error to standard error, as a JSON line like those of Go's client.
 pub fn warn(message: &str, endpoint: &str, error: &str) {
-    let endpoint = quote(endpoint);
-    let error = quote(error);
+    let endpoint = display::log_string(endpoint);
+    let error = display::log_string(error);
     errln!(r#"{{"level":"warn","msg":"{message}","endpoint":{endpoint},"error":{error}}}"#);
 }

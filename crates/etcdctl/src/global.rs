@@ -12,7 +12,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use display::{REDACTED, redact_setting};
-use go_format::quote;
 
 const ENDPOINTS: Flag<Vec<String>> =
     Flag::new("endpoints", "gRPC endpoints of the members").default("127.0.0.1:2379");
@@ -229,7 +228,7 @@ fn apply_variables(arguments: &mut Arguments, flags: &[FlagSpec]) -> Result<(), 
 
 /// Prints a line in the format of Go's logger.
 fn log(level: &str, message: &str, variable: &str) {
-    let variable = quote(variable.as_bytes());
+    let variable = display::log_string(variable);
     errln!("{{\"level\":\"{level}\",\"msg\":\"{message}\",\"environment-variable\":{variable}}}");
 }
 

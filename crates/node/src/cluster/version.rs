@@ -70,8 +70,8 @@ impl ClusterService {
             if settings.serves_v2(known) {
                 tracing::info!("the cluster version is held at 3.5 by --enable-v2");
             } else {
-                tracing::info!(level = %level, "the cluster version is held; to go on, start \
-                    every member once with a higher --max-cluster-version");
+                tracing::info!("held-version" = %level, "the cluster version is held; to go on, \
+                    start every member once with a higher --max-cluster-version");
             }
         }
         let servers = self.server_versions(self.context.settings().request_timeout).await;

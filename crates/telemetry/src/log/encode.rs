@@ -1,4 +1,6 @@
 //! A `tracing` event as one line of zap's JSON or console encoder.
+//!
+//! Invariant: no key occurs twice in a line, whatever an event calls its fields.
 
 use super::{Level, Timestamp};
 use go_format::json::{self, Encoder};
@@ -7,6 +9,9 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use tracing::field::{Field, Visit};
+
+/// The keys that every JSON line starts with.
+const HEAD_KEYS: [&str; 4] = ["level", "ts", "caller", "msg"];
 
 /// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -37,6 +42,8 @@ pub(super) struct Fields {
     spacing: Spacing,
     /// Comma-separated `"name":value` pairs.
     pairs: String,
+    /// The keys in `pairs`.
+    keys: Vec<String>,
     /// Where `pairs` has the port of `remote-addr`.
     remote_port: Range<usize>,
     message: String,
@@ -67,6 +74,7 @@ impl Fields {
         Self {
             spacing,
             pairs: String::new(),
+            keys: Vec::new(),
             remote_port: 0..0,
             message: String::new(),
             level: None,
@@ -124,7 +132,13 @@ impl Fields {
         line
     }
 
+    /// Starts a pair. A name that is taken gets an underscore appended.
     fn name(&mut self, name: &str) {
+        let mut key = name.to_owned();
+        while HEAD_KEYS.contains(&key.as_str()) || self.keys.contains(&key) {
+            key.push('_');
+        }
+
         let (comma, colon) = match self.spacing {
             Spacing::None => (",", ":"),
             Spacing::Spaces => (", ", ": "),
@@ -132,8 +146,9 @@ impl Fields {
         if !self.pairs.is_empty() {
             self.pairs.push_str(comma);
         }
-        push_json_string(&mut self.pairs, name);
+        push_json_string(&mut self.pairs, &key);
         self.pairs.push_str(colon);
+        self.keys.push(key);
     }
 
     /// Writes a value that is valid JSON without quoting.

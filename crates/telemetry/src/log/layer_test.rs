@@ -133,6 +133,15 @@ fn control_characters_cannot_break_a_line() {
 }
 
 #[test]
+fn no_key_occurs_twice() {
+    let text = printed(Format::Json, Level::Info, |_| {
+        tracing::info!(level = 1, ts = 2, caller = 3, msg = 4, a = 5, a = 6, "a[]" = "[]", "m");
+    });
+    let fields = r#""msg":"m","level_":1,"ts_":2,"caller_":3,"msg_":4,"a":5,"a_":6,"a__":[]}"#;
+    assert!(text.trim_end().ends_with(fields), "{text}");
+}
+
+#[test]
 fn level_names_are_zaps() {
     let parse = |name: &str| name.parse::<Level>();
     assert_eq!(parse("WARN"), Ok(Level::Warn));
