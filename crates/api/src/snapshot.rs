@@ -10,6 +10,7 @@ use std::time::Duration;
 use backend::Image;
 use backend::schema::{Bucket, storage_version as row};
 use bytes::{Bytes, BytesMut};
+use go_format::GoDuration;
 use node::Node;
 use proto::error::Code;
 use proto::etcdserverpb as pb;
@@ -88,7 +89,7 @@ impl Transfer {
         let version = self.version.clone();
         let total = self.image.len();
         tracing::info!("total-bytes" = total, "storage-version" = %version,
-            "sending database snapshot to client");
+            size = display::size(total), "sending database snapshot to client");
         let (mut transfer, mut block) = self.read().await?;
         while !block.is_empty() {
             let later = transfer.image.remaining();
@@ -101,8 +102,10 @@ impl Transfer {
         }
         let digest = transfer.digest.finalize();
         send(node, sender, &version, 0, Bytes::copy_from_slice(&digest)).await?;
-        node.metrics().storage.snapshot_sent(node.now().since(start));
+        let took = node.now().since(start);
+        node.metrics().storage.snapshot_sent(took);
         tracing::info!("total-bytes" = total, "storage-version" = %version,
+            size = display::size(total), took = %GoDuration::from(took),
             "successfully sent database snapshot to client");
         Ok(())
     }

@@ -7,6 +7,7 @@ use types::MemberId;
 
 use crate::applied::{Effect, Response};
 use crate::applier::Applier;
+use crate::notice::Notice;
 
 impl Applier {
     /// An unknown action returns an empty list, as in Go etcd.
@@ -21,9 +22,20 @@ impl Applier {
         let changed = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => return Ok(Response::Alarms(alarms.of_kind(request.alarm))),
             Ok(AlarmAction::Activate) if request.alarm != i32::from(AlarmType::None) => {
-                Some(alarms.activate(backend, member, request.alarm))
+                let active = alarms.of_kind(request.alarm);
+                let alarm = alarms.activate(backend, member, request.alarm);
+                if !active.contains(&alarm) {
+                    effects.push(Effect::Log(Box::new(Notice::AlarmRaised(alarm))));
+                }
+                Some(alarm)
             }
-            Ok(AlarmAction::Deactivate) => alarms.deactivate(backend, member, request.alarm),
+            Ok(AlarmAction::Deactivate) => {
+                let disarmed = alarms.deactivate(backend, member, request.alarm);
+                if let Some(alarm) = disarmed {
+                    effects.push(Effect::Log(Box::new(Notice::AlarmDisarmed(alarm))));
+                }
+                disarmed
+            }
             Ok(AlarmAction::Activate) | Err(_) => None,
         };
         effects.extend(changed.map(Effect::AlarmChanged));

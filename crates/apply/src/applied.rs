@@ -14,6 +14,8 @@ use proto::raw;
 use proto::version::Version;
 use types::{Index, LeaseId, Term};
 
+use crate::notice::Notice;
+
 /// The most bytes of key-values in a [`Response`]. One with more is a [`Response::Draft`].
 pub const RESPONSE_BYTES_MAX: usize = 32 << 10;
 
@@ -139,4 +141,6 @@ pub enum Effect {
     },
     /// A downgrade was enabled or cancelled.
     DowngradeChanged,
+    /// Log a change.
+    Log(Box<Notice>),
 }

@@ -6,6 +6,7 @@ use types::Index;
 
 use crate::applied::{Effect, Response};
 use crate::applier::Applier;
+use crate::notice::Notice;
 
 type Outcome = Result<Response, Error>;
 
@@ -29,7 +30,12 @@ impl Applier {
                 Response::Login(login)
             }));
         }
+
+        let old = self.auth.view().clone();
         let changed = self.auth_change(request, index)?;
+        if let Some(notice) = Notice::of_auth(request, &old, self.auth.view()) {
+            effects.push(Effect::Log(Box::new(notice)));
+        }
         Some(changed.map_err(Error::from).map(|effect| {
             effects.push(Effect::Auth(effect));
             Response::Empty

@@ -70,7 +70,7 @@ impl TokenService {
     pub async fn identify(&self, token: &str) -> Result<Identity, auth::Error> {
         let token = without_scheme(token);
         if let Some(jwt) = &self.jwt {
-            let identity = self.verify(jwt, token)?;
+            let identity = self.verify(jwt, token).inspect_err(|_| log_invalid_token())?;
             if identity.revision > self.state.view().auth.revision() {
                 // The token was issued by a member that has applied more. Without a quorum the
                 // request is checked against the local state, as in Go.
@@ -94,6 +94,7 @@ impl TokenService {
                 Lookup::WaitFor(_) => break,
             }
         }
+        log_invalid_token();
         Err(auth::Error::InvalidAuthToken)
     }
 
@@ -182,6 +183,11 @@ impl TokenService {
     pub fn token_prefix(&self) -> String {
         Simple::prefix(&mut *self.context.rng())
     }
+}
+
+/// The line has no fields, so that the limit on repeats applies whatever tokens a client sends.
+fn log_invalid_token() {
+    tracing::warn!("invalid auth token");
 }
 
 /// Strips the scheme that HTTP clients put before a token.

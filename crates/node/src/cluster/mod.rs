@@ -6,6 +6,7 @@ pub(crate) mod old_members;
 mod promote;
 mod publish;
 mod reconfigure;
+mod refusal_log;
 mod transfer;
 mod version;
 

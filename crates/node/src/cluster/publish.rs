@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use go_format::GoDuration;
-use proto::etcdserverpb::InternalRaftRequest;
+use proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
-use types::Index;
+use types::{Index, MemberId};
 
 use super::ClusterService;
 
@@ -48,5 +48,11 @@ impl ClusterService {
         "cluster-id" = %cluster, "publish-timeout" = %timeout,
         "published local member to cluster through raft");
         self.lifecycle.set_ready();
+
+        // Only a ready member logs that an alarm is raised.
+        for alarm in self.state.view().alarms.of_kind(AlarmType::None.into()) {
+            tracing::warn!(alarm = alarm.alarm().as_str_name(), from = %MemberId(alarm.member_id),
+                "alarm is still active");
+        }
     }
 }

@@ -7,6 +7,7 @@ use raft::confchange::ConfChangeEntry;
 use types::MemberId;
 
 use super::ClusterService;
+use super::refusal_log::log_refusal;
 use crate::pipeline::raft::RaftEvent;
 
 impl ClusterService {
@@ -100,6 +101,9 @@ impl ClusterService {
             Change::Promote(_) => reconfiguration::may_promote(cluster),
             Change::Update { .. } => Ok(()),
         };
+        if let Err(refusal) = checked {
+            log_refusal(self.context.member_id(), change, refusal);
+        }
         checked.map_err(|refusal| EtcdError::from(refusal).into())
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fitness::{Cause, Resignation};
+use go_format::GoDuration;
 use proto::error::{Error as EtcdError, Status};
 use proto::oxetcd::v1::event::Kind as EventKind;
 use types::MemberId;
@@ -34,8 +35,9 @@ impl ClusterService {
         }
         let from = self.context.member_id();
         tracing::info!("local-member-id" = %from, "transferee-member-id" = %to,
-            "leadership transfer starting");
-        let until = self.context.now() + HANDOVER_ELECTIONS * self.context.settings().election;
+            "current-leader-member-id" = %from, "leadership transfer starting");
+        let start = self.context.now();
+        let until = start + HANDOVER_ELECTIONS * self.context.settings().election;
         self.deadlines.lock().begin_handover(until);
         self.raft.start_transfer(to);
         let mut leadership = self.state.watch_leadership();
@@ -43,6 +45,8 @@ impl ClusterService {
         match self.context.timeout(timeout, moved).await {
             Ok(Ok(_)) => {
                 tracing::info!("local-member-id" = %from, "transferee-member-id" = %to,
+                    "old-leader-member-id" = %from, "new-leader-member-id" = %to,
+                    took = %GoDuration::from(self.context.now().since(start)),
                     "leadership transfer finished");
                 Ok(())
             }

@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 use types::{Index, MemberId, locked};
 
 use super::DiskGuard;
-use crate::pipeline::own_proposals::AlarmChange;
+use crate::pipeline::own_proposals::{AlarmChange, log_exceeded_quota};
 use crate::state::Standing;
 
 /// The free space that storing the alarm needs.
@@ -49,6 +49,7 @@ impl DiskGuard {
     pub async fn raise_no_space(&self) {
         self.shared.claim.index.store(NO_CLAIM, Relaxed);
         if !self.state.view().alarms.is_raised_by(self.context.member_id(), AlarmType::Nospace) {
+            log_exceeded_quota(&self.context);
             self.propose_alarm(AlarmAction::Activate).await;
         }
     }

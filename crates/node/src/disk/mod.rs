@@ -17,6 +17,7 @@ mod trim;
 
 pub(crate) use self::measure::MEASUREMENT_JOB;
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -111,6 +112,10 @@ impl DiskGuard {
             guard.measure_now();
         }
         guard
+    }
+
+    pub(crate) fn database_path(&self) -> PathBuf {
+        self.shared.paths.database()
     }
 
     /// Why the member is short of disk space, if it is.

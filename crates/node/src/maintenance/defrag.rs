@@ -43,7 +43,8 @@ impl MaintenanceService {
             let start = service.context.now();
             let size = service.sizes().reported();
             let in_flight = service.context.metrics().storage.defragmentation();
-            service.reported_defrag.send_replace(is_reported);
+            service.report_defrag(is_reported);
+            let logged_start = service.log_defrag_start();
             let done =
                 service.defrag_job.attempt(Box::pin(service.rewrite())).await.unwrap_or_else(
                     |panic| {
@@ -51,7 +52,7 @@ impl MaintenanceService {
                         Err(Status::new(Code::Internal, message))
                     },
                 );
-            service.reported_defrag.send_replace(false);
+            service.report_defrag(false);
             match &done {
                 Ok(()) => in_flight.done(service.context.now().since(start)),
                 Err(status) if service.state.view().read.committed().is_damaged() => {
@@ -66,6 +67,9 @@ impl MaintenanceService {
                 failed => failed,
             };
             service.disk.measure_after_defrag().await;
+            if done.is_ok() {
+                service.log_defrag_success(&logged_start);
+            }
             service.record_event(size, &done);
             drop(guard);
             // The caller may have left.

@@ -3,6 +3,7 @@
 mod auto_defrag;
 mod compactor;
 mod defrag;
+mod defrag_log;
 mod index_file;
 mod purge;
 

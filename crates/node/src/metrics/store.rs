@@ -118,12 +118,14 @@ impl Store {
         self.compaction_records.add(removed as u64);
     }
 
-    /// Records that the running compaction has finished.
-    pub(crate) fn compaction_finished(&self, now: Monotonic, unix_seconds: u64) {
-        if let Some(began) = self.began().take() {
-            self.compaction_total.observe(milliseconds(now.since(began)));
+    /// Records that the running compaction has finished, and returns its duration.
+    pub(crate) fn compaction_finished(&self, now: Monotonic, unix_seconds: u64) -> Duration {
+        let took = self.began().take().map(|began| now.since(began));
+        if let Some(took) = took {
+            self.compaction_total.observe(milliseconds(took));
         }
         self.compaction_last.set(unix_seconds as f64);
+        took.unwrap_or_default()
     }
 
     fn began(&self) -> std::sync::MutexGuard<'_, Option<Monotonic>> {

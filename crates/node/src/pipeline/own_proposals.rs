@@ -47,6 +47,16 @@ impl AlarmChange {
     }
 }
 
+/// Logs that the quota, and not the disk, is why this member raises NOSPACE.
+pub(crate) fn log_exceeded_quota(context: &Context) {
+    let quota = context.settings().quota.bytes();
+    tracing::warn!(
+        "quota-size-bytes" = quota,
+        "quota-size" = display::size(quota),
+        "message exceeded backend quota; raising alarm"
+    );
+}
+
 /// Begins the call for one of the member's own proposals, if it is a change that a client could
 /// request too.
 pub(crate) fn audit(context: &Context, request: &InternalRaftRequest) -> Option<Guard> {

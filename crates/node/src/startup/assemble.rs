@@ -6,7 +6,7 @@ use std::sync::Arc;
 use apply::View;
 use auth::TokenProvider;
 use proto::version::Version;
-use raft::{Config, RawNode, StorageWrites};
+use raft::{Config, RawNode, Storage as _, StorageWrites};
 use snap::Snapshots;
 use telemetry::Registry;
 use types::{ClusterId, Index, MemberId};
@@ -83,8 +83,7 @@ async fn assemble_once(
     let member_id = booted.member_id;
     let cluster_id = booted.cluster_id;
     let records_loss = check_not_lost(env, options, &booted)?;
-    tracing::info!("cluster-id" = %cluster_id, "local-member-id" = %member_id,
-        "applied-index" = booted.applied.get(), "starting member");
+    log_start(&booted);
 
     let raft = raft_core(options, env, &booted)?;
     let auth_index = auth_index(&booted.storage);
@@ -158,6 +157,21 @@ async fn boot(env: &Env, options: &Options, snapshots: &Snapshots) -> Result<Boo
         context.finish_takeover(booted, takeover)?;
         // The other members are removed now, so the second round is a plain restart.
         options.force_new_cluster = false;
+    }
+}
+
+/// Logs the start, and then Go's line that tells a first start from a restart.
+fn log_start(booted: &Booted) {
+    let Booted { cluster_id, member_id, .. } = booted;
+    tracing::info!("cluster-id" = %cluster_id, "local-member-id" = %member_id,
+        "applied-index" = booted.applied.get(), "starting member");
+
+    if booted.storage.last_index() == Index(0) {
+        tracing::info!("local-member-id" = %member_id, "cluster-id" = %cluster_id,
+            "starting local member");
+    } else {
+        tracing::info!("cluster-id" = %cluster_id, "local-member-id" = %member_id,
+            "commit-index" = booted.storage.initial_state().0.commit, "restarting local member");
     }
 }
 

@@ -76,6 +76,17 @@ pub fn log(config: &Config, disk: &dyn Disk) {
     warn_of_compaction_that_is_never_due(config.auto_compaction);
 }
 
+/// Logs `message` with the settings that identify the server.
+pub fn log_identity(config: &Config, message: &str) {
+    tracing::info!(
+        name = config.name,
+        "data-dir" = %config.data_dir.display(),
+        "advertise-peer-urls[]" = list(&config.advertise_peer_urls),
+        "advertise-client-urls[]" = list(&config.advertise_client_urls),
+        "{message}"
+    );
+}
+
 /// Both cases are usually a value that was meant for the other `--auto-compaction-mode`.
 fn warn_of_compaction_that_is_never_due(compaction: Option<AutoCompaction>) {
     match compaction {

@@ -269,8 +269,10 @@ async fn serve_when_ready(
         node.outages().set(Outage::NotReady, false);
         node.outages().wait_for(|_| !node.outages().has(Outage::Unconfirmed)).await;
 
-        // Before the line, because a probe that follows it must succeed.
+        // Before the lines, because a probe that follows them must succeed.
         let _ = ready.set(());
+        // Testcontainers for Node waits for this status.
+        tracing::info!(service = "", status = "SERVING", "grpc service status changed");
         tracing::info!("ready to serve client requests");
     };
     let serve = async {

@@ -18,6 +18,7 @@ use crate::handle::Status;
 use crate::proxy::{self, Role};
 use crate::start::instance::{ExitReason, Instance};
 use crate::start::runtimes::Runtimes;
+use crate::start::startup_log::log_identity;
 use crate::{Environment, Error, Handle, StartError};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
@@ -163,7 +164,11 @@ impl Supervisor {
                 // A member that has served was removed on purpose.
                 let removed =
                     instance.unready_member().filter(|_| matches!(reason, ExitReason::Removed));
-                let next = match (instance.stop_gracefully(&reason).await, removed) {
+                log_identity(&self.config, "closing etcd server");
+                let stopped = instance.stop_gracefully(&reason).await;
+                log_identity(&self.config, "closed etcd server");
+
+                let next = match (stopped, removed) {
                     (Err(error), _) => self.fail(error),
                     (Ok(()), Some(removed)) if may_restart(&self.config) => {
                         self.rejoin(removed).await

@@ -73,6 +73,7 @@ impl ApplyContext {
             ApplyAction::Install(snapshot) => {
                 tracing::info!(
                     "incoming-leader-snapshot-index" = snapshot.metadata.index,
+                    "incoming-leader-snapshot-term" = snapshot.metadata.term,
                     "applying snapshot"
                 );
                 self.context.metrics().install_started();
@@ -84,8 +85,9 @@ impl ApplyContext {
             }
             ApplyAction::CompactionFinished { revision } => {
                 let seconds = self.context.clock().wall().0 / 1_000_000_000;
-                self.context.metrics().store.compaction_finished(self.context.now(), seconds);
-                tracing::info!("compact-revision" = revision, "finished scheduled compaction");
+                let took =
+                    self.context.metrics().store.compaction_finished(self.context.now(), seconds);
+                self.log_compaction(revision, took);
                 self.state.set_compacted(revision);
             }
             ApplyAction::CommittedSnapshot(waiter, committed, data) => {

@@ -17,7 +17,7 @@ use super::ApplyContext;
 use super::events::ApplyEvent;
 use crate::peer_api::Database;
 use crate::pipeline::commit::save_snapshot_task;
-use crate::pipeline::own_proposals::AlarmChange;
+use crate::pipeline::own_proposals::{AlarmChange, log_exceeded_quota};
 use crate::pipeline::raft::RaftEvent;
 use crate::snapshot;
 
@@ -57,6 +57,7 @@ impl ApplyContext {
                 let now = self.context.now();
                 self.tokens.lock().assign(now, &login);
             }
+            Effect::Log(notice) => self.log_notice(index, &notice),
             Effect::NoSpace => self.raise_no_space(),
             Effect::ClusterVersion { from, to } => {
                 if to > proto::version::MIN_CLUSTER {
@@ -70,10 +71,7 @@ impl ApplyContext {
                      version is {to} now"
                     ));
                 }
-                let from = from.map_or_else(|| "unknown".to_owned(), |version| version.to_string());
-                tracing::info!("cluster-id" = %self.context.cluster_id(),
-                    "local-member-id" = %self.context.member_id(), %from, to = %to,
-                    "updated cluster version");
+                self.log_cluster_version(from, to);
                 self.peers.transport().set_advertised_version(self.state.advertised_version());
             }
             Effect::Compact(_) => unreachable!("the apply core runs compactions itself"),
@@ -106,22 +104,9 @@ impl ApplyContext {
     }
 
     fn members_changed(&self, change: &Change) {
-        let cluster_id = self.context.cluster_id();
-        let member_id = self.context.member_id();
-        let id = change.id();
-        match change {
-            Change::Add(member) => tracing::info!("cluster-id" = %cluster_id,
-                "local-member-id" = %member_id, "added-peer-id" = %id,
-            "added-peer-is-learner" = member.is_learner, "added member"),
-            Change::Promote(_) => tracing::info!("cluster-id" = %cluster_id,
-                "local-member-id" = %member_id, "promoted-member-id" = %id, "promote member"),
-            Change::Remove(_) => tracing::info!("cluster-id" = %cluster_id,
-                "local-member-id" = %member_id, "removed-remote-peer-id" = %id, "removed member"),
-            Change::Update { .. } => tracing::info!("cluster-id" = %cluster_id,
-                "local-member-id" = %member_id, "updated-remote-peer-id" = %id, "updated member"),
-        }
+        self.log_member_change(change);
         self.peers.follow(&self.state.view().cluster, change);
-        if matches!(change, Change::Remove(_)) && id == member_id {
+        if *change == Change::Remove(self.context.member_id()) {
             self.lifecycle.set_removed();
         }
     }
@@ -137,7 +122,11 @@ impl ApplyContext {
             self.state.set_compacted(revision);
         }
         tracing::info!("applySnapshot: opened snapshot backend");
-        tracing::info!("incoming-leader-snapshot-index" = view.index.get(), "applied snapshot");
+        tracing::info!(
+            "incoming-leader-snapshot-index" = view.index.get(),
+            "incoming-leader-snapshot-term" = view.term.get(),
+            "applied snapshot"
+        );
         if view.cluster.is_removed(self.context.member_id()) {
             self.lifecycle.set_removed();
         }
@@ -149,6 +138,7 @@ impl ApplyContext {
         self.context.disk_space().set_snapshot_bytes(data.len());
         let snapshot = Box::new(snapshot::of_committed(committed, data));
         tracing::info!(
+            "local-member-id" = %self.context.member_id(),
             "local-member-applied-index" = snapshot.metadata.index,
             "triggering snapshot"
         );
@@ -177,6 +167,7 @@ impl ApplyContext {
 
     /// Proposes a NOSPACE alarm for this member, without waiting for the result.
     fn raise_no_space(&self) {
+        log_exceeded_quota(&self.context);
         let change = AlarmChange::no_space(AlarmAction::Activate, self.context.member_id());
         change.propose_and_forget(&self.context, &self.queues);
     }

@@ -8,6 +8,7 @@ mod core;
 mod driver;
 mod effects;
 mod events;
+mod logging;
 
 pub(crate) use self::core::ApplyCore;
 pub(crate) use self::driver::{ApplyDriver, Step};

@@ -374,6 +374,8 @@ impl RaftDriver {
         if self.state.raft_status().is_leader && has_followers {
             self.context.metrics().late_heartbeat();
             tracing::warn!(
+                "heartbeat-interval" = %GoDuration::from(self.tick),
+                "expected-duration" = %GoDuration::from(2 * self.tick),
                 "exceeded-duration" = %GoDuration::from(late),
                 "leader failed to send out heartbeat on time; took too long, leader is overloaded \
                  likely from slow disk"

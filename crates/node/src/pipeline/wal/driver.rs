@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Monotonic;
+use go_format::GoDuration;
 use jobs::{Job, JobSpec};
 use types::{Index, locked};
 use wal::ReadJob;
@@ -15,6 +16,9 @@ use crate::pipeline::apply::ApplyEvent;
 use crate::pipeline::raft::RaftEvent;
 use crate::pipeline::{Intervals, Lifecycle, Owners, Queues};
 use crate::state::Context;
+
+/// A longer sync is logged (etcd's `warnSyncDuration`).
+const SLOW_SYNC: Duration = Duration::from_secs(1);
 
 /// Connects the WAL writer to the queues.
 pub(crate) struct WalDriver {
@@ -82,6 +86,10 @@ impl WalDriver {
         let metrics = &self.context.metrics().storage;
         metrics.wal_written(&round.syncs, round.bytes, round.write);
         round.saved.iter().for_each(|saved| metrics.saved(saved));
+        for took in round.syncs.iter().filter(|took| **took > SLOW_SYNC) {
+            tracing::warn!(took = %GoDuration::from(*took),
+                "expected-duration" = %GoDuration::from(SLOW_SYNC), "slow fdatasync");
+        }
         if !round.syncs.is_empty() {
             let now = self.context.now();
             let election = self.context.settings().election;
