@@ -8,6 +8,7 @@ mod counters;
 mod doctor;
 mod inspect;
 mod live_top;
+mod log_lines;
 mod memory;
 mod messages;
 mod procedures;
