@@ -2,6 +2,7 @@
 
 use crate::Error;
 use crate::config::Flags;
+use crate::flag::Flag;
 use crate::notice::Notice;
 use crate::refusal::explain;
 use display::redact_setting;
@@ -37,6 +38,9 @@ pub fn apply(
             continue;
         }
         let shown = redact_setting(flag.name, value);
+        // Go 3.5's default, which is left in generated files. Only the flag refuses it, as in 3.7.
+        let is_old_default = flag.name == Flag::v2_deprecation.name && value == "not-yet";
+        let value = if is_old_default { "write-only" } else { value };
         match flags.set(flag, value) {
             Ok(()) => notices.push(Notice::VariableUsed { name: name.clone(), value: shown }),
             Err(error) => {

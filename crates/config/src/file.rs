@@ -170,12 +170,10 @@ impl Reader<'_> {
             if KEY_PATHS.iter().any(|(key_path, _)| key_path.starts_with(&inner)) {
                 match &node.value {
                     Value::Map(entries) => self.section(&inner, entries)?,
-                    Value::Null if path == "peer-transport-security" => {
-                        let message = format!("invalid {path}");
-                        let expected = format!("the section's keys below line {line}");
-                        return Err(invalid(explain(message, "", &expected)));
+                    Value::Null => {
+                        let warning = format!("the section {path} on line {line} is empty");
+                        self.notices.push(Notice::Warning(warning));
                     }
-                    Value::Null => {}
                     _ => return Err(wrong_shape(&format!("indented {MAP_FORM}"))),
                 }
             } else if let Some(flag) = find(&path) {

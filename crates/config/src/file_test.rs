@@ -122,7 +122,30 @@ fn section_keys_map_to_their_flags() {
     let discovery = "discovery-config: {token: a, client: {endpoints: [b]}}\n";
     let Some(crate::Discovery::V3(v3)) = started(discovery).0.discovery else { panic!("no v3") };
     assert_eq!((v3.token, v3.endpoints), ("a".to_owned(), vec!["b".to_owned()]));
-    assert!(refused("peer-transport-security:\n").starts_with("invalid peer-transport-security;"));
+}
+
+#[test]
+fn empty_section_is_accepted_with_a_warning() {
+    for section in ["client-transport-security", "peer-transport-security"] {
+        let (_, notices) = started(&format!("{section}:\n  # cert-file: a\n"));
+        let warning = format!("the section {section} on line 1 is empty");
+        assert!(notices.contains(&Notice::Warning(warning)), "{notices:?}");
+    }
+}
+
+#[test]
+fn current_key_overrides_a_key_that_go_ignores() {
+    let warning = "--ca-file is an old name, and has no effect beside --trusted-ca-file";
+    for keys in [
+        "ca-file: a, trusted-ca-file: a",
+        "ca-file: b, trusted-ca-file: a",
+        "trusted-ca-file: a, ca-file: b",
+        "trusted-ca-file: a, ca-file: ''",
+    ] {
+        let (config, notices) = started(&format!("client-transport-security: {{{keys}}}"));
+        assert_eq!(config.client_tls.options.trusted_ca_file, Some("a".into()), "{keys}");
+        assert!(notices.contains(&Notice::Warning(warning.to_owned())), "{notices:?}");
+    }
 }
 
 #[test]

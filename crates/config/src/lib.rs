@@ -18,6 +18,7 @@ mod discovery;
 mod encoding;
 mod environment;
 mod file;
+mod file_values;
 mod flag;
 mod gates;
 mod help;
@@ -44,6 +45,8 @@ pub use config::{
 pub use discovery::{Discovery, Password, V3Discovery, redact_url};
 pub use display::redact_arguments;
 pub use encoding::check_encoding;
+#[doc(hidden)]
+pub use file_values::file_values;
 pub use gates::{FeatureGates, Gate};
 pub use help::{ETCD_VERSION, GO_VERSION, version_text};
 pub use join::Join;

@@ -227,19 +227,26 @@ fn configure(
     Ok(config)
 }
 
-/// Warns of deprecated aliases, and refuses one that is set together with its flag.
+/// Warns of deprecated aliases.
+///
+/// Go 3.5 reads only the `experimental-` name of a setting, and Go 3.7 only the current one, so
+/// different values are refused. Neither reads the other aliases, so there the current name counts.
 fn check_aliases(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
     for flag in flags.set_flags() {
         let Status::Alias(of) = flag.status else {
             continue;
         };
         let old = flag.name;
-        if flags.given.contains(of) {
+        if flags.overridden.contains(old) && old.starts_with("experimental-") {
             return Err(Error::Invalid(format!(
                 "cannot set --{old} and --{of} at the same time, please use --{of} only"
             )));
         }
-        notices.push(Notice::Warning(format!("--{old} is an old name, please use --{of} instead")));
+        let warning = match flags.given.contains(of) {
+            true => format!("--{old} is an old name, and has no effect beside --{of}"),
+            false => format!("--{old} is an old name, please use --{of} instead"),
+        };
+        notices.push(Notice::Warning(warning));
     }
     Ok(())
 }
@@ -250,7 +257,7 @@ fn feature_gates(flags: &Flags, notices: &mut Vec<Notice>) -> Result<FeatureGate
     gates.apply(pairs);
     for (old, &(gate, value)) in &flags.legacy_gates {
         let name = gate.name();
-        if pairs.iter().any(|(other, _)| other == name) {
+        if pairs.iter().any(|(other, _)| other == name) && gates.is_on(gate) != value {
             let gate_form = format!("feature-gates={name}={}", gates.is_on(gate));
             return Err(Error::Invalid(format!(
                 "cannot specify both flags: --{old}={value} and --{gate_form} at the same time, \

@@ -37,6 +37,31 @@ fn go_message(refusal: &str) -> String {
 }
 
 #[test]
+fn leftover_variables_change_nothing_and_get_a_warning() {
+    let current = [
+        ("ETCD_COMPACTION_BATCH_LIMIT", "7"),
+        ("ETCD_FEATURE_GATES", "InitialCorruptCheck=true"),
+        ("ETCD_LOG_OUTPUTS", "stderr"),
+        ("ETCD_PEER_TRUSTED_CA_FILE", "a"),
+    ];
+    let warnings =
+        |notices: &[Notice]| notices.iter().filter(|it| matches!(it, Notice::Warning(_))).count();
+    let (expected, usual_notices) = started(&[], &current);
+
+    for leftover in [
+        ("ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT", "7"),
+        ("ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK", "true"),
+        ("ETCD_LOG_OUTPUT", "default"),
+        ("ETCD_PEER_CA_FILE", "a"),
+        ("ETCD_V2_DEPRECATION", "not-yet"),
+    ] {
+        let (config, notices) = started(&[], &[&current[..], &[leftover]].concat());
+        assert_eq!(config, expected, "{leftover:?}");
+        assert_eq!(warnings(&notices), warnings(&usual_notices) + 1, "{leftover:?}");
+    }
+}
+
+#[test]
 fn writes_wait_for_their_age_only_by_default() {
     let age = |flag| config(&[flag]).batching.commit_age.as_secs();
     assert_eq!(age("--backend-batch-interval=0"), 5);

@@ -1,6 +1,6 @@
 //! Parses arguments like Go's `flag.FlagSet` with `ContinueOnError`.
 
-use super::{Flag, FlagType, Kind, Status};
+use super::{Flag, FlagType, Kind, Status, legacy};
 use crate::config::{FIELD_FLAGS, Flags};
 use crate::refusal::explain;
 use display::redact_setting;
@@ -109,6 +109,16 @@ impl Flags {
     fn store(&mut self, flag: &Flag, text: &str) -> Result<(), String> {
         if let Status::Gate(gate) = flag.status {
             self.legacy_gates.insert(flag.name, (gate, bool::parse(text)?));
+        } else if let Some(alias) = self.alias_in_use_with(flag) {
+            let mut updated = self.clone();
+            (flag.store)(&mut updated, text)?;
+            let differs = !(flag.is_equal)(&updated, self);
+            if flag.name != alias {
+                *self = updated;
+            }
+            if differs {
+                self.overridden.insert(alias);
+            }
         } else if flag.kind != Kind::Urls || !text.is_empty() {
             let earlier =
                 (self.is_set(flag) && !self.replaced.contains(flag.name)).then(|| self.clone());
@@ -119,6 +129,15 @@ impl Flags {
         }
         self.given.insert(flag.name);
         Ok(())
+    }
+
+    /// The name of the alias, if `flag` is already set under its other name.
+    fn alias_in_use_with(&self, flag: &Flag) -> Option<&'static str> {
+        if let Status::Alias(of) = flag.status {
+            return self.given.contains(of).then_some(flag.name);
+        }
+        let alias = legacy::FLAGS.iter().find(|it| it.status == Status::Alias(flag.name))?;
+        self.is_set(alias).then_some(alias.name)
     }
 
     /// Whether an argument, a variable or a key set the flag under this name.
