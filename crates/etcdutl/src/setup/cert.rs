@@ -6,15 +6,18 @@ use cli::{Arguments, Flag, Spec, flags, write_out};
 use env::{RealRng, Rng as _};
 use offline::error::{Result, failure};
 
-use super::folders::{Folders, PASSWORD, word};
+use super::files::Edit;
+use super::folders::{Folders, PASSWORD, Role, word};
 use super::init::SERVER_NAMES;
 use super::member::{Member, check_name, parse_server_names};
-use super::{files, list, revocation, rotation, shared_settings, upgrade};
+use super::{endpoints, files, list, revocation, rotation, shared_settings, upgrade};
 use crate::flags::path_of;
 
 const DIR: Flag<Bytes> = Flag::new("dir", "the directory that init wrote").default(".");
 const DAYS: Flag<u64> =
     Flag::new("days", "validity of these and later certificates in days; unchanged by default");
+const LEARNER: Flag<bool> =
+    Flag::new("learner", "the member stays a learner, and is left out of all lists of endpoints");
 const WITH_PASSWORD: Flag<bool> = Flag::new(
     "with-password",
     "the user logs in with a generated password, as JSON clients such as Patroni must",
@@ -33,7 +36,7 @@ pub fn spec() -> Spec {
             },
             Spec {
                 examples: &["etcdutl cert member d=10.0.0.4 --dir=pki"],
-                flags: flags![SERVER_NAMES],
+                flags: flags![LEARNER, SERVER_NAMES],
                 ..command(
                     "member",
                     "<name>=<host>[:<port>]",
@@ -98,7 +101,11 @@ fn add_member(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
     let member = Member::parse(&arguments.argument(0), &folders.inventory.members)?;
     let names = parse_server_names(&arguments.get(SERVER_NAMES))?;
     let dir = folders.dir.join(&member.name);
-    let former_endpoints = folders.inventory.endpoints();
+    let former_voters = folders.endpoints();
+    let former_members = folders.inventory.endpoints();
+    let is_learner = arguments.get(LEARNER);
+    let role = if is_learner { Role::Learner { voters: &former_voters } } else { Role::Voter };
+
     let mut notes = String::new();
     files::fill_new(&dir, || {
         let shared =
@@ -106,13 +113,25 @@ fn add_member(folders: &mut Folders, arguments: &Arguments) -> Result<String> {
         notes = shared.notes;
         folders.inventory.members.push(member.clone());
         folders.inventory.own_server_names.insert(member.name.clone(), names);
-        folders.create_member(&member, "", &shared.text)?;
+        folders.create_member(&member, role, &shared.text)?;
         folders.save()
     })?;
-    // A list that the operator has edited stays.
-    folders.update_endpoints(|list| {
-        (list == former_endpoints).then(|| folders.inventory.endpoints())
-    })?;
+
+    if !is_learner {
+        let current = folders.endpoints();
+        let [url, _] = member.urls();
+        let edits = endpoints::update(folders, &|urls| {
+            let list = urls.join(",");
+            if urls.contains(&url.as_str()) {
+                return Some(list);
+            }
+            // A list that the operator has edited stays.
+            (list == former_voters || list == former_members).then(|| current.clone())
+        })?;
+        notes += &edits.describe(Edit::Done, &format!("Added {url} to the endpoints in:"))?;
+        let heading = format!("These files have a list of their own. If it needs {url}, add it:");
+        notes += &edits.describe(Edit::Refused, &heading)?;
+    }
     Ok(format!(
         "{notes}Copy {} to any path on {}, and start the member there. It joins by itself:\n\n{}",
         word(&dir)?,

@@ -1,4 +1,8 @@
 //! A member's `etcd.yaml` as text. A YAML library would lose the operator's comments and spellings.
+//!
+//! Invariant: an edit is returned only if the server's parser reads exactly the intended change.
+
+use config::file_values;
 
 pub const NAME: &str = "etcd.yaml";
 
@@ -22,7 +26,7 @@ auto-compaction-mode: periodic
 auto-compaction-retention: 1h
 ";
 
-pub const CRL_SETTING: &str = "crl-file: tls/revoked.crl";
+pub const CRL_FILE: &str = "tls/revoked.crl";
 pub const OLD_JWT_OPTION: &str = "priv-key=jwt.key";
 pub const JWT_OPTIONS: &str = "priv-key=tls/jwt.key,trusted-keys=tls/jwt.pub";
 
@@ -72,15 +76,45 @@ pub fn settings(file: &str) -> Option<Vec<Setting>> {
     (!settings.is_empty()).then_some(settings)
 }
 
-/// Adds the revocation list and the trusted JWT keys to the file of an earlier release.
-pub fn upgrade(file: &str) -> String {
+/// Sets the value of `join`. `None` unless the present value is written on one line.
+pub fn set_join(file: &str, list: &str) -> Option<String> {
+    let mut expected = file_values(file)?;
+    let old = expected.insert("join".to_owned(), list.to_owned())?;
+    // The same text may be in a comment or another setting.
+    file.match_indices(&old).find_map(|(start, _)| {
+        let mut edited = file.to_owned();
+        edited.replace_range(start..start + old.len(), list);
+        (file_values(&edited)? == expected).then_some(edited)
+    })
+}
+
+/// Adds the revocation list and the trusted JWT keys to the file of an earlier release. `None` if
+/// its layout does not allow exactly that change.
+pub fn upgrade(file: &str) -> Option<String> {
+    let mut expected = file_values(file)?;
+    for section in ["client-transport-security", "peer-transport-security"] {
+        if expected.contains_key(&format!("{section}.trusted-ca-file")) {
+            expected.entry(format!("{section}.crl-file")).or_insert_with(|| CRL_FILE.to_owned());
+        }
+    }
+    if let Some(options) = expected.get_mut("auth-token") {
+        let upgrade = |option: &str| {
+            if option.trim() == OLD_JWT_OPTION {
+                option.replace(OLD_JWT_OPTION, JWT_OPTIONS)
+            } else {
+                option.to_owned()
+            }
+        };
+        *options = Vec::from_iter(options.split(',').map(upgrade)).join(",");
+    }
+
     let has_list = file.lines().any(|line| line.trim_start().starts_with("crl-file:"));
     let mut upgraded = String::new();
     for line in file.split_inclusive('\n') {
         if !has_list && line.trim_start().starts_with("trusted-ca-file:") {
-            upgraded += &format!("{}{CRL_SETTING}\n", indentation(line));
+            upgraded += &format!("{}crl-file: {CRL_FILE}\n", indentation(line));
         }
         upgraded += &line.replace(OLD_JWT_OPTION, JWT_OPTIONS);
     }
-    upgraded
+    (file_values(&upgraded)? == expected).then_some(upgraded)
 }

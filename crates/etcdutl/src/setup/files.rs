@@ -1,5 +1,6 @@
 //! Writes files and folders that only their owner can read.
 
+use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -38,14 +39,38 @@ pub fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
     File::open(dir).and_then(|dir| dir.sync_all()).context("sync", dir)
 }
 
-/// Replaces the text of a file by the result of `change`. The operator may have moved the file away.
-pub fn edit(dir: &Path, name: &str, change: impl FnOnce(&str) -> String) -> Result<()> {
-    if !dir.join(name).exists() {
-        return Ok(());
+/// The outcome of [`edit`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Edit {
+    /// The file needs no change, or the operator has moved it away.
+    Unneeded,
+    Done,
+    /// The file is unchanged, and the operator must edit it.
+    Refused,
+}
+
+/// Replaces the text of a file by the result of `change`, which returns `None` to refuse.
+/// A symbolic link stays, and its target is changed.
+pub fn edit(path: &Path, change: impl FnOnce(&str) -> Option<String>) -> Result<Edit> {
+    if !path.exists() {
+        return Ok(Edit::Unneeded);
     }
-    let old = read(&dir.join(name))?;
-    let new = change(&old);
-    if new == old { Ok(()) } else { write(dir, &[(name.to_owned(), new)]) }
+    let path = fs::canonicalize(path).context("resolve", path)?;
+    let Ok(old) = String::from_utf8(fs::read(&path).context("read", &path)?) else {
+        return Ok(Edit::Refused);
+    };
+    let Some(new) = change(&old) else {
+        return Ok(Edit::Refused);
+    };
+    if new == old {
+        return Ok(Edit::Unneeded);
+    }
+
+    let Some((dir, name)) = path.parent().zip(path.file_name().and_then(OsStr::to_str)) else {
+        return Ok(Edit::Refused);
+    };
+    write(dir, &[(name.to_owned(), new)])?;
+    Ok(Edit::Done)
 }
 
 /// Runs `fill` on a missing or empty directory, and removes the result if it fails.

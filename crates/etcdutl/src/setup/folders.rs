@@ -21,6 +21,20 @@ pub struct Folders {
     pub inventory: Inventory,
 }
 
+/// How a member enters the cluster.
+#[derive(Clone, Copy)]
+pub enum Role<'a> {
+    /// `bootstrap` has the `initial-cluster` settings.
+    Initial {
+        bootstrap: &'a str,
+    },
+    Voter,
+    /// `voters` has their client URLs, separated by commas.
+    Learner {
+        voters: &'a str,
+    },
+}
+
 /// A path as one word of a printed command.
 pub fn word(path: &Path) -> Result<String> {
     checked_word(path.to_str().ok_or_else(|| failure(format!("{path:?} is not UTF-8")))?)
@@ -138,10 +152,19 @@ impl Folders {
         self.inventory.users.iter().try_for_each(|name| self.update_user(name, issues))
     }
 
-    /// Writes the whole folder of a member. `bootstrap` has the settings of an initial member,
-    /// and `shared` those of all members.
-    pub fn create_member(&self, member: &Member, bootstrap: &str, shared: &str) -> Result<()> {
+    /// Writes the whole folder of a member. `shared` has the settings of all members.
+    pub fn create_member(&self, member: &Member, role: Role<'_>, shared: &str) -> Result<()> {
         let [client, peer] = member.urls();
+        let voters = self.endpoints();
+        let (client, join, own_settings) = match role {
+            Role::Initial { bootstrap } => (client.as_str(), voters.as_str(), bootstrap),
+            Role::Voter => (client.as_str(), voters.as_str(), ""),
+            // Clients that read the member list must not find the learner.
+            Role::Learner { voters } => {
+                let first = voters.split(',').next().unwrap_or(voters);
+                (first, voters, "join-as-learner: true\n")
+            }
+        };
         let [listen_client, listen_peer] = member.listen_urls();
         let mut config = format!(
             "name: \"{}\"\n\
@@ -152,15 +175,14 @@ impl Folders {
              advertise-client-urls: {client}\n\
              listen-peer-urls: {listen_peer}\n\
              initial-advertise-peer-urls: {peer}\n\n\
-             {bootstrap}",
+             {own_settings}",
             member.name
         );
         // A sole member has no other member to join through.
         if self.inventory.members.len() > 1 {
             config += &format!(
-                "join: {}\njoin-cacert: tls/client-ca.crt\njoin-cert: tls/join.crt\n\
-                 join-key: tls/join.key\n",
-                self.inventory.endpoints()
+                "join: {join}\njoin-cacert: tls/client-ca.crt\njoin-cert: tls/join.crt\n\
+                 join-key: tls/join.key\n"
             );
         }
         self.update_member(member, true)?;
@@ -191,41 +213,34 @@ export ETCDCTL_KEY="$etcd_tls/client.key"
 {login}
 unset etcd_env etcd_tls
 "#,
-            self.inventory.endpoints()
+            self.endpoints()
         );
         files::write(dir, &[(name, text)])
     }
 
-    /// Passes each list of endpoints in the `.env` files and the members' `join` settings to
-    /// `replacement`, which returns `None` to keep the list.
-    pub fn update_endpoints(&self, replacement: impl Fn(&str) -> Option<String>) -> Result<()> {
-        let update = |file: &str, prefix: &str| -> String {
-            let update_line = |line: &str| {
-                let value = line.strip_prefix(prefix).and_then(|it| it.split_whitespace().next());
-                let list = value.map(|value| value.trim_matches(['\'', '"']));
-                match list.zip(list.and_then(&replacement)) {
-                    Some((old, new)) => line.replacen(old, &new, 1),
-                    None => line.to_owned(),
-                }
-            };
-            file.split_inclusive('\n').map(update_line).collect()
-        };
+    pub fn config_path(&self, member: &Member) -> PathBuf {
+        self.dir.join(&member.name).join(config_file::NAME)
+    }
 
-        for user in &self.inventory.users {
-            let dir = if user == "root" { self.dir.clone() } else { self.user_dir(user) };
-            let name = format!("{user}.env");
-            files::edit(&dir, &name, |file| update(file, "export ETCDCTL_ENDPOINTS="))?;
-        }
-        for member in &self.inventory.members {
-            let dir = self.dir.join(&member.name);
-            files::edit(&dir, config_file::NAME, |file| update(file, "join:"))?;
-        }
-        Ok(())
+    /// The client URLs of the members that are not permanent learners, separated by commas.
+    pub fn endpoints(&self) -> String {
+        let voters = self.inventory.members.iter().filter(|member| !self.is_learner(member));
+        let urls = Vec::from_iter(voters.map(Member::urls).map(|[client, _]| client));
+        // A learner that has taken over may still have its old settings here.
+        if urls.is_empty() { self.inventory.endpoints() } else { urls.join(",") }
+    }
+
+    /// The configuration file decides, since the operator edits it to promote the learner.
+    fn is_learner(&self, member: &Member) -> bool {
+        let file = files::read(&self.config_path(member)).unwrap_or_default();
+        let values = config::file_values(&file).unwrap_or_default();
+        let value = values.get("join-as-learner").map(|value| value.to_ascii_lowercase());
+        matches!(value.as_deref(), Some("true" | "yes" | "on"))
     }
 
     /// The indented command that starts a member.
     pub fn start_command(&self, member: &Member) -> Result<String> {
-        let config = word(&self.dir.join(&member.name).join(config_file::NAME))?;
+        let config = word(&self.config_path(member))?;
         Ok(format!("  etcd --config-file={config}\n"))
     }
 }

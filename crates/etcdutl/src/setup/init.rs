@@ -6,7 +6,7 @@ use cli::{Arguments, Flag, Spec, flags, write_out};
 use offline::error::Result;
 
 use super::authority::Authority;
-use super::folders::{CA_DIR, Folders, word};
+use super::folders::{CA_DIR, Folders, Role, word};
 use super::inventory::{Inventory, Side, Step};
 use super::member::{Member, parse_server_names};
 use super::{config_file, files};
@@ -87,7 +87,11 @@ fn create(folders: &mut Folders) -> Result<()> {
         peer.newest.id
     );
     for member in members {
-        folders.create_member(member, &bootstrap, config_file::DEFAULTS)?;
+        folders.create_member(
+            member,
+            Role::Initial { bootstrap: &bootstrap },
+            config_file::DEFAULTS,
+        )?;
     }
     folders.update_users(true)?;
     folders.create_env(&folders.dir, "root", "users/root/tls")?;

@@ -9,6 +9,7 @@
 mod authority;
 pub mod cert;
 mod config_file;
+mod endpoints;
 mod files;
 mod folders;
 pub mod init;

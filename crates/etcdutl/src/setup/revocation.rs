@@ -5,10 +5,11 @@
 use cli::failure::Failure;
 use offline::error::{Result, failure};
 
+use super::files::Edit;
 use super::folders::{Folders, word};
 use super::inventory::{Inventory, Step};
 use super::ledger::{MEMBERS, USERS};
-use super::{rotation, upgrade};
+use super::{endpoints, rotation, upgrade};
 
 /// Runs the command, and returns the instructions.
 pub fn run(folders: &mut Folders, given: &str) -> Result<String> {
@@ -80,35 +81,42 @@ fn remove_user(folders: &mut Folders, name: &str) -> Result<String> {
 }
 
 fn remove_member(folders: &mut Folders, name: &str) -> Result<String> {
+    let mut refusals = String::new();
     let inventory = &mut folders.inventory;
     if let Some(position) = inventory.members.iter().position(|member| member.name == name) {
         let member = inventory.members.remove(position);
         inventory.own_server_names.remove(name);
         inventory.token_keys.expose(inventory.step >= Step::Members);
         let [url, _] = member.urls();
-        let current = inventory.endpoints();
-        folders.update_endpoints(|list| replace_endpoint(list, &url, &current))?;
+        let current = folders.endpoints();
+        let edits =
+            endpoints::update(folders, &|urls| Some(replace_endpoint(urls, &url, &current)))?;
+        let heading =
+            format!("\nThese files are unchanged because of their form. Remove {url} by hand:");
+        refusals = edits.describe(Edit::Refused, &heading)?;
     }
     Ok(format!(
         "If {name} is still a member, run etcdctl member remove first. You can then delete {}.\n\
-         Take {name} out of the clients' endpoints. The .env files no longer list it:\n\n  . {}\n",
+         Take {name} out of the clients' endpoints. The .env files no longer list it:\n\n  . {}\n\
+         {refusals}",
         word(&folders.dir.join(name))?,
         word(&folders.dir.join("root.env"))?
     ))
 }
 
 /// Replaces `revoked` with the `current` endpoints that the list lacks. Other URLs, such as a load
-/// balancer's, stay. Returns `None` if the list does not have `revoked`.
-fn replace_endpoint(list: &str, revoked: &str, current: &str) -> Option<String> {
-    let mut urls: Vec<&str> = list.split(',').collect();
-    if !urls.contains(&revoked) {
-        return None;
-    }
-    urls.retain(|url| *url != revoked);
-    for url in current.split(',') {
-        if !urls.contains(&url) {
-            urls.push(url);
+/// balancer's, stay. So does a list that does not have `revoked`.
+fn replace_endpoint(list: &[&str], revoked: &str, current: &str) -> String {
+    let mut urls = list.to_vec();
+    // `etcdctl` also accepts an endpoint without its scheme.
+    let is_same = |listed: &str, url: &str| listed == url || url == format!("https://{listed}");
+    urls.retain(|listed| !is_same(listed, revoked));
+    if urls.len() < list.len() {
+        for url in current.split(',') {
+            if !urls.iter().any(|listed| is_same(listed, url)) {
+                urls.push(url);
+            }
         }
     }
-    Some(urls.join(","))
+    urls.join(",")
 }

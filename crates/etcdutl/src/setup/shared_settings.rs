@@ -102,7 +102,7 @@ fn read_all<'a>(
     let mut all = Vec::new();
     for member in others {
         let path = dir.join(&member.name).join(config_file::NAME);
-        let file = files::read(&path).map(|file| config_file::upgrade(&file));
+        let file = files::read(&path).map(|file| config_file::upgrade(&file).unwrap_or(file));
         let Some(settings) = file.ok().and_then(|file| config_file::settings(&file)) else {
             *notes += &format!(
                 "The settings of {} are not carried over, because {} cannot be read as `key: value` lines.\n",

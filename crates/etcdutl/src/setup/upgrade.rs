@@ -3,9 +3,9 @@
 
 use offline::error::{Result, failure};
 
-use super::config_file::{self, CRL_SETTING, JWT_OPTIONS, OLD_JWT_OPTION};
-use super::files;
-use super::folders::Folders;
+use super::config_file::{self, CRL_FILE, JWT_OPTIONS, OLD_JWT_OPTION};
+use super::files::{self, Edit};
+use super::folders::{Folders, word};
 use super::token_keys::JWT_KEY;
 
 /// Runs the command, and returns the instructions.
@@ -38,12 +38,19 @@ pub fn apply(folders: &mut Folders) -> Result<String> {
     // From the second list on, each printed check makes sure that all members read the list.
     folders.inventory.ledger.sign_next_list(&folders.inventory.client.newest, &ca_dir)?;
     folders.update_members(false)?;
-    dirs.iter().try_for_each(|dir| files::edit(dir, config_file::NAME, config_file::upgrade))?;
+    let mut refusals = String::new();
+    for path in dirs.iter().map(|dir| dir.join(config_file::NAME)) {
+        if files::edit(&path, config_file::upgrade)? == Edit::Refused {
+            let path = word(&path)?;
+            refusals += &format!("The exception is {path}: make these changes there by hand.\n");
+        }
+    }
     folders.inventory.is_upgraded = true;
     Ok(format!(
         "An earlier release wrote these folders, so the members need one restart. Each etcd.yaml now has\n\
-         - `{CRL_SETTING}` in both transport-security sections, and\n\
+         - `crl-file: {CRL_FILE}` in both transport-security sections, and\n\
          - `{JWT_OPTIONS}` in place of `{OLD_JWT_OPTION}`.\n\
+         {refusals}\
          Copy the tls folder and the etcd.yaml of each member over those in use, or make the same\n\
          changes there. Restart one member at a time, with this release.\n"
     ))

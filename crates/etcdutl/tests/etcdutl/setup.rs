@@ -161,6 +161,78 @@ fn revocation_keeps_a_load_balancer_in_an_endpoint_list() {
     }
 }
 
+#[test]
+fn revocation_edits_a_hand_written_list_exactly_or_names_its_file() {
+    let expand = |form: &str| {
+        let form = form.replace("<a>", "https://h:2379");
+        form.replace("<b>", "https://i:2379").replace("<set>", "export ETCDCTL_ENDPOINTS=")
+    };
+    for (file, form, expected) in [
+        ("b/etcd.yaml", "join: <a>, <b> # all\r\n", Some("join: <b> # all\r\n")),
+        ("b/etcd.yaml", "\u{feff}\"join\" :\n  '<a>/ ,<b>'", Some("\u{feff}\"join\" :\n  '<b>'")),
+        ("b/etcd.yaml", "cors: <a>\njoin: <a>\n", Some("cors: <a>\njoin: <b>\n")),
+        ("b/etcd.yaml", "join:\n- <b>\n- https://lb\n", Some("join:\n- <b>\n- https://lb\n")),
+        ("b/etcd.yaml", "join:\n- <a>\n- <b>\n", None),
+        ("b/etcd.yaml", "join: <a>,\n  <b>\n", None),
+        ("b/etcd.yaml", "join: &all <a>,<b>\ncors: *all\n", None),
+        ("b/etcd.yaml", "join: <a>,<b>\n\tname: [", None),
+        ("root.env", "<set>\"<a>, <b>\" # all\n", Some("<set>\"<b>\" # all\n")),
+        ("root.env", "<set>h:2379,i:2379", Some("<set>i:2379")),
+        ("root.env", "<set>\"<a>,$MORE\"\n", None),
+        ("root.env", "<set><a>,\\\n<b>\n", None),
+    ] {
+        let folder = Folder::new("hand-written").unwrap();
+        let dir = folder.path();
+        succeeded(init(dir, "a=h,b=i"));
+        fs::write(dir.join(file), expand(form)).unwrap();
+
+        let printed = succeeded(cert(dir, "revoke a")).out();
+        assert_eq!(fs::read_to_string(dir.join(file)).unwrap(), expand(expected.unwrap_or(form)));
+        let is_named = printed.lines().any(|line| line.starts_with("- ") && line.contains(file));
+        assert_eq!(is_named, expected.is_none(), "{form:?}: {printed}");
+    }
+}
+
+#[test]
+fn upgrade_names_a_file_that_it_cannot_edit_exactly() {
+    let folder = Folder::new("upgrade").unwrap();
+    let dir = folder.path();
+    let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    succeeded(init(dir, "a=h,b=i"));
+    let inventory = read("ca/cluster.json").replace("upgraded\": true", "upgraded\": false");
+    fs::write(dir.join("ca/cluster.json"), inventory).unwrap();
+    let flow_style = "peer-transport-security: {\n  trusted-ca-file: ca\n  }\n";
+    fs::write(dir.join("a/etcd.yaml"), flow_style).unwrap();
+    fs::write(dir.join("b/etcd.yaml"), "peer-transport-security:\n  trusted-ca-file: ca").unwrap();
+
+    let printed = succeeded(cert(dir, "upgrade")).out();
+    assert_eq!(read("a/etcd.yaml"), flow_style);
+    assert!(read("b/etcd.yaml").contains("\n  crl-file: tls/revoked.crl\n"));
+    assert!(printed.contains("a/etcd.yaml") && !printed.contains("b/etcd.yaml"), "{printed}");
+}
+
+#[test]
+fn learner_stays_out_of_the_endpoints_and_edited_files_are_named() {
+    let folder = Folder::new("learner").unwrap();
+    let dir = folder.path();
+    let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
+    succeeded(init(dir, "a=h,b=i"));
+
+    succeeded(cert(dir, "member s=far --learner"));
+    assert!(read("s/etcd.yaml").contains("\njoin-as-learner: true\n"));
+    assert!(read("s/etcd.yaml").contains("\nadvertise-client-urls: https://h:2379\n"));
+
+    succeeded(cert(dir, "user app"));
+    let printed = succeeded(cert(dir, "member c=j")).out();
+    assert!(!read("c/etcd.yaml").contains("learner"));
+    succeeded(cert(dir, "revoke b"));
+    for file in ["root.env", "users/app/app.env", "a/etcd.yaml", "s/etcd.yaml"] {
+        assert!(printed.contains(file), "{printed}");
+        assert!(read(file).contains("https://h:2379,https://j:2379"), "{file}");
+        assert!(!read(file).contains("far:2379"), "{file}");
+    }
+}
+
 /// Whether OpenSSL accepts a certificate from the client CA, with these further checks.
 fn passes(dir: &Path, checks: &[&str], certificate: &str) -> bool {
     let (ca, certificate) = (dir.join("ca/client-1.crt"), dir.join(certificate));
