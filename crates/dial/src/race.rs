@@ -24,7 +24,8 @@ pub async fn connect(host: &str, port: u16) -> io::Result<Stream> {
 /// Connects to the first address that accepts. Those in the family of `source` are dialed from it.
 ///
 /// # Errors
-/// The last failure, once all addresses have failed.
+/// Once all addresses have failed: a refusal if there was one, and otherwise the last failure. Only
+/// a refusal shows that the host is up and the server is not.
 pub async fn race(addresses: Vec<SocketAddr>, source: Option<IpAddr>) -> io::Result<Stream> {
     Stream::new(first_connection(addresses, source).await?)
 }
@@ -49,6 +50,7 @@ async fn first_connection(
         };
         match attempt.map(|attempt| attempt.map_err(io::Error::other).flatten()) {
             Some(Ok(stream)) => return Ok(stream),
+            Some(Err(_)) if failure.kind() == io::ErrorKind::ConnectionRefused => {}
             Some(Err(error)) => failure = error,
             None => return Err(failure),
         }
@@ -101,6 +103,22 @@ mod tests {
         );
         let zoned = resolve("::1", 1).await.unwrap();
         assert_eq!(zoned, ["[::1]:1".parse().unwrap()]);
+    }
+
+    #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs the loopback's broadcast address")]
+    async fn address_without_a_route_does_not_hide_a_refusal() {
+        let reserved = harness::Port::take().unwrap();
+        let closed = SocketAddr::from(([127, 0, 0, 1], reserved.number()));
+        let unroutable = SocketAddr::from(([127, 255, 255, 255], reserved.number()));
+        for (addresses, expected) in [
+            ([unroutable, unroutable], io::ErrorKind::NetworkUnreachable),
+            ([unroutable, closed], io::ErrorKind::ConnectionRefused),
+            ([closed, unroutable], io::ErrorKind::ConnectionRefused),
+        ] {
+            let error = first_connection(addresses.to_vec(), None).await.unwrap_err();
+            assert_eq!(error.kind(), expected, "{addresses:?}");
+        }
     }
 
     #[test]
