@@ -41,6 +41,8 @@ pub(super) struct Bridge<M> {
     has_started: bool,
     /// The request's method is HEAD.
     omits_body: bool,
+    /// The client waits for `100 Continue` before it sends the body.
+    expects_continue: bool,
     meaning: PhantomData<fn() -> M>,
 }
 
@@ -64,12 +66,16 @@ impl<M: Meaning> Bridge<M> {
         };
         let state = State::Waiting(response);
         let omits_body = head.method() == b"HEAD";
+        let expect = head.fields().find(|field| field.name == b"expect");
+        let expects_continue =
+            !is_bodiless && expect.is_some_and(|it| it.value.eq_ignore_ascii_case(b"100-continue"));
         Self {
             request_body,
             consumed: 0,
             state,
             has_started: false,
             omits_body,
+            expects_continue,
             meaning: PhantomData,
         }
     }
@@ -84,6 +90,12 @@ impl<M: Meaning + Send + 'static> Exchange for Bridge<M> {
 
     fn poll(&mut self, connection: &mut Connection<M>, stream: Stream, context: &mut Context<'_>) {
         self.has_started = true;
+        // Sent first, because a streaming response starts before its handler reads the body.
+        if std::mem::take(&mut self.expects_continue) {
+            let mut head = Vec::new();
+            block::status(&mut head, StatusCode::CONTINUE.as_u16());
+            connection.send_headers(stream, &head, false);
+        }
         if let State::Waiting(response) = &mut self.state
             && let Poll::Ready(response) = response.as_mut().poll(context)
         {

@@ -127,6 +127,24 @@ async fn bodies_larger_than_the_windows_pass_in_both_directions() {
 }
 
 #[tokio::test]
+async fn client_that_expects_100_continue_gets_it_before_it_sends_the_body() {
+    with_fixture(async |fixture| {
+        let request = Request::post("http://host/echo").header("expect", "100-Continue");
+        let mut client = fixture.client.clone().ready().await.unwrap();
+        let (mut response, mut stream) =
+            client.send_request(request.body(()).unwrap(), false).unwrap();
+
+        let interim = std::future::poll_fn(|context| response.poll_informational(context)).await;
+        assert_eq!(interim.unwrap().unwrap().status(), 100);
+
+        stream.send_data("body".into(), true).unwrap();
+        let echoed = response.await.unwrap().into_body().data().await;
+        assert_eq!(echoed.unwrap().unwrap(), "body");
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn response_to_head_has_a_length_and_no_body() {
     with_fixture(async |fixture| {
         let response = fixture.send(Method::HEAD, "/large", Bytes::new()).await.0.await.unwrap();
