@@ -13,7 +13,7 @@ pub struct Queue(Spool);
 
 impl Default for Queue {
     fn default() -> Self {
-        Self(spool::with_memory_fallback())
+        Self(spool::new())
     }
 }
 

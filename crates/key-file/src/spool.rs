@@ -1,4 +1,4 @@
-//! Temporary storage that starts in memory, so that small inputs need no writable directory.
+//! Temporary storage that starts in memory, and moves to a file when it grows.
 
 use cli::failure::{ERROR, Failure};
 use std::io::{self, BufWriter, Read, Write as _};
@@ -9,16 +9,10 @@ const MEMORY_BYTES_MAX: usize = 4 << 20;
 
 pub type Spool = BufWriter<SpooledTempFile>;
 
+/// An empty spool. It stays in memory if no temporary file can be created.
 pub fn new() -> Spool {
-    BufWriter::new(SpooledTempFile::new(MEMORY_BYTES_MAX))
-}
-
-/// As [`new`], but stays in memory if no temporary file can be created.
-pub fn with_memory_fallback() -> Spool {
-    match tempfile::tempfile() {
-        Ok(_) => new(),
-        Err(_) => BufWriter::new(SpooledTempFile::new(usize::MAX)),
-    }
+    let memory_bytes = if tempfile::tempfile().is_ok() { MEMORY_BYTES_MAX } else { usize::MAX };
+    BufWriter::new(SpooledTempFile::new(memory_bytes))
 }
 
 /// Writes the length, and then the bytes.

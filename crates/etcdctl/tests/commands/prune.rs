@@ -142,3 +142,18 @@ fn large_revert_needs_no_temporary_directory(etcd: Etcd) {
     revert.env("TMPDIR", path(&member, "missing"));
     assert!(ok(run(revert)).contains("\nCreated 5, "));
 }
+
+#[test]
+fn large_import_and_export_need_no_temporary_directory() {
+    let member = Member::start(Etcd::Oxetcd);
+    let without_directory = |line| {
+        let mut command = member.command(&program("etcdctl"), line);
+        command.env("TMPDIR", path(&member, "missing"));
+        command
+    };
+
+    let value = "x".repeat(1_000_000);
+    ok(piped(without_directory("import a/ - --yes"), &export("a/", "key", 5, &value)));
+    assert_eq!(count(&member, "a/"), 5);
+    assert!(ok(run(without_directory("export a/"))).len() > 5 * value.len());
+}
