@@ -13,6 +13,7 @@ mod diff;
 mod json;
 mod parse;
 mod quantity;
+mod secret_file;
 mod secrets;
 mod shell;
 mod text;
@@ -21,6 +22,7 @@ pub use diff::{Change, Diff, DiffLine, diff};
 pub use json::indented_json;
 pub use parse::{parse_duration, parse_size};
 pub use quantity::{count, duration, human_size, size};
+pub use secret_file::hidden_character;
 pub use secrets::{REDACTED, has_age_key, redact_arguments, redact_setting, redact_text};
 pub use shell::shell_word;
 pub use text::{

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use der::{AnyRef, Decode, Tag, TagNumber, Tagged};
+use display::hidden_character;
 use env::{Disk, OpenMode};
 
 use crate::SpecError;
@@ -30,6 +31,9 @@ pub(super) fn load(options: &Options, disk: &dyn Disk) -> Result<Key, SpecError>
         }
         if !method.is_hmac() {
             warn_of_unused(path, &contents, 1);
+        } else if let Some(found) = str::from_utf8(&contents).ok().and_then(hidden_character) {
+            tracing::warn!(path = %path.display(), found,
+                "hidden characters in the file are part of the JWT secret");
         }
         Ok(key)
     };

@@ -9,7 +9,7 @@ use proto::etcdserverpb::{
     AuthUserGrantRoleRequest,
 };
 
-use super::auth_root;
+use super::{auth_password_file, auth_root};
 use crate::context::Context;
 
 const CREATE_ROOT: Flag<bool> = Flag::new(
@@ -77,9 +77,10 @@ async fn run_enable(context: &Context) -> Result<(), Failure> {
             let message = "--create-root and --root-password-file cannot be combined";
             return Err(Failure::arguments(message));
         }
-        let password = auth_root::read_password(&context.arguments.get(ROOT_PASSWORD_FILE))?;
+        let password =
+            auth_password_file::read_password(&context.arguments.get(ROOT_PASSWORD_FILE))?;
         let client = context.client().await?;
-        return auth_root::enable_with_password(context, &client, &password).await;
+        return auth_password_file::enable(context, &client, &password).await;
     }
 
     let client = context.client().await?;

@@ -1,4 +1,4 @@
-//! `auth enable --create-root` and `--root-password-file`, which first add the user root.
+//! `auth enable --create-root`, and the steps that it shares with `--root-password-file`.
 //!
 //! Invariant: each step accepts the result of an earlier run, so both can be repeated after any
 //! failure.
@@ -9,74 +9,13 @@ use client::messages::inspect::listener::Kind;
 use client::{Client, Error, Safety, Security, Tls};
 use go_format::quote;
 use proto::error::Error as EtcdError;
-use proto::etcdserverpb::AuthenticateRequest;
 
 use crate::context::Context;
 
 /// The name of both the user and the role.
-const ROOT: &str = "root";
+pub const ROOT: &str = "root";
 
-const RUN_AGAIN: &str = "Authentication may still be off. Run the command again.";
-
-/// Reads the password in a file, without the line break that may end it.
-///
-/// # Errors
-/// If the file cannot be read, is not UTF-8, or has no password.
-pub fn read_password(path: &str) -> Result<String, Failure> {
-    let refuse =
-        |cause: &str| Failure::arguments(format!("--root-password-file {}: {cause}", quote(path)));
-    let text = std::fs::read_to_string(path).map_err(|error| refuse(&error.to_string()))?;
-    match text.trim_end_matches(['\r', '\n']) {
-        "" => Err(refuse("the file has no password")),
-        password => Ok(password.to_owned()),
-    }
-}
-
-/// Succeeds once authentication is on and root has `password`. An existing root keeps its password.
-///
-/// # Errors
-/// If root has another password, or a request fails.
-pub async fn enable_with_password(
-    context: &Context,
-    client: &Client,
-    password: &str,
-) -> Result<(), Failure> {
-    ensure_login(context, client, password).await.map_err(|error| match error.known() {
-        Some(EtcdError::AuthFailed) => {
-            let message = "authentication is on, but root has another password than the one in \
-                           --root-password-file";
-            let hint = "Correct the file, or change the password with `etcdctl user passwd root \
-                        --user=root`.";
-            Failure::new(ERROR, message).with_hint(Some(hint))
-        }
-        _ => {
-            let hint = is_worth_repeating(&error).then_some(RUN_AGAIN);
-            Failure::from(error).with_hint(hint)
-        }
-    })
-}
-
-async fn ensure_login(context: &Context, client: &Client, password: &str) -> Result<(), Error> {
-    let login = AuthenticateRequest { name: ROOT.into(), password: password.into() };
-    match context.timed(client.send(Safety::Read, &login)).await {
-        Err(error) if error.known() == Some(EtcdError::AuthNotEnabled) => {}
-        result => return result.map(drop),
-    }
-
-    let steps = async {
-        add_root(context, client, password).await?;
-        grant_and_enable(context, client).await
-    };
-    if let Err(error) = steps.await {
-        // These show that a concurrent run has enabled authentication.
-        if !matches!(error.known(), Some(EtcdError::UserEmpty | EtcdError::PermissionDenied)) {
-            return Err(error);
-        }
-    }
-
-    // Members check a password only while authentication is on.
-    context.timed(client.send(Safety::Read, &login)).await.map(drop)
-}
+pub const RUN_AGAIN: &str = "Authentication may still be off. Run the command again.";
 
 /// Enables authentication for a caller that a certificate identifies. A new root gets a random
 /// password. A failure reveals it, since only the last request proves that the caller has access.
@@ -166,7 +105,7 @@ fn refusal(reason: &str) -> Failure {
 }
 
 /// Adds the user root. Returns false if it exists already.
-async fn add_root(context: &Context, client: &Client, password: &str) -> Result<bool, Error> {
+pub async fn add_root(context: &Context, client: &Client, password: &str) -> Result<bool, Error> {
     match context.timed(client.user_add(ROOT, password)).await {
         Ok(_) => Ok(true),
         Err(error) if error.known() == Some(EtcdError::UserAlreadyExist) => Ok(false),
@@ -175,7 +114,7 @@ async fn add_root(context: &Context, client: &Client, password: &str) -> Result<
 }
 
 /// Enables authentication. If root lacks its role, adds and grants that first.
-async fn grant_and_enable(context: &Context, client: &Client) -> Result<(), Error> {
+pub async fn grant_and_enable(context: &Context, client: &Client) -> Result<(), Error> {
     match context.timed(client.auth_enable()).await {
         Err(error) if error.known() == Some(EtcdError::RootRoleNotExist) => {}
         result => return result.map(drop),
@@ -191,7 +130,7 @@ async fn grant_and_enable(context: &Context, client: &Client) -> Result<(), Erro
 
 /// Whether the connection or the member failed. The code `Unknown` does not count, because members
 /// also refuse a login with it, if root has no password.
-fn is_worth_repeating(error: &Error) -> bool {
+pub fn is_worth_repeating(error: &Error) -> bool {
     let is_unknown =
         matches!(error, Error::Status(status) if status.code() == tonic::Code::Unknown);
     error.is_temporary() && !is_unknown

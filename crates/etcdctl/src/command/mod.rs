@@ -2,6 +2,7 @@
 
 mod alarm;
 mod auth;
+mod auth_password_file;
 mod auth_root;
 mod backup;
 mod batch;

@@ -71,6 +71,7 @@ pub fn prompt_new(user: &str) -> Result<String, Failure> {
     if prompt_password(&prompt).map_err(failed)? != first {
         return Err(Failure::arguments("given passwords are different"));
     }
+    warn_of_hidden_character(&first);
     Ok(first)
 }
 
@@ -81,7 +82,20 @@ pub fn prompt_new(user: &str) -> Result<String, Failure> {
 pub fn read_word() -> Result<String, Failure> {
     let failed = |error| Failure::arguments(format_args!("failed to read the password: {error}"));
     let line = read_line(stdio::stdin()).map_err(failed)?;
-    Ok(line.split_whitespace().next().unwrap_or_default().to_owned())
+    let mut words = line.split_whitespace();
+    let password = words.next().unwrap_or_default();
+    if words.next().is_some() {
+        errln!("Warning: only the first word of the line is used as the password.");
+    }
+    warn_of_hidden_character(password);
+    Ok(password.to_owned())
+}
+
+/// Warns if a new password differs from the text that an editor shows.
+pub fn warn_of_hidden_character(password: &str) {
+    if let Some(found) = display::hidden_character(password) {
+        errln!("Warning: the password includes {found}, which every login must also include.");
+    }
 }
 
 /// The process's controlling terminal.

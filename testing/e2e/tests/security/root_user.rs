@@ -87,8 +87,60 @@ fn enabling_with_a_password_file_can_be_repeated_and_keeps_the_password() {
     fails(&shell, &format!("{WITH_FILE}=wrong"), "root has another password");
 
     shell.ok("etcdctl auth disable --user=root:hunter2");
-    fails(&shell, &format!("{WITH_FILE}=wrong"), "authentication is on, but root has another");
-    shell.ok("etcdctl put key value --user=root:hunter2");
+    fails(&shell, &format!("{WITH_FILE}=wrong"), "stays off, because root has another");
+    assert_eq!(shell.run("etcdctl user list").out(), "root\n");
+    shell.ok(&format!("{WITH_FILE}=right"));
+    assert_eq!(shell.run("etcdctl user list --user=root:hunter2").out(), "root\n");
+}
+
+#[test]
+fn root_without_a_password_causes_no_lockout() {
+    let (mut shell, _ports) = set_up();
+    shell.ok("cd pki; etcdutl cert user alice");
+    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let _member = start(&shell, "");
+    shell.ok("etcdctl user add root --no-password");
+
+    fails(&shell, &format!("{WITH_FILE}=right"), "stays off, because root was added without");
+    assert_eq!(shell.run("etcdctl user list").out(), "root\n");
+
+    // After an interrupted run, a later one names the way in, but must not open the cluster.
+    let user = "etcdctl-auth-enable";
+    shell.ok(&format!("etcdctl user add {user}:hunter2; etcdctl user grant-role {user} root"));
+    shell.ok("etcdctl auth enable");
+    fails(&shell, &format!("{WITH_FILE}=right"), user);
+    fails(&shell, "etcdctl put key value", "permission denied");
+
+    shell.ok(&format!("etcdctl auth disable --user={user}:hunter2; etcdctl user delete root"));
+    shell.ok(&format!("{WITH_FILE}=right"));
+    assert_eq!(shell.run("etcdctl user list --user=root:hunter2").out(), "root\n");
+}
+
+#[test]
+fn hidden_characters_in_a_file_of_secrets_are_reported_and_kept() {
+    let (shell, ports) = set_up();
+    shell.ok(r"printf '\357\273\277hunter2\r\n' >pki/a/secret");
+    shell.ok("echo 'auth-token: jwt,sign-method=HS256,priv-key=secret' >>pki/a/etcd.yaml");
+    let member = start(&shell, "");
+    shell.wait_for("cat background.log", |log| log.contains("are part of the JWT secret"));
+
+    let add_user = "etcdctl user add alice --interactive=false <pki/a/secret";
+    for line in [add_user, &format!("{WITH_FILE}=pki/a/secret")] {
+        let warning = shell.run(line).err();
+        assert!(warning.contains("a byte order mark") && !warning.contains("hunter2"), "{warning}");
+    }
+    shell.ok("etcdctl put key value --user=root:\u{feff}hunter2");
+    drop(member);
+
+    let absent = Port::take().unwrap();
+    let [client, peer, join] =
+        [&ports[0], &ports[1], &absent].map(|port| format!("http://127.0.0.1:{}", port.number()));
+    let _joiner = shell.spawn(&format!(
+        "exec etcd --name=b --listen-client-urls={client} --advertise-client-urls={client} \
+         --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} --join={join} \
+         --join-user=root --join-password-file=pki/a/secret"
+    ));
+    shell.wait_for("cat background.log", |log| log.contains("are part of the password"));
 }
 
 #[test]

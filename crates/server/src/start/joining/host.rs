@@ -1,7 +1,7 @@
 //! The joiner's connections to client URLs: gRPC, with the `--join-*` credentials.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use client::messages::{MemberAddResponse, MemberListResponse, StatusResponse};
@@ -23,6 +23,8 @@ pub struct GrpcHost {
     pub probe_timeout: Duration,
     request_timeout: Duration,
     credentials: Mutex<(Option<Tls>, Option<User>)>,
+    /// The password is read again for each attempt.
+    hidden_character_warning: Once,
 }
 
 impl GrpcHost {
@@ -33,6 +35,7 @@ impl GrpcHost {
             probe_timeout: client::DIAL_TIMEOUT.max(Duration::from_secs(1) + config.election),
             request_timeout: config.request_timeout(),
             credentials: Mutex::default(),
+            hidden_character_warning: Once::new(),
         }
     }
 
@@ -42,6 +45,12 @@ impl GrpcHost {
         let mut text = vec![0; len];
         file.read_exact_at(&mut text, 0)?;
         let text = String::from_utf8(text).map_err(std::io::Error::other)?;
+        if let Some(found) = display::hidden_character(&text) {
+            self.hidden_character_warning.call_once(|| {
+                tracing::warn!(path = %path.display(), found,
+                    "hidden characters in --join-password-file are part of the password");
+            });
+        }
         Ok(text.trim_end_matches(['\r', '\n']).to_owned())
     }
 }
