@@ -100,3 +100,51 @@ tests:
         exp_samples:
           - {labels: '{alertname="EtcdSlowPeer",severity="warning",instance="default"}', value: 1}
           - {labels: '{alertname="EtcdSlowPeer",severity="warning",instance="go"}', value: 1}
+  - name: separate clusters
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'etcd_server_is_leader{job="etcd",instance="a",pod="a"}', values: 1x15}
+      - {series: 'etcd_server_is_leader{job="etcd",instance="b",pod="b"}', values: 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdSeparateClusters",severity="critical"}', value: 1}
+  - name: separate backup stores
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'oxetcd_backup_is_uploader{job="etcd",instance="a",pod="a"}', values: 1x15}
+      - {series: 'oxetcd_backup_is_uploader{job="etcd",instance="b",pod="b"}', values: 1x15}
+      - {series: 'oxetcd_backup_stale{job="etcd",instance="a",pod="a"}', values: 0x15}
+      - {series: 'oxetcd_backup_stale{job="etcd",instance="b",pod="b"}', values: 0x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdBackupNotShared",severity="warning"}', value: 1}
+  - name: a label tells two clusters apart
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'etcd_server_is_leader{job="etcd",instance="a",team="a"}', values: 1x15}
+      - {series: 'etcd_server_is_leader{job="etcd",instance="b",team="b"}', values: 1x15}
+      - {series: 'oxetcd_backup_is_uploader{job="etcd",instance="a",team="a"}', values: 1x15}
+      - {series: 'oxetcd_backup_is_uploader{job="etcd",instance="b",team="b"}', values: 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
+  - name: the former uploader cannot reach the store
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'oxetcd_backup_is_uploader{job="etcd",instance="a",pod="a"}', values: 1x15}
+      - {series: 'oxetcd_backup_is_uploader{job="etcd",instance="b",pod="b"}', values: 1x15}
+      - {series: 'oxetcd_backup_stale{job="etcd",instance="a",pod="a"}', values: 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdBackupStale",severity="warning",instance="a"}', value: 1}

@@ -39,6 +39,14 @@ groups:
         annotations:
           summary: "The member has no leader."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdnoleader"
+      # `without` lists the labels that differ between members. Any other label tells clusters apart.
+      - alert: EtcdSeparateClusters
+        expr: sum without (instance, pod) (etcd_server_is_leader{job="etcd"}) > 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "Several members are leaders, so they form separate clusters."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdseparateclusters"
       - alert: EtcdAlarm
         expr: etcd_debugging_server_alarms{job="etcd"} == 1
         labels: {severity: critical}
@@ -132,6 +140,14 @@ groups:
         annotations:
           summary: "The backup's newest point or full snapshot is overdue."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdbackupstale"
+      # A member that cannot reach the store does not learn that another has taken over the uploads.
+      - alert: EtcdBackupNotShared
+        expr: sum without (instance, pod) (oxetcd_backup_is_uploader{job="etcd"} unless oxetcd_backup_stale{job="etcd"} == 1) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Several members upload the backup, so they do not share one store."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdbackupnotshared"
       - alert: EtcdCertificateExpiring
         expr: >-
           oxetcd_tls_certificate_expiry_timestamp_seconds{job="etcd"} - time() < 30 * 86400

@@ -34,6 +34,14 @@ spec:
 {{- $uid := printf "oxetcd-%s" (sha256sum $job | trunc 16) }}
 {{- $_ := set $dashboard "uid" $uid }}
 {{- $_ = set $dashboard "title" (printf "oxetcd %s" $job) }}
+{{- /* As in EtcdMemberMissing. The replicas count only while this release's job is selected. */}}
+{{- range $dashboard.panels }}
+{{- if eq .title "Members down" }}
+{{- $target := first .targets }}
+{{- $missing := printf `%d - sum(up{job="$job",job=%q})` (int $.Values.replicas) $job }}
+{{- $_ := set $target "expr" (printf "(%s) > (%s) or %s" $missing $target.expr $target.expr) }}
+{{- end }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
