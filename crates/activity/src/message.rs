@@ -8,6 +8,7 @@ use bytes::Bytes;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, TxnRequest};
+use proto::oxetcd::v1::{ActivityDetailsRequest, ActivityRequest};
 use proto::{access, raw, v3electionpb, v3lockpb, varint};
 
 /// What a unary call waits for.
@@ -58,6 +59,12 @@ pub(crate) fn of_request(request: &dyn Any) -> (Kind, Option<&Bytes>) {
     } else {
         (Kind::Other, None)
     }
+}
+
+/// Whether the request reads the activity itself, as `etcdctl top` does every second.
+#[inline(always)]
+pub(crate) fn reads_activity(request: &dyn Any) -> bool {
+    request.is::<ActivityRequest>() || request.is::<ActivityDetailsRequest>()
 }
 
 fn operations(txn: &TxnRequest) -> impl Iterator<Item = &Request> {

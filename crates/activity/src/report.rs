@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proto::oxetcd::v1::{ActivityResponse, ActivityRow};
+use proto::oxetcd::v1::{ActivityDetailsResponse, ActivityResponse, ActivityRow};
 
 use crate::counts::{self, Counts};
 use crate::prefix;
 use crate::sketch::{Sketch, Tally};
-use crate::tables::Tables;
+use crate::tables::{Tables, host_of};
 
 /// A prefix is listed apart from its parent if it has at least one in this many parts of the
 /// parent's weight.
@@ -21,6 +21,7 @@ type Rows = BTreeMap<Vec<u8>, Tally>;
 pub(crate) struct Report {
     total: Counts,
     clients: Rows,
+    hosts: Rows,
     users: Rows,
     prefixes: Rows,
 }
@@ -29,17 +30,27 @@ impl Report {
     pub(crate) fn add(&mut self, tables: &Tables) {
         counts::add(&mut self.total, &tables.total);
         add_rows(&mut self.clients, &tables.clients);
+        add_rows(&mut self.hosts, &tables.hosts);
         add_rows(&mut self.users, &tables.users);
         tables.prefixes.iter().for_each(|sketch| add_rows(&mut self.prefixes, sketch));
     }
 
-    pub(crate) fn finish(self, limit: usize) -> ActivityResponse {
+    pub(crate) fn finish(mut self, limit: usize) -> ActivityDetailsResponse {
         let tree = Tree::new(&self.prefixes);
         let mut prefixes = Rows::new();
         for (prefix, tally) in &self.prefixes {
             prefixes.entry(tree.listed(prefix).to_vec()).or_default().add(tally.usage());
         }
-        ActivityResponse {
+        for (client, tally) in &self.clients {
+            self.hosts.entry(host_of(client).to_vec()).or_default().add(tally.usage());
+        }
+
+        let mut details = ActivityDetailsResponse::default();
+        details.hosts = ranked(&self.hosts, limit, |name, main| ActivityRow {
+            client: String::from_utf8_lossy(name).into_owned(),
+            ..row(b"", tree.listed(main))
+        });
+        details.activity = Some(ActivityResponse {
             total: Some(self.total),
             clients: ranked(&self.clients, limit, |name, main| row(name, tree.listed(main))),
             users: ranked(&self.users, limit, |name, main| ActivityRow {
@@ -48,7 +59,8 @@ impl Report {
             }),
             prefixes: ranked(&prefixes, limit, |name, main| row(main, name)),
             ..ActivityResponse::default()
-        }
+        });
+        details
     }
 }
 

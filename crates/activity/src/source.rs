@@ -41,6 +41,8 @@ struct Identity {
 /// A unary call in progress.
 pub struct Call {
     kind: Kind,
+    /// Such a call is counted only if it fails.
+    reads_activity: bool,
     key: Option<Bytes>,
     received_bytes: usize,
     start: Monotonic,
@@ -119,7 +121,8 @@ impl Source {
         let (kind, key) = message::of_request(request);
         let key = key.cloned();
         let start = self.now();
-        Call { kind, key, received_bytes: bytes, start, sending: None, index: 0 }
+        let reads_activity = message::reads_activity(request);
+        Call { kind, reads_activity, key, received_bytes: bytes, start, sending: None, index: 0 }
     }
 
     /// Records that the rest of a call's time is spent sending its response.
@@ -145,11 +148,14 @@ impl Source {
             latency_nanos: nanos * timed,
             latency_max_nanos: nanos * timed,
         };
-        self.count(now, call.key.as_deref(), &counts);
+        if !call.reads_activity || sent_bytes.is_none() {
+            self.count(now, call.key.as_deref(), &counts);
+        }
         Duration::from_nanos(nanos)
     }
 
-    /// Where a call that has just finished after `took` spent that time.
+    /// Where a call that has just finished after `took` spent that time. On a follower, this is an
+    /// estimate for a write that failed or is not a put, delete or transaction.
     #[must_use]
     pub fn waits(&self, call: &Call, took: Duration) -> RequestWaits {
         let end = call.start + took;

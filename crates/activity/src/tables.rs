@@ -3,6 +3,7 @@
 //! Each level of prefixes has a sketch. A request is counted only under its longest prefix, and an
 //! evicted row moves to its parent. So traffic that is spread over countless prefixes still adds up
 //! under their common ancestor, and no request is in two rows.
+//! Likewise, an evicted client moves to its host.
 
 use crate::counts::{self, Counts};
 use crate::prefix;
@@ -22,6 +23,8 @@ pub(crate) struct Tables {
     pub(crate) second: u64,
     pub(crate) total: Counts,
     pub(crate) clients: Sketch,
+    /// Only the traffic that was evicted from `clients`.
+    pub(crate) hosts: Sketch,
     pub(crate) users: Sketch,
     pub(crate) prefixes: [Sketch; prefix::LEVELS],
 }
@@ -38,13 +41,21 @@ impl Tables {
             let of_prefix = Usage { partner: sender.client, ..usage };
             add_prefix(&mut self.prefixes[..=level], usage.partner, of_prefix);
         }
-        self.clients.add(sender.client, usage, |_, _| ());
+        self.add_client(sender.client, usage);
         self.users.add(sender.user, usage, |_, _| ());
+    }
+
+    #[inline]
+    fn add_client(&mut self, client: Name<'_>, usage: Usage<'_>) {
+        self.clients.add(client, usage, |evicted, usage| {
+            self.hosts.add(Name::new(host_of(evicted)), usage, |_, _| ());
+        });
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {
         counts::add(&mut self.total, &other.total);
-        other.clients.rows().for_each(|(name, usage)| self.clients.add(name, usage, |_, _| ()));
+        other.clients.rows().for_each(|(name, usage)| self.add_client(name, usage));
+        other.hosts.rows().for_each(|(name, usage)| self.hosts.add(name, usage, |_, _| ()));
         other.users.rows().for_each(|(name, usage)| self.users.add(name, usage, |_, _| ()));
         for (level, sketch) in other.prefixes.iter().enumerate() {
             let levels = &mut self.prefixes[..=level];
@@ -56,9 +67,15 @@ impl Tables {
     pub(crate) fn reset(&mut self, second: u64) {
         self.second = second;
         self.total = Counts::default();
-        let sketches = [&mut self.clients, &mut self.users].into_iter().chain(&mut self.prefixes);
-        sketches.for_each(Sketch::clear);
+        let sketches = [&mut self.clients, &mut self.hosts, &mut self.users];
+        sketches.into_iter().chain(&mut self.prefixes).for_each(Sketch::clear);
     }
+}
+
+/// The address in the name of a client's row, without its port.
+pub(crate) fn host_of(client: &[u8]) -> &[u8] {
+    let address = &client[..memchr::memchr(b' ', client).unwrap_or(client.len())];
+    &address[..memchr::memrchr(b':', address).unwrap_or(address.len())]
 }
 
 /// Adds traffic to the last of `levels`.

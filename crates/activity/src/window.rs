@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use env::{Clock, Monotonic};
-use proto::oxetcd::v1::{ActivityResponse, SlowRequest};
+use proto::oxetcd::v1::{ActivityDetailsResponse, SlowRequest};
 use types::locked;
 
 use crate::counts::{self, Counts, Totals};
@@ -87,7 +87,7 @@ impl Activity {
     /// The traffic in the window and the slow requests, with at most [`row_limit`] rows of each
     /// list. The header and the watchers are left to the caller.
     #[must_use]
-    pub fn report(&self, limit: u32) -> ActivityResponse {
+    pub fn report(&self, limit: u32) -> ActivityDetailsResponse {
         for shard in &self.shards {
             let mut shard = locked(shard);
             let second = shard.tables.second;
@@ -104,11 +104,11 @@ impl Activity {
                 report.add(tables);
             }
         }
-        ActivityResponse {
-            window_nanos: now.0.saturating_sub(self.started.0.max(first * SECOND_NANOS)),
-            slow_requests: locked(&self.slow).iter().take(limit).cloned().collect(),
-            ..report.finish(limit)
-        }
+        let mut details = report.finish(limit);
+        let activity = details.activity.get_or_insert_default();
+        activity.window_nanos = now.0.saturating_sub(self.started.0.max(first * SECOND_NANOS));
+        activity.slow_requests = locked(&self.slow).iter().take(limit).cloned().collect();
+        details
     }
 
     /// Counts a request for which there was no room, under its client's address.

@@ -7,7 +7,7 @@ use activity::{Activity, Source, StreamMeter};
 use env::{Clock, Monotonic, WallTime};
 use prost::Message;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest, request_op};
-use proto::oxetcd::v1::ActivityRow;
+use proto::oxetcd::v1::{ActivityDetailsRequest, ActivityRequest, ActivityRow};
 use proto::{mvccpb, raw, v3lockpb};
 
 #[derive(Default)]
@@ -73,14 +73,14 @@ fn heavy_client_is_named_with_its_prefix_across_threads_and_seconds() {
         });
         member.advance_millis(1000);
     }
-    let report = member.activity.report(0);
+    let report = member.activity.report(0).activity.unwrap();
     assert_eq!(summary(&report.clients[0]), "127.0.0.1:1|batch job|/app/jobs/|2000");
     assert_eq!(summary(&report.prefixes[0]), "127.0.0.1:1|batch job|/app/jobs/|2000");
     let users: Vec<_> = report.users.iter().map(summary).collect();
     assert_eq!(users, ["|batch job|/app/jobs/|2000", "|web|/app/|200"]);
     assert_eq!((report.clients.len(), report.prefixes.len()), (51, 2));
     assert_eq!((report.total.unwrap().requests, report.window_nanos), (2200, 4_000_000_000));
-    assert_eq!(member.activity.report(3).clients.len(), 3);
+    assert_eq!(member.activity.report(3).activity.unwrap().clients.len(), 3);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn memory_is_bounded_and_heavy_hitters_survive_countless_names() {
     let second = allocation_counter::measure(|| flood(40_000..80_000));
     assert!(first.bytes_current < 8 << 20, "{first:?}");
     assert!(second.bytes_current < 1 << 20, "{second:?}");
-    let report = member.activity.report(0);
+    let report = member.activity.report(0).activity.unwrap();
     for rows in [&report.clients, &report.users, &report.prefixes] {
         assert_eq!((&rows[0].user[..], &rows[0].prefix[..]), ("heavy", &b"/hot/"[..]));
         assert_eq!(rows.len(), 100);
@@ -131,11 +131,11 @@ fn old_traffic_leaves_the_window_but_not_the_totals() {
     member.advance_millis(11_500);
     std::thread::scope(|scope| _ = scope.spawn(|| put(&member.client(2, ""), "/new/key")));
     assert_eq!(member.activity.totals().counts.requests, 2);
-    let report = member.activity.report(0);
+    let report = member.activity.report(0).activity.unwrap();
     assert_eq!(report.clients.iter().map(summary).collect::<Vec<_>>(), ["127.0.0.1:2||/new/|1"]);
     assert_eq!(report.window_nanos, 10_500_000_000);
     member.advance_millis(60_000);
-    assert_eq!(member.activity.report(0).total.unwrap().requests, 0);
+    assert_eq!(member.activity.report(0).activity.unwrap().total.unwrap().requests, 0);
     assert_eq!(member.activity.totals().counts.requests, 2);
 }
 
@@ -146,7 +146,10 @@ fn one_huge_response_outranks_small_requests() {
     (0..100).for_each(|_| put(&writer, "/small/key"));
     let range = RangeRequest { key: "/large/".into(), ..RangeRequest::default() };
     lister.finish(&mut lister.begin(&range, 20), Some(50 << 20));
-    assert_eq!(summary(&member.activity.report(0).clients[0]), "127.0.0.1:1||/large/|1");
+    assert_eq!(
+        summary(&member.activity.report(0).activity.unwrap().clients[0]),
+        "127.0.0.1:1||/large/|1"
+    );
 }
 
 #[test]
@@ -163,7 +166,7 @@ fn slow_requests_are_bounded_and_locks_have_no_latency() {
     let op = RequestOp { request: Some(request_op::Request::RequestPut(put_request("/t/1"))) };
     slow(&TxnRequest { failure: vec![op], ..TxnRequest::default() }, "Txn", 400);
     slow(&v3lockpb::LockRequest::default(), "Lock", 5000);
-    let report = member.activity.report(0);
+    let report = member.activity.report(0).activity.unwrap();
     let (total, slow) = (report.total.unwrap(), &report.slow_requests);
     assert_eq!((total.requests, total.writes, total.timed, total.failed), (302, 301, 301, 302));
     assert_eq!((total.latency_nanos, total.latency_max_nanos), (700_000_000, 400_000_000));
@@ -183,9 +186,38 @@ fn watch_events_are_counted_under_their_keys() {
         meter.sent(&raw::WatchResponse { events, ..Default::default() }, 50);
     }
     drop(meter);
-    let report = member.activity.report(0);
+    let report = member.activity.report(0).activity.unwrap();
     let counts = report.prefixes.iter().map(|row| (&row.prefix[..], row.counts.unwrap()));
     let counts: Vec<_> = counts.map(|(prefix, it)| (prefix, it.events, it.sent_bytes)).collect();
     assert_eq!(counts, [(&b"/a/"[..], 3, 100), (b"/b/", 1, 50)]);
     assert_eq!(report.total.unwrap().sent_bytes, 200);
+}
+
+#[test]
+fn host_adds_up_more_connections_than_there_are_rows() {
+    let member = Member::new();
+    for port in 0..3000 {
+        put(&member.client(port, "system:job 1"), "/jobs/a");
+        member.advance_millis(1);
+    }
+    for address in ["[::1]:1", "[::1]:2", "@"] {
+        put(&Source::new(&member.activity, address), "/other/a");
+    }
+    let hosts = || Vec::from_iter(member.activity.report(0).hosts.iter().map(summary));
+    assert_eq!(hosts(), ["127.0.0.1||/jobs/|3000", "[::1]||/other/|2", "@||/other/|1"]);
+
+    member.advance_millis(20_000);
+    put(&member.client(1, ""), "/jobs/a");
+    assert_eq!(hosts(), ["127.0.0.1||/jobs/|1"]);
+}
+
+#[test]
+fn request_for_the_activity_is_counted_only_if_it_fails() {
+    let member = Member::new();
+    let top = member.client(1, "");
+    top.finish(&mut top.begin(&ActivityRequest::default(), 0), Some(30));
+    top.finish(&mut top.begin(&ActivityDetailsRequest::default(), 0), Some(30));
+    assert_eq!(member.activity.totals().counts.requests, 0);
+    top.finish(&mut top.begin(&ActivityRequest::default(), 0), None);
+    assert_eq!(member.activity.totals().counts.failed, 1);
 }

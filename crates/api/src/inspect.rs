@@ -202,6 +202,17 @@ pub(crate) async fn activity(
     _: &Principal<'_>,
     request: v1::ActivityRequest,
 ) -> Result<v1::ActivityResponse, Error> {
-    let report = server.node.activity_report(request.limit).await;
+    let report = server.node.activity_report(request.limit).await.activity.unwrap_or_default();
     Ok(v1::ActivityResponse { header: server.header_now(), ..report })
+}
+
+pub(crate) async fn activity_details(
+    server: &Server,
+    _: &Principal<'_>,
+    request: v1::ActivityDetailsRequest,
+) -> Result<v1::ActivityDetailsResponse, Error> {
+    let mut details = server.node.activity_report(request.limit).await;
+    details.header = server.header_now();
+    details.activity.get_or_insert_default().header = details.header;
+    Ok(details)
 }

@@ -11,6 +11,10 @@ impl crate::UnaryRequest for ::proto::oxetcd::v1::ActivityRequest {
     const PATH: &'static str = "/oxetcd.v1.Inspect/Activity";
     type Response = ::proto::oxetcd::v1::ActivityResponse;
 }
+impl crate::UnaryRequest for ::proto::oxetcd::v1::ActivityDetailsRequest {
+    const PATH: &'static str = "/oxetcd.v1.Inspect/ActivityDetails";
+    type Response = ::proto::oxetcd::v1::ActivityDetailsResponse;
+}
 impl crate::UnaryRequest for ::proto::oxetcd::v1::SelfCheckRequest {
     const PATH: &'static str = "/oxetcd.v1.Inspect/SelfCheck";
     type Response = ::proto::oxetcd::v1::SelfCheckResponse;
@@ -157,6 +161,23 @@ pub mod inspect_client {
             let path = http::uri::PathAndQuery::from_static("/oxetcd.v1.Inspect/Activity");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("oxetcd.v1.Inspect", "Activity"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The same, with the requests by host and the watchers by connection.
+        pub async fn activity_details(
+            &mut self,
+            request: impl tonic::IntoRequest<::proto::oxetcd::v1::ActivityDetailsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::proto::oxetcd::v1::ActivityDetailsResponse>,
+            tonic::Status,
+        > {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/oxetcd.v1.Inspect/ActivityDetails");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("oxetcd.v1.Inspect", "ActivityDetails"));
             self.inner.unary(req, path, codec).await
         }
         /// Checks the member's disks, TLS files, flags and peers now.

@@ -17,7 +17,8 @@ use futures_util::future::{join_all, select_ok};
 use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
 use proto::outage::Outage;
 use proto::oxetcd::v1::{
-    ActivityRequest, ActivityResponse, Author, ReportResponse, SelfCheckResponse,
+    ActivityDetailsRequest, ActivityRequest, ActivityResponse, Author, ReportResponse,
+    SelfCheckResponse, WatchClient,
 };
 use service::{Caller, Error};
 use tokio::time::timeout;
@@ -128,6 +129,21 @@ impl<'a, S: Source> Cluster<'a, S> {
             Some(client) => client.activity(url, ActivityRequest { limit }).await.map_err(describe),
             None => self.source.activity(self.caller, limit).await.map_err(|it| line(&*it.message)),
         }
+    }
+
+    /// The `limit` connections with the most watchers on a member.
+    pub(crate) async fn watch_clients(
+        &self,
+        member: &Contact,
+        limit: u32,
+    ) -> Result<Vec<WatchClient>, String> {
+        let Link { url, client, .. } = member.link()?;
+        let Some(client) = client else {
+            let rows = self.source.watch_clients(self.caller, limit).await;
+            return rows.map_err(|it| line(&*it.message));
+        };
+        let details = client.activity_details(url, ActivityDetailsRequest { limit }).await;
+        Ok(details.map_err(describe)?.watch_clients)
     }
 
     /// The authors of `revisions` that each other member knows, or its name and why it failed.

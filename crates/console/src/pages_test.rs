@@ -154,6 +154,14 @@ impl Source for Samples {
         })
     }
 
+    async fn watch_clients(&self, _: &Caller, _: u32) -> Result<Vec<v1::WatchClient>, Error> {
+        let mut row = v1::WatchClient::default();
+        row.user = MARKUP.into();
+        row.sample_key = MARKUP.into();
+        row.watchers = 50_000;
+        Ok(vec![row])
+    }
+
     async fn children(&self, _: &Caller, _: Bytes, _: Bytes, _: usize) -> Result<Children, Error> {
         let child = |is_prefix| Child {
             path: MARKUP.into(),
@@ -211,6 +219,7 @@ async fn every_page_shows_its_data_and_untrusted_text_stays_text() {
         ("/ui/keys?prefix=%22%3E%3Cimg", "1,000,000 keys"),
         ("/ui/key?key=%3Cimg%20src=x%3E/a", "Change from revision 2"),
         ("/ui/activity", "1,234/s"),
+        ("/ui/activity", "50,000"),
         ("/ui/", "revision 7, 3.0 s ago"),
         ("/ui/events", "2027-01-15 07:58:30"),
     ] {

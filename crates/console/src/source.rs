@@ -5,7 +5,9 @@ use client::Tls;
 use proto::authpb;
 use proto::etcdserverpb::{HashKvResponse, Member, StatusResponse};
 use proto::mvccpb::KeyValue;
-use proto::oxetcd::v1::{ActivityResponse, AuthorsResponse, ReportResponse, SelfCheckResponse};
+use proto::oxetcd::v1::{
+    ActivityResponse, AuthorsResponse, ReportResponse, SelfCheckResponse, WatchClient,
+};
 use service::{Caller, Children, Error, KeyHistory, Sample, User};
 
 /// The state of a member without a leader. Every visitor sees it, so it holds only what `/metrics`
@@ -120,6 +122,13 @@ pub trait Source: Send + Sync + 'static {
         caller: &Caller,
         limit: u32,
     ) -> impl Future<Output = Result<ActivityResponse, Error>> + Send;
+
+    /// The `limit` connections with the most watchers.
+    fn watch_clients(
+        &self,
+        caller: &Caller,
+        limit: u32,
+    ) -> impl Future<Output = Result<Vec<WatchClient>, Error>> + Send;
 
     /// The keys and prefixes directly below `prefix`, beginning at the key `start`.
     fn children(

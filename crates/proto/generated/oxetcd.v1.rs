@@ -60,6 +60,74 @@ impl crate::runtime::Name for ActivityResponse {
         "/oxetcd.v1.ActivityResponse".into()
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct ActivityDetailsRequest {
+    /// As in an ActivityRequest.
+    #[prost(uint32, tag = "1")]
+    pub limit: u32,
+}
+impl crate::runtime::Name for ActivityDetailsRequest {
+    const NAME: &'static str = "ActivityDetailsRequest";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.ActivityDetailsRequest".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.ActivityDetailsRequest".into()
+    }
+}
+/// An ActivityResponse with further lists.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct ActivityDetailsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::etcdserverpb::ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub activity: ::core::option::Option<ActivityResponse>,
+    /// One row for each client host, busiest first. `client` has no port, and `user` is empty.
+    #[prost(message, repeated, tag = "3")]
+    pub hosts: crate::runtime::alloc::vec::Vec<ActivityRow>,
+    /// The connections with the most watchers, in that order.
+    #[prost(message, repeated, tag = "4")]
+    pub watch_clients: crate::runtime::alloc::vec::Vec<WatchClient>,
+}
+impl crate::runtime::Name for ActivityDetailsResponse {
+    const NAME: &'static str = "ActivityDetailsResponse";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.ActivityDetailsResponse".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.ActivityDetailsResponse".into()
+    }
+}
+/// The watchers of one connection and user, on all its streams.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct WatchClient {
+    #[prost(string, tag = "1")]
+    pub client: crate::runtime::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub user: crate::runtime::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub watchers: u64,
+    /// The first key in the range of a recently created watcher. Long keys are cut.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub sample_key: crate::runtime::bytes::Bytes,
+}
+impl crate::runtime::Name for WatchClient {
+    const NAME: &'static str = "WatchClient";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.WatchClient".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.WatchClient".into()
+    }
+}
 /// Sums over some requests.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]

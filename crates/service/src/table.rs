@@ -196,6 +196,9 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
             => space(v1::SpaceRequest) -> v1::SpaceResponse, inspect::space, intercept;
         Activity("Activity", Unary, LearnerRoot, Repeatable, [])
             => activity(v1::ActivityRequest) -> v1::ActivityResponse, inspect::activity, forward;
+        ActivityDetails("ActivityDetails", Unary, LearnerRoot, Repeatable, [])
+            => activity_details(v1::ActivityDetailsRequest) -> v1::ActivityDetailsResponse,
+                inspect::activity_details, forward;
         SelfCheck("SelfCheck", Unary, LearnerRoot, Repeatable, [])
             => self_check(v1::SelfCheckRequest) -> v1::SelfCheckResponse,
                 inspect::self_check, forward;

@@ -2,6 +2,7 @@
 //!
 //! This file handles client requests; [`delivery`] sends events, and [`room`] bounds the queues.
 
+pub(crate) mod clients;
 mod delivery;
 pub(crate) mod lag;
 pub(crate) mod permissions;

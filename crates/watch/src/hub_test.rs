@@ -19,6 +19,8 @@ use crate::response::weight;
 mod batching;
 #[path = "earlier_views_test.rs"]
 mod earlier_views;
+#[path = "largest_clients_test.rs"]
+mod largest_clients;
 #[path = "pause_test.rs"]
 mod pause;
 #[path = "probes_test.rs"]

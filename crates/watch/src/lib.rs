@@ -31,6 +31,7 @@ mod watcher;
 pub use change::{Change, Changes, History, Kind};
 pub use event::{Action, Create, Event, Filter, StreamId};
 pub use fragment::split as split_into_fragments;
+pub use hub::clients::ClientWatchers;
 pub use hub::lag::Lag;
 pub use hub::permissions::{Denial, PAUSE_TIMEOUT, Permissions};
 pub use hub::probes::Probes;

@@ -33,6 +33,8 @@ pub fn generate(out_dir: &Path) -> Result {
         .prost_path("crate::runtime")
         .bytes(["."])
         .btree_map(["."])
+        .type_attribute(".oxetcd.v1.ActivityDetailsResponse", "#[non_exhaustive]")
+        .type_attribute(".oxetcd.v1.WatchClient", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.Agreement", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.History", "#[non_exhaustive]")
         .type_attribute(".oxetcd.v1.DataGroup", "#[non_exhaustive]")

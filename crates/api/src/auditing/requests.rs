@@ -69,7 +69,8 @@ describe! { |it, line|
     pb::HashRequest, pb::HashKvRequest, pb::SnapshotRequest, pb::AuthEnableRequest,
     pb::AuthDisableRequest, pb::AuthStatusRequest, pb::AuthUserListRequest, pb::AuthRoleListRequest,
     v1::ReportRequest, v1::ActivityRequest, v1::SelfCheckRequest, v1::ResyncRequest,
-    v1::BackupStatusRequest, v1::BackupNowRequest, v1::AuthorsRequest => line;
+    v1::BackupStatusRequest, v1::BackupNowRequest, v1::AuthorsRequest,
+    v1::ActivityDetailsRequest => line;
 }
 
 /// A URL with credentials is cut to what follows them.

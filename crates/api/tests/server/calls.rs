@@ -233,6 +233,7 @@ fn forms<'a>(method: Method, server: &'a dyn Service, caller: &'a Caller) -> Vec
         Method::Report => row(Local, Root, Report, unary!(report)),
         Method::Space => row(Local, Root, Report, unary!(space)),
         Method::Activity => row(Local, Root, Report, unary!(activity)),
+        Method::ActivityDetails => row(Local, Root, Report, unary!(activity_details)),
         Method::SelfCheck => row(Local, Root, Report, unary!(self_check)),
         Method::Resync => row(Local, Root, Report, unary!(resync)),
         Method::BackupStatus => row(Local, Root, Report, unary!(backup_status)),

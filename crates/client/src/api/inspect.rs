@@ -5,9 +5,10 @@ use proto::etcdserverpb::RangeRequest;
 use crate::client::Client;
 use crate::error::Error;
 use crate::messages::inspect::{
-    ActivityRequest, ActivityResponse, AuthorsRequest, AuthorsResponse, BackupNowRequest,
-    BackupResponse, BackupStatusRequest, ReportRequest, ReportResponse, ResyncRequest,
-    ResyncResponse, SelfCheckRequest, SelfCheckResponse, SpaceRequest, SpaceResponse,
+    ActivityDetailsRequest, ActivityDetailsResponse, ActivityRequest, ActivityResponse,
+    AuthorsRequest, AuthorsResponse, BackupNowRequest, BackupResponse, BackupStatusRequest,
+    ReportRequest, ReportResponse, ResyncRequest, ResyncResponse, SelfCheckRequest,
+    SelfCheckResponse, SpaceRequest, SpaceResponse,
 };
 
 /// # Inspection
@@ -74,6 +75,16 @@ impl Client {
         endpoint: &str,
         request: ActivityRequest,
     ) -> Result<ActivityResponse, Error> {
+        self.send_to(endpoint, &request).await
+    }
+
+    /// Like [`activity`](Self::activity), with the requests by host and the watchers by connection.
+    /// Members up to oxetcd 0.4.0 return `Unimplemented`. Cancel safe.
+    pub async fn activity_details(
+        &self,
+        endpoint: &str,
+        request: ActivityDetailsRequest,
+    ) -> Result<ActivityDetailsResponse, Error> {
         self.send_to(endpoint, &request).await
     }
 }

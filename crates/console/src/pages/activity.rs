@@ -1,11 +1,13 @@
 //! Activity: every member's recent traffic, and for one member its traffic by client, user or prefix,
-//! its slow requests and its lagging watchers.
+//! its slow requests and its watchers.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use proto::oxetcd::v1::{ActivityCounts, ActivityResponse, ActivityRow, RequestWaits, SlowRequest};
+use proto::oxetcd::v1::{
+    ActivityCounts, ActivityResponse, ActivityRow, RequestWaits, SlowRequest, WatchClient,
+};
 use service::Caller;
 
 use super::{Frame, Problem, members};
@@ -33,6 +35,10 @@ pub(super) async fn serve(
     let rows: Vec<_> = cluster.members.iter().zip(&all).collect();
     let by_url = rows.iter().find(|(member, _)| Some(member.info.id) == frame.member_id());
     let selected = by_url.or_else(|| rows.iter().find(|(member, _)| member.is_local()));
+    let watchers = match selected {
+        Some((member, Ok(_))) => Some(cluster.watch_clients(member, ROWS_MAX).await),
+        _ => None,
+    };
     let activities = || all.iter().map(|activity| activity.as_ref().ok());
     let content = html! {
         div.heading {
@@ -48,6 +54,7 @@ pub(super) async fn serve(
         @if let Some((member, activity)) = selected {
             @if rows.len() > 1 { (member_table(&rows, member.info.id)) }
             @if let Ok(activity) = activity { (details(member, activity)) }
+            @if let Some(rows) = watchers { (watch_clients(rows)) }
         }
     };
     Ok(frame.page("Activity", &content))
@@ -263,6 +270,36 @@ fn lagging_watchers(activity: &ActivityResponse) -> Markup {
                                 }
                                 td.number { (display::count(watcher.revisions_behind)) }
                                 td.number { (display::size(watcher.queued_bytes)) }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn watch_clients(rows: Result<Vec<WatchClient>, String>) -> Markup {
+    html! {
+        section.card #watch-clients {
+            header { h2 { "Clients with the most watchers" } }
+            @match rows {
+                Err(reason) => (empty(&format!("Unknown: {reason}."))),
+                Ok(rows) if rows.is_empty() => (empty("No watchers.")),
+                Ok(rows) => table {
+                    thead {
+                        tr {
+                            th { "Client" } th { "User" } th.wide { "Sample key" }
+                            th.number { "Watchers" }
+                        }
+                    }
+                    tbody {
+                        @for row in rows {
+                            tr {
+                                td { (name_or_dash(&row.client)) }
+                                td.user { (name_or_dash(&row.user)) }
+                                td.wide { (name_or_dash(&row.sample_key)) }
+                                td.number { (display::count(row.watchers)) }
                             }
                         }
                     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use activity::Activity;
-use proto::oxetcd::v1::ActivityResponse;
+use proto::oxetcd::v1::ActivityDetailsResponse;
 use service::{Caller, Remote};
 
 use super::Node;
@@ -42,20 +42,22 @@ impl Node {
         }
     }
 
-    /// The recent traffic, the slow requests and the lagging watchers, without a header. `limit` is
+    /// The recent traffic, the slow requests and the watchers, without a header. `limit` is
     /// that of an `ActivityRequest`.
-    pub async fn activity_report(&self, limit: u32) -> ActivityResponse {
+    pub async fn activity_report(&self, limit: u32) -> ActivityDetailsResponse {
         let watchers = self.0.context.timeout(WATCHERS_TIMEOUT, self.0.streams.lag_report()).await;
         let mut watchers = watchers.ok().flatten().unwrap_or_default();
         watchers.worst.truncate(activity::row_limit(limit));
+        watchers.clients.truncate(activity::row_limit(limit));
         // Adding up full sketches takes milliseconds.
         let activity = Arc::clone(self.activity());
-        let traffic = self.blocking(move || activity.report(limit)).await;
-        ActivityResponse {
-            lagging_watchers: watchers.worst,
-            watcher_count: watchers.watchers as u64,
-            lagging_watcher_count: watchers.lagging as u64,
-            ..traffic.unwrap_or_default()
-        }
+        let mut details = self.blocking(move || activity.report(limit)).await.unwrap_or_default();
+
+        details.watch_clients = watchers.clients;
+        let summary = details.activity.get_or_insert_default();
+        summary.lagging_watchers = watchers.worst;
+        summary.watcher_count = watchers.watchers as u64;
+        summary.lagging_watcher_count = watchers.lagging as u64;
+        details
     }
 }

@@ -36,6 +36,17 @@ fn post(cluster: &Cluster, path: &str, body: &str) -> std::net::TcpStream {
     socket
 }
 
+/// Returns a client that is logged in as root.
+async fn enable_auth(cluster: &Cluster) -> Client {
+    let admin = e2e::connect(cluster.endpoints()).await;
+    admin.user_add("root", "secret-password").await.unwrap();
+    admin.user_grant_role("root", "root").await.unwrap();
+    admin.auth_enable().await.unwrap();
+    let log_in =
+        async || Client::connect(cluster.endpoints()).user("root", "secret-password").await;
+    poll::until_async("root logs in", log_in).await
+}
+
 #[tokio::test]
 async fn top_names_the_heavy_client_among_fifty_and_its_prefix() {
     let cluster = started(vec![oxetcd()], &["--unsafe-no-fsync"]);
@@ -64,13 +75,7 @@ async fn top_names_the_heavy_client_among_fifty_and_its_prefix() {
 async fn slow_requests_have_their_user_and_waits_but_no_secret() {
     let flags = ["--warning-unary-request-duration=1ns", "--bcrypt-cost=4"];
     let cluster = started(vec![oxetcd()], &flags);
-    let admin = e2e::connect(cluster.endpoints()).await;
-    admin.user_add("root", "secret-password").await.unwrap();
-    admin.user_grant_role("root", "root").await.unwrap();
-    admin.auth_enable().await.unwrap();
-    let log_in =
-        async || Client::connect(cluster.endpoints()).user("root", "secret-password").await;
-    let root = poll::until_async("root logs in", log_in).await;
+    let root = enable_auth(&cluster).await;
     root.put("/a/\x1b[2J", "secret-value").await.unwrap();
 
     assert_eq!(top(&cluster, &[]).code, 1);
@@ -147,4 +152,66 @@ fn top_says_what_it_cannot_see_of_a_go_member() {
     let find = |field| members.as_array().unwrap().iter().find(|it| !it[field].is_null()).unwrap();
     assert!(find("not_seen")["watcher_count"].is_u64(), "{members}");
     assert_ne!(find("clients")["endpoint"], find("not_seen")["endpoint"]);
+}
+
+#[tokio::test]
+async fn top_names_the_connection_with_the_most_watchers() {
+    let cluster = started(vec![oxetcd()], &["--bcrypt-cost=4"]);
+    let other = enable_auth(&cluster).await;
+    let mut watchers = vec![other.watch("/other").await.unwrap()];
+    let log_in =
+        async || Client::connect(cluster.endpoints()).user("root", "secret-password").await;
+    let leaky = poll::until_async("root logs in again", log_in).await;
+    // For many more watchers, the client would open another connection.
+    for number in 0..3 {
+        watchers.push(leaky.watch(format!("/leaky/{number}")).await.unwrap());
+    }
+
+    let root = "--user=root:secret-password";
+    let rows = || snapshot(&cluster, &[root])[0]["watch_clients"].take();
+    assert!(rows().is_array());
+    let listed = poll::until("both are listed", || Some(rows()).filter(|it| it[1].is_object()));
+    assert!(listed[0]["watchers"] == 3 && listed[1]["watchers"] == 1, "{listed}");
+    assert!(listed[0]["user"] == "root" && listed[0]["sample_key"] == "/leaky/2", "{listed}");
+    assert_ne!(listed[0]["client"], listed[1]["client"]);
+    poll::until("the table", || top(&cluster, &[root, "--by=watchers"]).out().contains("/leaky/2"));
+
+    watchers.truncate(1);
+    poll::until("the closed watchers are gone", || rows()[0]["sample_key"] == "/other");
+}
+
+#[test]
+fn console_names_the_connection_with_the_most_watchers() {
+    let cluster = started(vec![oxetcd()], &["--enable-ui"]);
+    // The key is "/w/k".
+    let watcher = post(&cluster, "/v3/watch", r#"{"create_request":{"key":"L3cvaw=="}}"#);
+    let client = watcher.local_addr().unwrap().to_string();
+    poll::until("the watcher is listed", || {
+        let page = harness::http_get_at(watcher.peer_addr().unwrap(), "/ui/activity").ok()?.body;
+        let (_, card) = page.split_once("watch-clients").expect("the page has the card");
+        (card.contains(&client) && card.contains("/w/k")).then_some(())
+    });
+}
+
+#[test]
+fn top_adds_up_the_connections_of_a_host() {
+    let cluster = started(vec![oxetcd()], &["--unsafe-no-fsync"]);
+    let member = poll::until("several puts are in the window", || {
+        for _ in 0..3 {
+            post(&cluster, "/v3/kv/put", r#"{"key":"L3cvaw=="}"#);
+        }
+        Some(snapshot(&cluster, &[])[0].take())
+            .filter(|it| it["total"]["writes"].as_u64() > Some(1))
+    });
+    assert_eq!(member["hosts"][0]["client"], "127.0.0.1");
+    assert_eq!(member["hosts"][0]["writes"], member["total"]["writes"]);
+    assert!(top(&cluster, &["--by=host"]).out().contains("\nHOST "));
+}
+
+#[test]
+fn top_does_not_list_its_own_calls() {
+    let cluster = started(vec![oxetcd()], &[]);
+    let requests = || snapshot(&cluster, &[])[0]["total"]["requests"].as_u64().unwrap();
+    let before = requests();
+    assert!(requests() <= before);
 }

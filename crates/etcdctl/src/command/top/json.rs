@@ -3,11 +3,9 @@
 
 use display::json_string;
 use doctor::HeldBack;
-use proto::oxetcd::v1::{
-    ActivityCounts, ActivityResponse, ActivityRow, LaggingWatcher, SlowRequest,
-};
+use proto::oxetcd::v1::{ActivityCounts, ActivityRow, LaggingWatcher, SlowRequest, WatchClient};
 
-use super::member::{NOT_SEEN, Seen, Snapshot};
+use super::member::{Activity, NOT_SEEN, Seen, Snapshot};
 use crate::print::json::{Object, array};
 
 /// More characters than the escaped form of any key in a response has.
@@ -31,7 +29,8 @@ pub fn render(snapshots: &[Snapshot]) -> String {
     array(objects) + "\n"
 }
 
-fn activity(object: Object, response: &ActivityResponse) -> Object {
+fn activity(object: Object, activity: &Activity) -> Object {
+    let Activity { response, hosts, watch_clients } = activity;
     object
         .always("member_id", response.header.unwrap_or_default().member_id)
         .always("window_nanos", response.window_nanos)
@@ -43,6 +42,8 @@ fn activity(object: Object, response: &ActivityResponse) -> Object {
         .always("lagging_watchers", array(response.lagging_watchers.iter().map(watcher)))
         .always("watcher_count", response.watcher_count)
         .always("lagging_watcher_count", response.lagging_watcher_count)
+        .maybe("hosts", hosts.as_ref().map(|rows| array(rows.iter().map(row))))
+        .maybe("watch_clients", watch_clients.as_ref().map(|it| array(it.iter().map(watch_client))))
 }
 
 fn key(key: &[u8]) -> String {
@@ -93,6 +94,13 @@ fn held_back(row: &HeldBack) -> String {
         .always("cause", json_string(&row.cause))
         .always("delayed", row.delayed)
         .always("refused", row.refused)
+        .finish()
+}
+
+fn watch_client(row: &WatchClient) -> String {
+    sender(&row.client, &row.user)
+        .always("watchers", row.watchers)
+        .always("sample_key", key(&row.sample_key))
         .finish()
 }
 

@@ -5,7 +5,7 @@ const NAME_WIDTH_MIN: usize = 21;
 const GAP: &str = "  ";
 
 /// The titles of the columns that are dropped while a table is too wide, least useful first.
-const DROP_ORDER: [&str; 22] = [
+const DROP_ORDER: [&str; 23] = [
     "EVENT/S",
     "IN/S",
     "USER",
@@ -23,6 +23,7 @@ const DROP_ORDER: [&str; 22] = [
     "FSYNC",
     "QUEUED",
     "KEYS",
+    "SAMPLE KEY",
     "FAILED",
     "MEAN",
     "MAX",

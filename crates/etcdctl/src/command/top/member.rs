@@ -2,7 +2,9 @@
 
 use client::{Client, Safety};
 use doctor::HeldBack;
-use proto::oxetcd::v1::{ActivityRequest, ActivityResponse};
+use proto::oxetcd::v1::{
+    ActivityDetailsRequest, ActivityRequest, ActivityResponse, ActivityRow, WatchClient,
+};
 
 use crate::context::{Context, Dialer};
 use crate::members;
@@ -27,10 +29,17 @@ pub struct Snapshot {
     pub seen: Seen,
 }
 
+/// What an oxetcd member reports. The further lists are `None` for members up to 0.4.0.
+pub struct Activity {
+    pub response: ActivityResponse,
+    pub hosts: Option<Vec<ActivityRow>>,
+    pub watch_clients: Option<Vec<WatchClient>>,
+}
+
 /// What an endpoint has shown.
 pub enum Seen {
     /// The second part is from the metrics, and empty if they cannot be read.
-    Activity(Box<ActivityResponse>, Vec<HeldBack>),
+    Activity(Box<Activity>, Vec<HeldBack>),
     /// A Go member, with those of its metrics that could be read.
     Go(Vec<(&'static str, u64)>),
     /// The printable reason for a failure.
@@ -69,14 +78,24 @@ impl Member {
         Snapshot { endpoint: self.endpoint.clone(), seen }
     }
 
-    async fn activity(&mut self, context: &Context) -> Result<ActivityResponse, client::Error> {
+    async fn activity(&mut self, context: &Context) -> Result<Activity, client::Error> {
         let client = match self.client.take() {
             Some(client) => client,
             None => context.timed(self.dialer.clone().client()).await?,
         };
-        let request = ActivityRequest::default();
         // After its own timeout the client drops the connection, which may be dead.
         let client = self.client.insert(client).with_timeout(context.globals.command_timeout);
-        client.send(Safety::Read, &request).await
+        match client.send(Safety::Read, &ActivityDetailsRequest::default()).await {
+            Ok(details) => Ok(Activity {
+                response: details.activity.unwrap_or_default(),
+                hosts: Some(details.hosts),
+                watch_clients: Some(details.watch_clients),
+            }),
+            Err(error) if error.is_unimplemented() => {
+                let response = client.send(Safety::Read, &ActivityRequest::default()).await?;
+                Ok(Activity { response, hosts: None, watch_clients: None })
+            }
+            Err(error) => Err(error),
+        }
     }
 }

@@ -26,9 +26,12 @@ use crate::context::Context;
 use crate::members::cluster_endpoints;
 use crate::split;
 
-const BY: Flag<String> = Flag::new("by", "group the requests by client, user or prefix")
-    .default("client")
-    .choices(&["client", "user", "prefix"]);
+const BY: Flag<String> = Flag::new(
+    "by",
+    "group the requests by client, host, user or prefix, or rank the clients by watchers",
+)
+.default("client")
+.choices(&["client", "host", "user", "prefix", "watchers"]);
 
 /// The pause between two refreshes of the live view.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,7 +44,11 @@ pub fn spec() -> Spec {
         details: "Shows each member's requests of the last ten seconds, its lagging watchers and \
                   its latest slow requests. On a terminal the view is live until q or Ctrl-C; \
                   otherwise it is printed once. -w json prints one snapshot with all groupings.",
-        examples: &["etcdctl top --cluster", "etcdctl top --by=prefix"],
+        examples: &[
+            "etcdctl top --cluster",
+            "etcdctl top --by=prefix",
+            "etcdctl top --by=watchers",
+        ],
         flags: flags![BY, CLUSTER],
         ..Spec::default()
     }
@@ -58,7 +65,9 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let by = context.arguments.get(BY);
     let by = By::named(&by).ok_or_else(|| {
         let by = display::name(&by);
-        Failure::arguments(format!("--by must be client, user or prefix, not \"{by}\""))
+        Failure::arguments(format!(
+            "--by must be client, host, user, prefix or watchers, not \"{by}\""
+        ))
     })?;
     let format = context.format()?;
     if matches!(format, Format::Fields | Format::Protobuf) {

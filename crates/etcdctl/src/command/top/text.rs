@@ -1,32 +1,49 @@
 //! A snapshot as lines of text. Every string from a member passes through `display`.
 
 use doctor::HeldBack;
-use proto::oxetcd::v1::{ActivityResponse, ActivityRow, LaggingWatcher, SlowRequest};
+use proto::oxetcd::v1::{ActivityRow, LaggingWatcher, SlowRequest, WatchClient};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::layout::{table, wrap};
-use super::member::{NOT_SEEN, Seen, Snapshot};
+use super::member::{Activity, NOT_SEEN, Seen, Snapshot};
 use super::screen::Size;
 
 /// The width at which a name is cut, in characters.
 const NAME_CHARS_MAX: usize = 48;
 /// The most clients that are held back, lagging watchers and slow requests of each member.
 const DETAILS_MAX: usize = 10;
+/// A client with this many watchers is shown in every view.
+const MANY_WATCHERS: u64 = 100;
+const NOT_REPORTED: &str = "This member's release does not report this view.";
 
-/// What the rows are grouped by.
-#[derive(Clone, Copy)]
+/// A column that names something: its title, and its text in a row.
+type Label = (&'static str, fn(&ActivityRow) -> &[u8]);
+
+const CLIENT: Label = ("CLIENT", |row| row.client.as_bytes());
+const USER: Label = ("USER", |row| row.user.as_bytes());
+const PREFIX: Label = ("PREFIX", |row| &row.prefix);
+const HOST: Label = ("HOST", CLIENT.1);
+const MAIN_CLIENT: Label = ("MAIN CLIENT", CLIENT.1);
+const MAIN_PREFIX: Label = ("MAIN PREFIX", PREFIX.1);
+
+/// What the main table shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum By {
     Client,
+    Host,
     User,
     Prefix,
+    Watchers,
 }
 
 impl By {
     pub fn named(name: &str) -> Option<Self> {
         match name {
             "client" => Some(Self::Client),
+            "host" => Some(Self::Host),
             "user" => Some(Self::User),
             "prefix" => Some(Self::Prefix),
+            "watchers" => Some(Self::Watchers),
             _ => None,
         }
     }
@@ -57,11 +74,12 @@ pub fn render(snapshots: &[Snapshot], by: By, size: Option<Size>) -> Vec<String>
 
 fn section(
     endpoint: &str,
-    response: &ActivityResponse,
+    activity: &Activity,
     held: &[HeldBack],
     by: By,
     size: Size,
 ) -> Vec<String> {
+    let Activity { response, hosts, watch_clients } = activity;
     let Size { width, height } = size;
     let seconds = Duration::from_nanos(response.window_nanos).as_secs_f64().max(0.001);
     let watchers = response.watcher_count;
@@ -70,11 +88,15 @@ fn section(
         format!("{endpoint}: last {seconds:.0} s; watchers: {watchers}, lagging: {lagging}");
     let mut lines = wrap(&title, width);
 
+    let has_many = |it: &&WatchClient| by != By::Watchers && it.watchers >= MANY_WATCHERS;
+    let with_many = Vec::from_iter(watch_clients.iter().flatten().filter(has_many));
+    let tables = if with_many.is_empty() { 3 } else { 4 };
     // The main table takes at least four lines, and each other one two more than its rows.
-    let room = (height.saturating_sub(lines.len() + 4) / 3).saturating_sub(2);
+    let room = (height.saturating_sub(lines.len() + 4) / tables).saturating_sub(2);
     let limit = room.clamp(1, DETAILS_MAX);
     let head = ["HELD BACK", "WAITS FOR", "DELAYED", "REFUSED"];
     let mut details = table(&head, 2, held.iter().take(limit).map(held_back).collect(), width);
+    details.extend(watch_table(with_many.into_iter().take(limit), width));
     let head = ["LAGGING WATCHER", "USER", "KEYS", "REVISIONS BEHIND", "QUEUED"];
     let watchers = response.lagging_watchers.iter().take(limit).map(watcher);
     details.extend(table(&head, 3, watchers.collect(), width));
@@ -98,21 +120,55 @@ fn section(
         width,
     ));
 
-    let (rows, names): (_, &[&str]) = match by {
-        By::Client => (&response.clients, &["CLIENT", "USER", "MAIN PREFIX"]),
-        By::User => (&response.users, &["USER", "MAIN PREFIX"]),
-        By::Prefix => (&response.prefixes, &["PREFIX", "MAIN CLIENT"]),
-    };
-    let figures = ["REQ/S", "WRITE/S", "EVENT/S", "IN/S", "OUT/S", "MEAN", "MAX", "FAILED"];
-    let mut total = row(&ActivityRow { counts: response.total, ..Default::default() }, by, seconds);
-    total[..names.len()].fill(String::new());
-    total[0].push_str("total");
     // A blank line, the head and the total take three lines.
     let limit = height.saturating_sub(lines.len() + details.len() + 3).max(1);
-    let rows = rows.iter().take(limit).map(|it| row(it, by, seconds)).chain([total]);
-    lines.extend(table(&[names, &figures].concat(), names.len(), rows.collect(), width));
+    let traffic = |rows: &[ActivityRow], labels: &[Label]| {
+        let total = ActivityRow { counts: response.total, ..Default::default() };
+        let mut rows = rows.to_vec();
+        rows.sort_by_key(has_only_connected);
+        rows.truncate(limit);
+        traffic_table(&rows, &total, labels, seconds, width)
+    };
+    let main = match by {
+        By::Client => Some(traffic(&response.clients, &[CLIENT, USER, MAIN_PREFIX])),
+        By::Host => hosts.as_ref().map(|rows| traffic(rows, &[HOST, MAIN_PREFIX])),
+        By::User => Some(traffic(&response.users, &[USER, MAIN_PREFIX])),
+        By::Prefix => Some(traffic(&response.prefixes, &[PREFIX, MAIN_CLIENT])),
+        By::Watchers => watch_clients.as_ref().map(|it| watch_table(it.iter().take(limit), width)),
+    };
+    lines.extend(main.unwrap_or_else(|| wrap(NOT_REPORTED, width)));
     lines.extend(details);
     lines
+}
+
+/// Whether a row has no more than a login, a status and a member list, as `top` itself requests at
+/// its start. It would otherwise outrank a writer that connects for each request.
+fn has_only_connected(row: &ActivityRow) -> bool {
+    let counts = row.counts.unwrap_or_default();
+    row.prefix.is_empty() && counts.writes == 0 && counts.requests <= 3 && counts.sent_bytes < 4096
+}
+
+fn traffic_table(
+    rows: &[ActivityRow],
+    total: &ActivityRow,
+    labels: &[Label],
+    seconds: f64,
+    width: usize,
+) -> Vec<String> {
+    let figures = ["REQ/S", "WRITE/S", "EVENT/S", "IN/S", "OUT/S", "MEAN", "MAX", "FAILED"];
+    let head = Vec::from_iter(labels.iter().map(|(title, _)| *title).chain(figures));
+    let mut total = row(total, labels, seconds);
+    total[..labels.len()].fill(String::new());
+    total[0].push_str("total");
+    let rows = rows.iter().map(|it| row(it, labels, seconds)).chain([total]);
+    table(&head, labels.len(), rows.collect(), width)
+}
+
+fn watch_table<'a>(rows: impl Iterator<Item = &'a WatchClient>, width: usize) -> Vec<String> {
+    let rows = rows.map(|it| {
+        vec![name(&it.client), name(&it.user), name(&it.sample_key), display::count(it.watchers)]
+    });
+    table(&["WATCHING CLIENT", "USER", "SAMPLE KEY", "WATCHERS"], 3, rows.collect(), width)
 }
 
 fn name(name: impl AsRef<[u8]>) -> String {
@@ -123,12 +179,8 @@ fn time(nanos: u64) -> String {
     if nanos == 0 { "-".to_owned() } else { display::duration(Duration::from_nanos(nanos)) }
 }
 
-fn row(row: &ActivityRow, by: By, seconds: f64) -> Vec<String> {
-    let mut cells = match by {
-        By::Client => vec![name(&row.client), name(&row.user), name(&row.prefix)],
-        By::User => vec![name(&row.user), name(&row.prefix)],
-        By::Prefix => vec![name(&row.prefix), name(&row.client)],
-    };
+fn row(row: &ActivityRow, labels: &[Label], seconds: f64) -> Vec<String> {
+    let mut cells = Vec::from_iter(labels.iter().map(|(_, text)| name(text(row))));
     let counts = row.counts.unwrap_or_default();
     let rate = |count: u64| match count as f64 / seconds {
         rate if count > 0 && rate < 10.0 => format!("{rate:.1}"),
@@ -178,9 +230,15 @@ fn slow_request(request: &SlowRequest) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use proto::oxetcd::v1::{ActivityCounts, ActivityResponse};
+
     use super::*;
 
     fn snapshot(text: &str) -> Snapshot {
+        with_watchers(text, 1)
+    }
+
+    fn with_watchers(text: &str, watchers: u64) -> Snapshot {
         let name = || text.to_owned();
         let key = || bytes::Bytes::from(text.to_owned());
         let rows =
@@ -190,19 +248,26 @@ mod tests {
         let response = ActivityResponse {
             clients: rows.clone(),
             users: rows.clone(),
-            prefixes: rows,
+            prefixes: rows.clone(),
             slow_requests: vec![slow; 99],
             lagging_watchers: vec![watcher; 99],
             ..ActivityResponse::default()
         };
+        let mut client = WatchClient::default();
+        client.user = name();
+        client.sample_key = key();
+        client.watchers = watchers;
+        let activity =
+            Activity { response, hosts: Some(rows), watch_clients: Some(vec![client; 99]) };
         let held = vec![HeldBack { client: name(), cause: name(), delayed: 1, refused: 0 }; 99];
-        Snapshot { endpoint: name(), seen: Seen::Activity(Box::new(response), held) }
+        Snapshot { endpoint: name(), seen: Seen::Activity(Box::new(activity), held) }
     }
 
     #[test]
     fn no_escape_sequence_reaches_the_terminal() {
         let snapshots = [snapshot("\x1b[2J\u{9b}\r\u{202e}")];
-        let texts = [By::Client, By::User, By::Prefix].map(|by| render(&snapshots, by, None));
+        let views = [By::Client, By::Host, By::User, By::Prefix, By::Watchers];
+        let texts = views.map(|by| render(&snapshots, by, None));
         let json = super::super::json::render(&snapshots);
         for text in texts.concat().iter().map(String::as_str).chain([json.trim_end()]) {
             assert!(text.chars().all(|it| !it.is_control() && it != '\u{202e}'), "{text:?}");
@@ -215,5 +280,38 @@ mod tests {
         let size = |height| Some(Size { width: 80, height });
         assert_eq!(render(&[snapshot("a")], By::Client, size(24)).len(), 24);
         assert_eq!(render(&["a", "b", "c"].map(snapshot), By::User, size(50)).len(), 50);
+        assert_eq!(render(&[with_watchers("a", MANY_WATCHERS)], By::Client, size(24)).len(), 24);
+    }
+
+    #[test]
+    fn client_that_has_only_connected_comes_last() {
+        let row = |(client, requests, writes): (&str, u64, u64)| ActivityRow {
+            client: client.to_owned(),
+            counts: Some(ActivityCounts { requests, writes, ..Default::default() }),
+            ..Default::default()
+        };
+        let clients = [("poller", 50, 0), ("top", 2, 0), ("writer", 1, 1)].map(row).into();
+        let response = ActivityResponse { clients, ..Default::default() };
+        let activity = Activity { response, hosts: None, watch_clients: None };
+        let lines = section("a", &activity, &[], By::Client, Size { width: 80, height: 24 });
+        let names = Vec::from_iter(lines[3..].iter().filter_map(|line| line.split(' ').next()));
+        assert_eq!(names, ["poller", "writer", "top", "total"]);
+    }
+
+    #[test]
+    fn default_view_lists_only_clients_with_many_watchers() {
+        for (watchers, is_listed) in [(MANY_WATCHERS - 1, false), (MANY_WATCHERS, true)] {
+            let text = render(&[with_watchers("a", watchers)], By::Client, None).concat();
+            assert_eq!(text.contains("WATCHING CLIENT"), is_listed);
+        }
+    }
+
+    #[test]
+    fn view_that_an_older_member_lacks_is_not_shown_as_empty() {
+        let activity = Activity { response: Default::default(), hosts: None, watch_clients: None };
+        let size = Size { width: 80, height: 24 };
+        for by in [By::Host, By::Watchers] {
+            assert_eq!(section("a", &activity, &[], by, size)[1], NOT_REPORTED);
+        }
     }
 }

@@ -1,14 +1,15 @@
-//! Reports of the lagging watchers, which the watch thread computes on request.
+//! Reports of the lagging watchers and of the clients with the most watchers, which the watch thread
+//! computes on request.
 
 use std::sync::{Arc, Mutex};
 
 use activity::{Source, shortened};
 use bytes::Bytes;
 use mvcc::ReadView;
-use proto::oxetcd::v1::LaggingWatcher;
+use proto::oxetcd::v1::{LaggingWatcher, WatchClient};
 use tokio::sync::oneshot;
 use types::{KeyRange, locked};
-use watch::{Hub, Lag, StreamId};
+use watch::{ClientWatchers, Hub, Lag, StreamId};
 
 /// The state of a member's watchers.
 #[derive(Clone, Default)]
@@ -17,6 +18,8 @@ pub(crate) struct LagReport {
     pub(crate) lagging: usize,
     /// The watchers that lag most, in that order.
     pub(crate) worst: Vec<LaggingWatcher>,
+    /// The clients with the most watchers, in that order.
+    pub(crate) clients: Vec<WatchClient>,
 }
 
 /// The callers that wait for a report.
@@ -45,20 +48,37 @@ impl LagRequests {
         let (watchers, lagging) = hub.counts();
         let worst = hub.lagging(activity::row_limit(0));
         let worst = worst.iter().map(|lag| describe(lag, source_of(lag.stream).as_deref()));
-        let report = LagReport { watchers, lagging, worst: worst.collect() };
+        let clients = hub.largest_clients(activity::row_limit(0));
+        let clients = clients.iter().map(|it| describe_client(it, source_of(it.stream).as_deref()));
+        let report =
+            LagReport { watchers, lagging, worst: worst.collect(), clients: clients.collect() };
         // A caller may have left.
         waiting.into_iter().for_each(|caller| _ = caller.send(report.clone()));
     }
 }
 
-fn describe(lag: &Lag, source: Option<&Source>) -> LaggingWatcher {
+/// The key and the range end, as in a `WatchCreateRequest`.
+fn bounds(range: &KeyRange) -> (Bytes, Bytes) {
     let zero = || Bytes::from_static(b"\0");
-    let (key, range_end) = match &lag.range {
+    match range {
         KeyRange::Key(key) => (shortened(key), Bytes::new()),
         KeyRange::Range(start, end) => (shortened(start), shortened(end)),
         KeyRange::From(start) => (shortened(start), zero()),
         KeyRange::All => (zero(), zero()),
-    };
+    }
+}
+
+fn describe_client(watchers: &ClientWatchers, source: Option<&Source>) -> WatchClient {
+    let mut row = WatchClient::default();
+    row.client = source.map_or("", Source::address).into();
+    row.user = source.map_or("", Source::user).into();
+    row.watchers = watchers.count as u64;
+    row.sample_key = bounds(&watchers.sample).0;
+    row
+}
+
+fn describe(lag: &Lag, source: Option<&Source>) -> LaggingWatcher {
+    let (key, range_end) = bounds(&lag.range);
     LaggingWatcher {
         client: source.map_or("", Source::address).to_owned(),
         user: source.map_or("", Source::user).to_owned(),

@@ -14,8 +14,8 @@ use proto::authpb;
 use proto::etcdserverpb::{self as pb, AuthenticateRequest, RangeRequest};
 use proto::mvccpb::KeyValue;
 use proto::oxetcd::v1::{
-    ActivityRequest, ActivityResponse, AuthorsRequest, AuthorsResponse, ReportRequest,
-    ReportResponse, SelfCheckRequest, SelfCheckResponse,
+    ActivityDetailsRequest, ActivityRequest, ActivityResponse, AuthorsRequest, AuthorsResponse,
+    ReportRequest, ReportResponse, SelfCheckRequest, SelfCheckResponse, WatchClient,
 };
 use service::{Caller, Children, Error, KeyHistory, Sample, Service, User};
 
@@ -148,6 +148,11 @@ impl Source for ConsoleSource {
 
     async fn activity(&self, caller: &Caller, limit: u32) -> Result<ActivityResponse, Error> {
         self.api.activity(caller, ActivityRequest { limit }).await
+    }
+
+    async fn watch_clients(&self, caller: &Caller, limit: u32) -> Result<Vec<WatchClient>, Error> {
+        let details = self.api.activity_details(caller, ActivityDetailsRequest { limit }).await?;
+        Ok(details.watch_clients)
     }
 
     async fn children(

@@ -148,6 +148,7 @@ pub const RPCS: &[Row] = &[
     read("Inspect/Report", Root, "{}"),
     read("Inspect/Space", Root, r#"{"prefix":"app/"}"#),
     read("Inspect/Activity", Root, "{}"),
+    read("Inspect/ActivityDetails", Root, "{}"),
     read("Inspect/SelfCheck", Root, "{}"),
     read("Inspect/Resync", Root, "{}").failing("the endpoint belongs to another member"),
     read("Inspect/BackupStatus", Root, "{}"),
