@@ -19,6 +19,7 @@ mod observation;
 mod report;
 mod rules;
 mod shell;
+mod versions;
 
 pub use facts::{
     Cause, Facts, Hash, LEADER_PRIORITY, MISSING_FROM_JOIN, Member, Presented,

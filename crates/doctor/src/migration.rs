@@ -2,10 +2,10 @@
 //!
 //! Invariant: of a command line, only the names of known flags are shown, since values may be secret.
 
-use proto::version::{V3_5, V3_6, Version};
+use proto::version::{SERVER, V3_5, V3_6, Version};
 use serde_json::Value;
 
-use crate::collect::RefusalKind;
+use crate::versions::{downgrade_target, is_go, version};
 use crate::{Facts, Finding, Member, Note, Observation, Report, Severity, Unchecked};
 
 /// Parts of the names of the flags and feature gates that oxetcd accepts and ignores.
@@ -56,7 +56,9 @@ pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Note> 
         let text = "None of the members that responded runs Go etcd.";
         return vec![Note::new("no-go-member", text)];
     }
-    report.findings.splice(..0, too_old(facts));
+    let blocker = too_old(facts).or_else(|| too_new(facts));
+    let is_blocked = blocker.is_some();
+    report.findings.splice(..0, blocker);
     let save = facts.etcdctl("snapshot save before-migration.db");
     let mut steps = vec![Note { command: Some(save), ..Note::new("backup", "Take a backup.") }];
     steps.extend(version_steps(facts, &go));
@@ -79,18 +81,10 @@ pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Note> 
                 finds the line \"oxetcd Version\". Give it OXETCD_PLAIN_VERSION=1, with which oxetcd \
                 prints only Go's lines.";
     steps.push(Note::new("installers", text));
-    steps.push(swap(facts, go));
+    if !is_blocked {
+        steps.push(swap(facts, go));
+    }
     steps
-}
-
-fn is_go(observation: &Observation) -> bool {
-    // Without the root role, only the version tells.
-    let is_older = version(observation) < Some(proto::version::SERVER);
-    !observation.has_report && (observation.refused == Some(RefusalKind::Unimplemented) || is_older)
-}
-
-fn version(observation: &Observation) -> Option<Version> {
-    observation.status.version.parse().ok()
 }
 
 fn too_old(facts: &Facts) -> Option<Finding> {
@@ -102,6 +96,22 @@ fn too_old(facts: &Facts) -> Option<Finding> {
         evidence,
         advice: "Upgrade every member to Go etcd 3.5 first.",
         command: facts.etcdctl("endpoint status --cluster -w table"),
+        last_resort: None,
+    })
+}
+
+/// Newer Go members are no obstacle while an older member or a downgrade holds the cluster version.
+fn too_new(facts: &Facts) -> Option<Finding> {
+    let servers = facts.observed().filter_map(|(_, it)| version(it));
+    let cluster = servers.chain(downgrade_target(facts)).min()?.without_patch();
+    let Version { major, minor, .. } = cluster;
+    (cluster > SERVER).then(|| Finding {
+        name: "migration-blocked",
+        severity: Severity::Critical,
+        summary: format!("oxetcd cannot run in a cluster of version {major}.{minor}."),
+        evidence: facts.evidence(|it| Some(version(it)?.to_string())),
+        advice: "Downgrade the cluster to 3.7 first, one minor version at a time.",
+        command: facts.etcdctl(&format!("downgrade validate {major}.{}", minor.saturating_sub(1))),
         last_resort: None,
     })
 }
@@ -152,7 +162,8 @@ fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Note> {
             add(
                 "auth-clients",
                 "Auth is on. MemberList and Status will need a login, and Compact \
-                 and MoveLeader the root role. Patroni 3.0.2 cannot start then; 4.1.5 can.",
+                 and MoveLeader the root role. Patroni 3.0.2 cannot start then; 4.1.5 can. \
+                 RabbitMQ 3.10 with auth also needs Go 3.5.",
             );
         }
         add(
@@ -235,6 +246,7 @@ mod tests {
 
     use super::*;
     use crate::State;
+    use crate::collect::RefusalKind;
 
     fn advised(version: &str, auth: bool, flag: &str) -> String {
         let member = |id| {
@@ -250,7 +262,8 @@ mod tests {
         let mut report = Report::default();
         let steps =
             advise(&facts, &[Pages { member_id: 1, variables, serves_v2: false }], &mut report);
-        let steps = steps[1..steps.len() - 2].iter().map(|step| step.name);
+        let steps =
+            steps[1..].iter().map(|step| step.name).take_while(|name| *name != "installers");
         Vec::from_iter(report.findings.iter().map(|it| it.name).chain(steps)).join(" ")
     }
 
@@ -261,6 +274,45 @@ mod tests {
         assert_eq!(advised("3.5.32", true, ""), "cluster-version auth-clients auth-proxies");
         assert_eq!(advised("3.6.1", false, ""), "patch-release cluster-version");
         assert_eq!(advised("3.7.1", false, "-peer-crl-file"), "setting-changed");
+    }
+
+    /// The findings and the steps for a cluster with auth, as a caller without the root role gets them.
+    fn without_root(versions: &[&str], downgrade: Option<&str>) -> (Vec<Finding>, Vec<Note>) {
+        let member = |version: &&str| {
+            let mut observation =
+                Observation { refused: Some(RefusalKind::NeedsRoot), ..Default::default() };
+            observation.status.version = (*version).into();
+            observation.status.downgrade_info =
+                downgrade.map(|it| pb::DowngradeInfo { enabled: true, target_version: it.into() });
+            Member { info: pb::Member::default(), state: State::Observed(Box::new(observation)) }
+        };
+        let mut facts = Facts::new(versions.iter().map(member).collect());
+        facts.auth_enabled = Ok(true);
+        let mut report = Report::default();
+        let steps = advise(&facts, &[], &mut report);
+        (report.findings, steps)
+    }
+
+    #[test]
+    fn swap_is_advised_only_at_a_supported_cluster_version() {
+        for (versions, downgrade, is_supported) in [
+            (["3.8.0", "3.8.0-alpha.0"], None, false),
+            (["3.8.0", "3.7.5"], None, true),
+            (["3.8.0", "3.8.0"], Some("3.7.0"), true),
+            (["3.9.0", "3.9.0"], Some("3.8.0"), false),
+            (["3.4.23", "3.5.32"], None, false),
+        ] {
+            let (findings, steps) = without_root(&versions, downgrade);
+            assert_eq!(findings.is_empty(), is_supported, "{versions:?}");
+            assert_eq!(steps.iter().any(|it| it.name == "swap"), is_supported, "{versions:?}");
+        }
+    }
+
+    #[test]
+    fn clients_that_need_go_3_5_with_auth_are_named() {
+        let (_, steps) = without_root(&["3.5.32"], None);
+        let step = steps.iter().find(|it| it.name == "auth-clients").unwrap();
+        assert!(step.text.contains("Patroni") && step.text.contains("RabbitMQ"));
     }
 
     #[test]

@@ -342,6 +342,15 @@ impl Context {
         }
     }
 
+    /// Like [`is_json`](Self::is_json), for a report about the cluster. It takes `table` for
+    /// `simple`, because operators know that format from `endpoint status`.
+    ///
+    /// # Errors
+    /// For any other format.
+    pub fn is_json_report(&self) -> Result<bool, Failure> {
+        if self.format()? == Format::Table { Ok(false) } else { self.is_json() }
+    }
+
     /// The positional argument at `position`. The caller has checked the argument count.
     pub fn positional(&self, position: usize) -> Bytes {
         self.arguments.positional[position].clone()

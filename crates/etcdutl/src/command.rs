@@ -13,6 +13,11 @@ fn root() -> Spec {
     Spec {
         name: "etcdutl",
         summary: "Works on etcd's backups and data directories.",
+        details: concat!(
+            "A tool for etcd's backups and data directories, from oxetcd ",
+            env!("CARGO_PKG_VERSION"),
+            "."
+        ),
         inherited: flags![TIMEOUT, WRITE_OUT],
         commands: vec![
             v2::backup::spec(),

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::agreement;
 use crate::collect::RefusalKind;
+use crate::versions::{downgrade_target, is_go};
 use crate::{
     Cause, Facts, Finding, Hash, Member, Observation, Severity, State, Unchecked, View, label,
 };
@@ -235,11 +236,26 @@ pub fn build_skew(facts: &Facts) -> Finding {
     }
 }
 
+/// A member's product and release, or only its etcd version if the product is unknown.
+fn product(observation: &Observation) -> String {
+    let version = &observation.status.version;
+    let build = observation.check.trial.as_ref().map_or("", |trial| &trial.build);
+    let release = build.split_once('+').map_or(build, |(release, _)| release);
+    if is_go(observation) {
+        format!("Go etcd {version}")
+    } else if !release.is_empty() {
+        format!("oxetcd {release}")
+    } else if observation.has_report {
+        "oxetcd".to_owned()
+    } else {
+        version.clone()
+    }
+}
+
 pub fn version_skew(facts: &Facts) -> Finding {
     // Peers know only the advertised version, which oxetcd lowers beside older members.
     let by_peers = facts.members.iter().any(|member| matches!(member.state, State::NotQueried));
     // A permanent oxetcd learner adapts to the voters' version, and is no step of an upgrade.
-    let is_go = |it: &Observation| it.refused == Some(RefusalKind::Unimplemented);
     let counts =
         |it: &&Member| !facts.is_permanent_learner(it) || it.observation().is_some_and(is_go);
     let versions = facts.members.iter().filter(counts).filter_map(|member| {
@@ -255,17 +271,31 @@ pub fn version_skew(facts: &Facts) -> Finding {
     if versions.windows(2).all(|pair| pair[0].1 == pair[1].1) {
         versions.clear();
     }
-    let verb = if by_peers { "advertises " } else { "" };
-    let evidence = versions
-        .iter()
-        .map(|(it, version)| format!("{}: {verb}{}", it.label(), display::name(version)));
+    let evidence = versions.iter().map(|(member, version)| {
+        let description = match member.observation() {
+            Some(observation) if !by_peers => product(observation),
+            _ => format!("advertises {version}"),
+        };
+        format!("{}: {}", member.label(), display::name(description))
+    });
+
+    let observed = || versions.iter().filter_map(|(member, _)| member.observation());
+    let advice = if downgrade_target(facts).is_some() {
+        "Finish the downgrade: restart the remaining members with the older version, one at a \
+         time, and check each before the next."
+    } else if observed().any(is_go) && observed().any(|it| it.has_report) {
+        "Finish the migration: swap the remaining members, one at a time, and check each before \
+         the next."
+    } else {
+        "Finish the upgrade or migration: restart the remaining members with the new program, one \
+         at a time, and check each before the next."
+    };
     Finding {
         name: "version-skew",
         severity: Severity::Warning,
         summary: "The members run different versions.".to_owned(),
         evidence: evidence.collect(),
-        advice: "Finish the upgrade: restart the older members with the new program, one at a time, \
-                 and check each before the next.",
+        advice,
         command: facts.etcdctl("endpoint status --cluster -w table"),
         last_resort: None,
     }

@@ -9,6 +9,7 @@ mod compaction;
 mod consistency;
 mod coverage;
 mod decisions;
+mod downgrade;
 mod flags;
 mod history;
 mod host;
@@ -122,6 +123,7 @@ pub fn examine(facts: &Facts) -> Report {
     let is_incomplete = coverage::is_incomplete(facts);
     let last_restore = facts.last_restore();
     let notes = client_urls::learner_discoverable(facts).chain(flags::unoptimized_build(facts));
+    let notes = notes.chain(downgrade::downgrade_in_progress(facts));
     let notes = notes.chain(security::auth_not_enabled(facts)).collect();
     Report { findings, notes, unchecked, is_incomplete, last_restore }
 }

@@ -164,6 +164,15 @@ fn peers_are_judged_by_the_local_view() {
 }
 
 #[test]
+fn version_skew_during_a_downgrade_does_not_advise_an_upgrade() {
+    let mut report = healthy();
+    report.peers[0].version = "3.6.14".to_owned();
+    let downgrade = pb::DowngradeInfo { enabled: true, target_version: "3.6.0".to_owned() };
+    status(&mut report).downgrade_info = Some(downgrade);
+    assert!(examine(&facts_of(&report)).findings[0].advice.starts_with("Finish the downgrade"));
+}
+
+#[test]
 fn member_that_only_its_peers_reach_is_not_down() {
     let mut facts = facts_of(&healthy());
     facts.members[1].state = State::Unreachable(Cause::Other, "refused".to_owned());

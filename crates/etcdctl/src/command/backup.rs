@@ -59,7 +59,7 @@ pub async fn run(context: &Context, which: &str) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments(format_args!("backup {which} accepts no arguments")));
     }
-    let is_json = context.is_json()?;
+    let is_json = context.is_json_report()?;
     let given = context.globals.endpoints.clone();
     let ClusterEndpoints { urls: endpoints, gap } = match context.arguments.get(CLUSTER) {
         true => {

@@ -24,6 +24,9 @@ const REV: Flag<i64> = Flag::new("rev", "hash the history up to a revision; 0 me
 /// The `--cluster` flag, shared with `defrag`.
 pub const CLUSTER: Flag<bool> =
     Flag::new("cluster", "use all endpoints from the member list instead of --endpoints");
+/// For commands that always use the member list.
+pub const IMPLIED_CLUSTER: Flag<bool> =
+    Flag::new("cluster", "has no effect, because all members are always queried");
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {

@@ -59,6 +59,15 @@ pub fn root() -> Spec {
     Spec {
         name: "etcdctl",
         summary: "A command-line client for etcd.",
+        details: concat!(
+            "A command-line client for etcd, from oxetcd ",
+            env!("CARGO_PKG_VERSION"),
+            ".
+
+It connects to 127.0.0.1:2379, or to --endpoints=HOST:PORT,HOST:PORT,...
+For TLS, add --cacert, --cert and --key. To log in, add --user.
+Each of these flags also has a variable, such as ETCDCTL_ENDPOINTS."
+        ),
         inherited: Globals::flags(),
         elsewhere: &[
             ("cert", "etcdutl cert"),

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use cli::failure::Failure;
-use cli::{Spec, write_out};
+use cli::{Spec, flags, write_out};
 use doctor::{BackupState, View};
 use futures_util::future::{join, join_all};
 use proto::etcdserverpb::StatusResponse;
+use proto::oxetcd::v1::Backup;
 use proto::status_error::StatusError;
 
+use super::endpoint::IMPLIED_CLUSTER;
 use super::top::{table, wrap};
 use crate::context::Context;
 use crate::members::{self, Link, Member};
@@ -33,6 +35,7 @@ SPACE is the size of its database, and that size's share of the quota.
 
 The exit code is 0 if any member responds. For a verdict, use etcdctl doctor.",
         examples: &["etcdctl status", "etcdctl status -w json"],
+        flags: flags![IMPLIED_CLUSTER],
         ..Spec::default()
     }
 }
@@ -45,7 +48,7 @@ struct Row {
     role: &'static str,
     product: &'static str,
     version: String,
-    backup: Option<BackupState>,
+    backup: Option<Backup>,
     lag: u64,
     /// `None` if the member did not respond.
     status: Option<StatusResponse>,
@@ -61,16 +64,19 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments("status command accepts no arguments"));
     }
-    let is_json = context.is_json()?;
+    let is_json = context.is_json_report()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     let found = join(members::discover(context, &dialer), split::views(context, &dialer));
     let (members, views) = Box::pin(found).await;
     let members = members?;
-    let warnings = warnings(&members, views);
+    let mut warnings = warnings(&members, views);
     let statuses = || members.iter().flat_map(|member| &member.link).map(|link| &link.status);
     let commit_index = statuses().map(|status| status.raft_index).max();
     let rows = members.iter().map(|member| Row::query(context, member, commit_index.unwrap_or(0)));
     let rows = join_all(rows).await;
+    if doctor::backups_are_split(&Vec::from_iter(rows.iter().flat_map(|row| &row.backup))) {
+        warnings.push("Warning: the backup store is not shared among the members.".to_owned());
+    }
     let alarms = statuses().flat_map(StatusError::all).filter_map(|error| {
         let StatusError::Alarm(alarm) = error else { return None };
         let member = members.iter().find(|member| member.info.id == alarm.member_id);
@@ -133,7 +139,7 @@ impl Row {
                 let build = check.trial.unwrap_or_default().build;
                 row.version = display::name(build.split('+').next().unwrap_or_default());
                 row.product = "oxetcd";
-                row.backup = check.backup.as_ref().map(BackupState::of);
+                row.backup = check.backup;
             }
             Err(error) if error.is_unimplemented() => row.product = "Go etcd",
             Err(error) if members::needs_root(&error) => row.needs_root = true,
@@ -142,8 +148,13 @@ impl Row {
         row
     }
 
+    fn backup_state(&self) -> Option<BackupState> {
+        self.backup.as_ref().map(BackupState::of)
+    }
+
     fn backup(&self) -> &'static str {
-        self.backup.map_or(if self.product.is_empty() { "" } else { "none" }, BackupState::name)
+        let absent = if self.product.is_empty() { "" } else { "none" };
+        self.backup_state().map_or(absent, BackupState::name)
     }
 
     fn cells(&self) -> Vec<String> {
@@ -197,7 +208,7 @@ fn text(rows: &[Row], alarms: &BTreeSet<(&str, String)>, warnings: &[String]) ->
     }
     let is_well = |row: &Row| {
         row.errors.is_empty()
-            && matches!(row.backup, None | Some(BackupState::Ok | BackupState::Starting))
+            && matches!(row.backup_state(), None | Some(BackupState::Ok | BackupState::Starting))
     };
     notes.extend_from_slice(warnings);
     if !alarms.is_empty() || !warnings.is_empty() || !rows.iter().all(is_well) {

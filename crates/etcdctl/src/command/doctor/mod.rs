@@ -10,6 +10,7 @@ use doctor::migration::advise;
 use doctor::{Facts, Finding, Note, Remedy, Report, RotationStep, Severity, Unchecked};
 use futures_util::future::join;
 
+use super::endpoint::IMPLIED_CLUSTER;
 use super::top::wrap;
 use crate::context::Context;
 use crate::members;
@@ -57,7 +58,13 @@ Exit codes:
   12  no finding, but a check failed or needs the root role
   2   no member could be reached, or logging in failed",
         examples: &["etcdctl doctor", "etcdctl doctor --before-migration"],
-        flags: flags![AFTER_ROTATION_STEP, BEFORE_MIGRATION, REVOCATION_LIST, REVOKED_USERS],
+        flags: flags![
+            AFTER_ROTATION_STEP,
+            BEFORE_MIGRATION,
+            IMPLIED_CLUSTER,
+            REVOCATION_LIST,
+            REVOKED_USERS
+        ],
         ..Spec::default()
     }
 }
@@ -75,7 +82,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let names = RotationStep::NAMES.join(", ");
         return Err(Failure::arguments(format!("--after-rotation-step must be one of {names}")));
     }
-    let is_json = context.is_json()?;
+    let is_json = context.is_json_report()?;
     let dialer = &context.dialer(context.globals.endpoints.clone())?;
     let found = join(members::discover(context, dialer), crate::split::views(context, dialer));
     let (members, views) = Box::pin(found).await;

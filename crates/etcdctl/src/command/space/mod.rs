@@ -79,7 +79,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     };
     let depth = bounded(DEPTH, DEPTH_MAX)?;
     let limit = bounded(LIMIT, LIMIT_MAX)?;
-    let is_json = context.is_json()?;
+    let is_json = context.is_json_report()?;
     let dialer = context.dialer(context.globals.endpoints.clone())?;
     split::warn(context).await?;
     let members = members::discover(context, &dialer).await?;

@@ -116,6 +116,7 @@ fn members_that_do_not_share_their_store_are_reported() {
     endpoints.iter().for_each(|it| _ = wait_for_revision(it, 1));
     let status = etcdctl(&endpoints.join(","), "backup status");
     assert!(status.code == 1 && status.err().contains("not shared"), "{}", status.out());
+    poll::until("status warns", || etcdctl(&endpoints[0], "status").out().contains("not shared"));
     poll::until("a finding", || {
         etcdctl(&endpoints[0], "doctor -w=json").out().contains("backup-not-shared")
     });

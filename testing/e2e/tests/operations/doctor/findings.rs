@@ -112,7 +112,10 @@ fn go_member_is_version_skew_and_its_gaps_are_listed() {
         let (_, report) = diagnose(&cluster.endpoints()[0], "", &["version-skew"]);
         if report["unchecked"] == gap { Ok(report) } else { Err(report) }
     });
-    assert!(finding(&report, "version-skew").contains("m1: 3.5."), "{report}");
+    let release = concat!("m2: oxetcd ", env!("CARGO_PKG_VERSION"));
+    for text in ["m1: Go etcd 3.5.", release, "Finish the migration"] {
+        assert!(finding(&report, "version-skew").contains(text), "{report}");
+    }
 
     assert!(!report.to_string().contains("hash-mismatch"), "{report}");
 }

@@ -9,6 +9,7 @@ mod choices;
 mod dangers;
 mod decisions;
 mod disk_guard;
+mod downgrade;
 mod findings;
 mod full_disk;
 mod history;
@@ -25,6 +26,7 @@ mod serving;
 mod shell;
 mod space;
 mod trial;
+mod usage;
 
 use super::{go, oxetcd};
 use client::Client;

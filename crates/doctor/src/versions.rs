@@ -1,0 +1,25 @@
+//! Which product and version the members run, and whether the cluster is being downgraded.
+
+use proto::version::{SERVER, Version};
+
+use crate::collect::RefusalKind;
+use crate::{Facts, Observation};
+
+/// The etcd version that a member shows to clients.
+pub(crate) fn version(observation: &Observation) -> Option<Version> {
+    observation.status.version.parse().ok()
+}
+
+pub(crate) fn is_go(observation: &Observation) -> bool {
+    // Without the root role, only the version tells.
+    let differs = version(observation) != Some(SERVER);
+    !observation.has_report && (observation.refused == Some(RefusalKind::Unimplemented) || differs)
+}
+
+/// The target of the downgrade that is enabled. Go 3.5 reports none.
+pub(crate) fn downgrade_target(facts: &Facts) -> Option<Version> {
+    let statuses = facts.observed().map(|(_, it)| &it.status);
+    let reporting = statuses.filter(|status| status.downgrade_info.is_some());
+    let newest = reporting.max_by_key(|status| status.raft_applied_index)?;
+    newest.downgrade_info.as_ref().filter(|it| it.enabled)?.target_version.parse().ok()
+}
