@@ -177,7 +177,8 @@ async fn top_names_the_connection_with_the_most_watchers() {
     poll::until("the table", || top(&cluster, &[root, "--by=watchers"]).out().contains("/leaky/2"));
 
     watchers.truncate(1);
-    poll::until("the closed watchers are gone", || rows()[0]["sample_key"] == "/other");
+    poll::until_async("the closed watchers are gone", async || rows()[0]["sample_key"] == "/other")
+        .await;
 }
 
 #[test]
