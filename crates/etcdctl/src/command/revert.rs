@@ -8,7 +8,7 @@ use proto::etcdserverpb::RangeRequest;
 use super::reconcile::backup::{Backup, FROM, TO_TIME, check_flags, url_flags};
 use super::reconcile::diff::{Diff, Leased, Scope};
 use super::reconcile::source::{Desired, Source};
-use super::reconcile::{self, MAX_DELETES, YES};
+use super::reconcile::{self, DELETE_FIRST, MAX_DELETES, YES};
 use crate::context::Context;
 
 const TO_REVISION: Flag<i64> = Flag::new("to-revision", "the revision whose values the keys get");
@@ -30,7 +30,7 @@ lists the changes. `history --prefix` shows which revision to choose.
 
 A key is skipped if another client writes it while the command runs, or if its old lease no longer
 exists. The command is not atomic; after an interruption, run it again. It deletes last, and
-deletes nothing if a put is refused.
+deletes nothing if a put is refused. If the keys to delete fill a quota, add --delete-first.
 
 If the revision is compacted, give a backup with --from, or a restored member with --from-endpoints.
 --to-revision then defaults to the newest revision there, and keys with a lease are never deleted.",
@@ -40,7 +40,8 @@ If the revision is compacted, give a backup with --from, or a restored member wi
             "etcdctl revert /app/ --prefix --deleted-only --from=backup.db --yes",
         ],
         flags: [
-            flags![PREFIX, TO_REVISION, YES, MAX_DELETES, DELETED_ONLY, FROM, FROM_ENDPOINTS],
+            flags![PREFIX, TO_REVISION, YES, MAX_DELETES, DELETE_FIRST, DELETED_ONLY],
+            flags![FROM, FROM_ENDPOINTS],
             url_flags(),
         ]
         .concat(),

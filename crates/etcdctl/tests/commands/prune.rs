@@ -58,6 +58,27 @@ fn nothing_is_deleted_after_a_quota_refuses_a_put() {
     assert_refused(prune(&member, "a/", "--yes", &export("a/", "z-second", 150, "1")));
 }
 
+#[test]
+fn delete_first_makes_room_in_a_full_quota() {
+    let (member, _folder) = with_quotas("- {prefix: a/, keys: 5}\n");
+    member.ok("put a/config 1");
+    let revert = format!("revert a/ --prefix --to-revision={} --yes", revision(&member));
+    member.ok("del a/config");
+    ok(prune(&member, "a/", "--yes", &export("a/", "flood", 5, "1")));
+
+    let (code, _, error) = outcome(&etcdctl(&member, &revert));
+    assert!(code == 1 && error.contains("again with --delete-first"), "{error}");
+    let (code, _, error) = outcome(&etcdctl(&member, &format!("{revert} --deleted-only")));
+    assert!(code == 1 && error.contains("Make room or raise it"), "{error}");
+    assert_eq!(etcdctl(&member, &format!("{revert} --delete-first --max-deletes=4")).code, 1);
+    assert_eq!(count(&member, "a/flood"), 5);
+
+    ok(etcdctl(&member, &format!("{revert} --delete-first")));
+    assert_eq!(member.ok("get a/ --prefix"), "a/config\n1\n");
+    ok(prune(&member, "a/", "--yes --delete-first", &export("a/", "new", 5, "1")));
+    assert_eq!((count(&member, "a/"), count(&member, "a/new")), (5, 5));
+}
+
 on_both_servers!(nothing_is_deleted_after_a_put_that_is_too_large);
 fn nothing_is_deleted_after_a_put_that_is_too_large(etcd: Etcd) {
     let member = Member::start(etcd);

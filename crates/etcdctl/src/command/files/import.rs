@@ -7,7 +7,7 @@ use key_file::{END_LINE, Input};
 
 use super::{FROM_PREFIX, compare, file_prefix, read};
 use crate::command::reconcile::diff::Scope;
-use crate::command::reconcile::{self, MAX_DELETES, YES};
+use crate::command::reconcile::{self, DELETE_FIRST, MAX_DELETES, YES};
 use crate::context::Context;
 
 const PRUNE: Flag<bool> = Flag::new("prune", "also delete the prefix's keys that the file lacks");
@@ -25,13 +25,13 @@ The name - stands for standard input. The whole file is checked before the first
 
 A key is skipped if it has a lease, or if another client writes it while the command runs. The
 command is not atomic; after an interruption, run it again. --prune deletes last, and deletes
-nothing if a put is refused."#,
+nothing if a put is refused. If the keys to delete fill a quota, add --delete-first."#,
         examples: &[
             "etcdctl import /app/ keys.jsonl",
             "etcdctl import /app/ keys.jsonl --prune --max-deletes=10 --yes",
             "etcdctl import /staging/ keys.jsonl --from-prefix=/app/ --yes",
         ],
-        flags: flags![FROM_PREFIX, PRUNE, MAX_DELETES, YES],
+        flags: flags![FROM_PREFIX, PRUNE, MAX_DELETES, DELETE_FIRST, YES],
         ..Spec::default()
     }
 }

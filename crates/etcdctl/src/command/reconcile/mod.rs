@@ -1,8 +1,8 @@
 //! Makes the keys of a range equal to those of another source, for `revert`, `import` and `diff`.
 //!
 //! `source` and `backup` read the desired and the current keys, `diff` merges them into changes, and
-//! `plan` collects those. `writer` then writes them in batches, the deletions last. Memory holds one
-//! page of each side and one batch.
+//! `plan` collects those. `writer` then writes them in batches, by default the deletions last. Memory
+//! holds one page of each side and one batch.
 //!
 //! No state is kept. A key that already has its desired value and lease is not a change, so a second
 //! run continues where an interrupted one stopped.
@@ -16,7 +16,8 @@ mod writer;
 
 use cli::failure::{ERROR, Failure};
 use cli::{Flag, errln};
-use client::Client;
+use client::{Client, EtcdError};
+use proto::error::QUOTA_EXCEEDED;
 
 use super::batch::BATCH_BYTES;
 use crate::context::Context;
@@ -28,6 +29,8 @@ use writer::Writer;
 pub const YES: Flag<bool> = Flag::new("yes", "write the changes instead of only listing them");
 pub const MAX_DELETES: Flag<u64> =
     Flag::new("max-deletes", "write nothing if more keys than this would be deleted");
+pub const DELETE_FIRST: Flag<bool> =
+    Flag::new("delete-first", "delete before any put, to make room in a full quota");
 
 /// The most changes in a batch: the default of the server's `--max-txn-ops`.
 const BATCH_CHANGES_MAX: usize = 128;
@@ -53,11 +56,12 @@ pub async fn run(
         let mut report = Report::start(command, revisions, is_dry_run, is_json)?;
         let outcome = write(async || diff.next_change().await, writer, &mut report).await;
         let delete_count = report.deleted();
-        report.finish(outcome)?;
+        report.finish(outcome, None)?;
         return check_deletions(context, command, delete_count);
     }
 
-    let mut plan = Box::pin(Plan::collect(diff)).await?;
+    let deletes_first = context.arguments.get(DELETE_FIRST);
+    let mut plan = Box::pin(Plan::collect(diff, deletes_first)).await?;
     check_deletions(context, command, plan.delete_count)?;
     if plan.put_count + plan.delete_count > 0 {
         // After an interruption, a second run can no longer know this revision.
@@ -65,7 +69,34 @@ pub async fn run(
     }
     let mut report = Report::start(command, revisions, is_dry_run, is_json)?;
     let outcome = write(async || plan.next_change(), writer, &mut report).await;
-    report.finish(outcome)
+    let could_delete = !deletes_first && plan.delete_count > 0;
+    let advice = outcome.as_ref().err().map(|failure| advice(failure, command, could_delete));
+    report.finish(outcome, advice)
+}
+
+/// How to continue after `failure`. `could_delete` is true if deletions were still to come.
+fn advice(failure: &Failure, command: &str, could_delete: bool) -> String {
+    if !failure.cause().is_some_and(lacks_space) {
+        return "Run the command again to continue it.".to_owned();
+    }
+    let next = if could_delete {
+        "A quota is full. To make room with the deletions, run the command again with --delete-first."
+    } else {
+        "A quota is full. Make room or raise it, and then run the command again."
+    };
+    let mut advice = format!("{next}\nDeleted keys free their bytes only after a compaction.");
+    if command == "revert" {
+        advice += " That discards old revisions, so save a snapshot first, and continue with \
+                   --from=SNAPSHOT.";
+    }
+    advice
+}
+
+/// Whether the database's quota, or a prefix's limit on keys or bytes, refused a write.
+fn lacks_space(error: &client::Error) -> bool {
+    let client::Error::Status(status) = error else { return false };
+    error.known() == Some(EtcdError::NoSpace)
+        || status.message().starts_with(QUOTA_EXCEEDED) && !error.is_rate_limited()
 }
 
 fn check_deletions(context: &Context, command: &str, delete_count: u64) -> Result<(), Failure> {

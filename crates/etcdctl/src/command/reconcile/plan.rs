@@ -1,4 +1,4 @@
-//! All changes of a run, collected before the first write, with the deletions last.
+//! All changes of a run, collected before the first write. By default the deletions are last.
 //!
 //! The deletions can therefore be counted first, and left out after a refused put. A compaction
 //! cannot stop a run that a rate limit slows down, because both sides have been read by then.
@@ -14,6 +14,7 @@ use super::diff::{Action, Change, Diff, Outcome};
 pub struct Plan {
     puts: QueueReader,
     deletions: QueueReader,
+    deletes_first: bool,
     /// The numbers of keys to put and to delete, without those that are skipped for a lease.
     pub put_count: u64,
     pub delete_count: u64,
@@ -25,7 +26,7 @@ impl Plan {
     ///
     /// # Errors
     /// If a page cannot be read, or a temporary file fails.
-    pub async fn collect(mut diff: Diff<'_>) -> Result<Self, Failure> {
+    pub async fn collect(mut diff: Diff<'_>, deletes_first: bool) -> Result<Self, Failure> {
         let mut puts = Queue::default();
         let mut deletions = Queue::default();
         let mut put_count = 0;
@@ -45,18 +46,24 @@ impl Plan {
         Ok(Self {
             puts: puts.into_reader()?,
             deletions: deletions.into_reader()?,
+            deletes_first,
             put_count,
             delete_count,
             progress: Progress::new("Wrote", Some(total)),
         })
     }
 
-    /// Returns the next put, or after the last put the next deletion.
+    /// Returns the next put, or after the last put the next deletion; or the reverse, if the plan
+    /// deletes first.
     ///
     /// # Errors
     /// If a temporary file fails.
     pub fn next_change(&mut self) -> Result<Option<Change>, Failure> {
-        let change = if let Some(put) = self.puts.pop::<Record>()? {
+        let change = if self.deletes_first
+            && let Some(deletion) = self.deletions.pop::<Record>()?
+        {
+            deletion.into_change(Action::Delete)
+        } else if let Some(put) = self.puts.pop::<Record>()? {
             let action = if put.is_update { Action::Update } else { Action::Create };
             put.into_change(action)
         } else if let Some(deletion) = self.deletions.pop::<Record>()? {

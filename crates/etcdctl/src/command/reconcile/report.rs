@@ -81,19 +81,24 @@ impl Report {
         write_out(out.as_bytes())
     }
 
-    /// Prints the totals, also after a failure, and returns the command's result.
+    /// Prints the totals, also after a failure, and returns the command's result. `advice` says how
+    /// to continue an incomplete run.
     ///
     /// # Errors
     /// That of `outcome`, or else if a key was skipped for a conflict or for its size.
-    pub fn finish(self, outcome: Result<(), Failure>) -> Result<(), Failure> {
+    pub fn finish(
+        self,
+        outcome: Result<(), Failure>,
+        advice: Option<String>,
+    ) -> Result<(), Failure> {
         let is_complete = outcome.is_ok();
         let totals = match self.is_json {
             true => self.json_totals(is_complete),
             false => self.text_totals(is_complete),
         };
         let printed = write_out(totals.as_bytes());
-        if !is_complete && !self.is_dry_run {
-            errln!("The {} is incomplete. Run the command again to continue it.", self.command);
+        if let Some(advice) = advice {
+            errln!("The {} is incomplete. {advice}", self.command);
         }
         outcome.and(printed)?;
         let problems = [

@@ -62,8 +62,12 @@ impl<'a> Writer<'a> {
                 pending.push(change);
             }
         }
-        let mut parts = vec![&mut pending[..]];
-        while let Some(part) = parts.pop().filter(|part| !part.is_empty()) {
+        // A deletion makes no room in a quota for the puts of its own transaction.
+        let deletions = pending.iter().take_while(|it| it.action == Action::Delete).count();
+        let (deletions, rest) = pending.split_at_mut(deletions);
+        let mut parts = vec![rest, deletions];
+        parts.retain(|part| !part.is_empty());
+        while let Some(part) = parts.pop() {
             let has_deletion = part.iter().any(|change| change.action == Action::Delete);
             let outcome = if has_deletion && self.has_refused_put {
                 Outcome::AfterRefusedPut
