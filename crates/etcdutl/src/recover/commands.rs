@@ -1,6 +1,7 @@
 //! The commands of a recovery, as text for a POSIX shell.
 
 use std::net::IpAddr;
+use std::path::Path;
 
 use backup::newest::REVISION_BUMP;
 use data_dir::MemberDir;
@@ -149,12 +150,16 @@ fn is_address(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok()
 }
 
-/// A path beside the member's directory, if that is known. It is named after the old cluster, so a
-/// later recovery gets another one.
+/// A path beside the member's directory if that is known, and otherwise beside the best survivor's.
+/// It is absolute, because a relative one depends on how the member is started. It is named after the
+/// old cluster, so a later recovery gets another one.
 fn new_dir(survivors: &[Survivor], member: &Member) -> Result<String> {
     let old = match survivors.iter().find(|survivor| survivor.id == member.id) {
         Some(survivor) => absolute(survivor)?,
-        None => format!("{}.etcd", member.attributes.name.replace('/', "_")),
+        None => {
+            let name = format!("{}.etcd", member.attributes.name.replace('/', "_"));
+            Path::new(&absolute(&survivors[0])?).with_file_name(name).display().to_string()
+        }
     };
     Ok(format!("{old}.recovered-{:04x}", survivors[0].cluster_id.get() >> 48))
 }

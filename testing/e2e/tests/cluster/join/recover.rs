@@ -75,6 +75,7 @@ fn five_commands_rebuild_three_members_from_one() {
     let commands: Vec<&str> = joined.lines().filter(|line| line.starts_with("etcd")).collect();
     let [restore, starts @ ..] = &commands[..] else { panic!("no commands") };
     assert_eq!(starts.len(), 3);
+    assert!(starts.iter().all(|line| line.contains("--data-dir=/")));
     let restored = run(&folder, restore);
     assert_eq!(restored.code, 0, "{}", restored.err());
     let mut servers: Vec<Server> = starts.iter().map(|line| start(&folder, line)).collect();
