@@ -60,6 +60,16 @@ pub fn spec() -> Spec {
         name: "restore",
         arguments: "<filename or url> --data-dir {output dir} [options]",
         summary: "Makes the data directory of a new cluster's member from a backup",
+        details: "\
+Makes the data directory of a new cluster's member from a backup: a snapshot file, or the URL of a
+continuous backup. Run it on that member's host, with that member's name and peer URLs.
+
+--bump-revision counts from the backup's revision. If the cluster was restored since the backup was
+made, add the amounts of those restores too.",
+        examples: &[
+            "etcdutl snapshot restore backup.db --bump-revision=1000000000 --mark-compacted",
+            "etcdutl snapshot restore file:///mnt/backup/etcd --data-dir=restored.etcd --to-time=15m",
+        ],
         flags: [
             flags![
                 DATA_DIR,

@@ -63,8 +63,9 @@ impl<'a> Restorer<'a> {
                 holding
             }
             Err(cause) => Holding::Blocked(format!(
-                "cannot tell whether {url} holds a backup: {cause}; for a new cluster, create the \
-                 directory or bucket, or set --restore-from-backup=never"
+                "cannot tell whether {url} holds a backup: {cause}; mount or create the directory \
+                 or bucket that all members share, or for a new cluster set \
+                 --restore-from-backup=never"
             )),
         }
     }

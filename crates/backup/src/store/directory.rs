@@ -38,6 +38,8 @@ const TRANSIENT: [Errno; 8] = [
     Errno::HOSTUNREACH,
 ];
 
+const NOT_MOUNTED: &str = "does not exist; is it mounted?";
+
 /// The store at this path.
 pub struct Directory(pub PathBuf);
 
@@ -108,6 +110,7 @@ impl Backend for Directory {
         let temporary = self.0.join(format!("{path}#{}", RandomState::new().hash_one(())));
         let is_full = path.contains("/full/");
         Box::new(Arc::new(Staged {
+            root: self.0.clone(),
             path: self.0.join(path),
             temporary,
             is_full,
@@ -137,7 +140,10 @@ impl Backend for Directory {
     }
 
     fn check_exists(&self) -> Call<'_, ()> {
-        blocking(self.0.clone(), |root| fs::read_dir(root).map(drop))
+        blocking(self.0.clone(), |root| match if_present(fs::read_dir(root))? {
+            Some(_) => Ok(()),
+            None => Err(io::Error::other(format!("the directory {NOT_MOUNTED}"))),
+        })
     }
 }
 
@@ -172,6 +178,8 @@ fn is_empty(dir: &Path) -> bool {
 
 /// An object that is written under a temporary name.
 struct Staged {
+    /// The store's directory.
+    root: PathBuf,
     path: PathBuf,
     temporary: PathBuf,
     is_full: bool,
@@ -192,7 +200,13 @@ impl Staged {
 
     fn create(&self) -> io::Result<File> {
         let missing: Vec<_> = self.dir().ancestors().take_while(|dir| !dir.exists()).collect();
-        DirBuilder::new().recursive(true).mode(0o700).create(self.dir())?;
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(self.dir());
+        created.map_err(|error| match self.root.try_exists() {
+            Ok(false) => {
+                io::Error::other(format!("{error}: {} {NOT_MOUNTED}", self.root.display()))
+            }
+            _ => error,
+        })?;
         let mut changed = missing.into_iter().filter_map(Path::parent);
         changed.try_for_each(|dir| RealDisk.sync_dir_if_permitted(dir))?;
         let file =

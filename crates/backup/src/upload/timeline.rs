@@ -200,6 +200,8 @@ impl Finder {
             Some(_) => self.ledger.rolled_back,
             None => rolled_back(context, self.left)?,
         };
+        // Read before the root, so that no timeline of this history is ahead of it.
+        let reached = self.newest.filter(|_| last.is_none()).and_then(|it| reached(context, it));
         let advanced = self.refused.take().and_then(|root| root.advance(context));
         let root = advanced.map_or_else(|| Root::propose(context), Ok)?;
         let Root { unique, link, sample } = root;
@@ -227,6 +229,12 @@ impl Finder {
         let ledger = Ledger { clock, keys, needed_full: None, ages, restored, rolled_back };
         let written = head.write_with_ledger(&*context.store, timeline, &ledger);
         written.inspect_err(|_| self.refused = Some(root))?;
+        if let Some(reached) = reached.filter(|reached| *reached > head.revision) {
+            tracing::warn!(%timeline, revision = head.revision, "previous-revision" = reached,
+                "the revision went backwards since the backup's previous timeline, so resumed \
+                 watches can miss events; restart the clients, or restore with a larger \
+                 --bump-revision");
+        }
         self.adopt(timeline, link);
         self.rounds_until_search = 0;
         Ok(())
@@ -239,6 +247,14 @@ fn usable_head(context: &Context, timeline: Timeline) -> io::Result<Option<(Head
         Err(error) if Failure::is(&error) => Err(error),
         read => Ok(read.ok()),
     }
+}
+
+/// The highest revision in the generation of `newest`. It is only logged, so errors are ignored.
+fn reached(context: &Context, newest: Timeline) -> Option<i64> {
+    let store = &*context.store;
+    let mut timelines = Timeline::list(store).ok()?;
+    timelines.retain(|timeline| timeline.generation == newest.generation);
+    timelines.into_iter().filter_map(|it| Some(Head::read(store, it).ok()?.revision)).max()
 }
 
 /// Whether a timeline has a full snapshot. Its uploader may have stopped before the head named it.

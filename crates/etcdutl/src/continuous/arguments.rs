@@ -6,14 +6,14 @@ use backup::{Catalog, Target};
 use bytes::Bytes;
 use cli::failure::Failure;
 use cli::{Arguments, Flag};
-use display::parse_duration;
+use display::{parse_duration, shell_word};
 use env::{Clock as _, RealClock};
 use offline::continuous::source::Source;
 use offline::error::{IoContext as _, Result};
 use offline::progress::check_interrupt;
 use std::time::Duration;
 
-use crate::flags::path_flag;
+use crate::flags::{path_flag, path_of};
 
 pub const IDENTITY_FILE: Flag<Bytes> = Flag::new(
     "identity-file",
@@ -71,12 +71,23 @@ fn time_ms(text: &str, now: Duration) -> Result<u64, String> {
 
 /// Opens the backup at a URL, without keys. Sends no request.
 pub fn source_at(url: &[u8]) -> Result<Source> {
-    let url = str::from_utf8(url).map_err(|_| "it is not UTF-8".to_owned());
-    let location = url
-        .and_then(Location::parse)
-        .map_err(|reason| Failure::arguments(format!("invalid backup URL: {reason}")))?;
+    let text = str::from_utf8(url).map_err(|_| "it is not UTF-8".to_owned());
+    let location = text.and_then(Location::parse).map_err(|reason| {
+        Failure::arguments(format!("invalid backup URL: {reason}")).with_hint(hint_for_path(url))
+    })?;
     let guard = Box::new(|| check_interrupt().err().map(|it| it.message().to_owned()));
     Ok(Source::over(Box::new(Remote::for_restore(location.clone(), guard)?), location))
+}
+
+/// What to do if the argument in place of a URL is an existing path.
+fn hint_for_path(argument: &[u8]) -> Option<String> {
+    let path = path_of(argument).canonicalize().ok()?;
+    Some(if path.is_dir() {
+        let url = shell_word(format!("file://{}", path.display()));
+        format!("If this directory holds a continuous backup, use {url}.")
+    } else {
+        format!("To check a snapshot file, run `etcdutl snapshot status {}`.", shell_word(argument))
+    })
 }
 
 /// The backup at `url`, with the keys of `--identity-file`.

@@ -288,8 +288,25 @@ fn points_outside_the_backup_and_malformed_flags_are_refused() {
         |source: &str| etcdutl(&["snapshot", "restore", source, &data, "--to-revision=2"]);
     assert_failed(&restore("backup.db"), 128, &["--to-revision needs the URL"]);
     assert_failed(&restore("file://relative"), 128, &["invalid backup URL"]);
-    assert_failed(&restore(&format!("{}/none", sample.url())), 1, &["holds no backup"]);
+    assert_failed(&restore(&format!("{}/none", sample.url())), 1, &["is it mounted?"]);
     assert!(!sample.path("new").exists() && !sample.path("store/none").exists());
+}
+
+#[test]
+fn an_empty_store_a_directory_and_a_file_each_get_their_own_error() {
+    let folder = harness::Folder::new("no-backup").unwrap();
+    let directory = folder.path().canonicalize().unwrap();
+    let url = format!("file://{}", directory.display());
+    let file = directory.join("backup.db");
+    std::fs::write(&file, "").unwrap();
+    for (argument, code, part) in [
+        (url.clone(), 1, "holds no backup"),
+        (directory.display().to_string(), 128, &*url),
+        (file.display().to_string(), 128, "etcdutl snapshot status"),
+    ] {
+        let failed = etcdutl(&["snapshot", "verify", &argument]);
+        assert!(failed.code == code && failed.err().contains(part), "{}", failed.err());
+    }
 }
 
 #[test]

@@ -58,6 +58,7 @@ impl Source {
             listed => listed.map_err(|error| self.unreadable(&self.location, &error))?,
         };
         if timelines.is_empty() {
+            self.store.check_exists().map_err(|error| self.unreadable(&self.location, &error))?;
             return Err(failure(format!("{} holds no backup", self.location)));
         }
         if let Some(wanted) = wanted {
