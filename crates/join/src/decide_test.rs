@@ -232,3 +232,35 @@ fn a_rehearsal_finds_the_flags_that_prevent_a_restore() {
     let added = Identity { initial: None, ..auto };
     assert!(rehearse(&added, Some(report(3))).contains("without --initial-cluster"));
 }
+
+#[test]
+fn a_member_is_not_added_beside_more_learners_than_its_start_accepts() {
+    let members = (2..=6).map(|number| Member { is_learner: number > 4, ..member(number) });
+    let mut round = round(View::Members(members.collect()));
+    round.probes.extend((2..=6).map(|number| (url(number), Probe::Other)));
+    let decide =
+        |learners_max| Identity { learners_max, ..identity() }.decide(&Record::Joining, &round);
+    assert_waits(&decide(1), "--max-learners");
+    assert_eq!(decide(2), Step::Add { is_learner: false });
+}
+
+#[test]
+fn a_restore_is_refused_only_if_it_names_a_peer() {
+    let join = membership::Url::parse_list("http://h1:2379,http://h4:2379").unwrap();
+    for (name, peer_url, expected) in [
+        ("m2", "http://h2:2380", true),
+        ("m1", "http://h2:2380", true),
+        ("m4", "http://h4:2380", true),
+        ("m1", "http://h1:2380", false),
+        ("m2", "http://h1:2380", false),
+        // The member has moved, or the restore had temporary values.
+        ("m1", "http://h4:2380", false),
+        ("temporary", "http://h1:1", false),
+        ("default", "http://localhost:2380", false),
+    ] {
+        let mut owner = Member { peer_urls: vec![peer_url.to_owned()], ..member(9) };
+        name.clone_into(&mut owner.attributes.name);
+        let is_peer = crate::restored::is_peer(&owner, &identity(), &join);
+        assert_eq!(is_peer, expected, "{name}={peer_url}");
+    }
+}

@@ -21,7 +21,7 @@ use crate::host::{CallError, Connection, Host, Settings};
 use crate::record::{Record, Report};
 use crate::restorer::Restorer;
 use crate::waiting::Waiting;
-use crate::{Error, files};
+use crate::{Error, files, restored};
 
 /// The path on the peer listener that must serve [`Joiner::report`], from before the member starts.
 pub const REPORT_PATH: &str = node::peer_api::JOIN_REPORT.path;
@@ -50,7 +50,8 @@ impl Joiner {
     /// Reads the record in the data directory, and finishes any move of files that it calls for.
     ///
     /// # Errors
-    /// If the record cannot be read, a file cannot be moved, or `--initial-cluster` is invalid.
+    /// If the record cannot be read, a file cannot be moved, `--initial-cluster` is invalid, or the
+    /// directory was restored for another member.
     pub fn new(
         settings: Settings,
         host: Box<dyn Host>,
@@ -85,6 +86,10 @@ impl Joiner {
         if wal::is_replace_unfinished(&*joiner.disk, &joiner.paths.wal) {
             wal::finish_replace(&*joiner.disk, &joiner.paths.wal)
                 .map_err(|error| Error(format!("finish the repair of the WAL: {error}")))?;
+        }
+        // A restore leaves no record.
+        if joiner.record().is_none() {
+            joiner.check_restored()?;
         }
         Ok(joiner)
     }
@@ -146,7 +151,11 @@ impl Joiner {
     ///
     /// # Errors
     /// If the credentials are refused, or another member is in the way.
-    pub async fn first_start(&self, network: &dyn Network) -> Result<(), Error> {
+    pub async fn first_start(
+        &self,
+        network: &dyn Network,
+        settings: &node::Settings,
+    ) -> Result<(), Error> {
         let host = &*self.endpoints.host;
         host.read_credentials().map_err(Error)?;
         let created = data_dir::create(&*self.disk, &self.paths)
@@ -157,17 +166,23 @@ impl Joiner {
         self.discard_staged()?;
         self.is_waiting.store(true, Ordering::SeqCst);
         self.store(&record)?;
-        let outcome = self.run_rounds(record, network).await;
+        let outcome = self.run_rounds(record, network, settings).await;
         self.is_waiting.store(false, Ordering::SeqCst);
         outcome.and_then(|()| self.discard_staged())
     }
 
     /// Observes the cluster and takes the decided step, until the member may start.
-    async fn run_rounds(&self, mut record: Record, network: &dyn Network) -> Result<(), Error> {
+    async fn run_rounds(
+        &self,
+        mut record: Record,
+        network: &dyn Network,
+        settings: &node::Settings,
+    ) -> Result<(), Error> {
         let host = &*self.endpoints.host;
         let mut waiting = Waiting::default();
         let mut earlier = Earlier::default();
         let mut holding = None;
+        let mut is_version_checked = false;
         let mut restorer =
             self.backup.as_ref().map(|it| Restorer::new(it, &self.identity, &self.paths));
 
@@ -184,6 +199,7 @@ impl Joiner {
                 continue;
             }
             if self.has_wal() {
+                self.check_restored()?;
                 tracing::info!("the data directory was restored; starting from it");
                 return self.store(&Record::Restored);
             }
@@ -203,6 +219,12 @@ impl Joiner {
                 Step::Bootstrap => {
                     tracing::info!("all initial members confirm that the cluster is new");
                     return Ok(());
+                }
+                Step::Remove(_) | Step::Add { .. } if !is_version_checked => {
+                    let others = round.members_with_data();
+                    let checked = node::check_join_version(network, &others, settings).await;
+                    is_version_checked = checked.is_ok();
+                    checked.err()
                 }
                 Step::Remove(id) => remove(client(), id).await?,
                 Step::Add { is_learner } => {
@@ -233,6 +255,7 @@ impl Joiner {
             };
 
             if let Some(reason) = failure {
+                is_version_checked = false;
                 self.wait(&mut waiting, reason).await;
             }
         }
@@ -312,6 +335,10 @@ impl Joiner {
 
     fn promotes(&self) -> bool {
         !self.identity.as_learner && !self.endpoints.urls.is_empty()
+    }
+
+    fn check_restored(&self) -> Result<(), Error> {
+        restored::check(&*self.disk, &self.paths, &self.identity, &self.endpoints.urls)
     }
 
     fn has_wal(&self) -> bool {

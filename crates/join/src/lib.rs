@@ -17,6 +17,8 @@
 //! - A voter is added only if the running voters are a quorum of the larger cluster.
 //! - A backup is restored only while every initial member reports that it has no WAL, no other
 //!   member responds with data, and the local member's silent fellow voters are no quorum.
+//! - The membership is changed only if the local member supports the cluster's version.
+//! - A directory that was restored for a peer is not started (`restored`).
 //! - No member's data is removed.
 
 mod backup;
@@ -29,6 +31,7 @@ mod host;
 mod joiner;
 mod promote;
 mod record;
+mod restored;
 mod restorer;
 mod waiting;
 

@@ -12,6 +12,7 @@ const REPEAT_ATTEMPTS: u32 = 30;
 /// A series of failed attempts.
 #[derive(Default)]
 pub struct Waiting {
+    /// The last reason, without its causes.
     reason: String,
     attempts: u32,
 }
@@ -19,11 +20,48 @@ pub struct Waiting {
 impl Waiting {
     /// Logs `message` unless the reason is the last one, and sleeps.
     pub async fn pause(&mut self, host: &dyn Host, message: &str, reason: String) {
-        if reason != self.reason || self.attempts.is_multiple_of(REPEAT_ATTEMPTS) {
+        if self.count_attempt(&reason) {
             tracing::info!(reason, "{message}");
-            self.reason = reason;
         }
-        self.attempts = self.attempts.wrapping_add(1);
         host.sleep(PAUSE_MIN.saturating_mul(self.attempts).min(PAUSE_MAX)).await;
+    }
+
+    /// Returns whether to log the attempt.
+    fn count_attempt(&mut self, reason: &str) -> bool {
+        let reason = without_causes(reason);
+        let is_due = reason != self.reason || self.attempts.is_multiple_of(REPEAT_ATTEMPTS);
+        self.reason = reason;
+        self.attempts = self.attempts.wrapping_add(1);
+        is_due
+    }
+}
+
+/// Drops the text in parentheses. A reason quotes the transport's errors there, which vary between
+/// attempts.
+fn without_causes(reason: &str) -> String {
+    let mut depth = 0_usize;
+    let mut kept = String::new();
+    for character in reason.chars() {
+        match character {
+            '(' => depth += 1,
+            ')' => depth = depth.saturating_sub(1),
+            _ if depth == 0 => kept.push(character),
+            _ => {}
+        }
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_transport_error_is_no_new_reason() {
+        let mut waiting = Waiting::default();
+        let reasons = ["silent (a: EOF; b: EOF)", "silent (a: reset (os error 104); b: refused)"];
+        let attempts = reasons.iter().cycle().take(50);
+        assert_eq!(attempts.filter(|reason| waiting.count_attempt(reason)).count(), 2);
+        assert!(waiting.count_attempt("silent (a: EOF). The store has a backup"));
     }
 }

@@ -248,6 +248,19 @@ impl Identity {
 }
 
 impl Round {
+    /// The listed members that respond at a peer URL, and do not wait to join.
+    pub fn members_with_data(&self) -> Vec<Member> {
+        let View::Members(members) = &self.view else { return Vec::new() };
+        members.iter().filter(|member| self.has_data(member)).cloned().collect()
+    }
+
+    fn has_data(&self, member: &Member) -> bool {
+        match self.reaches_any(member.peer_urls.iter()) {
+            Ok(Probe::Report(report)) => !report.is_waiting,
+            response => response.is_ok(),
+        }
+    }
+
     fn probe(&self, url: &str) -> Probe {
         self.probes.get(url).cloned().unwrap_or_else(|| Probe::Silent("not probed".to_owned()))
     }

@@ -22,14 +22,14 @@ impl Identity {
         if learners.len() < self.learners_max && !was_refused {
             return Step::Add { is_learner: true };
         }
-        let is_running =
-            |voter: &Member| probe(voter).is_some() && !reports(voter, |it| it.is_waiting);
-        let running = voters.iter().filter(|voter| is_running(voter)).count();
+        let running = voters.iter().filter(|voter| round.has_data(voter)).count();
         let voters_after = voters.len() + 1;
         let cause = if self.as_learner {
             "this member has --join-as-learner".to_owned()
         } else if learners.iter().any(|learner| reports(learner, |it| it.promotes)) {
             "another member is joining".to_owned()
+        } else if learners.len() > self.learners_max {
+            "this member cannot start beside more than its --max-learners".to_owned()
         } else if running <= voters_after / 2 {
             format!("as a voter, this member would leave only {running} of {voters_after} running")
         } else {

@@ -10,5 +10,5 @@ mod repair;
 
 pub(crate) use self::assemble::{Assembled, assemble};
 pub(crate) use self::bootstrap::copied;
-pub use self::bootstrap::is_first_start;
+pub use self::bootstrap::{check_join_version, is_first_start};
 pub use self::first_start_check::check_first_start;

@@ -83,7 +83,8 @@ impl Joining {
         let joiner = slot.get_or_init(|| joiner);
         if node::is_first_start(&*env.disk, &options.paths) {
             check_database(env, &options).await?;
-            joiner.first_start(&*env.network).await.map_err(|error| error.to_string())?;
+            let joined = joiner.first_start(&*env.network, &options.settings).await;
+            joined.map_err(|error| error.to_string())?;
         }
         joiner.configure(&mut options);
         let started = SteppedNode::start(env, registry, &options).await;

@@ -6,12 +6,11 @@
 use std::time::Duration;
 
 use membership::{Member, Resolve, assign_ids};
-use proto::version::{self, Version};
 use types::{ClusterId, MemberId};
 
 use super::first_start::{BootstrapPlan, InitialFlags, local_member_id};
+use super::join_version::fetch_cluster_version;
 use super::{data_loss, resolve};
-use crate::cluster::old_members;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::options::AddedMember;
@@ -39,7 +38,7 @@ pub(super) async fn join_existing_cluster(
     let learners = existing.iter().filter(|member| member.is_learner).count();
     let remotes: Vec<Member> =
         existing.into_iter().filter(|member| member.id != member_id).collect();
-    let joined = fetch_cluster_version(network, &remotes, flags).await?;
+    let joined = fetch_cluster_version(network, &remotes, flags.settings).await?;
     if learners > flags.settings.learners_max {
         return Err(Error::TooManyLearners);
     }
@@ -110,63 +109,4 @@ async fn fetch_members(
         }
     }
     Err(Error::Join("could not retrieve cluster information from the given URLs".to_owned()))
-}
-
-/// Fetches the cluster version. At least one peer must report it, and this member must support
-/// every version that is reported.
-async fn fetch_cluster_version(
-    network: &dyn Network,
-    others: &[Member],
-    flags: &InitialFlags<'_>,
-) -> Result<Version, Error> {
-    let mut found = Vec::new();
-    for member in others {
-        match PeerClient::new(network, flags.settings.request_timeout).versions(member).await {
-            Some(versions) => {
-                old_members::check(member.id, &versions)?;
-                match versions.cluster.parse::<Version>() {
-                    Ok(cluster) => found.push((member.id, cluster)),
-                    Err(_) => tracing::warn!("remote-member-id" = %member.id,
-                        "remote-member-cluster-version" = %versions.cluster,
-                        "failed to parse cluster version of remote member"),
-                }
-            }
-            None => tracing::warn!("remote-member-id" = %member.id, "failed to get version"),
-        }
-    }
-    let joined = found.iter().map(|(_, cluster)| *cluster).max();
-    let joined = joined.ok_or(Error::Incompatible)?;
-    let level = flags.settings.ceiling(Some(joined));
-    let (low, high) = match downgrade_enabled(network, others, flags.settings.request_timeout).await
-    {
-        false => (version::MIN_CLUSTER, level),
-        true => {
-            let above = Version::new(level.major, level.minor + 1, 0);
-            (above, above)
-        }
-    };
-    for (id, cluster) in found {
-        if cluster < low || cluster > high {
-            tracing::warn!("remote-member-id" = %id, "remote-member-cluster-version" = %cluster,
-                "minimum-cluster-version-supported" = %low,
-                "maximum-cluster-version-supported" = %high,
-                "cluster version of remote member is not compatible");
-            return Err(Error::Incompatible);
-        }
-    }
-    Ok(joined)
-}
-
-/// Whether a downgrade is in progress, according to the first peer that responds. That read is
-/// linearizable.
-async fn downgrade_enabled(network: &dyn Network, others: &[Member], timeout: Duration) -> bool {
-    let client = PeerClient::new(network, timeout);
-    for url in others.iter().flat_map(|member| &member.peer_urls) {
-        match client.query_url(routes::DOWNGRADE_ENABLED, url, &NoBody).await {
-            Ok(downgrade) => return downgrade.is_enabled,
-            Err(error) => tracing::warn!(address = %url, %error,
-                "failed to get downgrade enabled status"),
-        }
-    }
-    false
 }

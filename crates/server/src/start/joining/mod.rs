@@ -103,7 +103,7 @@ pub async fn prepare(
             return Err(StartCause::DataDir.of(Error::Start(reason)));
         }
 
-        Box::pin(joiner.first_start(&**network)).await?;
+        Box::pin(joiner.first_start(&**network, &options.settings)).await?;
     }
     joiner.configure(options);
     Ok(())
