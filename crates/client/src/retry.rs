@@ -3,6 +3,7 @@
 //! Invariant: a request that may have changed state is never sent twice.
 
 use proto::error::Error as EtcdError;
+use proto::outage::Outage;
 
 use crate::error::Error;
 use crate::pool::delay;
@@ -46,10 +47,11 @@ impl RetryRules {
         self.endpoints > 1 && (is_learner || error.outage().is_some())
     }
 
-    /// Whether a request failed only because it went to such a member, or to a connection that was
-    /// dead or closing.
+    /// Whether a request failed only because it went to such a member, to one that has not joined
+    /// yet, or to a connection that was dead or closing.
     fn was_not_executed(self, error: &Error) -> bool {
         self.skips_member(error)
+            || error.outage() == Some(Outage::Joining)
             || self.is_balanced && error.is_unsent()
             || self.endpoints > 1 && error.missed_connection()
     }

@@ -49,6 +49,13 @@ impl Metrics {
         self.value("etcd_server_quota_backend_bytes").map(|bytes| bytes as i64)
     }
 
+    /// Whether the member waits to join, and so has no ID yet.
+    #[must_use]
+    pub fn is_waiting(&self) -> bool {
+        let joining = proto::outage::Outage::Joining.name();
+        self.series("oxetcd_out_of_service", "reason").contains(&(joining, 1.0))
+    }
+
     /// The ID of the member that served the metrics.
     #[must_use]
     pub fn member_id(&self) -> Option<u64> {

@@ -21,9 +21,9 @@ pub mod listener;
 mod multiplex;
 mod preface;
 mod query;
-mod repairing;
 pub mod reply;
 pub mod serve;
+mod unopened;
 
 pub use availability::{Availability, OUT_OF_SERVICE};
 pub use connection::{Connection, Security};
@@ -31,6 +31,6 @@ pub use descriptors::{Descriptors, descriptor_limit, proxy_descriptors};
 pub use endpoints::{Endpoints, ROUTES};
 pub use listener::{Address, Listener, Stream};
 pub use multiplex::RequestBody;
-pub use repairing::reply_while_repairing;
 pub use reply::Reply;
 pub use serve::{Limits, PingPolicy, serve, serve_with_exchanges};
+pub use unopened::reply_while_unopened;

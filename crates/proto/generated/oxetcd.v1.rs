@@ -1413,6 +1413,9 @@ pub struct SelfCheckResponse {
     /// `--join-as-learner`. False in older releases.
     #[prost(bool, tag = "60")]
     pub join_as_learner: bool,
+    /// The path of `--config-file`. Empty without that flag, and in older releases.
+    #[prost(string, tag = "36")]
+    pub config_file: crate::runtime::alloc::string::String,
     /// The program is a debug build. False in older releases.
     #[prost(bool, tag = "61")]
     pub unoptimized: bool,

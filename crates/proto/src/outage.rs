@@ -22,6 +22,8 @@ pub enum Outage {
     Superseded,
     /// A peer has reported its removal. It exits, unless that peer has another raft history.
     Removed,
+    /// It has no data, and waits until it can join, bootstrap or restore its cluster.
+    Joining,
 }
 
 impl Outage {
@@ -34,6 +36,7 @@ impl Outage {
         Self::DiskFull,
         Self::NotReady,
         Self::Unconfirmed,
+        Self::Joining,
     ];
 
     /// The label in metrics and logs.
@@ -47,6 +50,7 @@ impl Outage {
             Self::Unconfirmed => "unconfirmed",
             Self::Superseded => "superseded",
             Self::Removed => "removed",
+            Self::Joining => "joining",
         }
     }
 
@@ -62,6 +66,9 @@ impl Outage {
                 "etcdserver: out of service: since a restore, a quorum has another history"
             }
             Self::Removed => "etcdserver: out of service: a peer reports the member's removal",
+            Self::Joining => {
+                "etcdserver: not ready: the member is waiting to join or restore its cluster"
+            }
             Self::DiskFull => "disk full: this member stores no more entries; use another one",
             Self::NotReady => {
                 "etcdserver: not ready: the member has not caught up with a quorum since its start"

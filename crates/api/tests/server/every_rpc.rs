@@ -202,6 +202,8 @@ async fn member_out_of_service_returns_no_data() {
             Outage::NotReady | Outage::Removed | Outage::Superseded => {
                 &[Data, ClusterChange, Maintenance]
             }
+            // It ends before the member is opened.
+            Outage::Joining => continue,
             other => panic!("{other:?} has no row"),
         };
         let is_held_back = |call: &Call<'_>| {

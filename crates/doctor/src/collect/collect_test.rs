@@ -195,6 +195,14 @@ fn a_setting_is_compared_among_the_members_that_report_it() {
 }
 
 #[test]
+fn a_voter_that_waits_to_join_counts_for_no_quorum() {
+    let kind = RefusalKind::OutOfService(Outage::Joining);
+    let facts = facts(3, |it| it[1].error = Some(Refusal { kind, reason: String::new() }));
+    assert_eq!(names(&facts), "member-waiting no-failure-tolerated");
+    assert!(facts.is_down(&facts.members[1]));
+}
+
+#[test]
 fn a_member_that_is_out_of_service_is_reported_with_its_reason() {
     let text = proto::outage::Outage::Repairing.text();
     let listed = facts(3, |it| it[1].status.errors.push(text.to_owned()));

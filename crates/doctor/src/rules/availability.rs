@@ -5,7 +5,7 @@ use proto::outage::Outage;
 use proto::self_check::Subject;
 
 use super::consistency::other_cluster_at;
-use super::tolerance;
+use super::{tolerance, waiting};
 use crate::{Cause, Facts, Finding, Member, Remedy, Severity, State, shell};
 
 /// Over a slower link, a peer that works may need more than a second to respond. In microseconds.
@@ -17,6 +17,8 @@ enum Down {
     Stopped,
     Hangs,
     CutOff,
+    /// It runs without its data.
+    Waits,
 }
 
 fn has_leader(facts: &Facts) -> bool {
@@ -55,6 +57,7 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
         !is_silent && views().any(|it| it.connected && (is_dialed || it.round_trip_us.is_some()));
     let is_connected = views().any(|peer| peer.connected);
     let (down, why) = match &member.state {
+        State::Unreachable(Cause::OutOfService(Outage::Joining), why) => (Down::Waits, &**why),
         State::Unreachable(Cause::OutOfService(_) | Cause::Slow, _) => return None,
         // Without the metrics of a Go member, nothing is known about its peers.
         State::Unreachable(Cause::LocalUrls | Cause::Hidden, _) if !knows_peers(facts) => {
@@ -113,6 +116,7 @@ fn down_members(facts: &Facts) -> Vec<(&Member, Down, String)> {
 fn revive(member: &Member, down: Down) -> String {
     match (down, member.info.peer_urls.first()) {
         (Down::Hangs, _) => member.on_host("ps -C etcd -o pid,stat,wchan,args"),
+        (Down::Waits, _) => waiting::show_reason(member),
         (_, None) => member.on_host(&member.etcd("")),
         (Down::CutOff, Some(url)) => format!("curl -m 5 {}", shell_word(format!("{url}/version"))),
         (Down::Stopped, _) => {
@@ -143,10 +147,10 @@ impl Voters {
 }
 
 impl Facts {
-    /// Whether `member` has stopped or hangs. One that runs but is cut off is not down.
+    /// Whether `member` has stopped, hangs or waits to join. One that is cut off is not down.
     #[must_use]
     pub fn is_down(&self, member: &Member) -> bool {
-        matches!(why_down(self, member), Some((Down::Stopped | Down::Hangs, _)))
+        matches!(why_down(self, member), Some((Down::Stopped | Down::Hangs | Down::Waits, _)))
     }
 
     /// How many more voters can fail before the quorum is lost; `None` if it is lost. Only the links
@@ -238,6 +242,7 @@ pub fn member_down(facts: &Facts) -> Finding {
     down.retain(|(member, ..)| {
         !super::history::is_shut_out(facts, member.info.id)
             && other_cluster_at(facts, member).is_none()
+            && !waiting::is_waiting(member)
     });
     let all = |kind| down.iter().all(|(_, down, _)| *down == kind);
     let line = |(member, _, why): &(&Member, Down, String)| {
@@ -262,10 +267,11 @@ pub fn member_down(facts: &Facts) -> Finding {
         } else if all(Down::CutOff) {
             "Check the network and the certificates between the peer URLs, in both directions."
         } else if all(Down::Stopped) {
-            "Start the member on its data directory, or repair its network."
+            "Start the member as usual, for example with systemctl start etcd, or repair its \
+             network. By hand, it needs its data directory and all its other flags."
         } else {
-            "Start a stopped member on its data directory, resume or restart one that hangs, and \
-             repair the network of one that is cut off."
+            "Start a stopped member as usual, with all its flags. Resume or restart one that hangs, \
+             and repair the network of one that is cut off."
         },
         command: shell::lines(down.iter().map(|(member, down, _)| revive(member, *down))),
         last_resort: (has_quorum && has_leader(facts)).then(|| replace(facts, &down)),
@@ -317,7 +323,8 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
 
 pub fn member_out_of_service(facts: &Facts) -> Finding {
     let line = |member: &Member| Some(format!("{}: {}", member.label(), member.outage()?.text()));
-    let mut evidence: Vec<String> = facts.members.iter().filter_map(line).collect();
+    let with_data = facts.members.iter().filter(|member| !waiting::is_waiting(member));
+    let mut evidence: Vec<String> = with_data.filter_map(line).collect();
     if !evidence.is_empty() {
         evidence.extend(super::decisions::reasons(facts, Subject::Outage));
     }

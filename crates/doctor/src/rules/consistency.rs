@@ -12,17 +12,42 @@ use crate::{
     Cause, Facts, Finding, Hash, Member, Observation, Severity, State, Unchecked, View, label,
 };
 
+/// Whether two processes have one member ID. Members with equal flags, as in containers, derive
+/// equal IDs.
+fn is_twin(own: &View, other: &View) -> bool {
+    member_id(own) == member_id(other)
+        && own.started.zip(other.started).is_some_and(|(own, other)| own != other)
+}
+
+fn member_id(view: &View) -> u64 {
+    view.status.header.unwrap_or_default().member_id
+}
+
+/// A printable line for each member ID that several processes have.
+fn twin_evidence(facts: &Facts) -> Vec<String> {
+    let views = || facts.views.iter();
+    let twins = views().filter(|own| views().any(|other| is_twin(own, other)));
+    let ids: BTreeSet<u64> = twins.map(member_id).collect();
+    let describe = |id| {
+        let sharing = views().filter(|view| member_id(view) == id);
+        let endpoints = Vec::from_iter(sharing.map(|view| display::name(&view.endpoint)));
+        format!(
+            "{} are all member {}; start or restore each with its own name and peer URL",
+            endpoints.join(", "),
+            facts.label_of(id)
+        )
+    };
+    ids.into_iter().map(describe).collect()
+}
+
 /// Whether `other` is not a part of the cluster of `own`.
 fn excludes(own: &View, other: &View) -> bool {
     let [ids, other_ids] = [own, other].map(|view| view.status.header.unwrap_or_default());
-    // Members with equal flags, as in containers, derive equal IDs.
-    let is_twin = ids.member_id == other_ids.member_id
-        && own.started.zip(other.started).is_some_and(|(own, other)| own != other);
     // `--force-new-cluster` keeps the cluster's ID. A member that only lags has no other leader.
     let is_dropped = ![0, other.status.leader].contains(&own.status.leader)
         && !own.members.is_empty()
         && own.members.iter().all(|member| member.id != other_ids.member_id);
-    ids.cluster_id != other_ids.cluster_id || is_twin || is_dropped
+    ids.cluster_id != other_ids.cluster_id || is_twin(own, other) || is_dropped
 }
 
 /// The ID of another cluster that responds in place of `member`. While the member takes part in raft,
@@ -106,7 +131,7 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
             "Another cluster takes a member for its own, so clients may see different data."
         }
         .to_owned(),
-        evidence: evidence.into_iter().chain(addressed).collect(),
+        evidence: evidence.into_iter().chain(twin_evidence(facts)).chain(addressed).collect(),
         advice: "If the servers should be one cluster, save a snapshot of each, because their data \
                  cannot be merged. Point the clients at the one to keep, and add the others to it \
                  with empty data directories. Otherwise stop the other cluster's members, or remove \

@@ -62,12 +62,15 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
 }
 
 pub fn member_moved(facts: &Facts) -> Finding {
-    let (evidence, command) = facts.cases(|member, _| {
+    let (evidence, command) = facts.cases(|member, observation| {
         let urls = member.trial().map(|trial| trial.moved_to.join(",")).unwrap_or_default();
         // Where peers reach the registered URLs, only the flag is outdated.
         let is_tried = facts.trials().any(|(other, _)| other.info.id != member.info.id);
         let is_reached = is_tried && failed_dials(facts, member).is_empty();
-        if urls.is_empty() || is_reached || facts.members.len() == 1 {
+        // A sole member's URL matters only if other members are meant to join it.
+        let stays_alone =
+            facts.members.len() == 1 && observation.check.ignored_initial_cluster.is_empty();
+        if urls.is_empty() || is_reached || stays_alone {
             return Vec::new();
         }
         let registered = name(member.info.peer_urls.join(","));

@@ -6,6 +6,7 @@ mod availability;
 mod backup;
 mod client_urls;
 mod compaction;
+mod config_file;
 mod consistency;
 mod coverage;
 mod decisions;
@@ -25,6 +26,7 @@ mod security;
 mod serving;
 mod space;
 mod tolerance;
+mod waiting;
 
 pub use backup::{BackupState, backup_facts, backups_are_split};
 pub use compaction::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
@@ -55,6 +57,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     links::peer_link_broken,
     restart::restart_fails,
     history::restore_incomplete,
+    waiting::member_waiting,
     availability::member_down,
     availability::no_leader,
     flags::force_new_cluster_set,
@@ -124,7 +127,8 @@ pub fn examine(facts: &Facts) -> Report {
     let last_restore = facts.last_restore();
     let notes = client_urls::learner_discoverable(facts).chain(flags::unoptimized_build(facts));
     let notes = notes.chain(downgrade::downgrade_in_progress(facts));
-    let notes = notes.chain(security::auth_not_enabled(facts)).collect();
+    let mut notes: Vec<_> = notes.chain(security::auth_not_enabled(facts)).collect();
+    notes.extend(config_file::config_file_in_use(facts, &findings, &notes));
     Report { findings, notes, unchecked, is_incomplete, last_restore }
 }
 

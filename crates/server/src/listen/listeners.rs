@@ -221,12 +221,6 @@ impl ClientListeners {
         Descriptors::new(descriptors::shared(), ListenerKind::Client, self.sockets().count())
     }
 
-    /// Closes each connection as it arrives, here and on `metrics`, until the future is dropped.
-    pub async fn refuse_connections(&self, metrics: &Listeners) -> Infallible {
-        join_all([&self.grpc, &self.http, metrics].map(Listeners::refuse_connections)).await;
-        std::future::pending().await
-    }
-
     /// Serves clients until `stop` turns true.
     pub async fn serve(
         self,

@@ -33,6 +33,7 @@ pub struct Deployment {
     disk: Arc<dyn Disk>,
     paths: Paths,
     force_new_cluster: bool,
+    config_file: String,
     unsafe_no_fsync: bool,
     join_as_learner: bool,
     ignored_settings: Vec<String>,
@@ -72,6 +73,7 @@ impl Deployment {
             disk: Arc::clone(disk),
             paths: config.paths(),
             force_new_cluster: config.force_new_cluster,
+            config_file: config.file.as_ref().map(|it| it.path().to_owned()).unwrap_or_default(),
             unsafe_no_fsync: config.unsafe_no_fsync,
             join_as_learner: config.join.as_ref().is_some_and(|join| join.as_learner),
             ignored_settings: config.file.iter().flat_map(|it| it.ignored().to_vec()).collect(),
@@ -160,6 +162,7 @@ impl api::Deployment for Deployment {
         check.wal_volume = Some(self.volume(&self.paths.wal));
         check.tls_defects = self.tls_defects();
         check.force_new_cluster = self.force_new_cluster;
+        check.config_file.clone_from(&self.config_file);
         check.unsafe_no_fsync = self.unsafe_no_fsync;
         check.join_as_learner = self.join_as_learner;
         check.ignored_settings.clone_from(&self.ignored_settings);

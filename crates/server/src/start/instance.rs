@@ -9,8 +9,8 @@ use tokio::sync::SetOnce;
 use tokio::task::block_in_place;
 
 use super::features::Features;
-use super::repairing;
 use super::steps::{Sockets, Started, Startup, Tasks};
+use super::unopened;
 use crate::{Environment, Error, StartError};
 
 /// The reason that a running instance has to exit.
@@ -124,7 +124,7 @@ impl Instance {
     pub async fn leave_for_repair(&mut self) {
         self.member.node().outages().set(Outage::Repairing, true);
         self.clients.close.send_replace(true);
-        let _ = tokio::time::timeout(repairing::DRAIN_TIMEOUT, self.clients.finished()).await;
+        let _ = tokio::time::timeout(unopened::DRAIN_TIMEOUT, self.clients.finished()).await;
     }
 
     /// Aborts all connections and joins the threads of the member.

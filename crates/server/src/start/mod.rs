@@ -2,7 +2,7 @@
 //!
 //! `supervisor` runs one `instance` after another. `Instance::start` lists the `steps` of a start, and
 //! the optional `features` hang off those steps. `member` opens the member, after `joining` if it has
-//! `--join` or restores itself. `repairing` serves the listeners while the member repairs its data.
+//! `--join` or restores itself. `unopened` serves the listeners during a join or a repair.
 
 pub mod error;
 mod features;
@@ -10,7 +10,6 @@ pub mod instance;
 pub mod joining;
 pub mod member;
 pub mod memory;
-pub mod repairing;
 pub mod root_password;
 pub mod runtimes;
 pub mod start_error;
@@ -18,3 +17,4 @@ pub mod startup_log;
 mod steps;
 pub mod supervisor;
 pub mod threads;
+pub mod unopened;

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 use super::features::{FeatureFlags, Features};
 use super::runtimes::within;
-use super::{joining, member, repairing};
+use super::{joining, member, unopened};
 use crate::listen::data_requests::is_data_path;
 use crate::listen::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
 use crate::listen::peers::{PeerConnections, StartingPeers};
@@ -159,9 +159,10 @@ impl<'a> Startup<'a> {
             joiner.as_deref(),
             repair_began,
         );
-        let start = repairing::serve_during(start, repair_began, clients, metrics);
+        let is_joining = is_first_start && joiner.is_some();
+        let start = unopened::serve_during(start, is_joining, repair_began, clients, metrics);
         let (member, transport, network) =
-            listeners.during(Box::pin(start), is_first_start, clients, metrics).await?;
+            listeners.during(Box::pin(start), is_first_start).await?;
 
         let (member, mut features) =
             features.attach(member, config, disk, &registry, joiner, is_first_start)?;

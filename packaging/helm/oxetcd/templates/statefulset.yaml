@@ -73,7 +73,7 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 2381}
-          # A member serves no probe while it waits to join or restores, so it gets a day.
+          # A member serves no probe while it loads its data, so it gets a day.
           startupProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 2

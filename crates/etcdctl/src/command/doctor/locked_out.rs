@@ -1,10 +1,13 @@
 //! What can be found out when the problem itself hides the member list: a certificate has expired,
-//! or auth is on and there is no leader for a login.
+//! the members wait to join, or auth is on and there is no leader for a login.
 
 use cli::failure::Failure;
-use doctor::{Facts, Member, Metrics, Observation, Presented, Report, Severity, State, Unchecked};
+use doctor::{
+    Cause, Facts, Member, Metrics, Observation, Presented, Report, Severity, State, Unchecked,
+};
 use futures_util::future::{join, join_all};
 use proto::etcdserverpb::{self as pb, StatusResponse};
+use proto::outage::Outage;
 use std::collections::BTreeMap;
 
 use super::endpoints::{contact, now_unix, presented};
@@ -15,7 +18,7 @@ use crate::members::{self, metrics};
 /// Explains the `failure` to list the members.
 ///
 /// # Errors
-/// `failure`, if neither cause applies.
+/// `failure`, if none of these causes applies.
 pub async fn report(
     context: &Context,
     dialer: &Dialer,
@@ -61,7 +64,15 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     let results = join_all(endpoints.iter().map(|url| metrics(context, url))).await;
     let results = || endpoints.iter().zip(&results);
     let up: Vec<_> = results().filter_map(|(url, it)| Some((url, it.as_ref().ok()?))).collect();
-    if up.is_empty() || up.iter().any(|(_, it)| it.value("etcd_server_has_leader") != Some(0.0)) {
+    let (waiting, up): (Vec<_>, Vec<_>) = up.into_iter().partition(|(_, it)| it.is_waiting());
+    if up.is_empty() {
+        let facts = Facts::new(waiting.iter().map(|(url, _)| waiting_member(url)).collect());
+        let mut report = only(&facts, "member-waiting", "no endpoint has a member list yet")?;
+        let silent = results().filter(|(_, result)| result.is_err());
+        report.findings[0].evidence.extend(silent.map(describe));
+        return Some(report);
+    }
+    if up.iter().any(|(_, it)| it.value("etcd_server_has_leader") != Some(0.0)) {
         return None;
     }
     // A client certificate may name a user, and Go 3.5 lists its members to any caller.
@@ -80,11 +91,24 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     members.extend(up.iter().map(|(_, it)| survivor(it)).map(|member| (member.info.id, member)));
     let facts = Facts::new(members.into_values().collect());
     let mut report = only(&facts, "no-leader", "logging in needs a leader")?;
-    report.findings[0].evidence.extend(results().map(|(url, result)| match result {
-        Ok(it) => format!("{} is member {:x}", display::name(url), it.member_id().unwrap_or(0)),
-        Err(error) => format!("{} does not respond: {error}", display::name(url)),
-    }));
+    report.findings[0].evidence.extend(results().map(describe));
     Some(report)
+}
+
+/// A line of evidence about an endpoint.
+fn describe((url, metrics): (&String, &Result<Metrics, String>)) -> String {
+    let url = display::name(url);
+    match metrics {
+        Ok(it) if it.is_waiting() => format!("{url} is waiting to join"),
+        Ok(it) => format!("{url} is member {:x}", it.member_id().unwrap_or(0)),
+        Err(error) => format!("{url} does not respond: {error}"),
+    }
+}
+
+/// A member that waits to join. It is known only by its URL.
+fn waiting_member(url: &str) -> Member {
+    let info = pb::Member { name: url.to_owned(), ..pb::Member::default() };
+    Member { info, state: State::Unreachable(Cause::OutOfService(Outage::Joining), String::new()) }
 }
 
 /// A member without a leader, as its metrics describe it.

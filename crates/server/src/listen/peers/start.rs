@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::PeerService;
-use crate::listen::listeners::{self, ClientListeners, Listeners};
+use crate::listen::listeners::{self, Listeners};
 
 /// Bound peer listeners, from before the member exists.
 pub struct StartingPeers {
@@ -49,21 +49,15 @@ impl StartingPeers {
 
     /// Awaits the member's `start`. New members query each other before they serve, and a query
     /// that is left in the backlog would wait for its timeout. So a first start closes each peer
-    /// connection. With `--join` it serves its report instead, and closes all other connections.
-    pub async fn during<T>(
-        &mut self,
-        start: impl Future<Output = T>,
-        is_first_start: bool,
-        clients: &ClientListeners,
-        metrics: &Listeners,
-    ) -> T {
+    /// connection. With `--join` it serves its report instead.
+    pub async fn during<T>(&mut self, start: impl Future<Output = T>, is_first_start: bool) -> T {
         if is_first_start && self.service.has_joiner() {
             self.spawn();
         }
         let refuse = async {
             match &self.listeners {
                 Some(peers) => peers.refuse_connections().await,
-                None => clients.refuse_connections(metrics).await,
+                None => std::future::pending().await,
             }
         };
         tokio::select! {

@@ -7,6 +7,8 @@ mod refusals;
 mod replace;
 mod restore;
 mod secure;
+mod slips;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -51,7 +51,8 @@ fn clusters_with_equal_ids_are_separate_but_two_urls_of_a_member_are_not() {
     let flags = [&*advertised, &format!("--initial-cluster=twin={}", peer.url())];
     let twins = [oxetcd(), go()].map(|program| Member::started("twin", program, &flags));
     let [first, second] = twins.each_ref().map(Member::endpoint);
-    diagnose(&format!("{first},{second}"), "", &["separate-clusters"]);
+    let (_, report) = diagnose(&format!("{first},{second}"), "", &["separate-clusters"]);
+    assert!(report.to_string().contains("are all member twin"), "{report}");
     let text = etcdctl(&format!("{first},http://{first}"), "doctor").out();
     assert!(text.contains("indings") && !text.contains("separate-clusters"), "{text}");
 }

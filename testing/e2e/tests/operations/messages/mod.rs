@@ -4,6 +4,7 @@ mod commands;
 mod key_files;
 mod settings;
 mod starts;
+mod waiting;
 
 use e2e::operator::{Shell, member};
 use harness::{Background, Port};

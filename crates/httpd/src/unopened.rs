@@ -1,4 +1,7 @@
-//! The responses of a member that is repairing its data, and so has no store to serve from.
+//! The responses of a member that waits to join or is repairing its data, and so has no store to
+//! serve from.
+//!
+//! Invariant: all texts are fixed, since no caller can be authenticated.
 
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -9,11 +12,10 @@ use crate::health;
 use crate::query::Query;
 use crate::reply::{self, Reply};
 
-/// Passes liveness probes, because a restart would begin the repair again. Every other request
-/// that the listener lets through gets the reason.
+/// Passes liveness probes, because a restart would begin a repair or a restore again. Every other
+/// request that the listener lets through gets the reason.
 #[must_use]
-pub fn reply_while_repairing(request: &Parts) -> Reply {
-    let outage = Outage::Repairing;
+pub fn reply_while_unopened(outage: Outage, request: &Parts) -> Reply {
     let kind = request.headers.get(CONTENT_TYPE);
     if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
         let mut reply = Reply::default();
@@ -32,9 +34,16 @@ pub fn reply_while_repairing(request: &Parts) -> Reply {
         "/health" => {
             reply::error(StatusCode::SERVICE_UNAVAILABLE, &health::body(Some(outage.text())))
         }
-        "/metrics" => {
-            reply::text(format!("oxetcd_out_of_service{{reason=\"{}\"}} 1\n", outage.name()))
-        }
+        "/metrics" => reply::text(metrics(outage)),
         _ => reply::out_of_service(&outage.into()),
     }
+}
+
+fn metrics(outage: Outage) -> String {
+    let mut text = format!("oxetcd_out_of_service{{reason=\"{}\"}} 1\n", outage.name());
+    if outage == Outage::Joining {
+        // All members may be waiting, which must raise a critical alert.
+        text.push_str("etcd_server_has_leader 0\n");
+    }
+    text
 }

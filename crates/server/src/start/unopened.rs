@@ -1,4 +1,4 @@
-//! The client and metrics listeners while a start repairs the member's data.
+//! The client and metrics listeners while a start waits to join, or repairs the member's data.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Request;
-use httpd::{Availability, Limits, RequestBody, reply_while_repairing};
+use httpd::{Availability, Limits, RequestBody, reply_while_unopened};
 use hyper::service::service_fn;
 use service::Outage;
 use tls::ListenerKind;
@@ -16,17 +16,19 @@ use tokio::task::JoinSet;
 use crate::listen::data_requests::is_data_path;
 use crate::listen::listeners::{ClientListeners, Listeners, START_GRACE, unless_stopped};
 
-/// How long connections may take to close before and after a repair.
+/// How long connections may take to close before and after a repair, and after a join.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Awaits the member's `start`. If that includes a long repair, serves the listeners meanwhile, in
-/// tasks, because `start` blocks its thread.
+/// Awaits the member's `start`. If it `is_joining`, or includes a long repair, serves the listeners
+/// meanwhile, in tasks, because `start` blocks its thread.
 pub async fn serve_during<T>(
     start: impl Future<Output = T>,
+    is_joining: bool,
     repair_began: &Arc<SetOnce<()>>,
     clients: &ClientListeners,
     metrics: &Listeners,
 ) -> T {
+    let outage = if is_joining { Outage::Joining } else { Outage::Repairing };
     let (finish, finished) = watch::channel(false);
     let for_clients = clients.descriptors();
     let for_metrics = metrics.descriptors(ListenerKind::Metrics);
@@ -34,8 +36,7 @@ pub async fn serve_during<T>(
     let mut tasks = JoinSet::new();
     for (bound, descriptors) in clients.chain(metrics.0.iter().map(|bound| (bound, &for_metrics))) {
         let descriptors = Some(descriptors.clone());
-        let availability =
-            Availability::new(watch::channel(Some(Outage::Repairing)).1, is_data_path);
+        let availability = Availability::new(watch::channel(Some(outage)).1, is_data_path);
         let limits =
             Limits { availability, descriptors, drain_timeout: DRAIN_TIMEOUT, ..Limits::default() };
         let listener = Arc::clone(&bound.listener);
@@ -43,14 +44,17 @@ pub async fn serve_during<T>(
         let repair_began = Arc::clone(repair_began);
         let finished = finished.clone();
         tasks.spawn(async move {
-            let is_long = async {
-                repair_began.wait().await;
-                tokio::time::sleep(START_GRACE).await;
+            let is_due = async {
+                // Joining members query each other, so no connection may stay in their backlog.
+                if !is_joining {
+                    repair_began.wait().await;
+                    tokio::time::sleep(START_GRACE).await;
+                }
             };
-            let reply = |request: Request<RequestBody>| {
-                ready(Ok::<_, Infallible>(reply_while_repairing(&request.into_parts().0)))
+            let reply = move |request: Request<RequestBody>| {
+                ready(Ok::<_, Infallible>(reply_while_unopened(outage, &request.into_parts().0)))
             };
-            if unless_stopped(finished.clone(), is_long).await {
+            if unless_stopped(finished.clone(), is_due).await {
                 httpd::serve(listener, security, move |_| service_fn(reply), limits, finished)
                     .await;
             }
