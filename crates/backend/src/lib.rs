@@ -38,7 +38,7 @@ mod sizes;
 mod view;
 
 pub use backend::{Backend, CommittedSnapshot, Savepoint, SnapshotRequestId};
-pub use bolt::{KEY_BYTES_MAX, PageId, Sync, checksums_are_newer};
+pub use bolt::{KEY_BYTES_MAX, PageId, Sync, checksums_are_foreign, checksums_are_newer};
 pub use committed::Committed;
 pub use committer::{CommitJob, Committer, Done};
 pub use compaction::{Compacted, CompactionStep};

@@ -72,7 +72,7 @@ pub use cursor::{Cursor, Entry};
 pub use deprecated::announce;
 pub use error::{Error, Result};
 pub use image::Image;
-pub use open::{checksums_are_newer, open, open_read_only, open_verified};
+pub use open::{checksums_are_foreign, checksums_are_newer, open, open_read_only, open_verified};
 pub use options::{CACHE_BYTES_DEFAULT, Checksums, Fill, Options, PAGE_SIZE_DEFAULT, Sync};
 pub use page::{KEY_BYTES_MAX, PageId, Txid, VALUE_BYTES_MAX};
 pub use page_usage::PageUsage;

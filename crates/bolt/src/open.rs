@@ -85,10 +85,29 @@ pub fn open_verified(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<V
 /// # Errors
 /// If either file cannot be read.
 pub fn checksums_are_newer(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<bool> {
+    let (_, state) = read_checksums(disk, path, checksums)?;
+    Ok(matches!(state, ChecksumState::RolledBack(_)))
+}
+
+/// Whether the checksum file at `checksums` is readable, but was written for another database. That
+/// is never the result of a crash.
+///
+/// # Errors
+/// If either file cannot be read.
+pub fn checksums_are_foreign(disk: &dyn Disk, path: &Path, checksums: &Path) -> Result<bool> {
+    let (sums, state) = read_checksums(disk, path, checksums)?;
+    let is_swapping = disk.exists(&checksum_swap::staged_path(checksums)).unwrap_or(true);
+    Ok(state == ChecksumState::Stale && sums.has_header() && !is_swapping)
+}
+
+fn read_checksums(
+    disk: &dyn Disk,
+    path: &Path,
+    checksums: &Path,
+) -> Result<(PageChecksums, ChecksumState)> {
     let open = |path| disk.open(path, OpenMode::Read).map_err(|it| Error::io(path, "open", it));
     let meta = RawFile::of(&*open(path)?, path)?.meta;
-    let (_, state) = PageChecksums::load(&*open(checksums)?, checksums, &meta)?;
-    Ok(matches!(state, ChecksumState::RolledBack(_)))
+    PageChecksums::load(&*open(checksums)?, checksums, &meta)
 }
 
 fn lock(file: &dyn File, path: &Path, lock: Lock) -> Result<()> {

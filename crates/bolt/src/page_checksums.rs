@@ -224,6 +224,11 @@ impl PageChecksums {
         ChecksumState::Valid { missing, is_intact }
     }
 
+    /// Whether the loaded file had a valid header.
+    pub(crate) fn has_header(&self) -> bool {
+        self.side().states != [StateId::default(); 3]
+    }
+
     /// The checksums by page ID.
     pub(crate) fn known(&self) -> RwLockReadGuard<'_, Vec<u32>> {
         // A panic cannot leave the checksums half updated.

@@ -121,6 +121,17 @@ pub enum Error {
     )]
     LogMissing { index: Index, dir: PathBuf },
     #[error(
+        "the member was restored without --wal-dir, so its WAL is in {} and not in {}: move it \
+         there with the logged command", restored.display(), dir.display()
+    )]
+    RestoredWalElsewhere { restored: PathBuf, dir: PathBuf },
+    #[error(
+        "{} is a restored database, but the WAL in {} is from before the restore and would change \
+         its data: start on all the files that `etcdutl snapshot restore` has written",
+        database.display(), dir.display()
+    )]
+    WalBeforeRestore { database: PathBuf, dir: PathBuf },
+    #[error(
         "failed to find database snapshot file (snap: snapshot file doesn't exist): {} has entries up \
          to index {applied}, and beside it is no database of the snapshot at index {snapshot}",
         database.display()

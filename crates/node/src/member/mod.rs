@@ -2,6 +2,7 @@
 //! then starts the threads and the `background` tasks.
 
 mod background;
+mod pinned_disk;
 
 pub(crate) use self::background::start_background_tasks;
 
@@ -10,13 +11,14 @@ use std::sync::Arc;
 use env::{Clock, Disk};
 use telemetry::Registry;
 
+use self::pinned_disk::PinnedDisk;
 use crate::environment::Env;
 use crate::error::Error;
 use crate::handle::Node;
 use crate::options::Options;
 use crate::peer_api::Network;
 use crate::pipeline::Threads;
-use crate::startup::{Assembled, assemble, copied};
+use crate::startup::{Assembled, assemble, copied, log_remedy};
 use crate::state::{Context, KnownPeers};
 
 /// A running member and its threads. Dropping it [stops](Self::stop) it.
@@ -83,10 +85,12 @@ pub async fn open(
     registry: &Registry,
     options: &Options,
 ) -> Result<Member, Error> {
-    let env = Env::new(disk, clock, Arc::clone(network));
+    let disk = PinnedDisk::new(disk);
+    let env = Env::new(disk.clone(), clock, Arc::clone(network));
     let assembled = Box::pin(assemble(&env, registry, options)).await;
     let Assembled { node, owners, drivers } =
-        assembled.inspect_err(|error| copied::log_way_out(&*env.disk, options, error))?;
+        assembled.inspect_err(|error| log_remedy(&*env.disk, options, error))?;
+    disk.pin(&options.paths);
 
     // Only a start that has succeeded marks the directory.
     data_dir::record_format(&*env.disk, &options.paths);
@@ -99,5 +103,6 @@ pub async fn open(
     })?;
     start_background_tasks(&node, &owners, options);
     background::start_sampling(&node);
+    disk.start_checks(&node, Arc::clone(&owners.context));
     Ok(Member { node, threads: Some(threads), peers: owners.peers, context: owners.context })
 }

@@ -30,7 +30,8 @@ use crate::pipeline::{Drivers, Intervals, Owners, ReadWaiter};
 use crate::snapshot::Installer;
 use crate::startup::bootstrap::recovered::auth_index;
 use crate::startup::bootstrap::{
-    BootContext, Booted, check_cluster, check_no_running_quorum, check_not_lost, discard_leftovers,
+    BootContext, Booted, check_cluster, check_no_running_quorum, check_not_lost,
+    check_restored_wal, discard_leftovers,
 };
 use crate::startup::repair::{register_repair_counts, resync_if_requested, with_repair};
 use crate::state::{
@@ -52,6 +53,7 @@ pub(crate) async fn assemble(
 ) -> Result<Assembled, Error> {
     // A forced start that is refused must leave the files as they are.
     Box::pin(check_no_running_quorum(env, options)).await?;
+    Box::pin(check_restored_wal(env, options)).await?;
     discard_leftovers(&*env.disk, &options.paths)?;
 
     let resynced = Box::pin(resync_if_requested(env, options)).await?;

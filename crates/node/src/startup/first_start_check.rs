@@ -6,7 +6,9 @@ use auth::TokenProvider;
 use env::{Clock, Disk};
 use snap::Snapshots;
 
-use super::bootstrap::{BootContext, check_database_is_unused, is_first_start};
+use super::bootstrap::{
+    BootContext, check_database_is_unused, check_restored_wal, is_first_start, log_remedy,
+};
 use super::repair::finish_wal_replacement;
 use crate::database;
 use crate::environment::Env;
@@ -40,11 +42,19 @@ pub async fn check_first_start(
     TokenProvider::new(&options.auth_token, options.auth_token_ttl, &*disk)
         .map_err(|error| Error::AuthToken(error.to_string()))?;
 
-    let snapshots = Snapshots::new(Arc::clone(&disk), Arc::clone(&clock), &paths.snap);
     let env = Env::new(disk, clock, Arc::clone(network));
-    BootContext { env: &env, options, snapshots: &snapshots }.remove_temporary_files();
+    let checked = check_database(&env, options).await;
+    checked.inspect_err(|error| log_remedy(&*env.disk, options, error))
+}
+
+async fn check_database(env: &Env, options: &Options) -> Result<(), Error> {
+    let paths = &options.paths;
+    check_restored_wal(env, options).await?;
+
+    let snapshots = Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &paths.snap);
+    BootContext { env, options, snapshots: &snapshots }.remove_temporary_files();
     data_dir::create(&*env.disk, paths)?;
 
-    let (backend, _committer) = database::open(&env, options).await?;
+    let (backend, _committer) = database::open(env, options).await?;
     check_database_is_unused(&backend, paths)
 }

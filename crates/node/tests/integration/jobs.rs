@@ -15,12 +15,13 @@ use crate::support::stall::StallingDisk;
 use crate::support::wire::Wire;
 use crate::support::{self, Folder, get_here, soon};
 
-const STOPPING: [&str; 22] = [
+const STOPPING: &[&str] = &[
     "auto-compaction",
     "auto-defrag",
     "cluster-version",
     "decisions",
     "digest-comparison",
+    "directory-check",
     "downgrade-check",
     "first-election",
     "foreign-peers",
@@ -95,14 +96,14 @@ async fn every_job_has_a_test() {
     let member = open(&folder).await;
     let names = Vec::from_iter(member.node().jobs().all().iter().map(|job| job.spec().name));
 
-    let mut tested = [&STOPPING[..], &RESTARTING, &REQUESTED].concat();
+    let mut tested = [STOPPING, &RESTARTING, &REQUESTED].concat();
     tested.sort_unstable();
     assert_eq!(names, tested);
 }
 
 #[tokio::test]
 async fn panic_in_a_vital_job_stops_the_member() {
-    for name in STOPPING {
+    for &name in STOPPING {
         let folder = Folder::new(&format!("job-{name}"));
         let member = open(&folder).await;
         job(member.node(), name).inject_panic();

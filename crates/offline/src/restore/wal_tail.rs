@@ -4,12 +4,17 @@
 //! Invariant: the members of a new cluster start with equal data. The others may be restored from
 //! copies of the database alone, so the WAL is applied only for a cluster of one member.
 
+use backend::Position;
 use data_dir::MemberDir;
+use env::RealDisk;
 use proto::raftpb::Entry;
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
-use types::Index;
+use types::{Index, Term};
+use wal::{CommittedReader, EntryId};
 
-use super::cluster::NewCluster;
+use super::cluster::{NewCluster, TERM};
 use super::state::{State, without_foreign};
 use crate::database::{Database, Summary};
 use crate::error::{Result, failure};
@@ -27,6 +32,15 @@ pub fn recover(
 ) -> Result<Option<Summary>> {
     let index = source.state.position().index;
     let entries = entries_after(member, index).unwrap_or_else(|problem| {
+        let intact = intact_entries_after(member, source.state.position());
+        if let Some(last) = intact.last() {
+            tracing::warn!(
+                error = problem.message(),
+                "first-missing-index" = last.index + 1,
+                "only a part of the WAL is usable; any later writes are missing"
+            );
+            return intact;
+        }
         tracing::warn!(
             error = problem.message(),
             "first-missing-index" = index.next().get(),
@@ -92,8 +106,48 @@ pub fn entries_after(member: &MemberDir, applied: Index) -> Result<Vec<Entry>> {
             "the database is at index {applied}, the snapshot at {first}"
         )));
     }
+    if predates_restore(&log, member) {
+        return Err(failure(
+            "the database is a restored one, and the WAL is from before the restore",
+        ));
+    }
     let tail = log.wal.entries.into_iter().filter(|entry| entry.index > applied.get());
     tail.map(|entry| Subject::of(&entry).map(|subject| without_foreign(entry, subject))).collect()
+}
+
+/// Like [`entries_after`], for files that a member would refuse: the committed entries up to the first
+/// corrupt or missing one. Empty unless the WAL has the database's last entry.
+fn intact_entries_after(member: &MemberDir, applied: &Position) -> Vec<Entry> {
+    let mut entries = Vec::new();
+    // Every restored database is in the first term, whichever log it belongs to.
+    if applied.term <= TERM {
+        return entries;
+    }
+
+    let mut collect = |entry: Entry| {
+        match Subject::of(&entry) {
+            Ok(subject) if entry.index > applied.index.get() => {
+                entries.push(without_foreign(entry, subject))
+            }
+            Ok(_) if entry.term == applied.term.get() => {}
+            _ => return ControlFlow::Break(()),
+        }
+        ControlFlow::Continue(())
+    };
+    // No WAL reaches this entry, so the read fails where the intact entries end.
+    let beyond = EntryId { index: Index(u64::MAX - 1), term: Term(0) };
+    let mut reader = CommittedReader::new(Arc::new(RealDisk), member.wal());
+    let _ = reader.read(applied.index, beyond, &mut collect);
+    entries
+}
+
+/// Whether the database has keys in the first term, although no restore has begun the log.
+fn predates_restore(log: &RaftLog, member: &MemberDir) -> bool {
+    log.base.index == 0
+        && log.wal.first_vote != Some(TERM)
+        && backend::open_read_only(&RealDisk, &member.database()).is_ok_and(|state| {
+            state.position().term == TERM && state.last_record().is_ok_and(|it| it.is_some())
+        })
 }
 
 /// Applies the result of [`entries_after`] to a copy of the database.

@@ -62,7 +62,9 @@ impl From<node::Error> for StartError {
     fn from(error: node::Error) -> Self {
         let cause = match &error {
             node::Error::DataDir(error) => StartCause::of_data_dir(error),
-            node::Error::OtherBeginning { .. } => Some(StartCause::DataDir),
+            node::Error::OtherBeginning { .. }
+            | node::Error::RestoredWalElsewhere { .. }
+            | node::Error::WalBeforeRestore { .. } => Some(StartCause::DataDir),
             node::Error::LostData { .. } => Some(StartCause::LostData),
             node::Error::OldMember { .. } => Some(StartCause::OldMember),
             node::Error::QuorumIsRunning { .. } => Some(StartCause::QuorumIsRunning),

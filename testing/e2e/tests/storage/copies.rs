@@ -130,22 +130,22 @@ fn copy_with_a_database_ahead_of_its_wal_is_refused_and_can_be_restored() {
     let (mut member, target) = sole_member(&[SUMS, DATABASE, END]);
     member.options.data_dir = target;
     let command = way_out(&mut member).expect("the log has a command");
-    member.options.data_dir = member.folder().join("restored");
-    let (programs, data) = (harness::oxetcd().unwrap(), &member.options.data_dir);
-    shell(&format!("{programs:?}/{command} --data-dir={data:?} 2>/dev/null"));
+    shell(&format!("{:?}/{command} 2>/dev/null", harness::oxetcd().unwrap()));
+    member.options.data_dir.add_extension("restored");
     member.start();
     assert_eq!(keys(&member), 2.0);
 }
 
 #[test]
-fn corrupt_copy_is_refused() {
-    for name in [DATABASE, SEGMENT] {
+fn corrupt_copy_is_refused_with_a_command_that_uses_the_other_file() {
+    for (name, program) in [(DATABASE, "mkdir "), (SEGMENT, "etcdutl ")] {
         let (mut member, target) = sole_member(&[END]);
         let bytes = fs::read(target.join(name)).unwrap();
         let at = bytes.windows(14).position(|it| it == b"value of early").unwrap();
         flip(&target.join(name), at, 1);
         member.options.data_dir = target;
-        assert_eq!(way_out(&mut member), None, "{name}");
+        let command = way_out(&mut member).expect("the log has a command");
+        assert!(command.starts_with(program), "{name}: {command}");
     }
 }
 

@@ -7,6 +7,7 @@ mod foreign_directories;
 mod golden;
 mod index_file;
 mod kill_rounds;
+mod mixed_files;
 mod no_ofd_locks;
 mod operator_directories;
 mod readers;

@@ -54,42 +54,9 @@ pub(super) fn warn_of_missing_writes(last: Index) {
     );
 }
 
-/// Logs how a member that failed with `error` can go on with the data that is left.
-pub(crate) fn log_way_out(disk: &dyn Disk, options: &Options, error: &Error) {
-    let Some(is_sole_voter) = error.is_corruption().then(|| is_sole_voter(disk, options)).flatten()
-    else {
-        return;
-    };
-    let quoted = |path: &PathBuf| display::shell_word(path.as_os_str().as_encoded_bytes());
-    let newer = Vec::from_iter(newer_files(disk, &options.paths).iter().map(quoted));
-    let is_mismatch =
-        matches!(error, Error::Wal(wal::Error::Short { .. }) | Error::DatabaseMissing { .. });
-    if !is_sole_voter && (is_mismatch || !newer.is_empty()) {
-        tracing::error!(
-            command = format!("etcdutl recover plan {}", quoted(&options.paths.data)),
-            "the directory lacks synced writes, like a copy of a running member; start it again \
-             once a quorum of the others runs, or, if no such quorum is left, stop all members and \
-             run this command for each"
-        );
-    } else if is_mismatch {
-        let database = quoted(&options.paths.database());
-        tracing::error!(
-            command = format!("etcdutl snapshot restore --skip-hash-check {database}"),
-            "the WAL and the database are from different moments; to go on with what the database \
-             has, run this command with the member's name and URLs and a new --data-dir"
-        );
-    } else if !newer.is_empty() {
-        tracing::error!(
-            command = format!("rm {}", newer.join(" ")),
-            "synced writes are missing: the disk lost them, or the directory was copied while the \
-             member ran; to start without them, run this command"
-        );
-    }
-}
-
 /// The side files that describe writes which the database or the WAL lacks. The one with the stamp is
 /// last. The start reports a file that cannot be read.
-fn newer_files(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
+pub(super) fn newer_files(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
     let mut newer = Vec::new();
     if backend::checksums_are_newer(disk, &paths.database(), &paths.checksums()).unwrap_or(false) {
         newer.push(paths.checksums());
@@ -101,19 +68,18 @@ fn newer_files(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
 }
 
 /// `None` if the database is unreadable, in use or empty.
-fn is_sole_voter(disk: &dyn Disk, options: &Options) -> Option<bool> {
-    let voters = || {
-        let state = backend::open_read_only(disk, &options.paths.database()).ok()?;
-        let rows = state.rows(Bucket::Members).ok()?;
-        let members = rows.iter().map(|(_, row)| Member::from_json(row).ok());
-        let members = members.collect::<Option<Vec<_>>>()?;
-        Some(Vec::from_iter(members.iter().filter(|it| !it.is_learner).map(|it| it.id)))
+pub(super) fn is_sole_voter(disk: &dyn Disk, options: &Options) -> Option<bool> {
+    let state = backend::open_read_only(disk, &options.paths.database()).ok()?;
+    let rows = state.rows(Bucket::Members).ok()?;
+    let members = rows.iter().map(|(_, row)| Member::from_json(row).ok());
+    let members = members.collect::<Option<Vec<_>>>()?;
+    let voters = Vec::from_iter(members.iter().filter(|it| !it.is_learner).map(|it| it.id));
+
+    let metadata = wal::find_metadata(disk, &options.paths.wal).ok().flatten();
+    let me = match metadata.and_then(|metadata| super::decode_metadata(&metadata).ok()) {
+        Some((_, me)) => me,
+        None => members.iter().find(|it| it.attributes.name == options.name.trim())?.id,
     };
-    let me = || {
-        let metadata = wal::find_metadata(disk, &options.paths.wal).ok()??;
-        Some(super::decode_metadata(&metadata).ok()?.1)
-    };
-    let (voters, me) = voters().zip(me())?;
     let is_sole = voters == [me] || options.force_new_cluster;
     (is_sole || !voters.is_empty()).then_some(is_sole)
 }

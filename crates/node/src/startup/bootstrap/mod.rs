@@ -10,11 +10,14 @@
 //! | present | `--force-new-cluster` | `restart`, `force_new_cluster` |
 //!
 //! A blank WAL is first opened by `restart`. The forced path branches off in its `recover`.
+//! `restored` refuses a WAL from before a restore, `catch_up` completes a sole voter's old database,
+//! and `remedy` names the command for files that are refused.
 //!
 //! Then `checks` rejects a cluster that this member cannot run in, and `takeover` bumps the
 //! revision of a forced start. Before all of this, `running_quorum` refuses a takeover from voters
 //! that still serve.
 
+mod catch_up;
 mod checks;
 pub(crate) mod copied;
 mod data_loss;
@@ -25,19 +28,25 @@ mod join_version;
 mod leftovers;
 mod new_cluster;
 pub(crate) mod recovered;
+mod remedy;
 mod replay;
 mod resolve;
 mod restart;
+mod restored;
 mod running_quorum;
 mod stored_members;
 mod takeover;
+mod wal_summary;
 
 pub(crate) use self::checks::{check_cluster, check_not_lost};
 pub(super) use self::first_start::check_database_is_unused;
 pub use self::first_start::is_first_start;
 pub use self::join_version::check_join_version;
 pub(crate) use self::leftovers::discard_leftovers;
+pub use self::remedy::Remedy;
+pub(crate) use self::remedy::log_remedy;
 pub(crate) use self::restart::BaseSnapshot;
+pub(crate) use self::restored::check_restored_wal;
 pub(crate) use self::running_quorum::check_no_running_quorum;
 
 use std::path::PathBuf;

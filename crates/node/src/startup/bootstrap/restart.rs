@@ -15,13 +15,14 @@ use membership::{Cluster, Store as Members};
 use proto::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 use proto::{version, walpb};
 use raft::{MemoryStorage, Storage as _};
-use types::{Index, MemberId};
-use wal::{Contents, Standing, Wal};
+use types::{Index, MemberId, Term};
+use wal::{Contents, EntryId, Standing, Wal};
 
 use super::replay;
 use super::{BootContext, Booted, decode_metadata};
 use crate::error::Error;
 use crate::options::ClusterState;
+use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::store_loader::StoreLoader;
 use crate::{database, snapshot};
 
@@ -51,12 +52,24 @@ impl BootContext<'_> {
             base = self.base_snapshot(true, applied)?;
         }
 
-        // The member stopped after it had adopted a received snapshot, and before it had installed the
-        // database that came with it.
-        let index = Index(base.metadata.index);
-        if applied < index {
+        while backend.last_committed().position().index.get() < base.metadata.index {
+            let position = backend.last_committed().position();
+            let applied = EntryId { index: position.index, term: position.term };
+            let index = Index(base.metadata.index);
+            let snapshot = EntryId { index, term: Term(base.metadata.term) };
             drop((store_loader, backend, committer));
-            (backend, committer) = self.database_at_snapshot(applied, index).await?;
+
+            if self.snapshots.database(index).is_ok() {
+                // The member stopped after it had adopted a received snapshot, and before it had
+                // installed the database that came with it.
+                (backend, committer) = self.database_at_snapshot(index).await?;
+            } else if Box::pin(self.catch_up(applied, snapshot)).await? {
+                (backend, committer) = database::open(self.env, self.options).await?;
+                // The entries may have changed the version, which decides on the usable snapshots.
+                base = self.base_snapshot_of(&backend)?;
+            } else {
+                return Err(self.database_missing(applied.index, index));
+            }
             check_schema(&backend)?;
             store_loader = StoreLoader::start(&backend, disk, paths);
         }
@@ -67,23 +80,18 @@ impl BootContext<'_> {
         self.recover(backend, committer, store_loader, &base)
     }
 
-    /// Replaces the closed database, which ends at `applied`, with the one received for the base
-    /// snapshot at `index`.
-    async fn database_at_snapshot(
-        &self,
-        applied: Index,
-        index: Index,
-    ) -> Result<(Backend, Committer), Error> {
-        let database = self.options.paths.database();
+    fn database_missing(&self, applied: Index, snapshot: Index) -> Error {
+        Error::DatabaseMissing { database: self.options.paths.database(), applied, snapshot }
+    }
+
+    /// Replaces the closed database with the one received for the base snapshot at `index`.
+    async fn database_at_snapshot(&self, index: Index) -> Result<(Backend, Committer), Error> {
         tracing::info!("Recovering from snapshot backend");
-        if self.snapshots.database(index).is_err() {
-            return Err(Error::DatabaseMissing { database, applied, snapshot: index });
-        }
         snapshot::install::replace(&*self.env.disk, self.snapshots, &self.options.paths, index)?;
         let opened = database::open(self.env, self.options).await?;
         let applied = opened.0.last_committed().position().index;
         if applied < index {
-            return Err(Error::DatabaseMissing { database, applied, snapshot: index });
+            return Err(self.database_missing(applied, index));
         }
         Ok(opened)
     }
@@ -109,6 +117,14 @@ impl BootContext<'_> {
         if let Some(repaired) = repaired {
             tracing::warn!(path = %repaired.file.display(), offset = repaired.offset,
                 backup = %repaired.broken.display(), "repaired a torn write at the end of the WAL");
+        }
+
+        // Only a restore votes in the first term, and no entry has the restored keys.
+        if applied == Index(0) && contents.first_vote == Some(Term(BOOTSTRAP_TERM)) {
+            let records = wal::valid_snapshot_entries(&*self.env.disk, &self.wal_dir())?;
+            if let Some(restore) = records.iter().find(|record| record.term == BOOTSTRAP_TERM) {
+                return Err(self.database_missing(applied, Index(restore.index)));
+            }
         }
 
         let (cluster_id, member_id) = decode_metadata(&contents.metadata)?;
@@ -373,7 +389,7 @@ fn covering(state: HardState, applied: Index) -> HardState {
     HardState { commit: state.commit.max(applied.get()), ..state }
 }
 
-fn of_members(cluster: &Cluster) -> ConfState {
+pub(super) fn of_members(cluster: &Cluster) -> ConfState {
     let ids = |learner: bool| {
         cluster.members().filter(move |m| m.is_learner == learner).map(|m| m.id.get()).collect()
     };

@@ -147,7 +147,7 @@ fn bump(mut applier: Applier, committer: &mut Committer, amount: u64) -> Result<
     Ok(())
 }
 
-fn commit(applier: &mut Applier, committer: &mut Committer) -> Result<(), Error> {
+pub(super) fn commit(applier: &mut Applier, committer: &mut Committer) -> Result<(), Error> {
     committer.prepare(applier.freeze().expect("each commit finishes before the next"))?;
     applier.committed(committer.finish()?);
     Ok(())
