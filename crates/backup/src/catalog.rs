@@ -344,6 +344,7 @@ mod tests {
             full,
             hash,
             continues,
+            heartbeats: 0,
         };
         let objects = fulls.into_iter().chain(logs).map(|object| (object, 1)).collect();
         Catalog::new(Timeline { generation: 1, id: 1 }, Ok(head), objects)

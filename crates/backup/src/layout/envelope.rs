@@ -11,7 +11,7 @@ use age::{DecryptError, Decryptor, Encryptor, IdentityFile};
 use sha2::{Digest as _, Sha256};
 
 use super::{Object, Timeline, corrupt};
-use crate::store::Store;
+use crate::store::{Store, Upload};
 
 /// The fastest of zstd's regular levels, since a member's CPU serves clients too.
 const LEVEL: i32 = 1;
@@ -141,7 +141,16 @@ pub fn write(
     recipients: &Recipients,
     fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut upload = store.create_sized(path, content_bytes)?;
+    write_to(store.create_sized(path, content_bytes)?, path, recipients, fill)
+}
+
+/// Like [`write()`], for an upload that the caller has created at `path`.
+pub(crate) fn write_to(
+    mut upload: Box<dyn Upload + '_>,
+    path: &str,
+    recipients: &Recipients,
+    fill: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
     let mut compress = |out: &mut dyn Write| {
         out.write_all(&label(path))?;
         let mut encoder = zstd::Encoder::new(out, LEVEL)?;

@@ -38,6 +38,10 @@ pub struct Head {
     pub hash: Option<StateHash>,
     /// The timeline that this history was restored from, or otherwise replaces.
     pub continues: Option<Timeline>,
+    /// How many heads in a row were written during slow uploads. A slow uploader shows that it is
+    /// alive by raising this number.
+    #[serde(default)]
+    pub heartbeats: u32,
 }
 
 /// The head's JSON.
@@ -53,7 +57,7 @@ impl Head {
     /// The head's name within its timeline.
     pub const NAME: &str = "head";
 
-    /// The index and the time, of which every upload changes at least one.
+    /// The index and the time, of which every finished round changes at least one.
     pub(crate) const fn position(&self) -> (u64, u64) {
         (self.link.index, self.time_ms)
     }

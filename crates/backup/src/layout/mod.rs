@@ -9,6 +9,7 @@ mod name;
 mod time;
 
 pub use self::choice::Choice;
+pub(crate) use self::envelope::write_to;
 pub use self::envelope::{Identities, Recipients, open, write};
 pub use self::head::Head;
 pub(crate) use self::ledger::{Ages, Ledger, NeededFull, Reason, Sighting, Stamp};

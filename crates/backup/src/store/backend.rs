@@ -8,6 +8,9 @@ use futures_util::stream::BoxStream;
 
 use super::retry::{Result, TIMEOUT};
 
+/// A page of 1,000 objects has about 400 kB.
+const OBJECTS_PAGE_TIMEOUT: Duration = Duration::from_mins(1);
+
 pub type Call<'a, T> = BoxFuture<'a, Result<T>>;
 
 /// Each call is one attempt, without a timeout. Paths are relative to the backup's URL.
@@ -22,8 +25,8 @@ pub trait Backend: Send + Sync {
     fn list<'a>(&'a self, folder: &'a str, of: Listing, token: Option<String>) -> Call<'a, Page>;
 
     /// The limit for one such page.
-    fn page_timeout(&self, _of: Listing) -> Duration {
-        TIMEOUT
+    fn page_timeout(&self, of: Listing) -> Duration {
+        if of == Listing::Objects { OBJECTS_PAGE_TIMEOUT } else { TIMEOUT }
     }
 
     /// Removes at most 1,000 objects.
@@ -42,6 +45,11 @@ pub trait Parts: Sync {
 
     /// Stores the object that the parts form.
     fn complete(&self) -> Call<'_, ()>;
+
+    /// Whether the parts may stay in a cache, so that [`complete`](Self::complete) transfers them.
+    fn are_cached(&self) -> bool {
+        false
+    }
 
     /// Removes what an unfinished upload has left.
     fn abort(&self) -> Call<'_, ()>;

@@ -23,7 +23,8 @@ use crate::layout::Object;
 
 /// The temporary file of an upload that has not grown for this long belongs to a killed process.
 const ABANDONED_AFTER: Duration = Duration::from_hours(1);
-const CHUNK_BYTES: u64 = 1 << 20;
+/// The size of one read, which must finish within [`TIMEOUT`] also on a slow mount.
+const CHUNK_BYTES: u64 = 128 << 10;
 /// Ends a listing in a cycle of symbolic links.
 const DEPTH_MAX: usize = 4;
 /// What a network file system returns while its server is away, or after a file was replaced.
@@ -265,6 +266,10 @@ impl Parts for Arc<Staged> {
 
     fn complete(&self) -> Call<'_, ()> {
         self.run(Staged::publish)
+    }
+
+    fn are_cached(&self) -> bool {
+        true
     }
 
     fn abort(&self) -> Call<'_, ()> {

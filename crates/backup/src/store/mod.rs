@@ -13,12 +13,17 @@ mod remote;
 mod retry;
 #[cfg(feature = "remote")]
 mod s3;
+#[cfg(feature = "remote")]
+mod upload_time;
 
 pub use self::location::Location;
 #[cfg(feature = "remote")]
 pub use self::remote::{Guard, PART_BYTES, Remote, buffered_bytes};
 
 use std::io::{self, Read, Write};
+
+/// Runs several times a second during an upload. It may use the store, and its error fails the upload.
+pub type Tick<'a> = &'a dyn Fn() -> io::Result<()>;
 
 /// Named objects. A path is relative to the backup's URL, with `/` between its parts.
 ///
@@ -30,6 +35,16 @@ pub trait Store {
     /// Like [`create`](Self::create), for an object of up to about `bytes`. A store that limits the
     /// number of an object's parts chooses their size from it.
     fn create_sized(&self, path: &str, _bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
+        self.create(path)
+    }
+
+    /// Like [`create`](Self::create). A store whose uploads take time calls `tick` meanwhile, until
+    /// the upload finishes or times out.
+    fn create_with_tick<'a>(
+        &'a self,
+        path: &str,
+        _tick: Tick<'a>,
+    ) -> io::Result<Box<dyn Upload + 'a>> {
         self.create(path)
     }
 

@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::runtime::{Builder, Runtime};
@@ -18,7 +18,8 @@ use super::directory::Directory;
 use super::download::{Ahead, Download};
 use super::retry::{COMPLETE_TIMEOUT, Policy, TIMEOUT, within};
 use super::s3::Bucket;
-use super::{Failure, Location, Store, Upload};
+use super::upload_time::UploadTime;
+use super::{Failure, Location, Store, Tick, Upload};
 
 /// The smallest size of a part. An object up to this size is one request.
 pub const PART_BYTES: usize = 8 << 20;
@@ -28,12 +29,11 @@ const PLANNED_PARTS: u64 = 9800;
 /// The least that a read buffers, which is more than a head.
 const READ_BYTES: usize = 128 << 10;
 const DELETE_OBJECTS_MAX: usize = 1000;
-/// What an uploaded MiB adds to the limit for a request.
-const TIMEOUT_PER_MIB: Duration = Duration::from_secs(5);
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 const GUARD_INTERVAL: Duration = Duration::from_millis(100);
 /// Limits the threads that a hung file system can hold.
 const BLOCKING_THREADS_MAX: usize = 8;
+const NO_TICK: Tick = &|| Ok(());
 
 /// Returns why the store's work must stop, if it must.
 pub type Guard = Box<dyn Fn() -> Option<String> + Send>;
@@ -44,6 +44,7 @@ pub struct Remote {
     policy: Arc<Policy>,
     guard: Guard,
     ahead: RefCell<Ahead>,
+    upload_time: UploadTime,
     /// `None` only during the drop.
     runtime: Option<Runtime>,
 }
@@ -90,7 +91,14 @@ impl Remote {
         runtime.enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).thread_name("backup-io");
         let policy = Arc::new(policy);
         let runtime = Some(runtime.build()?);
-        Ok(Self { backend, policy, guard, ahead: RefCell::default(), runtime })
+        Ok(Self {
+            backend,
+            policy,
+            guard,
+            ahead: RefCell::default(),
+            upload_time: UploadTime::default(),
+            runtime,
+        })
     }
 
     fn runtime(&self) -> &Runtime {
@@ -98,6 +106,10 @@ impl Remote {
     }
 
     fn wait<T>(&self, work: impl Future<Output = T>) -> io::Result<T> {
+        self.wait_with_tick(work, NO_TICK)
+    }
+
+    fn wait_with_tick<T>(&self, work: impl Future<Output = T>, tick: Tick) -> io::Result<T> {
         let mut work = pin!(work);
         loop {
             if let Some(reason) = (self.guard)() {
@@ -107,12 +119,27 @@ impl Remote {
             if let Ok(result) = self.runtime().block_on(step) {
                 return Ok(result);
             }
+            tick()?;
         }
     }
 
     /// Only a download can find an object missing, so every error here is a failure.
     fn request<'a, T>(&self, limit: Duration, attempt: &dyn Fn() -> Call<'a, T>) -> io::Result<T> {
         self.wait(self.policy.run(limit, attempt))?.map_err(|error| Failure::error(error.text))
+    }
+
+    fn writer<'a>(&'a self, path: &str, bytes: u64, tick: Tick<'a>) -> Box<dyn Upload + 'a> {
+        Box::new(Writer {
+            store: self,
+            parts: self.backend.create(path),
+            part_bytes: part_bytes(bytes),
+            buffer: Vec::new(),
+            has_parts: false,
+            is_stored: false,
+            tick,
+            started: Instant::now(),
+            sent_bytes: 0,
+        })
     }
 
     fn download(&self, path: &str) -> Download {
@@ -159,14 +186,15 @@ impl Store for Remote {
     }
 
     fn create_sized(&self, path: &str, bytes: u64) -> io::Result<Box<dyn Upload + '_>> {
-        Ok(Box::new(Writer {
-            store: self,
-            parts: self.backend.create(path),
-            part_bytes: part_bytes(bytes),
-            buffer: Vec::new(),
-            has_parts: false,
-            is_stored: false,
-        }))
+        Ok(self.writer(path, bytes, NO_TICK))
+    }
+
+    fn create_with_tick<'a>(
+        &'a self,
+        path: &str,
+        tick: Tick<'a>,
+    ) -> io::Result<Box<dyn Upload + 'a>> {
+        Ok(self.writer(path, 0, tick))
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {
@@ -238,17 +266,27 @@ struct Writer<'a> {
     buffer: Vec<u8>,
     has_parts: bool,
     is_stored: bool,
+    tick: Tick<'a>,
+    started: Instant,
+    sent_bytes: u64,
 }
 
 impl Writer<'_> {
+    fn request<'a>(&self, limit: Duration, attempt: &dyn Fn() -> Call<'a, ()>) -> io::Result<()> {
+        let attempts = self.store.policy.run(limit, attempt);
+        let result = self.store.wait_with_tick(attempts, self.tick)?;
+        result.map_err(|error| Failure::error(error.text))
+    }
+
     /// Sends the buffer, as a part or else as the whole object.
     fn send(&mut self) -> io::Result<()> {
         let bytes = Bytes::from(std::mem::take(&mut self.buffer));
         let parts = &self.parts;
-        let limit = TIMEOUT + TIMEOUT_PER_MIB * (bytes.len() >> 20) as u32;
+        let limit = TIMEOUT + self.store.upload_time.allowed(bytes.len() as u64);
         let attempt =
             || if self.has_parts { parts.append(bytes.clone()) } else { parts.put(bytes.clone()) };
-        let sent = self.store.request(limit, &attempt);
+        let sent = self.request(limit, &attempt);
+        self.sent_bytes += bytes.len() as u64;
         BUFFERED_BYTES.fetch_sub(bytes.len(), Ordering::Relaxed);
         sent
     }
@@ -277,8 +315,11 @@ impl Upload for Writer<'_> {
     fn finish(mut self: Box<Self>) -> io::Result<()> {
         self.send()?;
         if self.has_parts {
-            self.store.request(COMPLETE_TIMEOUT, &|| self.parts.complete())?;
+            let cached_bytes = if self.parts.are_cached() { self.sent_bytes } else { 0 };
+            let limit = COMPLETE_TIMEOUT + self.store.upload_time.allowed(cached_bytes);
+            self.request(limit, &|| self.parts.complete())?;
         }
+        self.store.upload_time.record(self.sent_bytes, self.started.elapsed());
         self.is_stored = true;
         Ok(())
     }
@@ -288,6 +329,7 @@ impl Drop for Writer<'_> {
     fn drop(&mut self) {
         BUFFERED_BYTES.fetch_sub(self.buffer.len(), Ordering::Relaxed);
         if !self.is_stored {
+            self.store.upload_time.reset();
             // The upload has failed already, and reports that cause.
             let _ = self.store.runtime().block_on(within(ABORT_TIMEOUT, self.parts.abort()));
         }
@@ -333,6 +375,25 @@ mod tests {
 
         upload.finish().unwrap();
         assert_eq!(store.list("v1").unwrap(), [("full".to_owned(), content.len() as u64)]);
+    }
+
+    #[test]
+    fn part_gets_time_for_a_slow_link_unless_the_last_object_was_fast() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Remote::new(Location::Directory(dir.path().into()), Box::new(|| None)).unwrap();
+        let part = PART_BYTES as u64;
+        let slowest_rate = || part / store.upload_time.allowed(part).as_secs();
+        assert!(slowest_rate() < 15_000);
+
+        store.upload_time.record(part, Duration::from_secs(part / 30_000));
+        assert!(slowest_rate() < 15_000);
+
+        store.upload_time.record(part, Duration::from_secs(1));
+        store.upload_time.record(1000, Duration::from_secs(1));
+        assert!(slowest_rate() > 200_000);
+
+        drop(store.create("unfinished").unwrap());
+        assert!(slowest_rate() < 15_000);
     }
 
     #[test]

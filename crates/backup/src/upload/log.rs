@@ -10,6 +10,7 @@ use proto::raftpb::Entry;
 use types::Index;
 
 use super::Context;
+use super::heartbeat::Heartbeat;
 use super::marks::Sample;
 use crate::layout::{self, Head, Link, LogHeader, Mark, Object, Timeline};
 
@@ -24,6 +25,26 @@ struct Cut {
     request: Option<Entry>,
 }
 
+/// Logs that are stored, but whose head the store has refused. They are not uploaded again.
+#[derive(Clone, Copy)]
+pub struct Unrecorded {
+    pub timeline: Timeline,
+    /// The link of the stored head, at which the logs start.
+    pub after: Link,
+    /// The result of [`extend`] for the last of them.
+    pub end: Head,
+}
+
+impl Unrecorded {
+    /// `head` with these logs, if they continue it.
+    pub fn added_to(self, timeline: Timeline, head: Head) -> Option<Head> {
+        let Head { root, link, applied, revision, time_ms, log, .. } = self.end;
+        let continues = timeline == self.timeline && head.link == self.after && head.root == root;
+        let time_ms = time_ms.max(head.time_ms);
+        continues.then_some(Head { link, applied, revision, time_ms, log, ..head })
+    }
+}
+
 /// Uploads entries up to `end`, and returns the head that includes them; `None` if the WAL lacks
 /// the next entries.
 pub fn extend(
@@ -31,6 +52,7 @@ pub fn extend(
     timeline: Timeline,
     head: &Head,
     end: Sample,
+    heartbeat: Option<&Heartbeat>,
 ) -> io::Result<Option<Head>> {
     let mut samples = context.source.marks().between(head.link.index, end.index);
     // Merging samples may have removed it.
@@ -59,7 +81,10 @@ pub fn extend(
     let log = Object { link, time_ms, revision, after: Some(head.link), encrypted };
     let header = LogHeader { root: head.root, marks };
     let wal = &mut context.wal;
-    layout::write(&*context.store, &timeline.path(log), 0, recipients, &mut |out| {
+    let path = timeline.path(log);
+    let tick = || heartbeat.map_or(Ok(()), |it| it.tick(&context.source, &*context.store));
+    let upload = context.store.create_with_tick(&path, &tick)?;
+    layout::write_to(upload, &path, recipients, &mut |out| {
         header.write(out)?;
         let mut written = Ok(());
         let mut visit = |entry: Entry| {

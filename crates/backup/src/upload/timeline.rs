@@ -222,6 +222,7 @@ impl Finder {
             full: None,
             hash: None,
             continues: last.and_then(|it| it.1.continues).or(self.predecessor(context, timeline)),
+            heartbeats: 0,
         };
         let clock = Some(context.source.stamp(last.and(self.ledger.clock)));
         let keys = Some(context.source.settings.recipients.fingerprint());

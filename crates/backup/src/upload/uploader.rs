@@ -1,9 +1,10 @@
 //! The uploader's rounds, and when a member stands by, takes over or starts a job.
 //!
 //! Members coordinate through the head alone. Its writer rewrites it every log interval, also while
-//! the cluster is idle, and the others take over when it stops changing. There is no lock: two
-//! uploaders at once only repeat each other's work.
+//! the cluster is idle or a log is slow, and the others take over when it stops changing. There is no
+//! lock: two uploaders at once only repeat each other's work.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -14,16 +15,21 @@ use tokio::sync::oneshot;
 
 use super::clock::BEHIND_MS_MAX;
 use super::encryption::{Consent, Declaration, JoinWait, consent_to_plaintext};
+use super::heartbeat::{Heartbeat, slow_after};
 use super::job::Kind;
+use super::log::Unrecorded;
+use super::marks::Sample;
 use super::retention::{Expiry, Retention};
 use super::schedule::Schedule;
 use super::timeline::{Finder, Found};
 use super::{Context, Done, Job, log};
 use crate::StateHash;
-use crate::layout::{Ages, Head, NeededFull, Object, Reason, Timeline};
+use crate::layout::{Ages, Head, Ledger, NeededFull, Object, Reason, Timeline};
 
 /// The longest wait after a failed round.
 const ROUND_RETRY_MAX: Duration = Duration::from_secs(5);
+/// How many log intervals a slow uploader has for its next heartbeat.
+const HEARTBEAT_INTERVALS: u32 = 2;
 /// How many log intervals another member has to upload entries that this member's WAL lacks.
 const GAP_INTERVALS: u32 = 3;
 /// The same for a timeline that may be another history's. Longer, so that a member that knows the
@@ -71,6 +77,10 @@ pub struct Uploader {
     /// The results of jobs that are not in the head yet.
     full: Option<(Timeline, Object)>,
     hash: Option<(Timeline, StateHash)>,
+    unrecorded: Option<Unrecorded>,
+    /// Whether this member's last log failed, and no other member has uploaded since.
+    has_log_failed: bool,
+    round_started: Monotonic,
     retention: Retention,
     /// The head that this round tries to extend. Its objects expire even if that fails.
     attempted: Option<(Timeline, Head)>,
@@ -99,6 +109,9 @@ impl Uploader {
             is_job_running: false,
             full: None,
             hash: None,
+            unrecorded: None,
+            has_log_failed: false,
+            round_started: Monotonic(0),
             retention: Retention::default(),
             attempted: None,
             declaration: Declaration::default(),
@@ -149,6 +162,7 @@ impl Uploader {
     /// Does what is due. Blocks on the store.
     pub fn round(&mut self) -> Next {
         let start = self.now();
+        self.round_started = start;
         let result = self.try_round();
         match &result {
             Ok(_) => self.report(None, None),
@@ -195,23 +209,26 @@ impl Uploader {
         if self.change_of_keys(&head) == Some(Reason::ChangedKeys) || self.is_replaced(&head) {
             return Ok(());
         }
-        let mut head = self.prepare(timeline, head);
+        let mut stored = head.link;
+        let mut head = self.prepare(timeline, self.with_unrecorded(timeline, head));
         let end = self.context.durable_sample()?;
-        while let Some(next) = log::extend(&mut self.context, timeline, &head, end)?
-            && next.link != head.link
+        while let Some(next) = log::extend(&mut self.context, timeline, &head, end, None)?
+            && next.link != stored
         {
-            head = Head { member: self.context.source.node.ids().1.get(), ..next };
+            head = Head { member: self.context.source.node.ids().1.get(), heartbeats: 0, ..next };
             self.write_head(timeline, &head)?;
+            stored = head.link;
         }
         Ok(())
     }
 
     /// Reads the head, and learns the time and the ages from it.
     fn find(&mut self) -> io::Result<Found> {
-        self.context
-            .source
-            .check_trusted()
-            .inspect_err(|_| (self.full, self.hash) = (None, None))?;
+        self.context.source.check_trusted().inspect_err(|_| {
+            self.full = None;
+            self.hash = None;
+            self.unrecorded = None;
+        })?;
         let start = self.context.source.reading();
         let found = self.finder.find(&mut self.context)?;
         let mut stamp = None;
@@ -331,10 +348,17 @@ impl Uploader {
         let objection = self.objection(timeline, &head);
 
         // Stand by while another member keeps changing the head.
-        if head.member != me && !is_urgent && objection.is_none() {
+        let may_yield = !is_urgent && objection.is_none();
+        if head.member != me && may_yield {
+            if self.seen.is_some_and(|seen| seen.head != Some(head)) {
+                self.has_log_failed = false;
+            }
             // Less than two intervals after the last upload. An old head that has just changed
             // belongs to a member with a backlog.
-            let wait = |age| (interval * 3 / 2).saturating_sub(age).max(interval / 2) + stagger;
+            let wait = |age| match head.heartbeats {
+                0 => (interval * 3 / 2).saturating_sub(age).max(interval / 2) + stagger,
+                _ => interval * HEARTBEAT_INTERVALS + stagger,
+            };
             if let Some(wait) = self.wait_for_change(Some(head), wait) {
                 // The other member does the jobs now.
                 self.errors.retain(|kind, _| kind.is_none());
@@ -349,8 +373,13 @@ impl Uploader {
         let end = self.context.durable_sample()?;
 
         // Upload the log first: the head must name only objects that are stored.
-        let last = self.prepare(timeline, head);
-        let Some(mut next) = log::extend(&mut self.context, timeline, &last, end)? else {
+        let heartbeat = self.heartbeat(timeline, head, may_yield);
+        let uploaded = self.upload_log(&heartbeat, end);
+        if heartbeat.has_yielded.get() {
+            tracing::info!(%timeline, "left the backup to another member that uploads it");
+            return Ok(after(Duration::ZERO));
+        }
+        let Some(mut next) = uploaded? else {
             return self.bridge(timeline, head);
         };
         if !is_current && !is_urgent && next.link == head.link {
@@ -361,7 +390,8 @@ impl Uploader {
         // Write the head. A backlog takes several logs, and only the head after the last one may
         // claim `start_ms` and take the jobs' results.
         let is_complete = next.applied >= end.index;
-        next.member = me;
+        let is_slow = is_current && self.now().since(self.round_started) >= slow_after(interval);
+        next.heartbeats = if is_slow { heartbeat.own.get().heartbeats.wrapping_add(1) } else { 0 };
         if is_complete {
             if is_current {
                 next.time_ms = next.time_ms.max(start_ms);
@@ -397,6 +427,45 @@ impl Uploader {
             && self.context.propose_unique_request().is_ok();
         let wait = if has_news { Duration::ZERO } else { interval };
         Ok(Next { wait, job: self.next_job(timeline, next) })
+    }
+
+    fn heartbeat(&mut self, timeline: Timeline, found: Head, may_yield: bool) -> Heartbeat {
+        let mut own = self.prepare(timeline, self.with_unrecorded(timeline, found));
+        own.member = self.context.source.node.ids().1.get();
+        Heartbeat {
+            timeline,
+            found,
+            own: Cell::new(own),
+            ledger: self.ledger_for(&own),
+            due: Cell::new(self.round_started + slow_after(self.interval())),
+            may_yield,
+            may_write: !self.has_log_failed,
+            has_yielded: Cell::new(false),
+        }
+    }
+
+    /// Calls [`log::extend`], and remembers the log until a head names it.
+    fn upload_log(&mut self, heartbeat: &Heartbeat, end: Sample) -> io::Result<Option<Head>> {
+        let Heartbeat { timeline, found, .. } = *heartbeat;
+        let last = heartbeat.own.get();
+        // While the store refuses the head, every member tries to take over. Only the head's last
+        // writer adds further logs, which a restore finds in the listing.
+        if last.link != found.link && last.member != found.member {
+            return Ok(Some(last));
+        }
+
+        let uploaded = log::extend(&mut self.context, timeline, &last, end, Some(heartbeat));
+        self.has_log_failed = uploaded.is_err() && !heartbeat.has_yielded.get();
+        if let Ok(Some(end)) = uploaded
+            && end.link != found.link
+        {
+            self.unrecorded = Some(Unrecorded { timeline, after: found.link, end });
+        }
+        uploaded
+    }
+
+    fn with_unrecorded(&self, timeline: Timeline, head: Head) -> Head {
+        self.unrecorded.and_then(|logs| logs.added_to(timeline, head)).unwrap_or(head)
     }
 
     /// Why this member takes over from an uploader that works, if it does.
@@ -447,8 +516,14 @@ impl Uploader {
     }
 
     fn write_head(&mut self, timeline: Timeline, head: &Head) -> io::Result<()> {
+        self.finder.ledger = self.ledger_for(head);
+        head.write_with_ledger(&*self.context.store, timeline, &self.finder.ledger)
+    }
+
+    /// The ledger that this member writes with `head`.
+    fn ledger_for(&mut self, head: &Head) -> Ledger {
         let source = &self.context.source;
-        let ledger = &mut self.finder.ledger;
+        let mut ledger = self.finder.ledger.clone();
         let own_full = self.full.map(|(_, full)| full).filter(|full| head.full == Some(*full));
         let is_dated = |full: Object| full.time_ms <= source.time_ms() + BEHIND_MS_MAX;
         let serves = |needed: &mut NeededFull| {
@@ -459,7 +534,7 @@ impl Uploader {
         ledger.restored = ledger.restored.take().max(source.settings.restored.clone());
         ledger.clock = Some(source.stamp(ledger.clock));
         ledger.ages = self.retention.ages(head, source.clock.now());
-        head.write_with_ledger(&*self.context.store, timeline, ledger)
+        ledger
     }
 
     /// Results of a job that began before the head's root are of no use to it.
@@ -533,6 +608,7 @@ impl Uploader {
     }
 
     fn observe(&mut self, timeline: Timeline, head: &Head) {
+        self.unrecorded.take_if(|logs| logs.added_to(timeline, *head).is_none());
         self.context.source.node.disk_guard().keep_wal_from(types::Index(head.link.index));
         self.context.source.marks().forget_through(head.link.index);
         let source = &self.context.source;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use backup::Catalog;
 use backup::layout::Timeline;
-use backup::store::{Failure, Store, Upload};
+use backup::store::{Failure, Store, Tick, Upload};
 use bytes::Bytes;
 use env::{Clock as _, Monotonic, Rng as _, SeededRng};
 use simenv::Clocks;
@@ -171,6 +171,16 @@ impl Store for Client {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
         self.travel()?;
         Ok(Box::new(Writer { client: self, path: path.to_owned(), content: Vec::new() }))
+    }
+
+    fn create_with_tick<'a>(
+        &'a self,
+        path: &str,
+        tick: Tick<'a>,
+    ) -> io::Result<Box<dyn Upload + 'a>> {
+        let upload = self.create(path)?;
+        tick()?;
+        Ok(upload)
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {

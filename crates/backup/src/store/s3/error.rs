@@ -30,6 +30,9 @@ const TRANSIENT_CODES: &[&str] = &[
 const INVALID_IDENTITY_TOKEN: &str = "InvalidIdentityToken";
 /// The instance metadata service responds with 401 below this path once its token has expired.
 const METADATA_PATH: &str = "/latest/meta-data/";
+const VERSION_LIMIT_ADVICE: &str = "; the store limits the versions of an object, and the head gets \
+    one every --backup-log-interval: delete its old versions, and then turn versioning off, or let \
+    old versions expire and raise that interval";
 
 /// A failed request.
 pub struct Refusal {
@@ -44,6 +47,14 @@ impl Refusal {
         let text =
             response.and_then(RetryError::body).map_or_else(|| error.to_string(), str::to_owned);
         Self { status: response.and_then(RetryError::status).map(|it| it.as_u16()), text }
+    }
+
+    /// Whether an object has too many versions. S3 defines no code for that.
+    fn is_version_limit(&self) -> bool {
+        let parts = ["Code", "Message"].map(|name| element(&self.text, name).unwrap_or_default());
+        let text = parts.join(" ").to_lowercase();
+        text.contains("versions")
+            && ["exceed", "limit", "max", "many"].iter().any(|it| text.contains(it))
     }
 
     /// The error code in the body: XML from the store and STS, or JSON from a container's agent.
@@ -90,7 +101,11 @@ pub fn convert(error: object_store::Error) -> Error {
         (_, Some(_)) => Kind::Transient,
     };
     let secrets = SECRETS.iter().filter_map(|name| std::env::var(name).ok());
-    kind.error(without_credentials(&text, secrets))
+    let mut text = without_credentials(&text, secrets);
+    if refusal.is_version_limit() {
+        text.push_str(VERSION_LIMIT_ADVICE);
+    }
+    kind.error(text)
 }
 
 /// The text of the first XML element with this name.

@@ -9,5 +9,6 @@ mod jobs;
 mod member;
 mod retention;
 mod rounds;
+mod slow_store;
 mod store;
 mod timelines;

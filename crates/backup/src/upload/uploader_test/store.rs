@@ -6,7 +6,9 @@ use std::io::{self, Read, Write};
 use std::rc::Rc;
 
 use crate::layout::{Head, Link, Object, Timeline};
-use crate::store::{Failure, Store, Upload};
+use crate::store::{Failure, Store, Tick, Upload};
+
+type Delay = Box<dyn FnOnce(Tick) -> io::Result<()>>;
 
 /// Clones share the objects.
 #[derive(Clone, Default)]
@@ -15,6 +17,7 @@ pub struct Memory {
     /// The paths of all finished uploads, in order.
     pub uploads: Rc<RefCell<Vec<String>>>,
     failing: Rc<Cell<Option<(Call, &'static str)>>>,
+    delay: Rc<Cell<Option<Delay>>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -29,6 +32,11 @@ impl Memory {
     /// Fails this call for every path that contains `part`.
     pub fn fail(&self, call: Call, part: &'static str) {
         self.failing.set(Some((call, part)));
+    }
+
+    /// Runs `delay` during the upload of the next log.
+    pub fn delay_log(&self, delay: impl FnOnce(Tick) -> io::Result<()> + 'static) {
+        self.delay.set(Some(Box::new(delay)));
     }
 
     pub fn recover(&self) {
@@ -75,6 +83,7 @@ impl Memory {
             full: Some(full),
             hash: None,
             continues,
+            heartbeats: 0,
         };
         head.write(self, timeline).unwrap();
         head
@@ -84,6 +93,17 @@ impl Memory {
 impl Store for Memory {
     fn create(&self, path: &str) -> io::Result<Box<dyn Upload + '_>> {
         Ok(Box::new(Pending { store: self, path: path.to_owned(), content: Vec::new() }))
+    }
+
+    fn create_with_tick<'a>(
+        &'a self,
+        path: &str,
+        tick: Tick<'a>,
+    ) -> io::Result<Box<dyn Upload + 'a>> {
+        if let Some(delay) = self.delay.take() {
+            delay(tick)?;
+        }
+        self.create(path)
     }
 
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>> {

@@ -143,3 +143,48 @@ fn proxy_credentials_may_have_an_at_sign() {
     let expected = format!("Basic {}", BASE64_STANDARD.encode(LOGIN));
     assert_eq!(*received.lock().unwrap(), Some(expected), "{log}");
 }
+
+#[test]
+fn limit_on_versions_is_named_and_later_writes_are_restorable() {
+    let store = MockS3::start();
+    let member = store.access.member(&[]);
+    store.hook(|request| {
+        request.is("PUT", "/head").then_some(Fault::Refuse(400, "MaxVersionsExceeded", ""))
+    });
+    wait_for_status(&member.endpoint(), "the error names the cure", |it| {
+        it["error"].to_string().contains("delete its old versions")
+    });
+
+    let mut revision = 0;
+    for _ in 0..2 {
+        revision = put(&member.endpoint(), 1);
+        poll::until("the put is uploaded", || !store.keys(&format!("-{revision}-")).is_empty());
+    }
+    store.access.assert_restores(&[], revision);
+}
+
+#[test]
+fn head_changes_while_a_log_is_in_flight() {
+    let store = MockS3::start();
+    let member = store.access.member(&[]);
+    let link = Arc::new(Mutex::new(()));
+    let shared = Arc::clone(&link);
+    let (sender, arrived) = std::sync::mpsc::sync_channel(1);
+    let blocked = link.lock().unwrap();
+    store.hook(move |request| {
+        if request.is("PUT", "/log/") {
+            let _ = sender.try_send(());
+            drop(shared.lock());
+        }
+        None
+    });
+
+    let revision = put(&member.endpoint(), 500_000);
+    arrived.recv_timeout(DEADLINE).unwrap();
+    let before = store.head();
+    poll::until("two heartbeats", || store.head().heartbeats >= before.heartbeats + 2);
+    assert_eq!(store.head().link, before.link);
+
+    drop(blocked);
+    poll::until("the put is uploaded", || store.head().revision == revision);
+}
