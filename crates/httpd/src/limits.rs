@@ -29,7 +29,7 @@ pub const SEND_BUFFER_WINDOWS: u32 = 4;
 pub const SEND_BUFFER_BYTES_MAX: u32 = 256 << 10;
 /// The finished responses that a connection may have unsent, in bytes. Above it, new requests wait.
 pub const UNSENT_BYTES_MAX: usize = 128 << 20;
-/// What the kernel may queue for an HTTP/2 connection besides the data in flight, in bytes.
+/// What the kernel may queue for a connection besides the data in flight, in bytes.
 pub const KERNEL_UNSENT_BYTES_MAX: u32 = 128 << 10;
 /// The encrypted output that a TLS connection may buffer, in bytes. It holds one write of HTTP/2.
 pub const TLS_BUFFER_BYTES_MAX: usize = 320 << 10;

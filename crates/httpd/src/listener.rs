@@ -186,7 +186,8 @@ impl Stream {
     }
 
     /// Keeps the kernel's queue of unsent data short. On a slow link it would grow to megabytes,
-    /// which a small response on the same connection has to wait for.
+    /// which a small response on the same connection has to wait for, and during which a raft stream
+    /// seems blocked.
     pub(crate) fn shorten_send_queue(&self) {
         match self {
             Self::Tcp(stream) => {

@@ -331,6 +331,7 @@ async fn connection(
         protocol = timeout_at(deadline, preface::detect(&mut stream)) => protocol??,
         () = stop_requested(&mut stop) => return Ok(()),
     };
+    stream.get_ref().shorten_send_queue();
     match protocol {
         Protocol::Http1(first) => {
             let reset = stream.reset.clone();
@@ -345,7 +346,6 @@ async fn connection(
         Protocol::Http2 => {
             let serve_http2 =
                 serve_http2.ok_or_else(|| io::Error::other("HTTP/2 is not served"))?;
-            stream.get_ref().shorten_send_queue();
             let stop = Box::pin(async move { stop_requested(&mut stop).await });
             serve_http2(
                 stream,

@@ -42,6 +42,17 @@ impl Chunks {
         Some(next)
     }
 
+    /// Like [`pop`](Self::pop), but leaves what exceeds `bytes_max` in the queue.
+    pub(crate) fn pop_at_most(&mut self, bytes_max: usize) -> Option<Bytes> {
+        let mut next = self.pop()?;
+        if next.len() > bytes_max {
+            let rest = next.split_off(bytes_max);
+            self.length += rest.len();
+            self.ready.push_front(rest);
+        }
+        Some(next)
+    }
+
     /// Appends the bytes that `write` adds. It must not remove any.
     pub(crate) fn put(&mut self, write: impl FnOnce(&mut BytesMut)) {
         let before = self.coalesced.len();

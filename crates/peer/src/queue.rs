@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::sync::{Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
-use proto::raftpb::Message;
+use proto::raftpb::{Message, MessageType};
 use types::locked;
 
 use crate::limits;
@@ -32,6 +32,22 @@ struct State {
     wakers: Vec<Waker>,
 }
 
+impl State {
+    /// The last queued append, if `message` has all of its entries. A leader repeats its probe at every
+    /// heartbeat, and on a slow link those copies would keep the later entries waiting for hours.
+    fn superseded_by(&mut self, message: &Message) -> Option<&mut (Message, usize)> {
+        if message.message_type != MessageType::App {
+            return None;
+        }
+        let last = self.messages.iter_mut().rfind(|(it, _)| it.message_type == MessageType::App);
+        last.filter(|(queued, _)| {
+            queued.term == message.term
+                && queued.index == message.index
+                && (1..=message.entries.len()).contains(&queued.entries.len())
+        })
+    }
+}
+
 /// The result of offering a message to a queue. A rejected message is returned.
 #[derive(Debug)]
 #[must_use]
@@ -47,7 +63,7 @@ impl Queue {
         Self { messages_max, state: Mutex::default() }
     }
 
-    /// Appends a message if there is room.
+    /// Appends a message if there is room. A repeated append replaces its queued copy.
     pub(crate) fn push(&self, message: Message) -> Offer {
         let weight = weight(&message);
         let mut state = self.lock();
@@ -59,7 +75,12 @@ impl Queue {
             return Offer::Full(message);
         }
         state.bytes += weight;
-        state.messages.push_back((message, weight));
+        if let Some(queued) = state.superseded_by(&message) {
+            let (_, freed) = std::mem::replace(queued, (message, weight));
+            state.bytes -= freed;
+        } else {
+            state.messages.push_back((message, weight));
+        }
         let wakers = std::mem::take(&mut state.wakers);
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
@@ -157,6 +178,28 @@ mod tests {
         assert!(matches!(queue.push(message(limits::OUTGOING_BYTES_MAX / 2)), Offer::Taken));
         assert!(matches!(queue.push(message(limits::OUTGOING_BYTES_MAX / 2)), Offer::Full(_)));
         assert!(matches!(queue.push(message(0)), Offer::Taken));
+    }
+
+    #[tokio::test]
+    async fn repeated_append_replaces_its_queued_copy() {
+        let append = |term, index, count| Message {
+            message_type: MessageType::App,
+            term,
+            index,
+            entries: vec![Entry::default(); count],
+            ..Message::default()
+        };
+        let queue = Queue::new(100);
+        let distinct = [append(1, 5, 2), append(1, 5, 1), append(1, 6, 1), append(2, 6, 1)];
+        for message in vec![append(1, 5, 1); 200].into_iter().chain(distinct.clone()) {
+            assert!(matches!(queue.push(message), Offer::Taken));
+        }
+        queue.finish();
+
+        for message in distinct {
+            assert_eq!(queue.pop().await, Some(message));
+        }
+        assert_eq!(queue.lock().bytes, 0);
     }
 
     #[tokio::test]

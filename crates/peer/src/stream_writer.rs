@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::Monotonic;
 use http_body::{Body, Frame};
-use proto::raftpb::Message;
+use proto::raftpb::{Message, MessageType};
 use tokio::time::{Interval, MissedTickBehavior};
 use types::locked;
 
@@ -26,11 +26,16 @@ use crate::chunks::Chunks;
 use crate::limits::STREAM_MESSAGES_MAX;
 use crate::message_stream;
 use crate::peer_status::{Failure, PeerStatus};
-use crate::queue::{Offer, Queue};
+use crate::queue::{Offer, Queue, weight};
 use crate::stream_kind::StreamKind;
 
 /// The number of bytes to encode before handing them to the socket.
 const BATCH_BYTES: usize = 64 << 10;
+/// The most bytes in one chunk of the body. The watchdog sees progress only when the connection takes
+/// the next chunk, which must happen within the write timeout also on a slow link.
+const CHUNK_BYTES_MAX: usize = 32 << 10;
+/// How long a stream that has timed out may need for its buffered bytes, on a link of 30 kB/s.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(90);
 
 /// The sending side of the streams of one kind to one peer.
 pub(crate) struct StreamWriter {
@@ -42,6 +47,8 @@ pub(crate) struct StreamWriter {
 enum Slot {
     Empty,
     Attached(Arc<Attachment>),
+    /// The stream has timed out. Until this time, its connection may still be sending.
+    Draining(Monotonic),
     Stopped,
 }
 
@@ -65,7 +72,13 @@ impl StreamWriter {
     pub(crate) fn push(&self, message: Message) -> Offer {
         match &*self.slot() {
             Slot::Attached(attachment) => attachment.queue.push(message),
-            Slot::Empty | Slot::Stopped => Offer::Closed(message),
+            // On other connections, large appends would starve the draining one, and time out too.
+            Slot::Draining(until)
+                if is_large_append(&message) && self.peer_status.shared.now() < *until =>
+            {
+                Offer::Full(message)
+            }
+            Slot::Empty | Slot::Draining(_) | Slot::Stopped => Offer::Closed(message),
         }
     }
 
@@ -79,7 +92,7 @@ impl StreamWriter {
         {
             let mut slot = self.slot();
             match std::mem::replace(&mut *slot, Slot::Attached(Arc::clone(&attachment))) {
-                Slot::Empty => {}
+                Slot::Empty | Slot::Draining(_) => {}
                 Slot::Attached(old) => self.close(&old),
                 Slot::Stopped => {
                     attachment.queue.close();
@@ -120,14 +133,14 @@ impl StreamWriter {
     }
 
     /// Drops a broken stream, unless it was already closed deliberately.
-    fn fail(&self, attachment: &Arc<Attachment>, reason: &str) {
+    fn fail(&self, attachment: &Arc<Attachment>, reason: &str, next: Slot) {
         {
             let mut slot = self.slot();
             let is_current = |current: &Arc<Attachment>| Arc::ptr_eq(current, attachment);
             if !matches!(&*slot, Slot::Attached(current) if is_current(current)) {
                 return;
             }
-            *slot = Slot::Empty;
+            *slot = next;
         }
         if attachment.queue.close() > 0 {
             self.peer_status.report_unreachable();
@@ -152,6 +165,10 @@ impl StreamWriter {
     }
 }
 
+fn is_large_append(message: &Message) -> bool {
+    message.message_type == MessageType::App && weight(message) > BATCH_BYTES
+}
+
 /// Drops a stream whose socket is not writable for too long. An idle stream is writable at each
 /// heartbeat.
 async fn watchdog(writer: Arc<StreamWriter>, attachment: Arc<Attachment>) {
@@ -161,7 +178,8 @@ async fn watchdog(writer: Arc<StreamWriter>, attachment: Arc<Attachment>) {
         let last_writable = Monotonic(attachment.last_writable.load(Ordering::Relaxed));
         let stuck = shared.now().since(last_writable);
         if stuck >= timeout {
-            return writer.fail(&attachment, "i/o timeout");
+            let draining = Slot::Draining(shared.now() + DRAIN_TIME_MAX);
+            return writer.fail(&attachment, "i/o timeout", draining);
         }
         tokio::time::sleep(timeout - stuck).await;
     }
@@ -247,7 +265,7 @@ impl Body for StreamBody {
         if this.out.is_empty() && ready!(this.poll_batch(context)).is_none() {
             return Poll::Ready(None);
         }
-        let chunk = this.out.pop();
+        let chunk = this.out.pop_at_most(CHUNK_BYTES_MAX);
         if let Some(chunk) = &chunk {
             this.writer.peer_status.sent_bytes.add(chunk.len() as u64);
         }
@@ -258,6 +276,6 @@ impl Body for StreamBody {
 impl Drop for StreamBody {
     fn drop(&mut self) {
         self.writer.peer_status.outgoing_streams.fetch_sub(1, Ordering::Relaxed);
-        self.writer.fail(&self.attachment, "connection closed");
+        self.writer.fail(&self.attachment, "connection closed", Slot::Empty);
     }
 }

@@ -28,8 +28,13 @@ use crate::raft_client::RaftClient;
 use crate::snapshot;
 use crate::state::{Context, PublishedState};
 
-/// The size of every chunk but the last.
-const CHUNK_BYTES: usize = 1 << 20;
+/// The size of a chunk on a fast link, and on the slowest.
+const CHUNK_BYTES_MAX: usize = 1 << 20;
+const CHUNK_BYTES_MIN: usize = 32 << 10;
+/// Chunks double in size while they take less than this.
+const FAST_CHUNK: Duration = Duration::from_secs(1);
+/// The smallest chunk follows one that took this long. Shorter than the client's timeout.
+const SLOW_CHUNK: Duration = Duration::from_secs(4);
 /// How long a copy is kept without a request for a chunk.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same while another peer wants a copy. Longer than the client's timeout for one chunk.
@@ -44,9 +49,22 @@ struct DbTransfer {
     /// never requests one.
     is_in_progress: bool,
     last_request: Monotonic,
+    chunk_bytes: usize,
 }
 
 impl DbTransfer {
+    /// Fits the size of the chunks to the link. The time between two requests shows how long the
+    /// first one took, or that it timed out.
+    fn record_request(&mut self, now: Monotonic) {
+        let took = now.since(self.last_request);
+        self.last_request = now;
+        if took >= SLOW_CHUNK {
+            self.chunk_bytes = CHUNK_BYTES_MIN;
+        } else if took < FAST_CHUNK {
+            self.chunk_bytes = (self.chunk_bytes * 2).min(CHUNK_BYTES_MAX);
+        }
+    }
+
     /// Whether a member other than `requester` still seems to be fetching this copy.
     fn blocks(&self, requester: MemberId, now: Monotonic, settings: &Settings) -> bool {
         let is_fetched = self.is_in_progress
@@ -106,8 +124,14 @@ impl RepairSource {
             let mut transfer = locked(&self.transfer);
             self.check_free(&transfer, requester, last_request)?;
             let state = committed.state;
-            *transfer =
-                Some(DbTransfer { copy, state, requester, is_in_progress: false, last_request });
+            *transfer = Some(DbTransfer {
+                copy,
+                state,
+                requester,
+                is_in_progress: false,
+                last_request,
+                chunk_bytes: CHUNK_BYTES_MAX,
+            });
         }
         tracing::info!(
             "snapshot-index" = snapshot.metadata.index,
@@ -153,11 +177,12 @@ impl RepairSource {
 
     /// Reads a chunk of a copy. A read error also fails the member.
     pub(crate) async fn read_chunk(&self, copy: u64, offset: u64) -> Result<Bytes, RepairError> {
-        let state = self.state_for_chunk(copy, offset).ok_or(RepairError::NotFound)?;
+        let (state, chunk_bytes) =
+            self.state_for_chunk(copy, offset).ok_or(RepairError::NotFound)?;
         let read = self.context.blocking(move || {
             let mut image = state.image();
             image.seek(offset);
-            let mut bytes = vec![0; CHUNK_BYTES.min(image.remaining() as usize)];
+            let mut bytes = vec![0; chunk_bytes.min(image.remaining() as usize)];
             let count = image.read(&mut bytes)?;
             bytes.truncate(count);
             Ok::<_, backend::Error>(Bytes::from(bytes))
@@ -172,15 +197,15 @@ impl RepairSource {
         }
     }
 
-    /// The state to read a chunk from. Once the last chunk is requested, the transfer no longer
-    /// blocks other peers, but that chunk can be requested again.
-    fn state_for_chunk(&self, copy: u64, offset: u64) -> Option<Committed> {
+    /// The state to read a chunk from, and the chunk's size. Once the last chunk is requested, the
+    /// transfer no longer blocks other peers, but that chunk can be requested again.
+    fn state_for_chunk(&self, copy: u64, offset: u64) -> Option<(Committed, usize)> {
         let mut transfer = locked(&self.transfer);
         let transfer = transfer.as_mut().filter(|transfer| transfer.copy == copy)?;
         let left = transfer.state.size().checked_sub(offset)?;
-        transfer.is_in_progress = left > CHUNK_BYTES as u64;
-        transfer.last_request = self.context.now();
-        Some(transfer.state.clone())
+        transfer.record_request(self.context.now());
+        transfer.is_in_progress = left > transfer.chunk_bytes as u64;
+        Some((transfer.state.clone(), transfer.chunk_bytes))
     }
 
     /// Releases a copy once it has been idle for too long, or the member stops.

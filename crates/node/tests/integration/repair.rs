@@ -410,9 +410,8 @@ async fn chunk(node: &Node, copy: u64, offset: u64) -> Result<u64, u16> {
     if response.status == 200 { Ok(response.body.len() as u64) } else { Err(response.status) }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn only_one_database_transfer_runs_at_a_time() {
-    let folder = Folder::new("transfer");
+/// A sole member whose database has more than one chunk, and its clock.
+async fn source_of_copies(folder: &Folder) -> (node::Member, Arc<Ahead>) {
     let clock = Arc::new(Ahead::default());
     let (wire, registry) = (Arc::<Wire>::default(), telemetry::Registry::new());
     let network = wire.endpoint("http://127.0.0.1:2380");
@@ -424,6 +423,27 @@ async fn only_one_database_transfer_runs_at_a_time() {
     for key in ["a", "b", "c"] {
         put(node, key, &"v".repeat(1 << 19)).await.unwrap();
     }
+    (member, clock)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_shrink_after_a_timeout_and_grow_again_on_a_fast_link() {
+    let folder = Folder::new("chunks");
+    let (member, clock) = source_of_copies(&folder).await;
+    let node = member.node();
+    let (copy, ..) = begin_copy(node, "a1").await.unwrap();
+
+    clock.1.store(9, Ordering::Relaxed);
+    assert_eq!(chunk(node, copy, 0).await, Ok(32 << 10));
+    until_async("chunks are large again", async || chunk(node, copy, 0).await == Ok(1 << 20)).await;
+    support::stop(member);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_database_transfer_runs_at_a_time() {
+    let folder = Folder::new("transfer");
+    let (member, clock) = source_of_copies(&folder).await;
+    let node = member.node();
     let (copy, size, mut fetched) = begin_copy(node, "a1").await.unwrap();
     assert_eq!(begin_copy(node, "a2").await, Err(429));
     while fetched < size {

@@ -421,3 +421,57 @@ async fn exit_is_reported_only_for_a_peer_that_has_no_stream_left() {
     let exit = tokio::time::timeout(harness::poll::DEADLINE, one.transport.next_exit()).await;
     assert_eq!(exit, Ok(three.id));
 }
+
+/// The write timeout applies to each chunk, so a slow link must carry one in a few seconds.
+#[tokio::test(flavor = "multi_thread")]
+async fn large_entry_is_streamed_in_small_chunks() {
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+
+    let one = Member::start(1).await;
+    let two = MemberId(2);
+    one.transport.add_peer(two, &["http://127.0.0.1:1".to_owned()]);
+    let mut stream = BufReader::new(open_stream(&one, two, "msgapp").await);
+    one.transport.send(vec![append(one.id, two, 1, 1 << 20)]);
+
+    let mut received = 0;
+    while received < 1 << 20 {
+        let mut line = String::new();
+        stream.read_line(&mut line).await.unwrap();
+        let size = usize::from_str_radix(line.trim_end(), 16).unwrap();
+        assert!((1..=32 << 10).contains(&size), "{size}");
+        stream.read_exact(&mut vec![0; size + "\r\n".len()]).await.unwrap();
+        received += size;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_appends_avoid_other_connections_while_a_blocked_stream_drains() {
+    let clock = simenv::SimClock::new();
+    let one = Member::start_with(1, |options: &mut peer::Options| {
+        options.write_timeout = Duration::from_millis(100);
+        options.clock = Arc::new(clock.clone());
+    })
+    .await;
+    // Member 2 accepts posts. Its only stream is never read.
+    let mut two = Member::start(2).await;
+    two.transport.add_peer(one.id, &["http://127.0.0.1:1".to_owned()]);
+    one.transport.add_peer(two.id, &two.urls());
+    let _blocked = open_stream(&one, two.id, "msgapp").await;
+    let send = |index, size| one.transport.send(vec![append(one.id, MemberId(2), index, size)]);
+    send(1, 16 << 20);
+    let failures = || one.metric("etcd_network_peer_sent_failures_total{To=\"2\"}").unwrap_or(0.0);
+    until_async("the write timeout", async || {
+        clock.advance(Duration::from_millis(500));
+        failures() > 0.0
+    })
+    .await;
+
+    send(2, 1 << 20);
+    assert_eq!(failures(), 2.0);
+    send(3, 10);
+    assert_eq!(two.next_message().await.entries[0].index, 3);
+
+    clock.advance(Duration::from_secs(90));
+    send(4, 1 << 20);
+    assert_eq!(two.next_message().await.entries[0].index, 4);
+}
