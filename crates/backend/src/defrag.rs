@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use bolt::{Checksums, Compaction, Fill, Progress, View, Writer};
 use bytes::Bytes;
-use env::Disk;
+use env::{Clock, Disk};
 
 use crate::committed::Committed;
 use crate::committer::{Committer, Done, stored_key};
@@ -73,6 +73,15 @@ impl Defrag {
     #[must_use]
     pub fn leaving(mut self, reserve: u64) -> Self {
         self.space_needed = space_to_leave(self.source.size_in_use(), reserve);
+        self
+    }
+
+    /// Times the syncs of the bulk copy with `clock`, so that slow ones become less frequent.
+    #[must_use]
+    pub fn timed_by(mut self, clock: Arc<dyn Clock>) -> Self {
+        if let Stage::Bulk(bulk) = &mut self.stage {
+            bulk.time_syncs(clock);
+        }
         self
     }
 

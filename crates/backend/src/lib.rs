@@ -10,8 +10,8 @@
 //!   [`Done`] is passed back to [`Backend::committed`].
 //! - **Readers** hold [`View`]s and [`Committed`] states, on any thread.
 //!
-//! This crate is independent of raft and the WAL, does not interpret keys and values, and reads no
-//! clock.
+//! This crate is independent of raft and the WAL, does not interpret keys and values, and has no
+//! timers.
 //!
 //! Invariants: rows, applied index, term and conf state are committed atomically; the file is never
 //! ahead of the WAL, which the caller ensures by waiting between the phases of a commit; a view

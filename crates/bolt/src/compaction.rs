@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::Disk;
+use env::{Clock, Disk, SyncStep};
 
 use crate::error::{Error, Result};
 use crate::open::open;
@@ -24,8 +24,6 @@ use crate::writer::Writer;
 const KEYS_PER_STEP: usize = 10_000;
 /// The number of bytes per transaction, unless a single page run is larger.
 const BYTES_PER_STEP: usize = 2 << 20;
-/// Sync after this many bytes. The syncs of other files wait while the device writes them.
-const SYNC_BYTES: usize = 2 << 20;
 
 /// Whether there is more to copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +40,9 @@ pub struct Compaction {
     writer: Writer,
     sync: Sync,
     /// Bytes copied since the last sync.
-    unsynced: usize,
+    unsynced: u64,
+    sync_step: SyncStep,
+    clock: Option<Arc<dyn Clock>>,
     /// The remaining buckets, in reverse order.
     names: Vec<Bytes>,
     current: Option<(Bytes, LeafScan)>,
@@ -71,9 +71,22 @@ impl Compaction {
         let (writer, _) = open(disk, path, &unsynced)?;
         let names = source.buckets().keys().rev().cloned().collect();
         let footprint = Footprint::new(&source);
-        let sync = options.sync;
-        let unsynced = 0;
-        Ok(Self { source, writer, sync, unsynced, names, current: None, footprint })
+        Ok(Self {
+            source,
+            writer,
+            sync: options.sync,
+            unsynced: 0,
+            sync_step: SyncStep::default(),
+            clock: None,
+            names,
+            current: None,
+            footprint,
+        })
+    }
+
+    /// Times the syncs with `clock`, so that slow ones become less frequent; see [`SyncStep`].
+    pub fn time_syncs(&mut self, clock: Arc<dyn Clock>) {
+        self.clock = Some(clock);
     }
 
     /// Copies one transaction's worth of keys.
@@ -97,9 +110,13 @@ impl Compaction {
             bytes += leaf.len();
         }
         self.writer.commit()?;
-        self.unsynced += bytes;
-        if self.unsynced >= SYNC_BYTES {
+        self.unsynced += bytes as u64;
+        if self.unsynced >= self.sync_step.bytes() {
+            let start = self.clock.as_ref().map(|clock| clock.now());
             self.sync()?;
+            if let Some((clock, start)) = self.clock.as_ref().zip(start) {
+                self.sync_step.record(clock.now().since(start));
+            }
         }
         Ok(Progress::More)
     }

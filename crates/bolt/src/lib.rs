@@ -4,7 +4,7 @@
 //! [`View`]s read committed states, each stable for its lifetime. Go etcd opens the files that this
 //! crate writes, and vice versa (format version 2, docs/formats/bbolt.md).
 //!
-//! The crate is independent of etcd's schema, uses no threads or clocks, and accesses files only
+//! The crate is independent of etcd's schema, has no threads or timers, and accesses files only
 //! through [`env::Disk`]. Pages are not memory-mapped but read into a cache that is bounded in
 //! bytes.
 //!

@@ -17,6 +17,7 @@ mod path_error;
 pub mod planted;
 mod real_disk;
 mod rng;
+mod sync_step;
 mod tasks;
 
 pub use clock::{Clock, Monotonic, RealClock, WallTime};
@@ -24,4 +25,5 @@ pub use disk::{DirEntry, Disk, File, Inode, Lock, Metadata, OpenMode, Volume};
 pub use path_error::{PathContext, PathError};
 pub use real_disk::RealDisk;
 pub use rng::{RealRng, Rng, SeededRng};
+pub use sync_step::SyncStep;
 pub use tasks::{Elapsed, Task, Tasks, Timeout, Work, timeout};

@@ -60,7 +60,8 @@ fn rewrite(member: &MemberDir, committer: &mut Committer) -> Result<()> {
         "defragmenting"
     );
     let mut progress = Progress::new(old_in_use.cast_unsigned());
-    let mut copy = committer.start_defrag()?;
+    let clock = std::sync::Arc::new(env::RealClock::new());
+    let mut copy = committer.start_defrag()?.timed_by(clock);
     while copy.step()? == DefragProgress::More {
         progress.advance_to(copy.copied_bytes())?;
     }

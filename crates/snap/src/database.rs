@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{File, Monotonic, OpenMode, PathContext as _};
+use env::{File, Monotonic, OpenMode, PathContext as _, SyncStep};
 use types::{Index, locked};
 
 use crate::error::{Error, Result};
@@ -21,9 +21,6 @@ use crate::snapshots::Snapshots;
 
 /// The maximum number of unfinished databases in the directory at once.
 const UNFINISHED_MAX: u32 = 1000;
-
-/// Sync after this many bytes. The syncs of other files wait while the device writes them.
-const SYNC_BYTES: u64 = 2 << 20;
 
 /// The disk space that a transfer leaves for the member's own writes, whose failure is fatal. It
 /// also leaves a 256th of the database's size, for the page checksums.
@@ -58,6 +55,7 @@ pub struct DatabaseWriter {
     crc: u32,
     /// The number of bytes synced so far.
     synced: u64,
+    sync_step: SyncStep,
     sync: Duration,
     started: Monotonic,
     finished: bool,
@@ -78,6 +76,7 @@ impl Snapshots {
             bytes: 0,
             crc: 0,
             synced: 0,
+            sync_step: SyncStep::default(),
             sync: Duration::ZERO,
             started: self.clock.now(),
             finished: false,
@@ -189,7 +188,7 @@ impl DatabaseWriter {
         self.file.write_at(chunk, self.bytes).context("write", &self.temporary)?;
         self.bytes += chunk.len() as u64;
         self.crc = crc32c::crc32c_append(self.crc, chunk);
-        if self.bytes >= self.synced + SYNC_BYTES {
+        if self.bytes >= self.synced + self.sync_step.bytes() {
             self.sync(|file| file.sync_data())?;
         }
         Ok(())
@@ -208,7 +207,9 @@ impl DatabaseWriter {
     fn sync(&mut self, sync: impl FnOnce(&dyn File) -> std::io::Result<()>) -> Result<()> {
         let before = self.snapshots.clock.now();
         sync(&*self.file).context("sync", &self.temporary)?;
-        self.sync += self.snapshots.clock.now().since(before);
+        let took = self.snapshots.clock.now().since(before);
+        self.sync += took;
+        self.sync_step.record(took);
         self.synced = self.bytes;
         Ok(())
     }

@@ -464,3 +464,36 @@ fn freelist_with_an_extended_count_is_read() {
     assert!(matches!(writer.find_free_pages(), Err(Error::Corrupted { .. })));
     RealDisk.remove_dir_all(&dir).unwrap();
 }
+
+/// A clock that advances only in the disk's syncs, by 30 ms in each.
+struct SlowSyncs(SimDisk);
+
+impl env::Clock for SlowSyncs {
+    fn now(&self) -> env::Monotonic {
+        env::Monotonic(syncs(&self.0) * 30_000_000)
+    }
+
+    fn wall(&self) -> env::WallTime {
+        env::WallTime(0)
+    }
+}
+
+#[test]
+fn compacted_copy_gets_fewer_syncs_if_they_are_slow() {
+    let disk = SimDisk::new();
+    let options = Options::default();
+    let (mut writer, _) = open(&disk, &options);
+    writer.create_bucket(b"key").unwrap();
+    for number in 0..256 {
+        writer.put(b"key", row(number), Bytes::from(vec![5; 64 << 10])).unwrap();
+    }
+    let view = writer.commit().unwrap();
+    let mut compaction = Compaction::start(view, &disk, Path::new("/db.tmp.1"), &options).unwrap();
+    compaction.time_syncs(std::sync::Arc::new(SlowSyncs(disk.clone())));
+    let before = syncs(&disk);
+
+    while compaction.step().unwrap() == Progress::More {}
+
+    // After about 2, 6 and 14 MiB.
+    assert_eq!(syncs(&disk) - before, 3);
+}

@@ -123,8 +123,9 @@ impl MaintenanceService {
     async fn copy(&self, reserve: u64) -> Result<Result<Defrag, BackendError>, Status> {
         let started =
             self.commit.on_committer(|committer| committer.start_defrag().map(Ok)).await?;
+        let clock = self.context.shared_clock();
         let copying = move || {
-            let mut defrag = started?.leaving(reserve);
+            let mut defrag = started?.leaving(reserve).timed_by(clock);
             while defrag.step()? == DefragProgress::More {}
             Ok(defrag)
         };

@@ -163,6 +163,10 @@ impl Context {
         &*self.env.clock
     }
 
+    pub(crate) fn shared_clock(&self) -> Arc<dyn Clock> {
+        Arc::clone(&self.env.clock)
+    }
+
     pub(crate) fn now(&self) -> Monotonic {
         self.env.clock.now()
     }

@@ -263,3 +263,31 @@ fn database_that_changed_after_its_receipt_is_not_installed() {
     assert!(matches!(installed, Err(Error::Corrupted { .. })), "{installed:?}");
     assert_eq!(read(&disk, &live), b"live");
 }
+
+/// A clock that advances only in the disk's syncs, by 30 ms in each.
+struct SlowSyncs(SimDisk);
+
+impl env::Clock for SlowSyncs {
+    fn now(&self) -> env::Monotonic {
+        env::Monotonic(self.0.counts().of(Operation::Sync) * 30_000_000)
+    }
+
+    fn wall(&self) -> env::WallTime {
+        env::WallTime(0)
+    }
+}
+
+#[test]
+fn received_database_gets_fewer_syncs_if_they_are_slow() {
+    let disk = disk();
+    let clock = Arc::new(SlowSyncs(disk.clone()));
+    let snapshots = Snapshots::new(Arc::new(disk.clone()), clock, Path::new(DIR));
+    let mut writer = snapshots.receive(Index(1)).expect("create");
+
+    for _ in 0..16 {
+        writer.write(&vec![7; 1 << 20]).expect("write");
+    }
+
+    // After 2, 6 and 14 MiB.
+    assert_eq!(disk.counts().of(Operation::Sync), 3);
+}
