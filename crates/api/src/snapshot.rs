@@ -7,6 +7,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{self, SHA256};
 use backend::Image;
 use backend::schema::{Bucket, storage_version as row};
 use bytes::{Bytes, BytesMut};
@@ -14,7 +15,6 @@ use go_format::GoDuration;
 use node::Node;
 use proto::error::Code;
 use proto::etcdserverpb as pb;
-use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
 
 use crate::Server;
@@ -55,7 +55,7 @@ pub(crate) async fn open(
         server: server.clone(),
         identity,
         image: state.image(),
-        digest: Sha256::new(),
+        digest: digest::Context::new(&SHA256),
         version,
     };
     let (sender, replies) = stream::replies_of(MESSAGES_MAX);
@@ -78,7 +78,7 @@ struct Transfer {
     /// Needs the root role until the last block is read.
     identity: ::auth::Identity,
     image: Image,
-    digest: Sha256,
+    digest: digest::Context,
     version: String,
 }
 
@@ -100,8 +100,8 @@ impl Transfer {
             }
             (transfer, block) = read?;
         }
-        let digest = transfer.digest.finalize();
-        send(node, sender, &version, 0, Bytes::copy_from_slice(&digest)).await?;
+        let digest = transfer.digest.finish();
+        send(node, sender, &version, 0, Bytes::copy_from_slice(digest.as_ref())).await?;
         let took = node.now().since(start);
         node.metrics().storage.snapshot_sent(took);
         tracing::info!("total-bytes" = total, "storage-version" = %version,

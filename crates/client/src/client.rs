@@ -18,7 +18,7 @@ use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
-use crate::connect::{Channel, Options};
+use crate::connect::{Channel, Options, Tuning};
 use crate::error::Error;
 use crate::namespace::Namespace;
 use crate::pool::{Dialer, Generation, Pool, SharedPool};
@@ -194,6 +194,15 @@ impl Client {
         Self { response_bytes_max: bytes, ..self.clone() }
     }
 
+    /// Returns a client with a connection of its own to one of the initial endpoints, with the large
+    /// windows of [`snapshot`](Self::snapshot). For `etcdctl`, which also needs the pool's retries.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_download_connection(&self) -> Self {
+        let pool = SharedPool::new(Arc::clone(&self.dialer), Pool::for_download());
+        Self { pool, ..self.clone() }
+    }
+
     /// Returns a client whose requests and watches fail with [`EtcdError::NoLeader`] instead of
     /// waiting for an election or reading stale data, as with clientv3's `WithRequireLeader`. Reads
     /// and watches first make as many attempts as there are endpoints.
@@ -363,7 +372,7 @@ impl Client {
         Pending: Future<Output = Result<Response<T>, Status>>,
     {
         self.within_timeout(async {
-            let channel = self.dialer.dial_member(endpoint).await?;
+            let channel = self.dialer.dial_member(endpoint, Tuning::for_download()).await?;
             let mut renewals = 0;
             loop {
                 let error = match send(channel.clone()).await {

@@ -37,12 +37,16 @@ const PROMPT_DELAY: Duration = Duration::from_millis(200);
 /// protocol's default of 64 KiB.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+/// Both windows of a connection for one download. A stream moves at most a window per round trip.
+const DOWNLOAD_WINDOW_BYTES: u32 = 16 << 20;
 
 /// The settings of a connection that depend on its use.
 #[derive(Clone, Debug)]
 pub(crate) struct Tuning {
     /// The connection's flow control window.
     pub window_bytes: u32,
+    /// Each stream's window, which bounds the memory of a stream that is not read.
+    pub stream_window_bytes: u32,
     /// Sends keepalive pings also while no call is active.
     pub pings_while_idle: bool,
     /// The connection fails when this member hangs.
@@ -54,10 +58,19 @@ pub(crate) struct Tuning {
 impl Tuning {
     pub(crate) const DEFAULT: Self = Self {
         window_bytes: CONNECTION_WINDOW_BYTES,
+        stream_window_bytes: STREAM_WINDOW_BYTES,
         pings_while_idle: false,
         member: None,
         reconnects: true,
     };
+
+    pub(crate) fn for_download() -> Self {
+        Self {
+            window_bytes: DOWNLOAD_WINDOW_BYTES,
+            stream_window_bytes: DOWNLOAD_WINDOW_BYTES,
+            ..Self::DEFAULT
+        }
+    }
 
     /// The settings for one route, whose connection must not count against another's.
     fn for_route(&self) -> Self {
@@ -334,7 +347,7 @@ fn configure(endpoint: Endpoint, options: &Options, tuning: &Tuning) -> Endpoint
     endpoint
         .http2_keep_alive_interval(options.keepalive_time.max(KEEPALIVE_TIME_MIN))
         .keep_alive_timeout(options.keepalive_timeout)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_stream_window_size(tuning.stream_window_bytes)
         .initial_connection_window_size(tuning.window_bytes)
         .keep_alive_while_idle(tuning.pings_while_idle)
 }

@@ -15,7 +15,7 @@ use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
 
 use crate::client::Config;
-use crate::connect::Options;
+use crate::connect::{Options, Tuning};
 use crate::error::Error;
 use crate::pool::Dialer;
 use crate::secure::Tls;
@@ -106,7 +106,7 @@ pub async fn diagnose(
 /// Learners serve `Status` too, and a member checks `hasleader` before it requires a login. The
 /// health check fails on a member that is out of service.
 async fn probe(dialer: &Dialer, endpoint: &str) -> Result<(), Error> {
-    let channel = dialer.dial_member(endpoint).await?;
+    let channel = dialer.dial_member(endpoint, Tuning::DEFAULT).await?;
     let mut request = Request::new(Bytes::new());
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     let status = unary::exchange(Grpc::new(channel.clone()), StatusRequest::PATH, request).await;

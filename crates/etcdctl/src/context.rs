@@ -25,6 +25,12 @@ const REQUEST_BYTES_MAX: usize = 2 << 20;
 
 /// The longest time by which finding the cause of a failure delays the exit.
 const DIAGNOSIS_TIME_MAX: Duration = Duration::from_secs(1);
+/// The time that the largest page of a range takes at 30 kB/s.
+const TRANSFER_TIMEOUT: Duration = Duration::from_mins(30);
+/// A ping is queued after the request that is being sent, and 2 MiB take 70 s at 30 kB/s.
+const BATCH_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(90);
+/// A probe takes several round trips, on a link that the transfer fills.
+const TRANSFER_PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The parsed command line and the state that a command's clients share.
 pub struct Context {
@@ -112,6 +118,15 @@ impl Context {
     pub async fn connect(&self, dialer: Dialer) -> Result<Arc<Client>, Failure> {
         let client =
             dialer.client().await.map_err(|error| Failure::from_error(BAD_CONNECTION, error))?;
+        self.wait_connected(&client).await?;
+        Ok(Arc::new(client))
+    }
+
+    /// Waits until `client` has reached a member.
+    ///
+    /// # Errors
+    /// As [`connected_client`](Self::connected_client).
+    pub async fn wait_connected(&self, client: &Client) -> Result<(), Failure> {
         let limit = self.globals.dial_timeout.max(self.globals.command_timeout);
         let connected = tokio::time::timeout(limit, client.wait_connected()).await;
         connected.unwrap_or(Err(client::Error::Deadline)).map_err(|error| {
@@ -120,7 +135,7 @@ impl Context {
                 .with_cause(error)
         })?;
         self.has_connected.store(true, Ordering::Relaxed);
-        Ok(Arc::new(client))
+        Ok(())
     }
 
     /// Creates a client for the given endpoints. A `--command-timeout` that was given limits each
@@ -159,6 +174,18 @@ impl Context {
             _ => Some(self.user()?).filter(|user| !user.password.is_empty()),
         };
         Ok(Dialer { config: Config { endpoints, options, user }, tls })
+    }
+
+    /// The settings for `--endpoints`, for a command that writes large batches.
+    ///
+    /// # Errors
+    /// As [`dialer`](Self::dialer).
+    pub fn dialer_for_batches(&self) -> Result<Dialer, Failure> {
+        let mut dialer = self.dialer(self.globals.endpoints.clone())?;
+        if !self.globals.keepalive_timeout_given {
+            dialer.config.options.keepalive_timeout = BATCH_KEEPALIVE_TIMEOUT;
+        }
+        Ok(dialer)
     }
 
     /// The TLS settings, if a flag or the first endpoint enables TLS.
@@ -266,6 +293,43 @@ impl Context {
         work: impl Future<Output = Result<T, client::Error>>,
     ) -> Result<T, client::Error> {
         if self.globals.command_timeout_given { self.timed(work).await } else { work.await }
+    }
+
+    /// Runs a request of `client` that may carry megabytes. Unless `--command-timeout` was given, it
+    /// may exceed that time for as long as a member passes a probe, since the link may just be slow.
+    ///
+    /// # Errors
+    /// As [`timed`](Self::timed).
+    pub async fn timed_transfer<T>(
+        &self,
+        client: &Client,
+        work: impl Future<Output = Result<T, client::Error>>,
+    ) -> Result<T, client::Error> {
+        let unavailable = Box::pin(self.until_unavailable(client.endpoints()));
+        tokio::select! {
+            result = work => result,
+            _ = tokio::time::timeout(self.transfer_timeout(), unavailable) => Err(client::Error::Deadline),
+        }
+    }
+
+    const fn transfer_timeout(&self) -> Duration {
+        if self.globals.command_timeout_given {
+            self.globals.command_timeout
+        } else {
+            TRANSFER_TIMEOUT
+        }
+    }
+
+    /// Probes the endpoints after each `--command-timeout`, and returns when all have a problem.
+    async fn until_unavailable(&self, endpoints: &[String]) {
+        loop {
+            tokio::time::sleep(self.globals.command_timeout).await;
+            let problems =
+                client::diagnose(endpoints, self.tls.get(), TRANSFER_PROBE_TIMEOUT).await;
+            if problems.len() == endpoints.len() {
+                return;
+            }
+        }
     }
 
     /// The size limit of a KV response: `--max-recv-bytes`.

@@ -27,8 +27,11 @@ const COMMAND_TIMEOUT: Flag<Duration> =
     Flag::new("command-timeout", "timeout for a short-running command").default("5s");
 const KEEPALIVE_TIME: Flag<Duration> =
     Flag::new("keepalive-time", "idle time before a keepalive ping (at least 10s)").default("2s");
-const KEEPALIVE_TIMEOUT: Flag<Duration> =
-    Flag::new("keepalive-timeout", "timeout for a keepalive ping").default("6s");
+const KEEPALIVE_TIMEOUT: Flag<Duration> = Flag::new(
+    "keepalive-timeout",
+    "timeout for a keepalive ping; 90s by default for batched writes",
+)
+.default("6s");
 const MAX_REQUEST_BYTES: Flag<i64> =
     Flag::new("max-request-bytes", "largest request to send; 0 means 2 MiB");
 const MAX_RECV_BYTES: Flag<i64> =
@@ -72,6 +75,8 @@ pub struct Globals {
     pub keepalive_time: Duration,
     /// How long to wait for the response to a ping.
     pub keepalive_timeout: Duration,
+    /// Whether that timeout is not just the default.
+    pub keepalive_timeout_given: bool,
     /// The largest request, in bytes; 0 for 2 MiB.
     pub max_request_bytes: usize,
     /// The largest response, in bytes; 0 for no limit.
@@ -140,6 +145,7 @@ impl Globals {
             command_timeout_given: arguments.changed(COMMAND_TIMEOUT),
             keepalive_time: arguments.get(KEEPALIVE_TIME),
             keepalive_timeout: arguments.get(KEEPALIVE_TIMEOUT),
+            keepalive_timeout_given: arguments.changed(KEEPALIVE_TIMEOUT),
             max_request_bytes: size(MAX_REQUEST_BYTES),
             max_recv_bytes: size(MAX_RECV_BYTES),
             format: Format::named(&arguments.get(WRITE_OUT)),

@@ -119,12 +119,16 @@ impl Dialer {
     }
 
     /// Dials any endpoint. It may require TLS although no configured endpoint does.
-    pub(crate) async fn dial_member(&self, endpoint: &str) -> Result<Channel, Error> {
+    pub(crate) async fn dial_member(
+        &self,
+        endpoint: &str,
+        tuning: Tuning,
+    ) -> Result<Channel, Error> {
         let tls = match &self.tls {
             Some(tls) => Some(tls.clone()),
             None => system_tls([endpoint])?,
         };
-        self.dial_with(endpoint, Tuning::DEFAULT, tls.as_ref()).await
+        self.dial_with(endpoint, tuning, tls.as_ref()).await
     }
 
     fn dial_with<'a>(

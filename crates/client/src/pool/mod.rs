@@ -53,6 +53,10 @@ impl Pool {
         Self::Sticky(Sticky::at_random(endpoints))
     }
 
+    pub(crate) fn for_download() -> Self {
+        Self::Sticky(Sticky::for_download())
+    }
+
     pub(crate) fn is_balanced(&self) -> bool {
         matches!(self, Self::Balanced(_))
     }

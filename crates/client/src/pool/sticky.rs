@@ -7,7 +7,7 @@ use tokio::sync::Mutex;
 
 use super::home::UNKNOWN;
 use super::{ConnectionId, Dialer, tuning};
-use crate::connect::Channel;
+use crate::connect::{Channel, Tuning};
 use crate::error::Error;
 use crate::target::Security;
 
@@ -20,6 +20,7 @@ struct Connection {
     position: usize,
     channel: Option<Arc<Channel>>,
     generation: u64,
+    is_for_download: bool,
 }
 
 impl Connection {
@@ -36,6 +37,10 @@ impl Sticky {
         let is_uniform = endpoints.iter().all(|it| Security::of(it) == Security::of(&endpoints[0]));
         let position = if is_uniform { RandomState::new().hash_one(()) as u16 } else { 0 };
         Self(Mutex::new(Connection { position: position.into(), ..Connection::default() }))
+    }
+
+    pub(super) fn for_download() -> Self {
+        Self(Mutex::new(Connection { is_for_download: true, ..Connection::default() }))
     }
 
     /// Returns the current connection and its generation, connecting first if necessary.
@@ -55,7 +60,8 @@ impl Sticky {
                 connection.move_on();
                 continue;
             }
-            match dialer.dial(endpoint, tuning()).await {
+            let tuning = if connection.is_for_download { Tuning::for_download() } else { tuning() };
+            match dialer.dial(endpoint, tuning).await {
                 // A write cannot be retried elsewhere, so a stalled member is skipped beforehand.
                 Ok(channel) if count == 1 || dialer.check(&channel).await.is_ok() => {
                     connection.channel = Some(dialer.probers[endpoint].share(channel));

@@ -58,7 +58,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let arguments = &context.arguments;
     let range = old_range(context)?;
     context.is_json()?;
-    let dialer = context.dialer(context.globals.endpoints.clone())?;
+    let dialer = context.dialer_for_batches()?;
     let client = context.connect(dialer.clone()).await?;
     let from_endpoints = arguments.get(FROM_ENDPOINTS);
     let keeps_leased = arguments.changed(FROM) || !from_endpoints.is_empty();

@@ -1,12 +1,13 @@
 //! `snapshot save`. The other subcommands are in `offline`.
 
-use cli::failure::{Failure, INTERRUPTED};
+use aws_lc_rs::digest::{self, SHA256};
+use cli::failure::{BAD_CONNECTION, Failure, INTERRUPTED};
 use cli::{Spec, write_out};
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Client, Safety};
+use env::SyncStep;
 use go_format::go_error_text;
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
-use sha2::{Digest, Sha256};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -24,10 +25,6 @@ const HASH_BYTES: usize = 32;
 
 /// The database's length is a multiple of this, which makes a missing hash detectable.
 const SECTOR_BYTES: usize = 512;
-
-/// The file is synced after this many bytes. A member on the same disk would otherwise wait for
-/// gigabytes to be written when it syncs its WAL.
-const SYNC_BYTES_MIN: usize = 2 << 20;
 
 /// Declares the subcommands and their flags.
 pub fn spec() -> Spec {
@@ -70,7 +67,10 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     }
     let shown = context.positional(0);
     let path = PathBuf::from(std::ffi::OsStr::from_bytes(&shown));
-    let client = context.connected_client().await?;
+    let client = context.dialer(endpoints.clone())?.client().await;
+    let client = client.map_err(|error| Failure::from_error(BAD_CONNECTION, error))?;
+    let client = client.with_download_connection();
+    context.wait_connected(&client).await?;
     let work = save(&client, &path);
     let saved = async {
         if context.globals.command_timeout_given {
@@ -131,18 +131,17 @@ async fn receive(
 }
 
 /// The `.part` file that is written next to the target. Removed on drop unless it has been renamed.
-#[derive(Debug)]
 struct PartFile {
     path: PathBuf,
     file: File,
-    hash: Sha256,
+    hash: digest::Context,
     /// The last bytes received, which are the hash once the stream is complete. They have been
     /// written to the file but not fed to `hash`.
     tail: Vec<u8>,
     length: usize,
-    /// The length at the last sync, and the bytes from there to the next one.
+    /// The length at the last sync.
     synced: usize,
-    sync_bytes: usize,
+    sync_step: SyncStep,
     /// The last sync, which overlaps with receiving.
     syncing: Option<JoinHandle<io::Result<Duration>>>,
     renamed: bool,
@@ -161,19 +160,15 @@ impl PartFile {
                 format!("could not open {shown} (open {shown}: {})", go_error_text(&error));
             Failure::new(INTERRUPTED, message)
         })?;
-        let hash = Sha256::new();
-        let tail = Vec::new();
-        let sync_bytes = SYNC_BYTES_MIN;
-        let syncing = None;
         Ok(Self {
             path,
             file,
-            hash,
-            tail,
+            hash: digest::Context::new(&SHA256),
+            tail: Vec::new(),
             length: 0,
             synced: 0,
-            sync_bytes,
-            syncing,
+            sync_step: SyncStep::default(),
+            syncing: None,
             renamed: false,
         })
     }
@@ -185,8 +180,12 @@ impl PartFile {
         let hashable = self.tail.len().saturating_sub(HASH_BYTES);
         self.hash.update(&self.tail[..hashable]);
         self.tail.drain(..hashable);
-        if self.length - self.synced >= self.sync_bytes {
+
+        // The last sync decides on the size of this step.
+        if self.is_sync_due() || self.syncing.as_ref().is_some_and(JoinHandle::is_finished) {
             self.wait_for_sync()?;
+        }
+        if self.is_sync_due() {
             let file = self.file.try_clone()?;
             self.syncing = Some(thread::Builder::new().spawn(move || sync(&file))?);
             self.synced = self.length;
@@ -194,10 +193,14 @@ impl PartFile {
         Ok(())
     }
 
+    const fn is_sync_due(&self) -> bool {
+        (self.length - self.synced) as u64 >= self.sync_step.bytes()
+    }
+
     fn wait_for_sync(&mut self) -> io::Result<()> {
         if let Some(syncing) = self.syncing.take() {
             let took = syncing.join().expect("a sync does not panic")?;
-            self.sync_bytes = next_sync_bytes(self.sync_bytes, took);
+            self.sync_step.record(took);
         }
         Ok(())
     }
@@ -209,7 +212,7 @@ impl PartFile {
             let length = self.length;
             return Err(failed(format!("sha256 checksum not found [bytes: {length}]")));
         }
-        if self.hash.clone().finalize()[..] != self.tail[..] {
+        if self.hash.clone().finish().as_ref() != self.tail {
             return Err(failed("sha256 checksum does not match what was received".to_owned()));
         }
         self.wait_for_sync()
@@ -253,12 +256,6 @@ fn sync(file: &File) -> io::Result<Duration> {
     Ok(took)
 }
 
-/// Spaces out slow syncs: on a mounted object store, each one uploads the whole file.
-fn next_sync_bytes(bytes: usize, sync_took: Duration) -> usize {
-    const SLOW: Duration = Duration::from_millis(250);
-    if sync_took >= SLOW { bytes.saturating_mul(2) } else { (bytes / 2).max(SYNC_BYTES_MIN) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -270,7 +267,7 @@ mod tests {
     }
 
     fn stream(database: &[u8]) -> Vec<u8> {
-        [database, &Sha256::digest(database)[..]].concat()
+        [database, digest::digest(&SHA256, database).as_ref()].concat()
     }
 
     #[test]
@@ -291,23 +288,27 @@ mod tests {
     #[test]
     fn stream_that_is_synced_on_the_way_is_saved() {
         let folder = folder("synced");
-        let bytes = stream(&vec![7; 3 * SYNC_BYTES_MIN]);
+        let bytes = stream(&vec![7; 6 << 20]);
         let target = folder.join("db");
         let mut part = PartFile::create(&target).unwrap();
-        bytes.chunks(SYNC_BYTES_MIN / 2).for_each(|chunk| part.write(chunk).unwrap());
-        assert!(part.syncing.is_some());
+        bytes.chunks(1 << 20).for_each(|chunk| part.write(chunk).unwrap());
+        assert!(part.synced > 0);
         part.finish(&target).unwrap();
         assert!(std::fs::read(&target).unwrap() == bytes);
         std::fs::remove_dir_all(folder).unwrap();
     }
 
     #[test]
-    fn syncs_are_frequent_unless_they_are_slow() {
-        let after = |millis: &[u64]| {
-            let took = millis.iter().copied().map(Duration::from_millis);
-            took.fold(SYNC_BYTES_MIN, next_sync_bytes) >> 20
-        };
-        assert_eq!([after(&[5, 5]), after(&[900; 10]), after(&[900, 5])], [2, 2048, 2]);
+    fn slow_sync_postpones_the_next_one() {
+        let folder = folder("slow");
+        let mut part = PartFile::create(&folder.join("db")).unwrap();
+        part.syncing = Some(thread::spawn(|| Ok(Duration::from_millis(30))));
+
+        part.write(&vec![7; 3 << 20]).unwrap();
+        assert_eq!(part.synced, 0);
+        part.write(&vec![7; 1 << 20]).unwrap();
+        assert_eq!(part.synced, 4 << 20);
+        std::fs::remove_dir_all(folder).unwrap();
     }
 
     #[test]

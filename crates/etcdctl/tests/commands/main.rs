@@ -23,6 +23,7 @@ mod prune;
 mod relay;
 mod running;
 mod signals;
+mod slow_link;
 mod splits;
 mod streams;
 mod surface;

@@ -98,7 +98,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         }
     };
     let remote = Context::new(destination_globals(context)?, Arguments::default());
-    let destination = match remote.connected_client().await {
+    let destination = match remote.connect(remote.dialer_for_batches()?).await {
         Ok(destination) => destination,
         Err(failure) => {
             remote.explain(&failure).await;

@@ -114,7 +114,7 @@ impl<'a> Source<'a> {
             // Frees the last page before the next one arrives.
             self.kvs = VecDeque::new();
             let page = Box::pin(self.pages.next());
-            let page = match self.context.timed(page).await {
+            let page = match self.context.timed_transfer(&self.client, page).await {
                 Ok(Some(page)) => page,
                 Ok(None) => break,
                 Err(error) => return Err(Box::pin(self.failure(error)).await),

@@ -111,7 +111,10 @@ impl<'a> Writer<'a> {
         if !self.limits.allow(&request) || self.context.check_request_size(&request).is_err() {
             return Ok(Outcome::TooLarge);
         }
-        let send = async || self.context.timed(self.client.send(Safety::Write, &request)).await;
+        let send = async || {
+            let sending = self.client.send(Safety::Write, &request);
+            self.context.timed_transfer(self.client, sending).await
+        };
         match self.limits.throttled(&request, send).await {
             Ok(response) if response.succeeded => Ok(Outcome::Accepted),
             Ok(_) => Ok(Outcome::Conflict),
