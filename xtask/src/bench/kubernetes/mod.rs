@@ -8,6 +8,7 @@ mod cache;
 mod figures;
 mod options;
 mod rows;
+mod save_speed;
 mod store;
 
 use std::path::PathBuf;
@@ -72,7 +73,7 @@ mod tests {
     use crate::{process, workspace};
 
     #[test]
-    #[ignore = "needs Go etcd"]
+    #[ignore = "needs Go etcd and strace"]
     fn every_row_is_measured_on_a_tiny_store() {
         if std::env::var_os("OXETCD_BIN").is_none() {
             let build = workspace::cargo(&["build", "--workspace", "--bin=benchmark"]);

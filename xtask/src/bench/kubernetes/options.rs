@@ -37,6 +37,7 @@ pub enum Row {
     Compaction,
     List,
     Save,
+    SaveSpeed,
     Killed,
     Restart,
     Backup,
@@ -52,12 +53,13 @@ impl Row {
     /// The rows in the order in which they run. The kill precedes the graceful restart, which could
     /// leave it less to recover. Defragmentation is the last on its store, because it changes the
     /// layout and cannot be cancelled at the time limit.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Fill,
         Self::Updates,
         Self::Compaction,
         Self::List,
         Self::Save,
+        Self::SaveSpeed,
         Self::Killed,
         Self::Restart,
         Self::Backup,
@@ -76,6 +78,7 @@ impl Row {
             Self::Compaction => "compaction",
             Self::List => "list",
             Self::Save => "save",
+            Self::SaveSpeed => "save-speed",
             Self::Killed => "killed",
             Self::Restart => "restart",
             Self::Backup => "backup",
@@ -121,7 +124,8 @@ pub fn usage() -> String {
   --members-rate N  updates per second on three members (default 0, the highest rate)
   --seconds N       length of list and members; killed runs for a quarter of it (default 20)
   --time-limit N    seconds after which save, catch-up and defrag are abandoned (default 60)
-  --etcdctl FILE    the program that requests maintenance (default Go's etcdctl)
+  --etcdctl FILE    the program that requests maintenance (default Go's etcdctl);
+                    own selects the one beside each subject's etcd
 
 OXETCD_BIN names a folder with etcd, etcdctl and benchmark to use instead of a dist build.
 
@@ -148,6 +152,8 @@ pub struct Options {
     pub period: Duration,
     pub time_limit: Duration,
     pub etcdctl: Option<PathBuf>,
+    /// `--etcdctl own`.
+    pub uses_own_etcdctl: bool,
 }
 
 impl Options {
@@ -165,6 +171,7 @@ impl Options {
             period: Duration::from_secs(20),
             time_limit: Duration::from_secs(60),
             etcdctl: None,
+            uses_own_etcdctl: false,
         };
         for pair in arguments.chunks(2) {
             let [flag, value] = *pair else { bail!("{} needs a value\n{}", pair[0], usage()) };
@@ -198,6 +205,7 @@ impl Options {
             "--members-rate" => self.members_rate = value.parse()?,
             "--seconds" => self.period = seconds()?,
             "--time-limit" => self.time_limit = seconds()?,
+            "--etcdctl" if value == "own" => self.uses_own_etcdctl = true,
             "--etcdctl" => self.etcdctl = Some(existing(value)?),
             _ => bail!("unknown flag\n{}", usage()),
         }

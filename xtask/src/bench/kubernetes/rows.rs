@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::cache::{self, each_file};
 use super::figures::{Column, Figure};
 use super::options::{MIX, Options, Row, joined};
+use super::save_speed::{self, Condition};
 use super::store::{Report, Store, remove, with_peak_memory};
 use crate::bench::subject::Subjects;
 use crate::process;
@@ -80,6 +81,7 @@ impl<'a> Run<'a> {
             Row::Compaction => Self::compaction,
             Row::List => Self::list,
             Row::Save => Self::save,
+            Row::SaveSpeed => Self::save_speed,
             Row::Killed => Self::killed,
             Row::Restart => Self::restart,
             Row::Backup => Self::backup,
@@ -105,7 +107,10 @@ impl<'a> Run<'a> {
     }
 
     fn fill(&mut self) -> Result<()> {
-        let (store, fill) = self.filled(1, self.options.objects, &self.options.values)?;
+        let (mut store, fill) = self.filled(1, self.options.objects, &self.options.values)?;
+        if self.options.uses_own_etcdctl {
+            store.etcdctl = self.own_etcdctl();
+        }
         let (file, contents) = (store.database_bytes()?, fill.get("key_and_value_bytes"));
         let mut directory = 0;
         each_file(&store.member().options.data_dir, &mut |file| {
@@ -237,6 +242,20 @@ impl<'a> Run<'a> {
             None => Figure::above(limit.as_secs_f64() / copy_seconds),
         };
         self.record("time / cp and sync", ratio);
+        Ok(())
+    }
+
+    /// The `etcdctl` beside the subject's server, if there is one.
+    fn own_etcdctl(&self) -> PathBuf {
+        let own = self.program.with_file_name("etcdctl");
+        if own.is_file() { own } else { self.subjects.etcdctl.clone() }
+    }
+
+    fn save_speed(&mut self, store: &mut Store) -> Result<()> {
+        for condition in Condition::ALL {
+            let speed = save_speed::measure(store, &self.own_etcdctl(), condition, self.options)?;
+            self.record(&condition.label(), speed / MB);
+        }
         Ok(())
     }
 

@@ -78,7 +78,8 @@ pub struct Store {
     pub subject: Subject,
     /// The number of members that clients connect to.
     voters: usize,
-    etcdctl: PathBuf,
+    /// The program that requests maintenance.
+    pub etcdctl: PathBuf,
     /// The load generator's flags that describe the objects.
     objects: [String; 3],
 }
@@ -182,7 +183,7 @@ impl Store {
 }
 
 /// The output of a command that succeeds; `None` if it was killed at `limit`.
-fn output_within(command: Command, limit: Duration) -> Result<Option<String>> {
+pub fn output_within(command: Command, limit: Duration) -> Result<Option<String>> {
     let mut lines = Vec::new();
     let (status, _) =
         process::lines_within(command, limit, || false, |line| lines.push(line.to_owned()))?;
