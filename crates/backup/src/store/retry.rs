@@ -68,7 +68,7 @@ impl From<Error> for io::Error {
 
 /// Fails an attempt that takes longer than `limit`.
 pub async fn within<T>(limit: Duration, attempt: impl Future<Output = Result<T>>) -> Result<T> {
-    let late = |_| Kind::Transient.error(format!("no response within {limit:?}"));
+    let late = |_| Kind::Transient.error(format!("no response within {limit:.0?}"));
     tokio::time::timeout(limit, attempt).await.map_err(late)?
 }
 
