@@ -370,6 +370,9 @@ declare_config! {
         file: Option<crate::ConfigFile> = None,
         /// The variable that asks for a root password, as Bitnami's image takes it. It has no effect.
         root_password_variable: Option<&'static str> = None,
+        /// Whether the server has cleared `force_new_cluster` and its bump amount, because they are
+        /// left over from a finished takeover.
+        has_stale_takeover_flags: bool = false,
         /// The state of the feature gates.
         feature_gates: FeatureGates = feature_gates,
     }

@@ -48,6 +48,8 @@ pub enum StateFile {
     Resynced,
     /// The last index and the revision bump of a forced start that is unfinished.
     Takeover,
+    /// The revision bump and the peer address of a forced start that has finished.
+    TakenOver,
 }
 
 impl StateFile {
@@ -70,6 +72,7 @@ impl StateFile {
             Self::Resync => "resync",
             Self::Resynced => "resynced",
             Self::Takeover => "takeover",
+            Self::TakenOver => "taken-over",
         }
     }
 }

@@ -82,7 +82,9 @@ pub use passwords::PasswordService;
 pub use pipeline::ApplyResult;
 pub use pipeline::THREAD_STACK_BYTES;
 pub use pipeline::watch::{WatchRequests, WatchStream};
-pub use startup::{Remedy, check_first_start, check_join_version, is_first_start};
+pub use startup::{
+    Remedy, check_first_start, check_join_version, has_stale_takeover_flags, is_first_start,
+};
 pub use state::{Leadership, Outages, RaftStatus, Reservation};
 pub use tokens::TokenService;
 pub use v2::{V2Error, V2Service};

@@ -13,8 +13,9 @@ pub fn force_new_cluster_set(facts: &Facts) -> Finding {
     Finding {
         name: "force-new-cluster-set",
         severity: Severity::critical_if(facts.members.len() > 1),
-        summary: "A restart with the same flags drops all other members, which splits the cluster."
-            .to_owned(),
+        summary:
+            "A restart with the same flags can drop all other members, which splits the cluster."
+                .to_owned(),
         evidence,
         advice: "Remove force-new-cluster from the member's command line, environment or \
                  configuration file. Only then restart it.",

@@ -65,7 +65,9 @@ fn takeover(best: &Survivor, own: &Member, listened: &[String]) -> Result<String
     let mut flags = start_flags(own, absolute(best)?, listened, listened);
     flags.extend(held_version(best));
     flags.push(("force-new-cluster", String::new()));
-    flags.push(("force-new-cluster-bump-amount", REVISION_BUMP.to_string()));
+    let is_used = best.used_bump == Some(REVISION_BUMP);
+    let amount = if is_used { REVISION_BUMP + 1 } else { REVISION_BUMP };
+    flags.push(("force-new-cluster-bump-amount", amount.to_string()));
     let block = format!(
         "# On the host of {}, ONCE, and never in a unit file:\n{}{}",
         best.name_of(own.id.get()),
@@ -76,7 +78,7 @@ fn takeover(best: &Survivor, own: &Member, listened: &[String]) -> Result<String
         "\nAlternatively, take over in place, instead of all commands above. This keeps the cluster ID\n\
          and v2 data, and old members exit once they reach the survivor. Until then, only you can stop\n\
          an old majority. It changes the directory, and compacts all history.\n\n    {}\n\n\
-         When it serves, restart it without the last two flags: each start with them removes all other\n\
+         When it serves, restart it without the last two flags: a start with them can remove all other\n\
          members. Then start the others with empty directories and --join={}.\n",
         block.replace('\n', "\n    "),
         checked_word(&listened.join(","))?

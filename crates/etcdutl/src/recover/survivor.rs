@@ -63,6 +63,8 @@ pub struct Survivor {
     /// The log is known to lack entries that the member has acknowledged.
     pub lacks_entries: bool,
     pub doubt: Option<Doubt>,
+    /// The bump amount of a finished takeover, which a start would ignore.
+    pub used_bump: Option<u64>,
 }
 
 impl Survivor {
@@ -105,6 +107,8 @@ impl Survivor {
         let diverged = files.has(StateFile::Diverged)?.then_some(Doubt::Diverged);
         let history = files.parse(StateFile::History, membership::history::Record::parse)?;
         let superseded = history.filter(|it| it.is_superseded).map(|_| Doubt::Superseded);
+        // A corrupt record must not prevent a recovery. Only a takeover needs it, and reports it.
+        let taken_over = files.numbers(StateFile::TakenOver).ok().flatten();
         Ok(Some(Self {
             dir: dir.to_owned(),
             cluster_id: ClusterId(metadata.cluster_id.unwrap_or_default()),
@@ -121,6 +125,7 @@ impl Survivor {
                 || files.has(StateFile::RolledBack)?
                 || wal::copies::offsets_are_newer(&RealDisk, &member.wal())?,
             doubt: superseded.or(diverged).or(unconfirmed),
+            used_bump: taken_over.map(|[amount]| amount),
         }))
     }
 

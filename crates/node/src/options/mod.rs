@@ -112,6 +112,14 @@ pub struct Options {
     pub settings: Settings,
 }
 
+impl Options {
+    /// Whether this is a forced start with a revision bump.
+    #[must_use]
+    pub const fn is_takeover(&self) -> bool {
+        self.force_new_cluster && self.force_new_cluster_bump > 0
+    }
+}
+
 impl Default for Options {
     /// The options of `etcd` without flags. A test in `server` compares the two.
     fn default() -> Self {

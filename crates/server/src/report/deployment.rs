@@ -72,7 +72,7 @@ impl Deployment {
             features,
             disk: Arc::clone(disk),
             paths: config.paths(),
-            force_new_cluster: config.force_new_cluster,
+            force_new_cluster: config.force_new_cluster || config.has_stale_takeover_flags,
             config_file: config.file.as_ref().map(|it| it.path().to_owned()).unwrap_or_default(),
             unsafe_no_fsync: config.unsafe_no_fsync,
             join_as_learner: config.join.as_ref().is_some_and(|join| join.as_learner),

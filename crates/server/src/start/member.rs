@@ -158,7 +158,7 @@ pub fn api_settings(config: &Config) -> api::Settings {
 }
 
 /// Names every field, so that a new option does not compile until its flag is connected.
-fn options(config: &Config) -> Options {
+pub fn options(config: &Config) -> Options {
     let files =
         |count: Option<u64>| count.map(|count| usize::try_from(count).unwrap_or(usize::MAX));
     let gate = |gate| config.feature_gates.is_on(gate);

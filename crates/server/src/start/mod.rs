@@ -16,5 +16,6 @@ pub mod start_error;
 pub mod startup_log;
 mod steps;
 pub mod supervisor;
+mod takeover_flags;
 pub mod threads;
 pub mod unopened;

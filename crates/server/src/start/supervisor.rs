@@ -19,6 +19,7 @@ use crate::proxy::{self, Role};
 use crate::start::instance::{ExitReason, Instance};
 use crate::start::runtimes::Runtimes;
 use crate::start::startup_log::log_identity;
+use crate::start::takeover_flags;
 use crate::{Environment, Error, Handle, StartError};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
@@ -104,7 +105,14 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn run(self) {
+    fn run(mut self) {
+        if let Err(error) =
+            takeover_flags::clear_if_stale(&mut self.config, &*self.environment.disk)
+        {
+            self.fail(error);
+            return;
+        }
+
         let instances = AssertUnwindSafe(|| while self.run_instance() == Next::Restart {});
         if catch_unwind(instances).is_err() {
             self.fail(Error::Fatal("the server's thread panicked".to_owned()));
@@ -151,6 +159,7 @@ impl Supervisor {
             Err(failed) if role.falls_back(&failed.error) => return self.serve_proxy().await,
             Err(error) => return self.fail(error),
         };
+        takeover_flags::forget_if_removed(&self.config, &*self.environment.disk);
 
         // Only the first instance has a receiver.
         let _ = self.started.try_send(());

@@ -13,6 +13,7 @@ use super::site::{Keys, Site};
 use crate::backups::restore::{caught_up, restore};
 use crate::joining::REMOVED;
 use crate::run::content;
+use crate::sim::Exit;
 use crate::trace::Lines;
 
 const BUMP: i64 = 1000;
@@ -145,6 +146,26 @@ fn interrupted_takeover_is_finished_or_has_not_begun() {
         }
     }
     assert_eq!(outcomes, [0, 1, 2].into());
+}
+
+#[test]
+fn takeover_is_refused_if_the_quorum_becomes_reachable_within_the_check() {
+    let mut site = new_site();
+    site.all().for_each(|number| site.start(number));
+    site.settle();
+    site.sim.terminate(0, Exit::Killed);
+    for other in [1, 2] {
+        site.sim.net.cut(0, other);
+    }
+
+    let options = &mut site.sim.machines[0].options;
+    options.force_new_cluster = true;
+    options.force_new_cluster_bump = BUMP as u64;
+    site.start(0);
+    site.sim.run_until(site.sim.kernel.now() + Duration::from_millis(2700), |_| false);
+    site.sim.net.restore_links();
+    site.pass(Duration::from_secs(1));
+    assert!(site.log(0).contains("first stop the voters"), "{}", site.log(0));
 }
 
 #[test]

@@ -15,7 +15,7 @@
 //!
 //! Then `checks` rejects a cluster that this member cannot run in, and `takeover` bumps the
 //! revision of a forced start. Before all of this, `running_quorum` refuses a takeover from voters
-//! that still serve.
+//! that still serve, and `taken_over` recognizes the flags of one that has finished.
 
 mod catch_up;
 mod checks;
@@ -35,6 +35,7 @@ mod restart;
 mod restored;
 mod running_quorum;
 mod stored_members;
+mod taken_over;
 mod takeover;
 mod wal_summary;
 
@@ -48,6 +49,7 @@ pub(crate) use self::remedy::log_remedy;
 pub(crate) use self::restart::BaseSnapshot;
 pub(crate) use self::restored::check_restored_wal;
 pub(crate) use self::running_quorum::check_no_running_quorum;
+pub use self::taken_over::has_stale_takeover_flags;
 
 use std::path::PathBuf;
 use std::sync::Arc;

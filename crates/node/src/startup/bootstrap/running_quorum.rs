@@ -27,7 +27,7 @@ use crate::runtime::first_some;
 
 /// The timeout for all queries together.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The delay before a read that failed, as at a leader change, is repeated.
+/// The interval at which a query is repeated, as while the network comes up or the leader changes.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Fails if this start is a takeover, and a plain restart would join a quorum.
@@ -35,7 +35,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// # Errors
 /// [`Error::QuorumIsRunning`].
 pub(crate) async fn check_no_running_quorum(env: &Env, options: &Options) -> Result<(), Error> {
-    if !options.force_new_cluster || options.force_new_cluster_bump == 0 {
+    if !options.is_takeover() {
         return Ok(());
     }
     // The start reports a WAL that is missing or unreadable.
@@ -67,13 +67,29 @@ async fn finds_quorum(env: &Env, cluster: ClusterId, voters: &[&Member], enough:
     let client = PeerClient::new(&*env.network, TIMEOUT);
     let running = &AtomicUsize::new(0);
     let queries = voters.iter().map(|voter| async move {
-        let url = responding_url(client, cluster, voter).await?;
+        let url = wait_for_voter(env, client, cluster, voter).await?;
         if running.fetch_add(1, Ordering::Relaxed) + 1 < enough {
             wait_for_leader(env, client, url).await;
         }
         Some(())
     });
     first_some(queries).await.is_some()
+}
+
+/// Repeats [`responding_url`] throughout [`TIMEOUT`]. The attempts overlap, because one whose packets
+/// are dropped looks like one over a slow link.
+async fn wait_for_voter<'a>(
+    env: &Env,
+    client: PeerClient<'_>,
+    cluster: ClusterId,
+    voter: &'a Member,
+) -> Option<&'a str> {
+    let delays = (0..).map(|attempt| RETRY_INTERVAL * attempt).take_while(|delay| *delay < TIMEOUT);
+    let attempts = Vec::from_iter(delays.map(|delay| async move {
+        env.tasks.sleep(delay).await;
+        responding_url(client, cluster, voter).await
+    }));
+    first_some(attempts.into_iter()).await
 }
 
 /// A peer URL of `voter` at which a member of `cluster` responds.
@@ -126,7 +142,7 @@ fn may_serve(listener: &Url, known: &Url) -> bool {
     }
 }
 
-fn ip_address(url: &Url) -> Option<IpAddr> {
+pub(super) fn ip_address(url: &Url) -> Option<IpAddr> {
     match url.hostname() {
         "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
         host => host.parse().ok(),

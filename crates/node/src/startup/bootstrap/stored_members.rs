@@ -23,13 +23,29 @@ pub(super) struct StoredMembers {
 
 /// Returns `None` without a readable WAL. Waits while another process holds the database's lock.
 pub(super) async fn read(env: &Env, options: &Options) -> Option<StoredMembers> {
-    let disk = &*env.disk;
+    let database = database::open_read_only(env, options).await.ok();
+    read_with(&*env.disk, options, database.as_ref())
+}
+
+/// Whether the local member is the only one. False if the files are unreadable or in use.
+pub(super) fn is_known_to_be_alone(disk: &dyn Disk, options: &Options) -> bool {
+    let Ok(database) = backend::open_read_only(disk, &options.paths.database()) else {
+        return false;
+    };
+    let Some(stored) = read_with(disk, options, Some(&database)) else { return false };
+    stored.cluster.members().map(|member| member.id).eq([stored.member_id])
+}
+
+fn read_with(
+    disk: &dyn Disk,
+    options: &Options,
+    database: Option<&Committed>,
+) -> Option<StoredMembers> {
     let metadata = wal::find_metadata(disk, &options.paths.wal).ok()??;
     let (cluster_id, member_id) = decode_metadata(&metadata).ok()?;
 
     // A missing database is rebuilt from the WAL, which then has every change.
-    let database = database::open_read_only(env, options).await.ok();
-    let (mut cluster, applied) = database.as_ref().and_then(of_database).unwrap_or_default();
+    let (mut cluster, applied) = database.and_then(of_database).unwrap_or_default();
     for change in changes_after(disk, options, applied) {
         if cluster.validate(&change, usize::MAX).is_ok() {
             cluster.apply(&change);

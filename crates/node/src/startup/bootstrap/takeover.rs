@@ -9,7 +9,7 @@
 //! 3. Apply all entries to the database.
 //! 4. Take a raft snapshot, and remove the earlier segments.
 //! 5. Raise the revision and mark it compacted. A crash before the next step repeats this one.
-//! 6. Remove the [`Takeover`].
+//! 6. Record the flags (`taken_over.rs`), and remove the [`Takeover`].
 //!
 //! Steps 1 and 2 are in `force_new_cluster.rs`. `boot` in `assemble.rs` then calls `finish_takeover`
 //! for the others.
@@ -25,7 +25,7 @@ use proto::raftpb::{Snapshot, SnapshotMetadata};
 use types::{Index, RecordKey, Revision};
 use wal::Wal;
 
-use super::{BootContext, Booted, replay};
+use super::{BootContext, Booted, replay, taken_over};
 use crate::database;
 use crate::error::Error;
 use crate::pipeline::wal::record_of;
@@ -45,8 +45,7 @@ impl BootContext<'_> {
     /// Refuses a takeover of a wrong or unmounted directory, which would serve an empty store.
     pub(super) fn check_has_data_to_bump(&self) -> Result<(), Error> {
         let options = self.options;
-        let is_takeover = options.force_new_cluster && options.force_new_cluster_bump > 0;
-        if is_takeover && super::is_first_start(&*self.env.disk, &options.paths) {
+        if options.is_takeover() && super::is_first_start(&*self.env.disk, &options.paths) {
             return Err(Error::NothingToBump { dir: self.wal_dir() });
         }
         Ok(())
@@ -110,6 +109,7 @@ impl BootContext<'_> {
             wal::purge(disk, dir, 1)?;
             disk.sync_dir(dir).map_err(|source| Error::io("sync", dir, source))?;
             bump(applier, &mut committer, takeover.amount)?;
+            taken_over::store(disk, self.options)?;
         }
         wal.close()?;
         Ok(self.options.paths.state_files(&*self.env.disk).remove(StateFile::Takeover)?)

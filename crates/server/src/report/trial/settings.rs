@@ -54,6 +54,7 @@ pub fn changes(now: (&Config, &str), next: (&Config, &str)) -> Vec<String> {
     let shared = shared_now.iter().map(|(name, it)| (&**name, shared_next.get(name) != Some(it)));
     let now = now.0;
     let next = next.0;
+    let is_forced = now.force_new_cluster || now.has_stale_takeover_flags;
     let own = [
         ("work-dir", now.work_dir != next.work_dir),
         ("data-dir", now.data_dir != next.data_dir),
@@ -68,7 +69,7 @@ pub fn changes(now: (&Config, &str), next: (&Config, &str)) -> Vec<String> {
         ("peer-transport-security", now.peer_tls != next.peer_tls),
         ("client-transport-security", now.client_tls != next.client_tls),
         ("max-cluster-version", now.max_cluster_version != next.max_cluster_version),
-        ("force-new-cluster", !now.force_new_cluster && next.force_new_cluster),
+        ("force-new-cluster", !is_forced && next.force_new_cluster),
     ];
     shared.chain(own).filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
 }

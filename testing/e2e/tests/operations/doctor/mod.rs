@@ -25,6 +25,7 @@ mod running;
 mod serving;
 mod shell;
 mod space;
+mod takeover_flags;
 mod trial;
 mod usage;
 
