@@ -20,8 +20,8 @@ use crate::quota::Quota;
 use crate::v2::V2;
 use crate::view::View;
 
-/// This member's configuration for the applier. It affects the state only through rules that all
-/// members share.
+/// This member's configuration for the applier. `docs/formats/apply.md` lists what follows if
+/// members differ in it.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// The local member's id.

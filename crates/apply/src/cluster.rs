@@ -85,6 +85,11 @@ impl Applier {
             content::conf_change(entry).map_err(|reason| Error::Entry { index, reason })?;
         let id = in_log.id;
         let change = Change::parse(&in_log).map_err(membership::Error::from).and_then(|change| {
+            // The default counts too, because a new member may lack the flag.
+            let lowest = self.settings.learners_max.min(membership::LEARNERS_MAX);
+            if self.cluster().validate(&change, lowest) == Err(membership::Error::TooManyLearners) {
+                effects.push(Effect::DependsOnLearnerLimit);
+            }
             self.cluster().validate(&change, self.settings.learners_max)?;
             Ok(change)
         });

@@ -88,6 +88,7 @@ impl Own {
             },
             links: [self.settings.id].into_iter().chain(connected).map(MemberId::get).collect(),
             resync: resync.into(),
+            ..Status::default()
         }
     }
 

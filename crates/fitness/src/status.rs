@@ -27,6 +27,9 @@ pub struct Status {
     /// The progress of a requested resync.
     #[prost(enumeration = "ResyncState", tag = "4")]
     pub resync: i32,
+    /// `--max-learners`; `None` if not reported.
+    #[prost(uint64, optional, tag = "33")]
+    pub learners_max: Option<u64>,
 }
 
 impl Status {

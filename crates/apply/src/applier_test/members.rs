@@ -38,7 +38,8 @@ fn raft_gets_exactly_the_valid_membership_changes() {
         let digest = replica.digests().members;
         let applied = replica.apply(conf_change(&proposed));
 
-        let Effect::ConfChange { change, conf_state } = &applied.effects[0] else {
+        let for_raft = applied.effects.iter().find(|it| matches!(it, Effect::ConfChange { .. }));
+        let Some(Effect::ConfChange { change, conf_state }) = for_raft else {
             panic!("{proposed:?}")
         };
         if let Some(change) = change {
@@ -51,6 +52,19 @@ fn raft_gets_exactly_the_valid_membership_changes() {
         assert_eq!(applied.outcome.is_ok(), is_valid, "{proposed:?}");
         assert_eq!(replica.state() != state, is_valid, "{proposed:?}");
         assert_eq!(replica.digests().members != digest, is_valid, "{proposed:?}");
+    }
+}
+
+#[test]
+fn second_or_refused_learner_depends_on_the_limit() {
+    for (learners_max, expected) in [(0, [true, true]), (1, [false, true]), (2, [false, true])] {
+        let mut replica = Replica::empty(crate::Settings { learners_max, ..SETTINGS });
+        let mut depends_on_limit = |member| {
+            let applied = replica.apply(conf_change(&Change::Add(member)));
+            applied.effects.iter().any(|it| matches!(it, Effect::DependsOnLearnerLimit))
+        };
+        assert!(!depends_on_limit(voter(1)));
+        assert_eq!([learner(2), learner(3)].map(depends_on_limit), expected, "{learners_max}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The members' own comparison of their data and member lists.
+//! The members' own comparison of their data.
 
 use std::cmp::Reverse;
 
@@ -79,26 +79,10 @@ fn resyncs(facts: &Facts, groups: &[&DataGroup], kept: &DataGroup) -> String {
     )
 }
 
-fn labels(facts: &Facts, ids: &[u64]) -> String {
+pub fn labels(facts: &Facts, ids: &[u64]) -> String {
     let mut labels: Vec<String> = ids.iter().map(|id| facts.label_of(*id)).collect();
     labels.sort();
     labels.join(", ")
-}
-
-pub fn membership_mismatch(facts: &Facts) -> Finding {
-    Finding {
-        name: "membership-mismatch",
-        severity: Severity::Warning,
-        summary: "The members have different member lists after the same entries.".to_owned(),
-        evidence: facts.evidence(|observation| {
-            let others = &observation.check.agreement.as_ref()?.other_membership;
-            (!others.is_empty()).then(|| format!("differs from {}", labels(facts, others)))
-        }),
-        advice: "List the members at each endpoint. Run etcdctl member resync for the member whose \
-                 list is wrong.",
-        command: facts.etcdctl("member list --consistency=s -w table"),
-        last_resort: None,
-    }
 }
 
 pub fn unchecked_digests(facts: &Facts) -> impl Iterator<Item = Unchecked> {

@@ -17,6 +17,7 @@ mod host;
 mod latency;
 mod leases;
 mod links;
+mod member_lists;
 mod quotas;
 mod restart;
 mod revocation;
@@ -45,6 +46,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     history::history_mismatch,
     rollback::quorum_rolled_back,
     agreement::data_mismatch,
+    member_lists::membership_mismatch,
     security::certificate_expiring,
     security::certificate_rejected,
     security::tls_file_unusable,
@@ -102,7 +104,6 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     latency::distant_leader,
     latency::member_lagging,
     latency::frequent_elections,
-    agreement::membership_mismatch,
     consistency::version_skew,
     consistency::build_skew,
     flags::fsync_off,

@@ -86,6 +86,25 @@ fn with_distances(leader: u64, far: u64, near: u64, priorities: &[u32]) -> Facts
 }
 
 #[test]
+fn other_member_list_is_critical_once_all_entries_are_applied() {
+    let compared_at = |index, differing: &[u64]| {
+        let mut check = SelfCheckResponse::default();
+        let agreement = check.agreement.get_or_insert_default();
+        agreement.index = index;
+        agreement.other_membership = differing.to_vec();
+        agreement.groups.push(Default::default());
+        agreement.groups[0].members = vec![1, 2, 3];
+        Facts::of_member(&healthy(), Ok(check))
+    };
+    assert_eq!(names(&compared_at(4000, &[3])), "membership-mismatch");
+    assert_eq!(names(&compared_at(5000, &[3])), "membership-mismatch!");
+
+    let command = |differing| examine(&compared_at(5000, differing)).findings.remove(0).command;
+    assert_eq!(command(&[3]), "etcdctl member resync m3 --from=m1");
+    assert!(command(&[2, 3]).contains("member list"), "a minority is no source");
+}
+
+#[test]
 fn a_member_that_has_just_restarted_is_not_distant() {
     let with_uptime = |seconds| {
         let mut facts = with_distances(2, 60_000, 1000, &[1, 1, 1]);

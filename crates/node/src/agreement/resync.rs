@@ -61,8 +61,12 @@ impl AgreementService {
         if self.is_forced_cluster {
             return Err(refuse("the member runs with --force-new-cluster; restart it without"));
         }
+        let is_listed = self.state.view().cluster.is_member(self.context.member_id());
         let (sources, successors) = if let Some(change) = &change {
             (change.sources.clone(), Vec::new())
+        } else if request.from != 0 && !is_listed {
+            // A member that has refused its own addition takes part in no comparison.
+            (vec![request.from], Vec::new())
         } else {
             let round = Box::pin(self.compare_for_resync()).await;
             let round = round.ok_or_else(|| refuse("the member cannot compare its data now"))?;

@@ -2,6 +2,7 @@
 
 mod first_election;
 mod foreign_peers;
+mod learner_limit;
 pub(crate) mod old_members;
 mod promote;
 mod publish;

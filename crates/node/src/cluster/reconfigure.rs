@@ -18,15 +18,23 @@ impl ClusterService {
     /// If the change is rejected, or on timeout.
     pub async fn change_members(&self, change: Change) -> Result<Vec<Member>, Status> {
         self.check_reconfiguration(&change)?;
-        if self.depends_on_learners(&change) {
-            // Catch up with all changes that have been acknowledged to clients.
+
+        // These changes depend on which members are learners, so catch up with all changes that have
+        // been acknowledged to clients.
+        let adds_learner = matches!(&change, Change::Add(added) if added.is_learner);
+        if adds_learner || matches!(change, Change::Update { .. }) {
             self.raft.linearize().await?;
         }
+        let limit =
+            if adds_learner { Some(Box::pin(self.lowest_learner_limit()).await) } else { None };
+
         let id = self.context.next_id();
         let event = |id| {
             // Check again on each attempt: other changes may have been applied meanwhile.
             self.check_reconfiguration(&change)?;
-            self.check_learners(&change)?;
+            if let Some(limit) = limit {
+                self.check_learners(&change, limit)?;
+            }
             let change =
                 ConfChangeEntry::V1(change.to_conf_change_in(&self.state.view().cluster, id));
             Ok(RaftEvent::ProposeConfChange { id, change })
@@ -48,31 +56,6 @@ impl ClusterService {
             // never has this ID.
             other => unreachable!("{other:?} to a change of members"),
         }
-    }
-
-    /// Whether the change's entry, or its admission, depends on which members are learners.
-    fn depends_on_learners(&self, change: &Change) -> bool {
-        match change {
-            Change::Add(added) => added.is_learner && self.stricter_learners_max().is_some(),
-            Change::Update { .. } => true,
-            Change::Promote(_) | Change::Remove(_) => false,
-        }
-    }
-
-    /// Rejects a learner that etcd 3.5 members would not accept.
-    fn check_learners(&self, change: &Change) -> Result<(), Status> {
-        let refused = |max| self.state.view().cluster.validate(change, max);
-        match self.stricter_learners_max().map(refused) {
-            Some(Err(membership::Error::TooManyLearners)) => Err(EtcdError::TooManyLearners.into()),
-            _ => Ok(()),
-        }
-    }
-
-    /// The learner limit of the cluster version, if it is lower than `--max-learners`.
-    fn stricter_learners_max(&self) -> Option<usize> {
-        let flag = self.context.settings().learners_max;
-        Some(membership::learners_max(self.state.view().cluster.version(), flag))
-            .filter(|max| *max < flag)
     }
 
     /// With `--strict-reconfig-check`, rejects a change that would cost the cluster its quorum.

@@ -147,7 +147,8 @@ impl Handler for Node {
         if request.prompts_poll {
             self.0.context.signals().request(|it| it.is_prompted = true);
         }
-        Ok(self.0.decisions.status())
+        let learners_max = Some(self.0.context.settings().learners_max as u64);
+        Ok(fitness::Status { learners_max, ..self.0.decisions.status() })
     }
 
     async fn disk_space(&self, _: NoBody) -> Result<SpaceText, Refusal> {

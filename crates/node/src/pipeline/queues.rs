@@ -68,6 +68,17 @@ impl Queues {
         &self.durable_index
     }
 
+    /// Takes a snapshot and compacts the raft log past an applied entry whose result depends on
+    /// `--max-learners`. A member that lacks the entry then receives its result.
+    pub(crate) fn replace_with_snapshot(&self, index: Index) {
+        tracing::info!(
+            index = index.get(),
+            "taking a snapshot, because the result of an entry depends on --max-learners"
+        );
+        self.raft.push(RaftEvent::CompactLog(index));
+        self.apply.push(ApplyEvent::SnapshotFrom(index));
+    }
+
     /// Closes all queues, which makes the threads exit.
     pub(super) fn close(&self) {
         self.raft.close();

@@ -31,7 +31,7 @@ use crate::snapshot::Installer;
 use crate::startup::bootstrap::recovered::auth_index;
 use crate::startup::bootstrap::{
     BootContext, Booted, check_cluster, check_no_running_quorum, check_not_lost,
-    check_restored_wal, discard_leftovers,
+    check_restored_wal, discard_leftovers, learner_entries,
 };
 use crate::startup::repair::{register_repair_counts, resync_if_requested, with_repair};
 use crate::state::{
@@ -89,6 +89,7 @@ async fn assemble_once(
 
     let raft = raft_core(options, env, &booted)?;
     let auth_index = auth_index(&booted.storage);
+    let learner_entry = learner_entries::last_depending_on_limit(&booted)?;
     let is_alone = booted.is_sole_voter();
     let at = (booted.applied_term, booted.conf_state);
     let Loaded { applier, compaction } = database::load(
@@ -116,6 +117,9 @@ async fn assemble_once(
     let saver = IndexSaver::new(env, options, applier.sizes());
     let owners = Owners::new(context, state, peers, deadlines, TokenTable::new(tokens), saver);
     register_gauges(registry, &owners.state);
+    if let Some(index) = learner_entry {
+        owners.queues.replace_with_snapshot(index);
+    }
 
     let installer = Installer {
         disk: Arc::clone(disk),

@@ -18,7 +18,7 @@ use crate::support::cluster::Cluster;
 use crate::support::{get, soon};
 
 /// Opens a stopped member's database, once the last of its tasks has released the file.
-fn open_database(paths: &Paths) -> (backend::Backend, backend::Committer) {
+pub fn open_database(paths: &Paths) -> (backend::Backend, backend::Committer) {
     let mut options = backend::Options::new(paths.database());
     options.checksums = Some(paths.checksums());
     let open = || backend::open(Arc::new(RealDisk), options.clone());

@@ -11,6 +11,7 @@ mod expiry;
 mod follower;
 #[cfg(debug_assertions)]
 mod jobs;
+mod learner_limits;
 mod limits;
 mod member;
 mod old_database;

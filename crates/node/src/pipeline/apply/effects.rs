@@ -35,6 +35,7 @@ impl ApplyContext {
                 let change = change.map(ConfChangeEntry::V2);
                 self.queues.raft().push(RaftEvent::ConfChange { index, change, conf_state });
             }
+            Effect::DependsOnLearnerLimit => self.queues.replace_with_snapshot(index),
             Effect::MembersChanged(change) => self.members_changed(&change),
             Effect::TermBegun(term) => self.promote_if_leader(term),
             Effect::LeaseGranted(lease) => {

@@ -65,6 +65,8 @@ pub struct RaftCore<R> {
     in_flight: InFlight,
     /// Entries up to this index may be compacted once no snapshot is in flight.
     compact_to: Index,
+    /// The index of the last [`RaftEvent::CompactLog`].
+    compact_to_min: Index,
     /// The index of a pending [`RaftEvent::TrimLog`].
     pub(super) trim_to: Option<Index>,
     pub(super) faults: LogFaults,
@@ -109,6 +111,7 @@ impl<R> RaftCore<R> {
             bootstrap_index: Index(0),
             in_flight: InFlight::default(),
             compact_to: Index(0),
+            compact_to_min: Index(0),
             trim_to: None,
             faults: LogFaults::default(),
         }
@@ -304,6 +307,7 @@ impl<R> RaftCore<R> {
                 self.snapshot_saved(*snapshot, compact_to);
             }
             RaftEvent::TrimLog(index) => self.trim_to = Some(index),
+            RaftEvent::CompactLog(index) => self.compact_to_min = index,
             RaftEvent::Transfer(member) => self.raw.transfer_leader(member),
             RaftEvent::Progress { id } => actions.push(RaftAction::Progress(id, self.progress())),
             RaftEvent::GetStatusJson { id } => {
@@ -436,6 +440,9 @@ impl<R> RaftCore<R> {
         let index = Index(metadata.index);
         if storage.create_snapshot(index, metadata.conf_state, snapshot.data).is_ok() {
             self.compact_to = self.compact_to.max(compact_to);
+            if self.compact_to_min <= index {
+                self.compact_to = self.compact_to.max(self.compact_to_min);
+            }
         }
     }
 

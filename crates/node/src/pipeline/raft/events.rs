@@ -66,6 +66,9 @@ pub enum RaftEvent<R> {
     },
     /// Discard the entries up to this index as soon as a snapshot covers them, to free disk space.
     TrimLog(Index),
+    /// Keep no catch-up entries up to this index after the next snapshot that covers it. Unlike a
+    /// trim, this waits for a peer that is receiving a snapshot.
+    CompactLog(Index),
     /// Transfer leadership to this member.
     Transfer(MemberId),
     /// A query for each member's match index.

@@ -25,6 +25,7 @@ mod existing_cluster;
 mod first_start;
 mod force_new_cluster;
 mod join_version;
+pub(crate) mod learner_entries;
 mod leftovers;
 mod new_cluster;
 pub(crate) mod recovered;

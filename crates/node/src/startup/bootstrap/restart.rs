@@ -18,6 +18,7 @@ use raft::{MemoryStorage, Storage as _};
 use types::{Index, MemberId, Term};
 use wal::{Contents, EntryId, Standing, Wal};
 
+use super::learner_entries::replay_applied;
 use super::replay;
 use super::{BootContext, Booted, decode_metadata};
 use crate::error::Error;
@@ -196,7 +197,7 @@ impl BootContext<'_> {
             let cluster = snapshot_data::cluster(&base.data, members.cluster())?;
             let mut state =
                 Replayed::at(&base.data, cluster, base.metadata.conf_state.clone(), now);
-            replay::entries(&mut state, wal, after, learners_max)?;
+            replay_applied(&mut state, wal, after, members.cluster(), learners_max)?;
             members.reset(backend, state.cluster);
             return Ok((members, state.conf_state, state.v2));
         }

@@ -14,6 +14,7 @@ mod findings;
 mod full_disk;
 mod history;
 mod learners;
+mod member_lists;
 mod migration;
 mod moved;
 mod old_directories;
