@@ -1,4 +1,4 @@
-//! The events of the backup, the disk guard, `--join` and removed members that many seeds must all reach.
+//! The events of the backup, the disk guard, `--join`, removed members and settings that many seeds must all reach.
 
 /// How often a run had each of [`EVENTS`].
 pub type EventCounts = [u64; EVENTS.len()];
@@ -34,4 +34,5 @@ pub(crate) const EVENTS: &[&str] = &[
     "join: wipe among other faults",
     "past: a removed member exits",
     "past: an old majority's leader learns of its removal",
+    "settings: changed at a restart",
 ];

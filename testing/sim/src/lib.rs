@@ -62,6 +62,7 @@ mod rollback;
 mod run;
 mod scenario;
 mod servers;
+mod settings;
 mod shared_faults;
 mod shortage;
 mod side_cluster;

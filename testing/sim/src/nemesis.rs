@@ -22,6 +22,7 @@ use crate::majority;
 use crate::members::{self, Role};
 use crate::network::NetworkFaults;
 use crate::rollback;
+use crate::settings;
 use crate::shortage;
 use crate::sim::{Exit, Sim};
 use crate::versions;
@@ -68,12 +69,13 @@ fn run_event(sim: &mut Sim, faults: Faults, event: FaultEvent) {
     }
 }
 
-/// Starts a member, with random clock drift and offset if these are enabled.
+/// Starts a member, with random flags, clock drift and offset if these are enabled.
 pub fn start(sim: &mut Sim, number: usize, faults: Faults, rng: &mut SeededRng) {
     let drift = if faults.drift { rng.below(200_001) as i64 - 100_000 } else { 0 };
     sim.injected.drifts += u64::from(drift != 0 && sim.machines[number].is_down());
     let hour = HOUR_NANOS;
     let wall = if faults.wall { rng.below(2 * hour) as i64 - hour as i64 } else { 0 };
+    settings::change(sim, number);
     sim.start(number, drift, wall);
 }
 

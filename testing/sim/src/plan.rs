@@ -51,6 +51,8 @@ pub struct Plan {
     pub faults: Faults,
     /// The members' flags.
     pub flags: Flags,
+    /// Whether each process of the fault phase deviates from those flags.
+    pub varies_settings: bool,
     /// The flags of their continuous backup.
     pub backup: BackupFlags,
     /// Whether the members have `--join` from the start, so that a wiped one replaces itself.
@@ -70,7 +72,7 @@ pub enum Past {
     RestoredAndForced,
 }
 
-/// The flags that all members of a cluster share.
+/// The flags of a cluster's members, unless [`Plan::varies_settings`].
 #[derive(Clone, Copy, Debug)]
 #[allow(missing_docs, reason = "named after the flags")]
 pub struct Flags {
@@ -152,7 +154,21 @@ impl Plan {
         // Four seeds in a row, so that each past meets the choices above.
         let pasts = [Past::Forced, Past::RestoredAndForced, Past::Restored];
         let past = (seed % 8 >= 4).then_some(pasts[(seed / 8 % 3) as usize]);
-        Self { seed, members, spares, time, clients, faults, flags, backup, joins, past }
+        // Every seventh seed has equal flags, and so reaches the default `--max-learners`.
+        let varies_settings = seed % 7 != 3;
+        Self {
+            seed,
+            members,
+            spares,
+            time,
+            clients,
+            faults,
+            flags,
+            varies_settings,
+            backup,
+            joins,
+            past,
+        }
     }
 
     /// The seed's fault schedule.
@@ -184,7 +200,7 @@ impl Flags {
         self.compaction_sleep * (records / self.compaction_batch as u64) as u32
     }
 
-    fn of(rng: &mut SeededRng) -> Self {
+    pub(crate) fn of(rng: &mut SeededRng) -> Self {
         let mut one_of = |choices: &[u64]| choices[rng.below(choices.len() as u64) as usize];
         Self {
             snapshot_count: one_of(&[1, 10, 50, 200, 1000, 10_000]),

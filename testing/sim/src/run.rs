@@ -39,6 +39,7 @@ use crate::quotas;
 use crate::reads;
 use crate::record::Record;
 use crate::restarts;
+use crate::settings;
 use crate::shared_faults;
 use crate::shortage;
 use crate::sim::{ExitCounts, Sim};
@@ -259,6 +260,7 @@ fn begin(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, rng: &mut SeededRng) 
         machine.role = Role::Spare;
     }
     past::inherit(sim, plan)?;
+    settings::begin(sim, plan);
     for number in 0..plan.members {
         nemesis::start(sim, number, plan.faults, rng);
     }

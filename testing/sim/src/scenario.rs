@@ -27,7 +27,7 @@ type Omission = (&'static str, fn(&mut Plan));
 
 impl Scenario {
     /// What can be omitted, besides faults and time.
-    pub const OMISSIONS: [Omission; 9] = [
+    pub const OMISSIONS: [Omission; 10] = [
         ("other-writers", |plan| plan.clients.writers = plan.clients.writers.min(1)),
         ("writers", |plan| plan.clients.writers = 0),
         ("lenders", |plan| plan.clients.lease_clients = 0),
@@ -39,6 +39,7 @@ impl Scenario {
         ("administrator", |plan| plan.clients.administrator = false),
         ("spares", |plan| plan.spares = 0),
         ("past", |plan| plan.past = None),
+        ("unequal-settings", |plan| plan.varies_settings = false),
     ];
 
     /// The seed's full run.

@@ -25,6 +25,7 @@ use crate::members::Role;
 use crate::nemesis;
 use crate::network::SimNetwork;
 use crate::oracle::Oracles;
+use crate::plan::Plan;
 use crate::rollback;
 use crate::servers::Servers;
 use crate::trace::Lines;
@@ -115,6 +116,8 @@ pub struct Sim {
     pub(crate) bucket: Option<Arc<Bucket>>,
     /// The state of the members that have `--join`.
     pub(crate) joins: Joins,
+    /// The plan from which the members' flags deviate, if they do.
+    pub(crate) varied_plan: Option<Plan>,
     executor: Executor,
     work: Vec<(Owner, Work)>,
     choices: Vec<Choice>,
@@ -157,6 +160,7 @@ impl Sim {
             changing: 0,
             bucket: None,
             joins: Joins::default(),
+            varied_plan: None,
             executor: Executor::new(kernel.woken.clone()),
             work: Vec::new(),
             choices: Vec::new(),

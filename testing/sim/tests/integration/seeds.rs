@@ -155,11 +155,16 @@ fn trace_is_independent_of_earlier_and_concurrent_runs() {
     assert_eq!((sequential.hash, sequential.counts), (parallel.hash, parallel.counts));
 }
 
+/// The plan with which the following seeds found their faults.
+fn with_equal_settings(seed: u64) -> Plan {
+    Plan { varies_settings: false, ..Plan::of(seed) }
+}
+
 /// The only member restarts so often that no token lasts until the database is full.
 #[test]
 #[ignore = "long run"]
 fn operator_retries_compaction_after_its_token_is_rejected() {
-    let outcome = run(&Plan::of(40_003_211), Lines::Last(0));
+    let outcome = run(&with_equal_settings(40_003_211), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
 
@@ -167,7 +172,7 @@ fn operator_retries_compaction_after_its_token_is_rejected() {
 #[test]
 #[ignore = "long run"]
 fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
-    let outcome = run(&Plan::of(48_000_297), Lines::Last(0));
+    let outcome = run(&with_equal_settings(48_000_297), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
 
@@ -176,7 +181,7 @@ fn snapshot_sender_does_not_wait_for_the_disk_of_an_exited_receiver() {
 #[test]
 #[ignore = "long run"]
 fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
-    let outcome = run(&Plan { past: None, ..Plan::of(50_005_333) }, Lines::Last(0));
+    let outcome = run(&Plan { past: None, ..with_equal_settings(50_005_333) }, Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
 
@@ -184,6 +189,6 @@ fn snapshot_receiver_does_not_see_a_file_before_its_rename() {
 #[test]
 #[ignore = "long run"]
 fn interrupted_wal_repair_is_not_a_first_start() {
-    let outcome = run(&Plan { past: None, ..Plan::of(148) }, Lines::Last(0));
+    let outcome = run(&Plan { past: None, ..with_equal_settings(148) }, Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
