@@ -20,8 +20,14 @@ use crate::quota::Quota;
 use crate::v2::V2;
 use crate::view::View;
 
-/// This member's configuration for the applier. `docs/formats/apply.md` lists what follows if
-/// members differ in it.
+/// This member's configuration for the applier. Apply reads only these local settings:
+///
+/// | setting | if members differ |
+/// |---|---|
+/// | `--max-learners` | Their member lists can differ, so `node` checks before it proposes. |
+/// | `--quota-backend-bytes` | The state stays equal. The lowest quota raises `NOSPACE`. |
+/// | `--election-timeout`, through [`Parts::leases`] | A short lease gets another minimum TTL. The leader's counts. |
+/// | `LeaseCheckpointPersist` | At cluster version 3.5, only some keep a remaining TTL across a restart. |
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// The local member's id.

@@ -2,7 +2,7 @@
 //!
 //! The checkers take their bounds from the plan, so no member's flags may need a wider bound. Two
 //! settings stay equal, because they change the TTLs that the oracle compares
-//! (`docs/formats/apply.md`): the election timeout and `LeaseCheckpointPersist`.
+//! ([`apply::Settings`]): the election timeout and `LeaseCheckpointPersist`.
 //!
 //! Invariant: the choices take nothing from the run's other random streams.
 
