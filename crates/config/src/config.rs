@@ -277,6 +277,7 @@ declare_config! {
 
         bootstrap_defrag_threshold_megabytes: u64 = flag(Tuning, "bootstrap-defrag-threshold-megabytes", "0", "Defrag at boot when this many MB could be freed"),
         compact_hash_check_time: GoDuration = flag(Tuning, "compact-hash-check-time", "1m0s", "Interval at which the leader compares compaction hashes with followers"),
+        check_config: bool = flag(Tuning, "check-config", "false", "Check the settings and their files, and exit; has no variable or key (oxetcd only)"),
         compaction_batch_limit: i64 = flag(Tuning, "compaction-batch-limit", "1000", "Revisions removed per compaction step (0 = 1000)"),
         compaction_sleep_interval: Option<Duration> = flag(Tuning, "compaction-sleep-interval", "0s", "Pause between compaction steps (0 = 10ms)"),
         config_file: String = flag(Tuning, "config-file", "", "YAML file that replaces all flags and environment variables"),
@@ -368,6 +369,8 @@ declare_config! {
         diagnostics: telemetry::Diagnostics = crate::logging::diagnostics(flags),
         /// Set if the configuration was read from a file.
         file: Option<crate::ConfigFile> = None,
+        /// One sentence for each unknown key or variable that resembles a setting.
+        misspelled_settings: Vec<String> = Vec::new(),
         /// The variable that asks for a root password, as Bitnami's image takes it. It has no effect.
         root_password_variable: Option<&'static str> = None,
         /// Whether the server has cleared `force_new_cluster` and its bump amount, because they are

@@ -21,10 +21,11 @@ pub fn apply(
     variables: &[(String, String)],
 ) -> Result<Vec<Notice>, (Vec<Notice>, Error)> {
     let mut notices = Vec::new();
-    let given: BTreeSet<String> = flags.set_flags().map(|flag| flag.variable()).collect();
+    let given = flags.set_flags().filter(|flag| flag.has_variable());
+    let given: BTreeSet<String> = given.map(|flag| flag.variable()).collect();
     let mut used = BTreeSet::new();
     let mut fault = None;
-    for flag in crate::flag::all() {
+    for flag in crate::flag::all().filter(|flag| flag.has_variable()) {
         let name = flag.variable();
         if given.contains(&name) {
             continue;

@@ -59,7 +59,8 @@ const KEY_PATHS: &[(&str, &str)] = &[
 ];
 
 /// Flags that have no key at all.
-const NO_KEYS: [&str; 6] = [
+const NO_KEYS: [&str; 7] = [
+    "check-config",
     "config-file",
     "experimental-peer-skip-client-san-verification",
     "experimental-snapshot-catchup-entries",

@@ -50,6 +50,9 @@ pub const USAGE: &str = "Usage:
   etcd [flags]
     Runs a member of a cluster.
 
+  etcd --check-config [flags]
+    Checks the settings and their files, and exits.
+
   etcd --version
     Prints versions.
 

@@ -25,9 +25,8 @@ pub fn beside_file(
     };
     let mut ignored = Vec::new();
     let mut from_variables = Flags::new();
-    for flag in
-        flag::all().filter(|it| ![Flag::config_file.name, Flag::version.name].contains(&it.name))
-    {
+    let work_beside_file = [Flag::check_config.name, Flag::config_file.name, Flag::version.name];
+    for flag in flag::all().filter(|it| !work_beside_file.contains(&it.name)) {
         if arguments.is_set(flag) && differs(flag, arguments) {
             ignored.push(describe(&format!("--{}", flag.name), flag));
         }

@@ -25,6 +25,7 @@ mod help;
 mod ignored;
 mod join;
 mod logging;
+mod misspelled;
 mod notice;
 mod origin;
 mod pacing;
@@ -54,7 +55,7 @@ pub use logging::{Audit, LogOutput, Logging};
 pub use notice::Notice;
 pub use origin::ConfigFile;
 pub use pacing::{Batching, CheckIntervals};
-pub use parse::{Outcome, ParseContext, from_flags, parse};
+pub use parse::{Outcome, ParseContext, from_flags, is_check, parse};
 pub use proxy::{Proxy, ProxyMode};
 #[doc(hidden)]
 pub use quota_file::parse_quotas;

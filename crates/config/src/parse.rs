@@ -9,7 +9,7 @@ use crate::help::{USAGE, go_version_text, help_text, version_text};
 use crate::logging::Logging;
 use crate::notice::Notice;
 use crate::refusal::{explain, refuse};
-use crate::{Error, ignored, validate};
+use crate::{Error, ignored, misspelled, validate};
 use go_format::quote;
 use membership::Url;
 
@@ -112,6 +112,16 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
     }
 }
 
+/// Whether the arguments, of which the first is the program's name, have `--check-config`. The
+/// program must then only report the outcome of [`parse`].
+#[must_use]
+pub fn is_check(arguments: &[String]) -> bool {
+    let mut flags = Flags::new();
+    // The parser stops at a stray word, which is one of the mistakes to report.
+    let rest = flags.parse(arguments.get(1..).unwrap_or_default()).unwrap_or_default();
+    flags.check_config || rest.iter().any(|word| word == "--check-config")
+}
+
 fn unknown_flag(name: &str) -> String {
     let fault = format!("flag provided but not defined: -{name}");
     let fault = explain(fault, name, "a flag that `etcd --help` lists");
@@ -130,6 +140,9 @@ pub fn from_flags(flags: impl IntoIterator<Item = impl Into<String>>) -> Result<
     let read_file = &|_: &str| Err("an embedded server does not read --config-file".to_owned());
     let context = ParseContext { variables: Vec::new(), default_host: None, read_file };
     match parse(&arguments, &context) {
+        Outcome::Start { .. } if is_check(&arguments) => {
+            Err(Error::Invalid("--check-config does not configure a server".to_owned()))
+        }
         Outcome::Start { config, .. } => Ok(*config),
         Outcome::Refused { reason, .. } => Err(reason),
         Outcome::Exit { code: 0, .. } => {
@@ -218,6 +231,7 @@ fn configure(
     let auto_compaction = validate::auto_compaction(flags)?;
     let mut config = Config::from_flags(flags, logging, gates, auto_compaction);
     config.root_password_variable = environment::root_password_variable(&context.variables);
+    config.misspelled_settings = misspelled::among(notices, flags);
     warn_of_deprecated_flags(flags, notices);
     notices.extend(ignored::among(flags).map(Notice::Warning));
     if config.name == DEFAULT_NAME {

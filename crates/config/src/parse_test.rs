@@ -595,7 +595,7 @@ fn every_flag_is_set_by_both_forms_and_by_its_variable() {
             assert!(arguments.is_empty() || set == expected, "{arguments:?}");
         }
         // As in etcd, `ETCD_VERSION` is ignored, because it would print the version and exit.
-        if flag.name != "version" {
+        if flag.name != "version" && flag.has_variable() {
             let mut set = Flags::new();
             environment::apply(&mut set, &[(flag.variable(), value.to_owned())]).unwrap();
             assert!(set == expected, "{}", flag.variable());

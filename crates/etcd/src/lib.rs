@@ -2,6 +2,7 @@
 //!
 //! [`main`] takes the disk as an argument, so that tests can run the same program on one that fails.
 
+mod check_config;
 #[cfg(feature = "failpoints")]
 mod failpoints;
 mod go_variables;
@@ -21,7 +22,7 @@ use std::sync::Arc;
 
 use config::{Build, Logging, Notice, Outcome, ParseContext, check_encoding};
 use env::Disk;
-use server::{Environment, read_config_file};
+use server::{DryDisk, Environment, read_config_file};
 
 /// Reads the process's arguments and environment, and runs a subcommand, or the server on `disk`,
 /// until it exits. The counterpart of Go's `etcdmain.Main`.
@@ -47,7 +48,11 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         .iter()
         .filter_map(|(name, value)| Some((name.to_str()?.to_owned(), value.to_str()?.to_owned())))
         .collect();
-    let read_file = &|path: &str| read_config_file(&*disk, path);
+    let is_check = config::is_check(&arguments);
+    let read_file = &|path: &str| match is_check {
+        true => read_config_file(&DryDisk::new(Arc::clone(&disk)), path),
+        false => read_config_file(&*disk, path),
+    };
     let context = ParseContext { variables, default_host: env::os::default_host(), read_file };
     let outcome = config::parse(&arguments, &context);
 
@@ -59,6 +64,9 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         }
     };
     if let Err(reason) = encoding {
+        if is_check {
+            return check_config::run(Err(reason), &[], &disk);
+        }
         // The name of a configured log file may be among the misread values.
         let _ = logs::install(&Logging::default());
         return refuse(&[], &reason);
@@ -70,6 +78,12 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
             let _ = stdio::Stdout.write_all(stdout.as_bytes());
             let _ = stdio::Stderr.write_all(stderr.as_bytes());
             ExitCode::from(code)
+        }
+        Outcome::Refused { notices, reason, .. } if is_check => {
+            check_config::run(Err(reason), &notices, &disk)
+        }
+        Outcome::Start { mut config, notices } if is_check => {
+            check_config::run(config.enter_work_dir().map(|()| &*config), &notices, &disk)
         }
         Outcome::Refused { logging, notices, reason } => match logs::install(&logging) {
             Ok(()) => refuse(&notices, &reason),

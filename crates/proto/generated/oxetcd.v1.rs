@@ -878,6 +878,10 @@ pub struct Trial {
     /// Empty in older releases.
     #[prost(string, tag = "8")]
     pub build: crate::runtime::alloc::string::String,
+    /// The limits of the host that have fallen since the member sized its budgets by them, each as a
+    /// sentence. Empty in older releases.
+    #[prost(string, repeated, tag = "45")]
+    pub lowered_limits: crate::runtime::alloc::vec::Vec<crate::runtime::alloc::string::String>,
 }
 impl crate::runtime::Name for Trial {
     const NAME: &'static str = "Trial";
@@ -1419,8 +1423,8 @@ pub struct SelfCheckResponse {
     /// The program is a debug build. False in older releases.
     #[prost(bool, tag = "61")]
     pub unoptimized: bool,
-    /// The flags and variables that differ from `--config-file`, which replaces them. Each is a
-    /// sentence without the value. Empty in older releases.
+    /// The flags and variables that differ from `--config-file`, which replaces them, and the
+    /// misspelled keys and variables. Each is a sentence without the value. Empty in older releases.
     #[prost(string, repeated, tag = "62")]
     pub ignored_settings: crate::runtime::alloc::vec::Vec<crate::runtime::alloc::string::String>,
     /// The number of users, and whether `root` is one of them. Zero and false in older releases.

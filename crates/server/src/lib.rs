@@ -26,6 +26,7 @@ mod proxy;
 mod quota_file;
 mod report;
 mod start;
+mod validation;
 
 pub use self::backup::continuous_backup::check_backup_flags;
 pub use config_file::read_config_file;
@@ -39,3 +40,5 @@ pub use start::memory::detect_memory;
 pub use start::start_error::{StartCause, StartError};
 pub use start::supervisor::Server;
 pub use start::threads::client_threads;
+#[doc(hidden)]
+pub use validation::{ConfigCheck, DryDisk, check_config};

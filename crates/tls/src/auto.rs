@@ -39,11 +39,7 @@ pub fn self_signed(
     hosts: &[String],
     years: u64,
 ) -> Result<Options, Error> {
-    if years == 0 {
-        return Err(Error::Options(
-            "selfSignedCertValidity is invalid,it should be greater than 0".into(),
-        ));
-    }
+    let options = self_signed_options(dir, years)?;
     let cert_file = dir.join(CERT_FILE);
     let key_file = dir.join(KEY_FILE);
     if !exists(disk, &cert_file)? || !exists(disk, &key_file)? {
@@ -59,9 +55,22 @@ pub fn self_signed(
         // The expired certificate still serves peers, which do not verify it.
         create(disk, clock, dir, hosts, years).unwrap_or_else(|error| warn_of_failure(&error));
     }
+    Ok(options)
+}
+
+/// The result of [`self_signed`], without reading or creating the files.
+///
+/// # Errors
+/// If `years` is 0.
+pub fn self_signed_options(dir: &Path, years: u64) -> Result<Options, Error> {
+    if years == 0 {
+        return Err(Error::Options(
+            "selfSignedCertValidity is invalid,it should be greater than 0".into(),
+        ));
+    }
     Ok(Options {
-        cert_file: Some(cert_file),
-        key_file: Some(key_file),
+        cert_file: Some(dir.join(CERT_FILE)),
+        key_file: Some(dir.join(KEY_FILE)),
         insecure_skip_verify: true,
         ..Options::default()
     })

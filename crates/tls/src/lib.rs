@@ -44,7 +44,7 @@ use std::time::Duration;
 pub use acceptor::{Acceptor, Denials, ListenerKind};
 pub use authorities::Authorities;
 #[cfg(feature = "server")]
-pub use auto::self_signed;
+pub use auto::{self_signed, self_signed_options};
 pub use connector::{Connector, Protocol};
 pub use context::Context;
 pub use defects::Defect;

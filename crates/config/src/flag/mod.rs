@@ -97,6 +97,12 @@ pub fn similar(name: &str) -> Option<&'static str> {
 }
 
 impl Flag {
+    /// Whether a variable can set the flag. One for `--check-config` could stay in a service's
+    /// environment, where each start would exit as if it had succeeded.
+    pub fn has_variable(&self) -> bool {
+        self.name != Self::check_config.name
+    }
+
     /// The name of the environment variable that sets the flag.
     pub fn variable(&self) -> String {
         format!("ETCD_{}", self.name.to_ascii_uppercase().replace('-', "_"))

@@ -13,11 +13,15 @@ pub(super) struct Exporter {
     address: String,
 }
 
+pub(super) fn collector(address: &str) -> Result<Collector, String> {
+    Collector::new(address).ok_or_else(|| {
+        format!("invalid --distributed-tracing-address; got {address:?}, expected host:port")
+    })
+}
+
 impl Exporter {
     pub fn new(address: &str) -> Result<Self, String> {
-        let collector = Collector::new(address).ok_or_else(|| {
-            format!("invalid --distributed-tracing-address; got {address:?}, expected host:port")
-        })?;
+        let collector = collector(address)?;
         let otlp = opentelemetry_otlp::SpanExporter::builder().with_tonic();
         let otlp = otlp.with_channel(collector.into_channel());
         let otlp = otlp.build().map_err(|error| format!("set up distributed tracing: {error}"))?;

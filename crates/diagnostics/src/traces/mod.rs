@@ -33,6 +33,14 @@ pub struct Tracer {
 }
 
 impl Tracer {
+    /// Checks the settings without starting an exporter.
+    ///
+    /// # Errors
+    /// If the collector's address is invalid.
+    pub fn check(settings: &Tracing) -> Result<(), String> {
+        exporter::collector(&settings.address).map(drop)
+    }
+
     /// Starts the exporter, which connects in the current tokio runtime once it has a span.
     ///
     /// # Errors

@@ -342,17 +342,28 @@ async fn address(url: &Url) -> Result<Address, Error> {
         return Ok(Address::Unix(PathBuf::from(path)));
     }
     let host = url.hostname();
-    let port = match url.port() {
-        "" => 0,
-        port => port
-            .parse::<u16>()
-            .map_err(|_| Error::Start(format!("listen tcp: address {port}: invalid port")))?,
-    };
+    let port = port(url)?;
     let fail =
         |error| Error::Start(format!("listen tcp: lookup {host}: {}", go_error_text(&error)));
     let found = dial::resolve(host, port).await.map_err(fail)?;
     let missing = || fail(io::Error::new(io::ErrorKind::NotFound, "no such host"));
     choose(found.into_iter()).map(Address::Tcp).ok_or_else(missing)
+}
+
+/// The port of a TCP listener.
+pub fn port(url: &Url) -> Result<u16, Error> {
+    match url.port() {
+        "" => Ok(0),
+        port => port
+            .parse()
+            .map_err(|_| Error::Start(format!("listen tcp: address {port}: invalid port"))),
+    }
+}
+
+/// The URLs of all listeners.
+pub fn urls(config: &Config) -> impl Iterator<Item = &Url> {
+    let clients = config.listen_client_urls.iter().chain(&config.listen_client_http_urls);
+    config.listen_peer_urls.iter().chain(clients).chain(&config.listen_metrics_urls)
 }
 
 /// Chooses the address to listen on as Go does: the first IPv4 address, or else the first address.

@@ -12,6 +12,7 @@ use telemetry::{Registry, json_strings};
 use tls::{Acceptor, Context, Denials, ListenerKind, Options};
 
 use crate::Error;
+use crate::validation::Run;
 
 /// How often the files are checked for changes and expiry while no handshake reads them.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -28,14 +29,19 @@ pub struct TransportSecurity {
 }
 
 impl TransportSecurity {
-    /// Loads the certificates, after generating them for auto-TLS.
+    /// Loads the certificates. A real run first generates those of auto-TLS.
     ///
     /// # Errors
     /// If a file is unusable, or a listener needs a certificate and has none.
-    pub fn load(config: &Config, disk: &Arc<dyn Disk>) -> Result<Self, Error> {
-        let load = |options, side, settings: &Tls, urls: &[Url]| {
+    pub fn load(config: &Config, disk: &Arc<dyn Disk>, run: Run) -> Result<Self, Error> {
+        let load = |mut options: Options, side, settings: &Tls, urls: &[Url]| {
+            let is_auto = settings.auto && !has_certificate(&settings.options);
+            if is_auto && run == Run::Dry && !pair_exists(&options, &**disk) {
+                options.cert_file = None;
+                options.key_file = None;
+            }
             let context = Context::load(options, Arc::clone(disk), Arc::new(RealClock::new()))?;
-            if settings.auto && !has_certificate(&settings.options) {
+            if is_auto && run == Run::Real {
                 let (dir, hosts, years) = auto_tls_settings(config, side, urls);
                 context.renew_on_expiry(dir, hosts, years);
             }
@@ -51,19 +57,20 @@ impl TransportSecurity {
         }
 
         let peer_urls = &config.listen_peer_urls;
-        let mut peer = effective_options(config, &**disk, "peer", &config.peer_tls, peer_urls)?;
+        let mut peer =
+            effective_options(config, &**disk, run, "peer", &config.peer_tls, peer_urls)?;
         // Only a first start takes its peers from DNS.
         peer.server_name = discovery::peer_server_name(config)
             .filter(|_| crate::start::member::is_first_start(config, &**disk));
         check_peer_urls(&peer, peer_urls)?;
-        log_settings("peer", &peer);
+        log_settings("peer", &peer, run);
         let peer = load(peer, "peer", &config.peer_tls, peer_urls)?;
 
         let client_urls = [&*config.listen_client_urls, &config.listen_client_http_urls].concat();
         let client =
-            effective_options(config, &**disk, "client", &config.client_tls, &client_urls)?;
+            effective_options(config, &**disk, run, "client", &config.client_tls, &client_urls)?;
         check_client_urls(&client, &client_urls)?;
-        log_settings("client", &client);
+        log_settings("client", &client, run);
         let common_names_are_users = client.client_cert_auth;
         let is_used = client_urls.iter().chain(&config.listen_metrics_urls).any(Url::is_tls);
         let client = is_used
@@ -90,6 +97,14 @@ impl TransportSecurity {
     /// Dials peers.
     pub fn peer_connector(&self, config: &Config) -> peer::Secure {
         peer::Secure::new(&self.peer).with_source(crate::listen::peers::local_address(config))
+    }
+
+    /// Why peers that trust the same CAs would refuse the certificates, although they load.
+    pub fn peer_defects(&self, config: &Config) -> Vec<String> {
+        if !config.listen_peer_urls.iter().any(Url::is_tls) {
+            return Vec::new();
+        }
+        self.peer.defects(true).iter().map(|it| format!("{}: {}", it.file, it.reason)).collect()
     }
 
     /// Whether the common name of a client's certificate identifies a user.
@@ -134,10 +149,15 @@ pub const fn has_certificate(options: &Options) -> bool {
     options.cert_file.is_some() || options.key_file.is_some()
 }
 
+fn pair_exists(options: &Options, disk: &dyn Disk) -> bool {
+    options.cert_file.iter().chain(&options.key_file).all(|it| disk.exists(it).unwrap_or(true))
+}
+
 /// Applies auto-TLS. As in Go, it replaces all settings of its side but versions and ciphers.
 fn effective_options(
     config: &Config,
     disk: &dyn Disk,
+    run: Run,
     side: &str,
     settings: &Tls,
     urls: &[Url],
@@ -163,8 +183,10 @@ fn effective_options(
         );
     }
     let (dir, hosts, years) = auto_tls_settings(config, side, urls);
-    let Options { cert_file, key_file, insecure_skip_verify, .. } =
-        tls::self_signed(disk, &RealClock::new(), &dir, &hosts, years)?;
+    let Options { cert_file, key_file, insecure_skip_verify, .. } = match run {
+        Run::Real => tls::self_signed(disk, &RealClock::new(), &dir, &hosts, years)?,
+        Run::Dry => tls::self_signed_options(&dir, years)?,
+    };
     Ok(Options { cert_file, key_file, insecure_skip_verify, ..cipher_settings })
 }
 
@@ -215,8 +237,8 @@ fn check_client_urls(options: &Options, urls: &[Url]) -> Result<(), Error> {
 }
 
 /// Logs the files of one side in the format of Go's `TLSInfo.String`.
-fn log_settings(side: &str, options: &Options) {
-    if !has_certificate(options) {
+fn log_settings(side: &str, options: &Options, run: Run) {
+    if run == Run::Dry || !has_certificate(options) {
         return;
     }
     let path = |path: &Option<PathBuf>| {

@@ -18,6 +18,7 @@ use crate::Error;
 use crate::listen::listeners::{Bound, Listeners};
 use crate::listen::transport_security::{TransportSecurity, has_certificate};
 use crate::report::metrics;
+use crate::validation::Run;
 pub use role::Role;
 use routes::Routes;
 
@@ -62,19 +63,11 @@ async fn start(
     disk: &Arc<dyn Disk>,
 ) -> Result<(Listeners, Arc<Routes>, Refresher), Error> {
     tracing::info!("v2 API proxy starting");
-    // A proxy has only client listeners, so the others need no certificates.
-    let config = &Config {
-        listen_peer_urls: Vec::new(),
-        listen_client_http_urls: Vec::new(),
-        listen_metrics_urls: Vec::new(),
-        ..config.clone()
-    };
     let registry = metrics::registry(config);
-    let security = TransportSecurity::load(config, disk)?;
+    let (security, client_connector) = load_tls(config, disk, Run::Real)?;
     let jobs = node::Jobs::new(Arc::new(env::RealClock::new()));
     jobs.register_metrics(&registry);
     security.monitor(&registry, &jobs);
-    let client_connector = client_connector(config, disk)?;
     let listeners = Listeners::for_proxy(config, &security).await.map_err(|it| it.error)?;
 
     // A start that fails before this point must not turn an empty directory into a proxy's.
@@ -94,6 +87,22 @@ async fn start(
         Refresher::new(&proxy, dialer(security.peer_connector(config)), file, peer_urls);
     refresher.refresh().await;
     Ok((listeners, Arc::new(Routes::new(config, proxy, registry)), refresher))
+}
+
+/// Loads a proxy's certificates, and builds its connector to the members' client URLs.
+pub fn load_tls(
+    config: &Config,
+    disk: &Arc<dyn Disk>,
+    run: Run,
+) -> Result<(TransportSecurity, peer::Secure), Error> {
+    // A proxy has only client listeners, so the others need no certificates.
+    let config = &Config {
+        listen_peer_urls: Vec::new(),
+        listen_client_http_urls: Vec::new(),
+        listen_metrics_urls: Vec::new(),
+        ..config.clone()
+    };
+    Ok((TransportSecurity::load(config, disk, run)?, client_connector(config, disk)?))
 }
 
 /// Dials the members' client URLs. As in Go, it uses the peer settings if the client settings have

@@ -144,8 +144,8 @@ impl api::Deployment for Deployment {
         check.unrestored_timelines =
             self.features.unrestored.as_ref().map(|it| it.timelines().clone()).unwrap_or_default();
 
+        self.trials.check(check);
         let trial = check.trial.get_or_insert_default();
-        self.trials.check(trial);
         let mut lists =
             self.contexts.iter().map(|context| crate::report::trial::revocations(context));
         trial.peer_revocations = lists.next_back();
@@ -165,7 +165,7 @@ impl api::Deployment for Deployment {
         check.config_file.clone_from(&self.config_file);
         check.unsafe_no_fsync = self.unsafe_no_fsync;
         check.join_as_learner = self.join_as_learner;
-        check.ignored_settings.clone_from(&self.ignored_settings);
+        check.ignored_settings.extend_from_slice(&self.ignored_settings);
         check.unoptimized = crate::start::startup_log::IS_UNOPTIMIZED;
         (check.open_files, check.open_files_max) =
             crate::report::metrics::open_files().unwrap_or_default();

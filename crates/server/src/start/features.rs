@@ -42,10 +42,13 @@ pub struct FeatureFlags {
 }
 
 impl FeatureFlags {
-    /// Checks the backup's flags and the quota file. Creates nothing.
+    /// Checks the backup's flags, the quota file and the address for traces. Creates nothing.
     pub fn parse(config: &Config, disk: &dyn Disk) -> Result<Self, StartError> {
         let backup = BackupFlags::parse(config)?;
         let quota_file = QuotaFile::load(config, disk)?;
+        if let Some(tracing) = &config.diagnostics.tracing {
+            Tracer::check(tracing).map_err(Error::Start)?;
+        }
         Ok(Self { backup, quota_file, tracer: None, audit: None })
     }
 

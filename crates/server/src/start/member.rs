@@ -222,6 +222,15 @@ pub fn options(config: &Config) -> Options {
     }
 }
 
+pub const fn max_cluster_version(config: &Config) -> node::MaxClusterVersion {
+    match config.max_cluster_version {
+        MaxClusterVersion::Auto => node::MaxClusterVersion::Auto,
+        MaxClusterVersion::V3_5 => node::MaxClusterVersion::At(version::V3_5),
+        MaxClusterVersion::V3_6 => node::MaxClusterVersion::At(version::V3_6),
+        MaxClusterVersion::V3_7 => node::MaxClusterVersion::At(version::V3_7),
+    }
+}
+
 fn settings(config: &Config) -> Settings {
     Settings {
         request_timeout: config.request_timeout(),
@@ -238,12 +247,7 @@ fn settings(config: &Config) -> Settings {
         learners_max: config.max_learners,
         enable_v2: config.enable_v2,
         leader_priority: config.leader_priority,
-        max_cluster_version: match config.max_cluster_version {
-            MaxClusterVersion::Auto => node::MaxClusterVersion::Auto,
-            MaxClusterVersion::V3_5 => node::MaxClusterVersion::At(version::V3_5),
-            MaxClusterVersion::V3_6 => node::MaxClusterVersion::At(version::V3_6),
-            MaxClusterVersion::V3_7 => node::MaxClusterVersion::At(version::V3_7),
-        },
+        max_cluster_version: max_cluster_version(config),
         warning_apply: config.warning_apply_duration,
         gates: node::Gates {
             stop_grpc_on_defrag: config.feature_gates.is_on(config::Gate::StopGRPCServiceOnDefrag),

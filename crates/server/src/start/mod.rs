@@ -5,7 +5,7 @@
 //! `--join` or restores itself. `unopened` serves the listeners during a join or a repair.
 
 pub mod error;
-mod features;
+pub mod features;
 pub mod instance;
 pub mod joining;
 pub mod member;

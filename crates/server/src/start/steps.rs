@@ -1,11 +1,10 @@
 //! The six steps of `Instance::start`, in their order. [`Startup`] carries what the first three share,
 //! and [`Started`] what the last three do.
 
-use std::io;
 use std::sync::Arc;
 
 use config::Config;
-use env::{Disk, RealClock};
+use env::RealClock;
 use httpd::{Availability, Limits};
 use node::{JobSpec, Jobs, Member, Node};
 use peer::Transport;
@@ -26,7 +25,7 @@ use crate::listen::transport_security::TransportSecurity;
 use crate::report::deployment::{self, Deployment, Sources};
 use crate::report::metrics;
 use crate::report::trial::Trials;
-use crate::{Environment, Error, StartCause, StartError, go_error_text};
+use crate::{Environment, StartError, validation};
 
 /// A start whose flags and files are valid.
 pub struct Startup<'a> {
@@ -90,11 +89,7 @@ impl<'a> Startup<'a> {
         let registry = metrics::registry(config);
         let jobs = Jobs::new(Arc::new(RealClock::new()));
 
-        check_data_dir(config, &**disk)?;
-        let mut features = FeatureFlags::parse(config, &**disk)?;
-
-        let mut security =
-            TransportSecurity::load(config, disk).map_err(|it| StartCause::Tls.of(it))?;
+        let (mut features, mut security) = validation::for_start(config, disk)?;
         security.monitor(&registry, &jobs);
 
         // Before the listeners are bound, since they log the certificates that they refuse.
@@ -221,29 +216,6 @@ impl Started<'_> {
         let limits = listeners::limits(self.config);
         let closed = tasks.close.subscribe();
         tasks.running.spawn(metrics.serve_metrics(self.routes.clone(), limits, closed, job));
-    }
-}
-
-/// Refuses a data directory that exists but cannot be listed, and a link to a missing directory,
-/// which is what an unmounted disk looks like.
-fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
-    for dir in [&config.data_dir].into_iter().chain(&config.wal_dir) {
-        if let (Ok(target), Ok(false)) = (disk.read_link(dir), disk.exists(dir)) {
-            let dir = dir.display();
-            let target = target.display();
-            let reason = format!("{dir} is a symbolic link to {target}, which does not exist");
-            return Err(StartCause::DataDir.of(Error::Start(reason)));
-        }
-    }
-
-    match disk.list(&config.data_dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::Fatal(format!(
-            "readdirent {}: {}",
-            config.data_dir.display(),
-            go_error_text(&error)
-        ))
-        .into()),
-        _ => Ok(()),
     }
 }
 

@@ -53,27 +53,7 @@ impl Program {
 
     /// Runs a command line to completion.
     pub fn run(&self, line: &Line) -> Outcome {
-        let mut command = Command::new(&self.path);
-        command.current_dir(&self.folder).env_clear();
-        command.envs(line.variables.iter().map(|(name, value)| (name, value)));
-        let usual = [
-            ("name", "m"),
-            ("data-dir", self.file.to_str().unwrap()),
-            ("listen-client-urls", "http://127.0.0.1:0"),
-            ("advertise-client-urls", "http://127.0.0.1:1"),
-            ("listen-peer-urls", "http://127.0.0.1:0"),
-        ];
-        let has_variable = |flag: &str| {
-            let name = super::values::variable(flag);
-            line.variables.iter().any(|(other, _)| *other == name)
-        };
-        for (flag, value) in usual.iter().filter(|_| !line.bare) {
-            let is_tried = line.flag.as_ref().is_some_and(|(tried, _)| tried == flag);
-            if !(is_tried && has_variable(flag)) {
-                command.arg(format!("--{flag}={value}"));
-            }
-        }
-        command.args(&line.arguments);
+        let command = line.command(&self.path, &self.folder, &self.file);
         let finished = run(Run { command, stdin: Vec::new(), deadline: DEADLINE });
         let finished = finished.unwrap_or_else(|error| panic!("{}: {error:#}", line.show()));
         let text =
@@ -151,6 +131,32 @@ impl Outcome {
 }
 
 impl Line {
+    /// The command that runs this line in `folder`.
+    pub fn command(&self, program: &Path, folder: &Path, data_dir: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(folder).env_clear();
+        command.envs(self.variables.iter().map(|(name, value)| (name, value)));
+        let usual = [
+            ("name", "m"),
+            ("data-dir", data_dir.to_str().unwrap()),
+            ("listen-client-urls", "http://127.0.0.1:0"),
+            ("advertise-client-urls", "http://127.0.0.1:1"),
+            ("listen-peer-urls", "http://127.0.0.1:0"),
+        ];
+        let has_variable = |flag: &str| {
+            let name = super::values::variable(flag);
+            self.variables.iter().any(|(other, _)| *other == name)
+        };
+        for (flag, value) in usual.iter().filter(|_| !self.bare) {
+            let is_tried = self.flag.as_ref().is_some_and(|(tried, _)| tried == flag);
+            if !(is_tried && has_variable(flag)) {
+                command.arg(format!("--{flag}={value}"));
+            }
+        }
+        command.args(&self.arguments);
+        command
+    }
+
     /// This line with the flag name `from` replaced by `to`.
     pub fn of_flag(&self, from: &str, to: &str) -> Self {
         let variables = (super::values::variable(from), super::values::variable(to));

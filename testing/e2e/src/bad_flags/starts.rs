@@ -157,15 +157,19 @@ impl Ports {
     }
 }
 
-/// Starts both servers with every line, and fails on differences that are not pinned.
-pub fn compare() {
-    let (go, tested) = (reference().unwrap().program("etcd"), server_under_test());
+/// All lines, with the placeholders `$CLIENT`, `$PEER`, `$PORT` and `$FOLDER`.
+pub fn lines() -> Vec<String> {
     let clusters = CLUSTERS.iter().flat_map(|value| {
         let line = format!("--initial-cluster={value}");
         [line.clone(), line + " --initial-cluster-state=existing"]
     });
-    let lines: Vec<String> = LINES.iter().map(|&line| line.to_owned()).chain(clusters).collect();
-    let results = in_parallel(&lines, WIDTH, |line| {
+    LINES.iter().map(|&line| line.to_owned()).chain(clusters).collect()
+}
+
+/// Starts both servers with every line, and fails on differences that are not pinned.
+pub fn compare() {
+    let (go, tested) = (reference().unwrap().program("etcd"), server_under_test());
+    let results = in_parallel(&lines(), WIDTH, |line| {
         let ports = Ports { client: Port::take().unwrap(), peer: Port::take().unwrap() };
         let (mut expected, found) = (ports.start(&go, line), ports.start(&tested, line));
         for _ in 0..GO_CRASH_RETRIES {

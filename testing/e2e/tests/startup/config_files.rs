@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 /// Files that are refused with Go's message. Go's other refusals name its own struct fields.
-const REFUSED: [&str; 6] = [
+pub const REFUSED: [&str; 6] = [
     "log-outputs: [stderr, default]",
     "auto-compaction-mode: x",
     "heartbeat-interval: 0",
@@ -20,7 +20,7 @@ const REFUSED: [&str; 6] = [
 ];
 
 /// Files that Go refuses for a value's type, and whose value the flag would refuse too.
-const BAD_VALUES: [&str; 12] = [
+pub const BAD_VALUES: [&str; 12] = [
     "max-txn-ops: -5",
     "snapshot-count: 1.5",
     "x",

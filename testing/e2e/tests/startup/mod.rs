@@ -1,6 +1,7 @@
 //! Startup of a real server: flags, configuration files, bootstrap and resource limits.
 
 mod bootstrap;
+mod check_config;
 mod config_files;
 mod diagnostics;
 mod encoding;

@@ -8,6 +8,7 @@
 
 mod authorities;
 mod dials;
+mod host_limits;
 mod join_list;
 mod moved;
 mod settings;
@@ -16,14 +17,16 @@ mod start;
 pub use authorities::{authorities, revocations};
 pub use dials::MEMBER_ID_HEADER;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::Config;
 use env::Disk;
 use node::Node;
-use proto::oxetcd::v1::{Dial, Trial};
+use proto::oxetcd::v1::{Dial, SelfCheckResponse};
 use proto::self_check::Timeouts;
 
+use self::host_limits::HostLimits;
 use crate::listen::transport_security::TransportSecurity;
 
 /// What a member was started with.
@@ -32,6 +35,7 @@ pub struct Trials {
     disk: Arc<dyn Disk>,
     connector: Arc<dyn peer::Connector>,
     node: Node,
+    limits: HostLimits,
 }
 
 impl Trials {
@@ -44,7 +48,13 @@ impl Trials {
     ) -> Self {
         tokio::spawn(moved::warn_if_moved(config.clone(), node.clone()));
         let connector = Arc::new(security.peer_connector(config));
-        Self { config: config.clone(), disk: Arc::clone(disk), connector, node: node.clone() }
+        Self {
+            config: config.clone(),
+            disk: Arc::clone(disk),
+            connector,
+            node: node.clone(),
+            limits: HostLimits::read(config),
+        }
     }
 
     /// Connects to every other member.
@@ -54,7 +64,8 @@ impl Trials {
     }
 
     /// Adds everything but the dials. Blocks on the file system.
-    pub fn check(&self, trial: &mut Trial) {
+    pub fn check(&self, check: &mut SelfCheckResponse) {
+        let trial = check.trial.get_or_insert_default();
         trial.token_keys = self.node.tokens().reload_keys();
         let tokens = self.node.tokens().describe();
         trial.settings = settings::shared(&self.config, &tokens);
@@ -72,19 +83,16 @@ impl Trials {
 
         trial.build = config::Build::current().to_string();
         trial.moved_to = moved::new_urls(&self.config, &self.node);
-        trial.start_errors = start::errors(&self.config, &*self.disk, &self.node);
-        match start::reload(&self.config, &*self.disk) {
-            Ok((next, next_tokens)) => {
-                trial.pending_changes =
-                    settings::changes((&self.config, &tokens), (&next, &next_tokens));
-                trial.start_errors.extend(start::log_errors(&next));
-                // The quotas' own report covers the file in use.
-                if next.quota_file != self.config.quota_file {
-                    let error = crate::quota_file::QuotaFile::load(&next, &*self.disk).err();
-                    trial.start_errors.extend(error.map(|error| error.to_string()));
-                }
-            }
-            Err(error) => trial.start_errors.push(error),
-        }
+        trial.lowered_limits = self.limits.lowered_to(&HostLimits::read(&self.config));
+
+        let next = start::try_next(&self.config, &self.disk, &self.node);
+        let next_tokens = next.tokens.as_ref().unwrap_or(&tokens);
+        trial.pending_changes =
+            settings::changes((&self.config, &tokens), (&next.config, next_tokens));
+        trial.start_errors = next.errors;
+
+        // A key that was corrected in the file is still without effect until the restart.
+        let misspelled = [&self.config, &next.config].map(|it| it.misspelled_settings.clone());
+        check.ignored_settings.extend(BTreeSet::from_iter(misspelled.concat()));
     }
 }

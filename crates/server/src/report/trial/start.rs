@@ -1,37 +1,67 @@
-//! The files and addresses that only a start uses. The `tls` crate checks the TLS files.
+//! Whether a running member's next start would find its configuration, its data and its addresses.
 
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
-use std::path::Path;
+use std::sync::Arc;
 
-use auth::TokenProvider;
-use config::{Config, LogOutput};
+use config::Config;
 use env::Disk;
 use node::Node;
-use rustix::fs::{Access, AtFlags, CWD, accessat};
 
-use crate::go_error_text;
+use crate::listen::listeners;
+use crate::start::member::max_cluster_version;
+use crate::validation::access::{check_writable, describe, log_errors};
+use crate::validation::{Validation, refusal};
 
-/// The configuration of the next start, and the description of its token provider.
-///
-/// # Errors
-/// If the configuration file or a token key is no longer valid.
-pub fn reload(config: &Config, disk: &dyn Disk) -> Result<(Config, String), String> {
-    let next = match &config.file {
-        None => config.clone(),
-        Some(file) => {
-            let content = crate::read_config_file(disk, file.path())?;
-            // The parser's errors quote values, which may be secrets.
-            let next = file.parse(&content).filter(|next| crate::check_backup_flags(next).is_ok());
-            next.ok_or_else(|| format!("{} is no longer a valid configuration", file.path()))?
-        }
-    };
-    let tokens = TokenProvider::new(&next.auth_token, next.auth_token_ttl, disk);
-    Ok((next, tokens.map_err(|error| error.to_string())?.describe()))
+/// What the next start would load.
+pub struct NextStart {
+    /// The running configuration, if the file is invalid or a pipe.
+    pub config: Config,
+    /// The description of the token provider, if its keys were loaded.
+    pub tokens: Option<String>,
+    pub errors: Vec<String>,
 }
 
-/// Why a start would fail to open the member's data or its listeners.
-pub fn errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
+/// Reads the configuration file again, and validates it as a start would.
+pub fn try_next(running: &Config, disk: &Arc<dyn Disk>, node: &Node) -> NextStart {
+    let mut validation = Validation::dry(disk);
+    let config = validation.step(|disk| reread(running, &**disk).map_err(refusal));
+    let config = config.unwrap_or_else(|| running.clone());
+
+    // This process cannot follow paths that are relative to another working directory.
+    let with_files = if config.work_dir == running.work_dir { &config } else { running };
+    let loaded = validation.load(with_files, Some(running));
+
+    let mut errors = data_errors(running, &**disk, node);
+    errors.extend(validation.errors.iter().map(ToString::to_string));
+    errors.extend(loaded.security.iter().flat_map(|it| it.peer_defects(&config)));
+    errors.extend(log_errors(with_files));
+    errors.extend(address_errors(&config));
+    errors.extend(version_error(&config, node));
+
+    let errors = errors.iter().map(|error| display::redact_text(error).into_owned()).collect();
+    NextStart { config, tokens: loaded.tokens.map(|it| it.describe()), errors }
+}
+
+fn reread(running: &Config, disk: &dyn Disk) -> Result<Config, String> {
+    let Some(file) = &running.file else { return Ok(running.clone()) };
+    let path = file.path();
+    let content = crate::read_config_file(disk, path)?;
+    // The parser's errors quote values, which may be secrets.
+    file.parse(&content).ok_or_else(|| {
+        format!("{path} is no longer a valid configuration; etcd --check-config shows why")
+    })
+}
+
+fn version_error(config: &Config, node: &Node) -> Option<String> {
+    let cluster = node.view().cluster.version()?;
+    let level = max_cluster_version(config).ceiling(Some(cluster));
+    membership::versions::is_below_cluster(level, Some(cluster))
+        .then(|| node::Error::BelowCluster { level, cluster }.to_string())
+}
+
+/// Why a start would fail to open the member's data.
+fn data_errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
     let paths = config.paths();
     let mut errors = Vec::new();
     for path in [&paths.data, &config.member_dir(), &paths.snap, &paths.wal, &paths.database()] {
@@ -41,8 +71,12 @@ pub fn errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
     }
     let version = node.view().cluster.version();
     errors.extend(node::next_start::wal_error(disk, &paths, version));
-    let peers = config.listen_peer_urls.iter().chain(&config.listen_metrics_urls);
-    for url in peers.chain(&config.listen_client_urls).chain(&config.listen_client_http_urls) {
+    errors
+}
+
+fn address_errors(config: &Config) -> Vec<String> {
+    let mut errors = Vec::new();
+    for url in listeners::urls(config) {
         if let (false, Ok(address)) = (url.is_unix(), url.hostname().parse::<IpAddr>())
             && UdpSocket::bind((address, 0))
                 .is_err_and(|it| it.kind() == ErrorKind::AddrNotAvailable)
@@ -51,32 +85,4 @@ pub fn errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
         }
     }
     errors
-}
-
-/// Why a start would fail to open its log files. With rotation, it creates their directories.
-pub fn log_errors(config: &Config) -> impl Iterator<Item = String> {
-    let audit = config.audit.as_ref().and_then(|audit| {
-        let file = std::path::absolute(audit.file.as_ref()?).ok()?;
-        let needed = file.ancestors().find(|path| path.exists())?;
-        Some(format!("--audit-log: {}", describe(needed, &check_writable(needed).err()?)))
-    });
-    let outputs = config.logging.outputs.iter().filter_map(|output| {
-        let LogOutput::File(file) = output else { return None };
-        let file = std::path::absolute(file).ok()?;
-        let needed = if file.exists() { &file } else { file.parent()? };
-        Some(format!("--log-outputs: {}", describe(needed, &check_writable(needed).err()?)))
-    });
-    outputs.chain(audit)
-}
-
-fn check_writable(path: &Path) -> io::Result<()> {
-    match accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
-        // Old kernels and container runtimes refuse the system call that takes the flag.
-        Err(_) => Ok(rustix::fs::access(path, Access::WRITE_OK)?),
-        Ok(()) => Ok(()),
-    }
-}
-
-fn describe(path: &Path, error: &io::Error) -> String {
-    format!("{}: {}", path.display(), go_error_text(error))
 }

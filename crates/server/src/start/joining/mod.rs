@@ -20,8 +20,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use types::MemberId;
 
-use self::host::GrpcHost;
+pub use self::host::GrpcHost;
 pub use self::rehearsal::Rehearsal;
+pub use self::restore::check_keys;
 use crate::listen::listeners::unless_stopped;
 use crate::{Error, StartCause, StartError};
 

@@ -1,0 +1,74 @@
+//! `--check-config`: prints the result of a dry run in plain lines. It opens no configured log.
+
+use std::io::Write as _;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use config::{Config, Error, Notice};
+use env::Disk;
+use telemetry::{Format, Level, Logger, LoggerOptions, Record, Sink, Timestamp};
+
+const LINE_CHARS_MAX: usize = 2000;
+const VALID: &str = "The configuration is valid. Ports, peers and data were not checked.\n";
+
+/// Checks a parsed configuration, or reports why there is none. Returns the exit code of a start
+/// that fails for the same reason.
+pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Disk>) -> ExitCode {
+    print_logged_warnings();
+    for notice in notices {
+        match notice.unknown_setting() {
+            Some(text) => print("Warning", &text),
+            None => notice.log(),
+        }
+    }
+
+    let errors = match &parsed {
+        Err(error @ Error::ConflictingVariable { name }) => vec![format!("{name}: {error}")],
+        Err(error) => vec![error.to_string()],
+        Ok(config) => {
+            let check = server::check_config(config, disk);
+            for pipe in check.pipes {
+                print("Not checked", &format!("the pipe {pipe}, and the files that load with it"));
+            }
+            check.errors
+        }
+    };
+    for error in &errors {
+        print("Error", error);
+    }
+    if !errors.is_empty() {
+        return ExitCode::FAILURE;
+    }
+
+    // The exit code has the verdict too.
+    let _ = stdio::Stdout.write_all(VALID.as_bytes());
+    ExitCode::SUCCESS
+}
+
+fn print(label: &str, text: &str) {
+    let text = display::redact_text(text);
+    cli::errln!("{label}: {}", display::line(&*text, LINE_CHARS_MAX));
+}
+
+/// The code that loads a file logs its warnings.
+fn print_logged_warnings() {
+    let mut logger = Logger::new(LoggerOptions {
+        format: Format::Console,
+        level: Level::Warn,
+        time: Box::new(|| Timestamp { unix_nanos: 0, offset_seconds: 0 }),
+        sinks: Vec::new(),
+        quiet: Vec::new(),
+    });
+    logger.add_sink(Box::new(Warnings));
+    logger.install();
+}
+
+/// Prints a line's message and fields, which follow its caller.
+struct Warnings;
+
+impl Sink for Warnings {
+    fn write_record(&mut self, Record { caller, line, .. }: Record<'_>) {
+        let text = line.split_once(caller).map_or(line, |(_, rest)| rest);
+        print("Warning", &text.trim().replace('\t', " "));
+    }
+}

@@ -1,0 +1,87 @@
+//! The disk of a dry run. It refuses writes, and also pipes: a read would block, or would take the
+//! content from the start that it is meant for.
+
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use env::{DirEntry, Disk, File, Metadata, OpenMode};
+use types::locked;
+
+/// A read-only view of a disk, without its pipes.
+pub struct DryDisk {
+    disk: Arc<dyn Disk>,
+    refused_pipes: Mutex<Vec<String>>,
+}
+
+impl DryDisk {
+    /// Wraps `disk`.
+    #[must_use]
+    pub fn new(disk: Arc<dyn Disk>) -> Self {
+        Self { disk, refused_pipes: Mutex::default() }
+    }
+
+    /// One path for each refusal so far.
+    pub(super) fn refused_pipes(&self) -> Vec<String> {
+        locked(&self.refused_pipes).clone()
+    }
+
+    fn refuse_pipe(&self, path: &Path) -> io::Result<()> {
+        if std::fs::metadata(path).is_ok_and(|it| it.file_type().is_fifo()) {
+            locked(&self.refused_pipes).push(path.display().to_string());
+            return Err(io::Error::other("only a start reads a pipe"));
+        }
+        Ok(())
+    }
+}
+
+fn refuse_write<T>() -> io::Result<T> {
+    Err(ErrorKind::ReadOnlyFilesystem.into())
+}
+
+impl Disk for DryDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        if mode != OpenMode::Read {
+            return refuse_write();
+        }
+        self.refuse_pipe(path)?;
+        self.disk.open(path, mode)
+    }
+
+    fn read_pipe(&self, path: &Path, _: u64) -> io::Result<Option<Vec<u8>>> {
+        self.refuse_pipe(path).map(|()| None)
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        self.disk.list(path)
+    }
+
+    fn metadata(&self, path: &Path) -> io::Result<Metadata> {
+        self.disk.metadata(path)
+    }
+
+    fn read_link(&self, path: &Path) -> io::Result<PathBuf> {
+        self.disk.read_link(path)
+    }
+
+    fn create_dir_all(&self, _: &Path) -> io::Result<()> {
+        refuse_write()
+    }
+
+    fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
+        refuse_write()
+    }
+
+    fn remove_file(&self, _: &Path) -> io::Result<()> {
+        refuse_write()
+    }
+
+    fn remove_dir_all(&self, _: &Path) -> io::Result<()> {
+        refuse_write()
+    }
+
+    fn sync_dir(&self, _: &Path) -> io::Result<()> {
+        refuse_write()
+    }
+}
