@@ -30,6 +30,7 @@ const QUICK_COUNTS: &[(&str, u64)] = &[
 const COUNTS: &[(&str, u64, u64)] = &[
     ("OXETCD_BACKUP_KILLS", 2, 2),
     ("OXETCD_CATCHUP_MIB", 64, 64),
+    ("OXETCD_CHECK_STRIDE", 47, 3),
     ("OXETCD_CONCURRENT_RUNS", 2, 4),
     ("OXETCD_FLAG_STRIDE", 10, 5),
     ("OXETCD_FLOOD", 5000, 5000),
@@ -40,6 +41,7 @@ const COUNTS: &[(&str, u64, u64)] = &[
     ("OXETCD_RAFT_SEEDS", 200, 400),
     ("OXETCD_SEEDS", 100, 200),
     ("OXETCD_SEQUENCES", 12, 40),
+    ("OXETCD_STOP_STATES", 3, 100),
     ("OXETCD_TEST_SEEDS", 6, 6),
     ("OXETCD_V2_SEQUENCES", 6, 6),
     ("OXETCD_WATCH_SEEDS", 30, 100),

@@ -211,7 +211,7 @@ fn flag_steps<'a>(
     ignored.chain(changed).collect()
 }
 
-fn command_line(variables: &str) -> Result<Vec<String>, String> {
+pub(crate) fn command_line(variables: &str) -> Result<Vec<String>, String> {
     let variables: Value = serde_json::from_str(variables).unwrap_or_default();
     let words = variables["cmdline"].as_array().ok_or("/debug/vars has no cmdline")?;
     Ok(words.iter().filter_map(Value::as_str).map(str::to_owned).collect())
@@ -235,9 +235,16 @@ fn swap(facts: &Facts, mut go: Vec<(&Member, &Observation)>) -> Note {
     };
     let text = format!(
         "Swap one member at a time: {order}. Stop it with SIGTERM, and start oxetcd with the same \
-         flags and data directory. {effect} Before the next swap, wait until it is healthy."
+         flags and data directory. {effect} Before each swap, run oxetcd with those flags and \
+         --check-config, and check the cluster."
     );
-    Note { command: Some(facts.etcdctl("endpoint health --cluster")), ..Note::new("swap", text) }
+    let words = match (facts.failures_tolerated(), go.first()) {
+        (Some(1..), Some((first, _))) => {
+            format!("doctor --before-stop={} --wait=2m", facts.argument(first.info.id))
+        }
+        _ => "endpoint health --cluster".to_owned(),
+    };
+    Note { command: Some(facts.etcdctl(&words)), ..Note::new("swap", text) }
 }
 
 #[cfg(test)]

@@ -54,10 +54,10 @@ pub fn setting_ignored(facts: &Facts) -> Finding {
     Finding {
         name: "setting-ignored",
         severity: Severity::Warning,
-        summary: "A member runs with --config-file, so its flags and variables have no effect."
+        summary: "A setting has no effect, because it is misspelled or --config-file replaces it."
             .to_owned(),
         evidence: evidence.collect(),
-        advice: "Move each setting that you want into the file, and remove the others. Leave \
+        advice: "Correct or remove each setting. With --config-file, it must be in the file. Leave \
                  name, data-dir and wal-dir as they are, unless you move the data too. Then \
                  restart one member at a time, and check again.",
         command: facts.etcdctl_for_all("doctor"),

@@ -1,4 +1,4 @@
-//! The resources of a member's machine: disks and file descriptors.
+//! The resources of a member's machine: disks, memory and file descriptors.
 
 use display::shell_word;
 use display::{count, duration, name, size};
@@ -12,10 +12,10 @@ const DISK_CRITICAL: u64 = 128_000_000;
 /// In bytes. The database's disk also needs room for a copy of the database.
 const DISK_WARNING: u64 = 512_000_000;
 /// Clients give up after this time by default.
-const WAL_WRITE_MAX: Duration = Duration::from_secs(5);
+pub const WAL_WRITE_MAX: Duration = Duration::from_secs(5);
 const OPEN_FILES_WARNING_PERCENT: u64 = 80;
 
-fn volumes(observation: &Observation) -> impl Iterator<Item = &Volume> {
+pub fn volumes(observation: &Observation) -> impl Iterator<Item = &Volume> {
     observation.check.database_volume.iter().chain(&observation.check.wal_volume)
 }
 
@@ -80,6 +80,23 @@ pub fn disk_failing(facts: &Facts) -> Finding {
         advice: "Check the device and its mount. Save a snapshot before you restart the member, \
                  because it may not start again.",
         command,
+        last_resort: None,
+    }
+}
+
+pub fn limit_lowered(facts: &Facts) -> Finding {
+    let evidence = facts.trials().flat_map(|(member, trial)| {
+        trial.lowered_limits.iter().map(|it| format!("{}: {}", member.label(), name(it)))
+    });
+    Finding {
+        name: "limit-lowered",
+        severity: Severity::Warning,
+        summary: "A member plans with more than its host now allows, so load can stop it."
+            .to_owned(),
+        evidence: evidence.collect(),
+        advice: "Raise the limit again, or restart the member, which then adapts to it. If it has \
+                 --max-memory-bytes, lower that first.",
+        command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
 }

@@ -4,6 +4,7 @@ mod agreement;
 mod audit;
 mod availability;
 mod backup;
+mod before_stop;
 mod client_urls;
 mod compaction;
 mod config_file;
@@ -30,6 +31,7 @@ mod tolerance;
 mod waiting;
 
 pub use backup::{BackupState, backup_facts, backups_are_split};
+pub use before_stop::{StopSafety, StopVerdict, before_stop};
 pub use compaction::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
 pub use consistency::split_evidence;
 pub use quotas::{QUOTA_COLUMNS, quota_cells, quota_notes};
@@ -54,6 +56,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     rotation::ca_rotation_incomplete,
     host::disk_failing,
     host::disk_nearly_full,
+    host::limit_lowered,
     host::open_files_nearly_used,
     links::member_moved,
     links::peer_link_broken,

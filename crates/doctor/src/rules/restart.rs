@@ -22,9 +22,9 @@ pub fn restart_fails(facts: &Facts) -> Finding {
         severity: Severity::Warning,
         summary: "A member runs, but lacks something that its next start needs.".to_owned(),
         evidence: evidence.collect(),
-        advice: "Do not restart the member. Put back the file, permission or address, and check \
-                 again. If its database or WAL is gone, save a snapshot now, and then replace the \
-                 member.",
+        advice: "Do not restart the member. Put back the file, permission, address or setting, and \
+                 check again. If its database or WAL is gone, save a snapshot now, and then \
+                 replace the member.",
         command: facts.etcdctl_for_all("doctor"),
         last_resort: None,
     }
@@ -41,7 +41,7 @@ pub fn restart_changes_settings(facts: &Facts) -> Finding {
         summary: "A member's configuration file or token key has changed since its start."
             .to_owned(),
         evidence,
-        advice: "The other checks cover only the settings in use. Undo the change, or restart one \
+        advice: "Most other checks cover only the settings in use. Undo the change, or restart one \
                  member at a time and check again after each.",
         command: facts.etcdctl_for_all("doctor"),
         last_resort: None,

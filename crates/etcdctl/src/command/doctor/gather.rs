@@ -14,12 +14,20 @@ use super::endpoints::{connection_flags, contact, is_in_environment, now_unix, p
 use crate::context::{Context, Dialer};
 use crate::members::{Link, Member, advertises, describe, metrics, page, refusal};
 
+/// Whether each member reads its whole database for a hash.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Hashes {
+    Compare,
+    Skip,
+}
+
 /// `views` are the results of examining `--endpoints`.
 pub async fn facts(
     context: &Context,
     dialer: &Dialer,
     members: &[Member],
     views: Vec<Result<View, (String, String)>>,
+    hashes: Hashes,
 ) -> Facts {
     let probes = Vec::from_iter(members.iter().map(|member| {
         let mut headers = views.iter().flatten().filter_map(|view| view.status.header);
@@ -29,7 +37,9 @@ pub async fn facts(
     if facts.auth_enabled.is_err() {
         facts.auth_enabled = auth_status(members).await;
     }
-    collect::compare_hashes(&probes, &mut facts).await;
+    if hashes == Hashes::Compare {
+        collect::compare_hashes(&probes, &mut facts).await;
+    }
     let may_name_endpoint = !["endpoints", "discovery-srv"].into_iter().any(is_in_environment);
     let endpoint = facts.endpoint.take().unwrap_or_else(|| dialer.config.endpoints.join(","));
     facts.endpoint = may_name_endpoint.then_some(endpoint);
@@ -56,7 +66,7 @@ pub async fn facts(
     facts
 }
 
-/// The pages that `--before-migration` reads, of each member that responds.
+/// The pages that `--before-migration` and `--before-stop` read, of each member that responds.
 pub async fn pages(context: &Context, members: &[Member]) -> Vec<Pages> {
     let all = members.iter().map(async |member| {
         let url = &member.link.as_ref().ok()?.endpoint;

@@ -80,7 +80,8 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     guest.config.user = None;
     guest.config.endpoints = up.iter().map(|(url, _)| (*url).clone()).collect();
     if let Ok(members) = members::discover(context, &guest).await {
-        let report = doctor::examine(&gather::facts(context, dialer, &members, Vec::new()).await);
+        let facts = gather::facts(context, dialer, &members, Vec::new(), gather::Hashes::Compare);
+        let report = doctor::examine(&facts.await);
         return (report.worst() == Some(Severity::Critical)).then_some(report);
     }
     let mut members = BTreeMap::new();

@@ -1,5 +1,6 @@
 //! `doctor`: gathers facts from every member, and prints the findings of the `doctor` crate.
 
+mod before_stop;
 mod endpoints;
 mod gather;
 mod locked_out;
@@ -10,6 +11,7 @@ use doctor::migration::advise;
 use doctor::{Facts, Finding, Note, Remedy, Report, RotationStep, Severity, Unchecked};
 use futures_util::future::join;
 
+use self::before_stop::{BEFORE_STOP, WAIT};
 use super::endpoint::IMPLIED_CLUSTER;
 use super::top::wrap;
 use crate::context::Context;
@@ -56,14 +58,23 @@ Exit codes:
   10  warnings only
   11  a critical finding
   12  no finding, but a check failed or needs the root role
-  2   no member could be reached, or logging in failed",
-        examples: &["etcdctl doctor", "etcdctl doctor --before-migration"],
+  2   no member could be reached, or logging in failed
+
+--before-stop only checks that the other voters form a quorum, and that the member can start again.
+It hashes nothing, and exits with 0 if the stop is safe, or with 11 if it is not. It is no lock.",
+        examples: &[
+            "etcdctl doctor",
+            "etcdctl doctor --before-migration",
+            "etcdctl doctor --before-stop=a --wait=2m",
+        ],
         flags: flags![
             AFTER_ROTATION_STEP,
             BEFORE_MIGRATION,
+            BEFORE_STOP,
             IMPLIED_CLUSTER,
             REVOCATION_LIST,
-            REVOKED_USERS
+            REVOKED_USERS,
+            WAIT
         ],
         ..Spec::default()
     }
@@ -76,6 +87,9 @@ Exit codes:
 pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments("doctor command accepts no arguments"));
+    }
+    if context.arguments.changed(BEFORE_STOP) || context.arguments.changed(WAIT) {
+        return Box::pin(before_stop::run(context)).await;
     }
     let rotation_step = RotationStep::named(&context.arguments.get(AFTER_ROTATION_STEP));
     if rotation_step.is_none() && context.arguments.changed(AFTER_ROTATION_STEP) {
@@ -91,7 +105,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let confirms_step = rotation_step.is_some() && members.is_ok();
     let report = match members {
         Ok(members) => {
-            let facts = gather::facts(context, dialer, &members, views).await;
+            let facts =
+                gather::facts(context, dialer, &members, views, gather::Hashes::Compare).await;
             let revocation_list = Some(context.arguments.get(REVOCATION_LIST)).filter(|it| *it > 0);
             let revoked_users = context.arguments.get(REVOKED_USERS);
             let facts = Facts { rotation_step, revocation_list, revoked_users, ..facts };
@@ -172,6 +187,10 @@ fn text(report: &Report, steps: &[Note], without_findings: String) -> String {
     lines.join("\n") + "\n"
 }
 
+fn unchecked_json(unchecked: &Unchecked) -> String {
+    Object::new().text("what", &unchecked.what).text("reason", &unchecked.reason).finish()
+}
+
 fn json(report: &Report, steps: &[Note]) -> String {
     let remedy =
         |it: &Remedy| Object::new().text("advice", it.advice).text("command", &it.command).finish();
@@ -182,8 +201,6 @@ fn json(report: &Report, steps: &[Note]) -> String {
         let object = object.text("advice", finding.advice).text("command", &finding.command);
         object.maybe("last_resort", finding.last_resort.as_ref().map(remedy)).finish()
     };
-    let unchecked =
-        |it: &Unchecked| Object::new().text("what", &it.what).text("reason", &it.reason).finish();
     let note = |it: &Note| {
         let object = Object::new().text("name", it.name).text("text", &it.text);
         object.maybe("command", it.command.as_deref().map(string)).finish()
@@ -192,7 +209,7 @@ fn json(report: &Report, steps: &[Note]) -> String {
     let object = Object::new()
         .always("status", string(report.worst().map_or(without_findings, Severity::name)))
         .always("findings", array(report.findings.iter().map(finding)))
-        .always("unchecked", array(report.unchecked.iter().map(unchecked)))
+        .always("unchecked", array(report.unchecked.iter().map(unchecked_json)))
         .maybe("notes", (!report.notes.is_empty()).then(|| array(report.notes.iter().map(note))))
         .maybe("last_restore", report.last_restore.as_deref().map(string))
         .maybe("migration", (!steps.is_empty()).then(|| array(steps.iter().map(note))));

@@ -4,6 +4,7 @@ mod agreement;
 mod audit;
 mod audit_history;
 mod backup;
+mod before_stop;
 mod certificates;
 mod choices;
 mod dangers;
