@@ -75,7 +75,7 @@ impl Commands {
             members: cluster.blocks[0].clone(),
             status: status.replacen("etcdctl ", "", 1),
             swap: migration("Swap a Go member for oxetcd").command("etcd ", "--data-dir"),
-            go_back: migration("Go back to Go etcd").command("go-etcd ", "--data-dir"),
+            go_back: cluster.command("go-etcd ", "--name=a "),
         }
     }
 }
