@@ -9,6 +9,7 @@ use client::{Client, EtcdError};
 use display::{duration, human_size, size};
 use doctor::collect::Refusal;
 use doctor::{DiskShortage, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT};
+use futures_util::future::join_all;
 use proto::etcdserverpb::{AlarmType, StatusResponse};
 use proto::oxetcd::v1::SpaceRequest;
 use proto::status_error::StatusError;
@@ -115,9 +116,12 @@ impl<'a> Reclaim<'a> {
         // Go 3.5 lets any caller compact. Without root, the history would be gone for nothing.
         let is_root = client.with_timeout(self.context.globals.command_timeout).user_list().await;
         is_root.map_err(|error| failed("check for the root role", error))?;
+
+        // A member that is short of space releases pages as soon as it has compacted.
+        let available = join_all(reachable.iter().map(|(_, link)| self.available(link))).await;
         self.compact(&client, main.revision()).await?;
-        for (member, link) in reachable {
-            self.defragment(member, link).await?;
+        for ((member, link), available) in reachable.into_iter().zip(available) {
+            self.defragment(member, link, available).await?;
         }
         let mut down = Vec::new();
         for member in members {
@@ -170,7 +174,42 @@ impl<'a> Reclaim<'a> {
         self.say(line)
     }
 
-    async fn defragment(&mut self, member: &'a Member, link: &Link) -> Result<(), Failure> {
+    /// The free space on the volume of a member's database, if the member reports it in time.
+    async fn available(&self, link: &Link) -> Option<u64> {
+        if self.is_dry {
+            return None;
+        }
+        let check = self.context.timed(link.client.self_check(&link.endpoint)).await.ok()?;
+        check.database_volume?.available_bytes
+    }
+
+    /// After a defragmentation in place, prints and returns the free space that the volume has gained.
+    async fn measure_gain(
+        &self,
+        link: &Link,
+        usage: &Usage,
+        available_before: Option<u64>,
+    ) -> Result<Option<u64>, Failure> {
+        let Some(before) = available_before.filter(|_| usage.is_sparse()) else { return Ok(None) };
+        let Some(after) = self.available(link).await else { return Ok(None) };
+        let gain = after.saturating_sub(before);
+        self.say(format!("Its file system gained {}, and has {} free.", size(gain), size(after)))?;
+
+        if usage.shortage.is_some() && gain < usage.free.unsigned_abs() / 2 {
+            self.say(
+                "The other pages were released earlier, or the file system keeps their space. \
+                 Btrfs does that, and so do snapshots of a volume.",
+            )?;
+        }
+        Ok(Some(gain))
+    }
+
+    async fn defragment(
+        &mut self,
+        member: &'a Member,
+        link: &Link,
+        available_before: Option<u64>,
+    ) -> Result<(), Failure> {
         let label = member.label();
         let before = Usage::found(self.context, member).await;
         let before = before.map_err(|reason| Failure::new(ERROR, reason))?;
@@ -197,7 +236,12 @@ impl<'a> Reclaim<'a> {
                             format!("Defragmented {label} in {took}: {from} -> {}.", after.text())
                         }
                     })?;
-                    (after, object.always("defragmented", true).always("size_before", before.file))
+                    let gain = self.measure_gain(link, &after, available_before).await?;
+                    let object = object
+                        .always("defragmented", true)
+                        .always("size_before", before.file)
+                        .maybe("disk_gain", gain.map(|bytes| bytes.to_string()));
+                    (after, object)
                 }
                 // A Go learner rejects the requests, and one that is catching up times out.
                 Err(error) if member.info.is_learner => {

@@ -175,7 +175,11 @@ fn reclaim_fails_until_scattered_small_keys_are_deleted() {
 
     delete_every(endpoint, "a", 3, written);
     let left = count(endpoint);
-    assert!(succeed(endpoint, "space reclaim").contains("Released the free pages"));
+    let done = succeed(endpoint, "space reclaim");
+    assert!(done.contains("Released the free pages"), "{done}");
+    let (_, gain) = done.split_once("Its file system gained ").expect(&done);
+    let (megabytes, _) = gain.split_once(" MB, and has").expect(&done);
+    assert!((3.0..12.0).contains(&megabytes.parse::<f64>().unwrap()), "{done}");
     cluster.member(0).kill().unwrap();
     cluster.start().unwrap();
     assert_eq!(count(endpoint), left);
