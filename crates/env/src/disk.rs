@@ -300,6 +300,16 @@ pub trait File: Send + Sync + 'static {
     /// small steps in the background: freeing gigabytes at once delays the syncs of other files.
     fn free_gradually(&self) {}
 
+    /// Starts to notice other processes that open the file, for [`is_unreachable`](Self::is_unreachable).
+    /// That outlasts this handle.
+    fn watch_readers(&self) {}
+
+    /// Whether the file has no name and no other reader, so that it can be truncated. Ends the
+    /// [watch](Self::watch_readers), and returns `false` without one or in any other doubt. Blocks.
+    fn is_unreachable(&self) -> bool {
+        false
+    }
+
     /// Writes all bytes at an offset.
     ///
     /// # Errors

@@ -34,7 +34,8 @@ impl Disk for RealDisk {
             OpenMode::CreateNew => options.write(true).create_new(true),
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
         };
-        Ok(Arc::new(RealFile(options.open(path)?, GradualFree::default())))
+        let file = os::open_unnoticed(path, &options)?;
+        Ok(Arc::new(RealFile(file, GradualFree::default())))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -221,6 +222,14 @@ impl File for RealFile {
 
     fn free_gradually(&self) {
         self.1.arm(&self.0);
+    }
+
+    fn watch_readers(&self) {
+        os::watch_readers(&self.0);
+    }
+
+    fn is_unreachable(&self) -> bool {
+        os::is_unreachable(&self.0)
     }
 }
 

@@ -404,6 +404,7 @@ impl Wal {
         name.first = Index(self.last_index.0.saturating_add(1));
         let path = self.dir.join(name.to_string());
         let prepared = self.take_next(fill)?;
+        self.tail().file.watch_readers();
         // Until the rename, error messages use the temporary path.
         let file = Arc::clone(&prepared.file);
         self.segments.push_back(Segment { name, path: prepared.path.clone(), file });

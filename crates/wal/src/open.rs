@@ -93,6 +93,9 @@ impl Wal {
 
         // The caller may act on the contents only once this has made them durable.
         wal.make_ready()?;
+        for finished in wal.segments.iter().rev().skip(1) {
+            finished.file.watch_readers();
+        }
 
         // The snapshot record is in an unlocked segment that may now be purged, so write it again.
         if let Some(record) = earlier

@@ -28,7 +28,8 @@ pub fn purge_before(disk: &dyn Disk, dir: &Path, index: Index) -> Result<Vec<Pat
 }
 
 /// Like [`purge`], but passes each removed segment to `close` while it is still open. The file
-/// system frees a segment when it is closed, which takes as long as many syncs.
+/// system frees a segment when it is closed, which takes as long as many syncs. The WAL watches
+/// its finished segments for readers, so `close` can check [`File::is_unreachable`].
 ///
 /// # Errors
 /// [`Error::Io`](crate::Error::Io).

@@ -24,6 +24,16 @@ impl GradualFree {
     pub(crate) fn arm(&self, _: &File) {}
 }
 
+pub(crate) fn open_unnoticed(path: &Path, options: &std::fs::OpenOptions) -> io::Result<File> {
+    options.open(path)
+}
+
+pub(crate) fn watch_readers(_: &File) {}
+
+pub(crate) fn is_unreachable(_: &File) -> bool {
+    false
+}
+
 pub(crate) fn usable_blocks(_: &Path, stat: &StatVfs) -> u64 {
     stat.f_bavail
 }

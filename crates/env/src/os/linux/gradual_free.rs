@@ -1,34 +1,25 @@
 //! Frees a large, removed file in steps, unless another process may still read it.
 //!
-//! From the time that a file is large, an inotify watch notices any process that opens it, also in
-//! another container. `/proc` shows those that opened it earlier.
+//! The file is watched for other `readers` from the time that it is large.
 //!
 //! Invariant: in any doubt the file is merely closed, and its last reader frees it at once.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
-use std::sync::{LazyLock, OnceLock};
+use std::sync::OnceLock;
 use std::time::Instant;
 
-use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+use super::readers::{Watch, is_last_descriptor};
 
 /// The size up to which a file is freed at once.
 const AT_ONCE_BYTES_MAX: u64 = 128 << 20;
 /// The bytes of a larger file that are freed in one step.
 const STEP_BYTES: u64 = 8 << 20;
 
-/// Shared, because a user may have only few. Its bounded queue of events is never read.
-static INOTIFY: LazyLock<Option<OwnedFd>> =
-    LazyLock::new(|| inotify::init(CreateFlags::CLOEXEC).ok());
-
 /// Frees a file when it is dropped, which must follow closing the file.
 #[derive(Default)]
 pub(crate) struct GradualFree {
-    /// A watch that the kernel removes when the file is opened.
-    watch: OnceLock<Option<i32>>,
+    watch: OnceLock<Option<Watch>>,
     /// A second descriptor of a file that is no longer needed.
     doomed: OnceLock<File>,
 }
@@ -37,9 +28,7 @@ impl GradualFree {
     /// Starts to notice other readers, if `len` is large.
     pub(crate) fn watch(&self, file: &File, len: u64) {
         if len > AT_ONCE_BYTES_MAX {
-            let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-            let flags = WatchFlags::OPEN | WatchFlags::ONESHOT;
-            self.watch.get_or_init(|| inotify::add_watch(INOTIFY.as_ref()?, path, flags).ok());
+            self.watch.get_or_init(|| Watch::start(file));
         }
     }
 
@@ -54,8 +43,7 @@ impl GradualFree {
 
     /// Ends the watch. Returns whether it is certain that the file was not opened meanwhile.
     fn unwatch(&mut self) -> bool {
-        let remove = |watch| inotify::remove_watch(INOTIFY.as_ref()?, watch).ok();
-        self.watch.take().flatten().and_then(remove).is_some()
+        self.watch.take().flatten().is_some_and(Watch::finish)
     }
 }
 
@@ -69,27 +57,12 @@ impl Drop for GradualFree {
     }
 }
 
-/// The descriptors of a removed file in the processes that this one may inspect.
-fn count_descriptors(file: &fs::Metadata) -> usize {
-    let list = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten();
-    let is_process = |entry: &fs::DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir());
-    let is_file = |link: &PathBuf| {
-        // The name first, because `stat` can hang on another program's network file system.
-        fs::read_link(link).is_ok_and(|name| name.to_string_lossy().ends_with(" (deleted)"))
-            && fs::metadata(link).is_ok_and(|it| (it.dev(), it.ino()) == (file.dev(), file.ino()))
-    };
-    let links = list("/proc".into()).filter(is_process).flat_map(|it| list(it.path().join("fd")));
-    links.map(|link| link.path()).filter(is_file).count()
-}
-
 /// Truncates a file to nothing in steps, and leaves the device idle for half of the time.
 fn shrink_if_unused(file: &File) -> io::Result<()> {
-    let stat = file.metadata()?;
-    // A hard link, such as an operator's backup, keeps the content.
-    if stat.nlink() > 0 || count_descriptors(&stat) != 1 {
+    if !is_last_descriptor(file) {
         return Ok(());
     }
-    let mut len = stat.len();
+    let mut len = file.metadata()?.len();
     while len > 0 {
         let start = Instant::now();
         len = len.saturating_sub(STEP_BYTES);
@@ -103,6 +76,9 @@ fn shrink_if_unused(file: &File) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::path::PathBuf;
+
     use super::*;
 
     const LEN: u64 = AT_ONCE_BYTES_MAX + 1;

@@ -3,11 +3,13 @@
 mod default_host;
 mod file;
 mod gradual_free;
+mod readers;
 mod reserved_blocks;
 
 pub use default_host::default_host;
 pub use file::*;
 pub(crate) use gradual_free::GradualFree;
+pub(crate) use readers::{is_unreachable, open_unnoticed, watch_readers};
 pub(crate) use reserved_blocks::usable_blocks;
 
 use std::io;

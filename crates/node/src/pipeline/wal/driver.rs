@@ -1,7 +1,7 @@
 //! Drives the WAL writer: runs the queued tasks as one batch and delivers the results.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use env::Monotonic;
@@ -10,6 +10,7 @@ use jobs::{Job, JobSpec};
 use types::{Index, locked};
 use wal::ReadJob;
 
+use super::purged::Purged;
 use super::scrub::WalScrub;
 use super::writer::{WalDone, WalRound, WalTask, WalWriter};
 use crate::pipeline::apply::ApplyEvent;
@@ -27,6 +28,8 @@ pub(crate) struct WalDriver {
     tasks: Vec<WalTask>,
     /// When the last batch began.
     began: Monotonic,
+    /// The last purge, while its segments are being freed.
+    purged: Weak<Purged>,
     context: Arc<Context>,
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
@@ -42,6 +45,7 @@ impl WalDriver {
             catchup_entries: intervals.catchup_entries,
             tasks: Vec::new(),
             began: Monotonic::default(),
+            purged: Weak::new(),
             context: Arc::clone(&owners.context),
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
@@ -74,6 +78,13 @@ impl WalDriver {
     /// Writes all queued tasks, blocking for at most `wait` if there are none.
     pub(crate) fn write(&mut self, wait: Option<Duration>) -> Result<WalRound, String> {
         self.queues.wal().drain(&mut self.tasks, wait);
+        if let Some(purged) = self.purged.upgrade()
+            && self.tasks.iter().any(|task| matches!(task, WalTask::Shrink(..)))
+        {
+            // The caller needs the space, and measures it next.
+            purged.free_at_once();
+        }
+
         self.began = self.context.now();
         *locked(self.context.wal_write_start()) = Some(self.began);
         let round = self.writer.run(&mut self.tasks);
@@ -99,10 +110,9 @@ impl WalDriver {
             self.deliver_one(done);
         }
         if !round.purged.is_empty() {
-            self.context.tasks().spawn_blocking(Box::new(move || {
-                drop(round.purged);
-                Box::new(|| ())
-            }));
+            let purged = Purged::new(self.writer.directory(), round.purged);
+            let previous = std::mem::replace(&mut self.purged, Arc::downgrade(&purged)).upgrade();
+            self.context.tasks().spawn(Box::pin(purged.free(previous, Arc::clone(&self.context))));
         }
         if round.new_segment {
             self.prepare_segment();

@@ -2,6 +2,7 @@
 
 mod driver;
 mod durable_index;
+mod purged;
 mod scrub;
 mod writer;
 

@@ -7,7 +7,7 @@
 //! except that flushes, snapshot records and purges follow the other tasks of their batch; nothing
 //! completes after an error.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -126,7 +126,7 @@ pub struct WalRound {
     pub saved: Vec<Saved>,
     /// A new segment was started, so the next one may be preallocated.
     pub new_segment: bool,
-    /// Purged segments, to be closed on another thread.
+    /// Purged segments, to be freed on another thread.
     pub purged: Vec<Arc<dyn env::File>>,
 }
 
@@ -166,6 +166,11 @@ impl WalWriter {
     #[must_use]
     pub fn new(disk: Arc<dyn Disk>, wal: Wal, snapshots: Snapshots, keep: Keep) -> Self {
         Self { disk, wal, snapshots, keep, recorded: Index(0) }
+    }
+
+    /// The WAL's directory.
+    pub fn directory(&self) -> &Path {
+        self.wal.dir()
     }
 
     /// Runs a batch of tasks. All appends between two received snapshots share one sync.
