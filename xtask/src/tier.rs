@@ -36,6 +36,7 @@ const COUNTS: &[(&str, u64, u64)] = &[
     ("OXETCD_FLOOD", 5000, 5000),
     ("OXETCD_IMAGES", 1250, 1250),
     ("OXETCD_INJURIES", 80, 80),
+    ("OXETCD_JOB_PAIRS", 4, 144),
     ("OXETCD_KILL_ROUNDS", 4, 8),
     ("OXETCD_LOAD_SECONDS", 5, 5),
     ("OXETCD_RAFT_SEEDS", 200, 400),

@@ -3,7 +3,7 @@
 //!
 //! The bulk copy runs in steps on any thread. Records are only appended meanwhile, so the copy
 //! catches up from its last revision; the other buckets are small and are compared row by row. The
-//! final catch-up and the swap run on the commit thread. Compaction is paused throughout, and a
+//! final catch-up and the swap run on the commit thread. The caller holds back compactions, and a
 //! copy that missed a deletion is rejected.
 //!
 //! Invariants: until the rename, the live file is untouched and stays in use after any failure;

@@ -17,6 +17,8 @@ const STEP_BYTES: usize = 2 << 20;
 const RECORD_OVERHEAD: usize = 34;
 /// Below this much disk space, a compaction step first releases the free pages.
 const COMPACTION_BYTES: u64 = 16 << 20;
+/// Less than this is held by readers after ordinary commits.
+pub const HELD_BYTES_MIN: u64 = 1 << 20;
 
 impl Committer {
     /// Returns the disk space of the free pages to the file system, and returns their bytes.
@@ -65,6 +67,28 @@ impl Committer {
         Ok((self.commit_deletions()?, next))
     }
 
+    /// The bytes of the pages that only readers of earlier states keep from being free.
+    ///
+    /// # Errors
+    /// If the file cannot be read. The error is fatal.
+    ///
+    /// # Panics
+    /// If a commit is prepared but not finished.
+    pub fn held_bytes(&mut self) -> Result<u64> {
+        self.check_running()?;
+        self.pass_footprint();
+        Ok(self.writer().update_held_pages()?)
+    }
+
+    /// Whether further steps of a compaction could fill the disk, because it is nearly full and
+    /// readers hold the pages that the steps would reuse.
+    ///
+    /// # Errors
+    /// As [`held_bytes`](Self::held_bytes).
+    pub fn compaction_needs_held_pages(&mut self) -> Result<bool> {
+        Ok(!self.has_room(COMPACTION_BYTES) && self.held_bytes()? >= HELD_BYTES_MIN)
+    }
+
     /// A compaction writes to free pages, and those that were released take disk space again. So
     /// on a full disk, it must release the pages that its earlier steps have freed.
     pub(crate) fn make_room_for_compaction(&mut self) {
@@ -73,8 +97,10 @@ impl Committer {
 
     /// Whether the disk has `bytes` available, if necessary after releasing the free pages.
     fn make_room(&mut self, bytes: u64) -> bool {
-        let has_room =
-            |this: &Self| this.disk().available(this.state().path()).unwrap_or(u64::MAX) >= bytes;
-        has_room(self) || self.release_free_pages().is_ok() && has_room(self)
+        self.has_room(bytes) || self.release_free_pages().is_ok() && self.has_room(bytes)
+    }
+
+    fn has_room(&self, bytes: u64) -> bool {
+        self.disk().available(self.state().path()).unwrap_or(u64::MAX) >= bytes
     }
 }

@@ -46,6 +46,7 @@ pub use defrag::{Defrag, DefragProgress, space_to_leave};
 pub use error::{Error, Result};
 pub use fingerprint::Fingerprint;
 pub use image::Image;
+pub use in_place::HELD_BYTES_MIN;
 pub use open::{
     BATCH_BYTES, BATCH_OPERATIONS, BUFFER_BYTES_MAX, CACHE_BYTES, Options, discard_checksums, open,
     open_read_only, open_verified, stage_checksums,

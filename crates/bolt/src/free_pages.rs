@@ -36,13 +36,24 @@ impl Writer {
     /// If the file system cannot do that, or as [`find_free_pages`](Self::find_free_pages). The
     /// writer stays usable. [`Error::Poisoned`].
     pub fn release_free_pages(&mut self) -> Result<u64> {
+        self.update_held_pages()?;
+        let Some(freelist) = &self.freelist else { return Ok(0) };
+        freelist.free_runs().try_for_each(|run| self.file.punch_hole(run))?;
+        Ok(freelist.free_pages() * self.file.page_size() as u64)
+    }
+
+    /// Frees the pages whose last view has been dropped, as the next commit would. Returns the bytes
+    /// of the pages that earlier views still hold.
+    ///
+    /// # Errors
+    /// As [`find_free_pages`](Self::find_free_pages). [`Error::Poisoned`].
+    pub fn update_held_pages(&mut self) -> Result<u64> {
         self.check_open()?;
         find(self)?;
         let Some(freelist) = &mut self.freelist else { return Ok(0) };
         freelist.release(&self.file.live()).map_err(|page| freed_twice(&self.view, page))?;
         forget_released(&self.file, freelist);
-        freelist.free_runs().try_for_each(|run| self.file.punch_hole(run))?;
-        Ok(freelist.free_pages() * self.file.page_size() as u64)
+        Ok(freelist.held_pages() * self.file.page_size() as u64)
     }
 }
 

@@ -65,6 +65,8 @@ struct Shared {
     has_demand: AtomicBool,
     trims: Mutex<Trims>,
     trim_due: Notify,
+    /// Notified when a release of the free pages has had to leave those that readers hold.
+    release_due: Notify,
     /// Held by the running trim.
     trimming: tokio::sync::Mutex<()>,
     backup: Mutex<BackupHold>,
@@ -82,6 +84,7 @@ impl Shared {
             has_demand: AtomicBool::new(false),
             trims: Mutex::new(Trims::new(options.keep.wals.is_some())),
             trim_due: Notify::new(),
+            release_due: Notify::new(),
             trimming: tokio::sync::Mutex::default(),
             backup: Mutex::new(BackupHold::new(options.has_backup)),
             claim: Claim::default(),

@@ -58,7 +58,7 @@ impl MaintenanceService {
             let size = self.sizes().reported();
             let in_use = self.sizes().reported_in_use();
             let free = size.saturating_sub(in_use);
-            // A running compaction frees more, and would make the copy stale.
+            // A running compaction frees more, which changes the need and the length of a turn.
             let is_compacting = free > std::mem::replace(&mut free_before, free);
             let need = need(size, free, self.quota());
             if need == Need::None {
@@ -74,11 +74,11 @@ impl MaintenanceService {
             let generation = self.state.view().read.committed().generation();
             // Not reported: all members may be here at once, and clients would find none healthy.
             let pause = match self.run_defrag(false).await {
-                Ok(()) => {
+                Ok(took) => {
                     job.succeeded();
                     let after = self.sizes().size();
                     tracing::info!("db-size-bytes" = after, "finished auto defragment");
-                    let pause = self.context.now().since(now) * PAUSE_FACTOR;
+                    let pause = took * PAUSE_FACTOR;
                     // Without room for a copy, the file keeps its size, and so the need remains.
                     let is_in_place = self.state.view().read.committed().generation() == generation;
                     if is_in_place { pause.max(RETRY_INTERVAL) } else { pause }

@@ -3,16 +3,16 @@
 //! released in place.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use backend::{Committer, Defrag, DefragProgress, Done, Error as BackendError};
+use backend::{Defrag, DefragProgress, Error as BackendError};
 use proto::error::{Code, Error as EtcdError, Status};
 use proto::oxetcd::v1::event::Kind as EventKind;
 use tokio::sync::{oneshot, watch};
 
 use super::MaintenanceService;
+use crate::pipeline::apply::Turn;
 
-/// How many copies are attempted when compactions keep making them stale.
-const ATTEMPTS: usize = 5;
 /// The most catch-up rounds before the swap, for write loads that the copy cannot catch up with.
 const ROUNDS: usize = 10;
 
@@ -23,59 +23,61 @@ impl MaintenanceService {
         self.reported_defrag.subscribe()
     }
 
-    /// Rewrites the database without its free pages. Concurrent calls run one at a time. Once
-    /// started, a defragmentation finishes even if the caller leaves, or the next one would find
-    /// its partial copy.
+    /// Rewrites the database without its free pages, after the compactions that are scheduled.
+    /// Concurrent calls run one at a time. Once started, a defragmentation finishes even if the
+    /// caller leaves, or the next one would find its partial copy.
     ///
     /// # Errors
     /// If the copy cannot be made; the database is then unchanged. A corrupt database also fails
     /// the member.
     pub async fn defragment(&self) -> Result<(), Status> {
-        self.run_defrag(self.context.settings().gates.stop_grpc_on_defrag).await
+        self.run_defrag(self.context.settings().gates.stop_grpc_on_defrag).await.map(drop)
     }
 
     /// Defragments. If `is_reported`, the gRPC health service reports `NOT_SERVING` meanwhile.
-    pub(super) async fn run_defrag(&self, is_reported: bool) -> Result<(), Status> {
+    /// Returns the duration, without the wait for earlier jobs.
+    pub(super) async fn run_defrag(&self, is_reported: bool) -> Result<Duration, Status> {
         let guard = Arc::clone(&self.defragmenting).lock_owned().await;
         let (sender, receiver) = oneshot::channel();
         let service = self.clone();
         self.context.tasks().spawn(Box::pin(async move {
-            let start = service.context.now();
-            let size = service.sizes().reported();
-            let in_flight = service.context.metrics().storage.defragmentation();
-            service.report_defrag(is_reported);
-            let logged_start = service.log_defrag_start();
-            let done =
-                service.defrag_job.attempt(Box::pin(service.rewrite())).await.unwrap_or_else(
-                    |panic| {
-                        let message = format!("the defragmentation panicked: {}", panic.message);
-                        Err(Status::new(Code::Internal, message))
-                    },
-                );
-            service.report_defrag(false);
-            match &done {
-                Ok(()) => in_flight.done(service.context.now().since(start)),
-                Err(status) if service.state.view().read.committed().is_damaged() => {
-                    service.lifecycle.fail(format!("read the database: {}", status.message));
-                }
-                Err(_) => {}
-            }
-            // Status and quota use the apply thread's sizes. It learns of the new file before it
-            // serves this request.
-            let done = match done {
-                Ok(()) => service.committed_snapshot().await.map(drop),
-                failed => failed,
-            };
-            service.disk.measure_after_defrag().await;
-            if done.is_ok() {
-                service.log_defrag_success(&logged_start);
-            }
-            service.record_event(size, &done);
+            let done = service.defrag_in_turn(is_reported).await;
             drop(guard);
             // The caller may have left.
             let _ = sender.send(done);
         }));
         receiver.await.map_err(|_| EtcdError::Stopped)?
+    }
+
+    async fn defrag_in_turn(&self, is_reported: bool) -> Result<Duration, Status> {
+        let turn = self.commit.take_turn().await?;
+        let start = self.context.now();
+        let size = self.sizes().reported();
+        let in_flight = self.context.metrics().storage.defragmentation();
+
+        self.report_defrag(is_reported);
+        let logged_start = self.log_defrag_start();
+        let attempt = self.defrag_job.attempt(Box::pin(self.rewrite(turn))).await;
+        let done = attempt.unwrap_or_else(|panic| {
+            let message = format!("the defragmentation panicked: {}", panic.message);
+            Err(Status::new(Code::Internal, message))
+        });
+        self.report_defrag(false);
+
+        let took = self.context.now().since(start);
+        match &done {
+            Ok(()) => in_flight.done(took),
+            Err(status) if self.state.view().read.committed().is_damaged() => {
+                self.lifecycle.fail(format!("read the database: {}", status.message));
+            }
+            Err(_) => {}
+        }
+        self.disk.measure_after_defrag().await;
+        if done.is_ok() {
+            self.log_defrag_success(&logged_start);
+        }
+        self.record_event(size, &done);
+        done.map(|()| took)
     }
 
     fn record_event(&self, size_before: u64, result: &Result<(), Status>) {
@@ -88,46 +90,54 @@ impl MaintenanceService {
         self.state.events().record(self.context.clock(), EventKind::Defragmentation, &text);
     }
 
-    async fn rewrite(&self) -> Result<(), Status> {
-        if !self.disk.make_room_for_copy().await? {
+    /// Rewrites the database, or the received one that replaces it meanwhile.
+    async fn rewrite(&self, turn: Turn) -> Result<(), Status> {
+        let mut result = self.rewrite_file(turn).await?;
+        if matches!(result, Err(BackendError::Stale)) {
+            let turn = self.commit.take_turn().await?;
+            tracing::info!("restarting the defragmentation, because the database was replaced");
+            result = self.rewrite_file(turn).await?;
+        }
+        result.map_err(|error| failed(&error))
+    }
+
+    async fn rewrite_file(&self, turn: Turn) -> Result<Result<(), BackendError>, Status> {
+        let Some(turn) = self.disk.make_room_for_copy(turn).await? else {
             let text = "no room for a copy of the database; released its free pages in place";
             self.state.events().record(self.context.clock(), EventKind::Defragmentation, text);
-            return Ok(());
-        }
+            return Ok(Ok(()));
+        };
+        let turn = Arc::new(turn);
+
         // Buffered writes would leave free pages in the new file.
         self.committed_snapshot().await?;
-        let reserve = self.disk.defrag_reserve();
-        for _ in 0..ATTEMPTS {
-            let finished = match self.copy(reserve).await? {
-                Ok(defrag) => self.swap(|committer| committer.finish_defrag(defrag)).await?,
-                Err(error) => Err(error),
-            };
-            match finished {
-                Ok(()) => return Ok(()),
-                // A compaction deleted records that the copy still has.
-                Err(BackendError::Stale) => env::cover!("defragmentation: the copy is stale"),
-                Err(error) => return Err(failed(&error)),
-            }
+        let swapped = match self.copy(Arc::clone(&turn)).await? {
+            Ok(defrag) => self.swap(defrag).await?,
+            Err(error) => Err(error),
+        };
+
+        // Status, the quota and the next job use the apply thread's view. It learns of the new file
+        // before it serves this request.
+        if swapped.is_ok() {
+            self.committed_snapshot().await?;
         }
-        // No compaction can interleave on the commit thread. Commits wait for the whole copy
-        // instead.
-        let rewritten = self.swap(move |committer| {
-            let mut defrag = committer.start_defrag()?.leaving(reserve);
-            while defrag.step()? == DefragProgress::More {}
-            committer.finish_defrag(defrag)
-        });
-        rewritten.await?.map_err(|error| failed(&error))
+        Ok(swapped)
     }
 
     /// Builds a copy that is nearly up to date, because commits wait while the remainder is copied.
-    async fn copy(&self, reserve: u64) -> Result<Result<Defrag, BackendError>, Status> {
+    async fn copy(&self, turn: Arc<Turn>) -> Result<Result<Defrag, BackendError>, Status> {
+        let reserve = self.disk.defrag_reserve();
         let started =
             self.commit.on_committer(|committer| committer.start_defrag().map(Ok)).await?;
         let clock = self.context.shared_clock();
         let copying = move || {
             let mut defrag = started?.leaving(reserve).timed_by(clock);
-            while defrag.step()? == DefragProgress::More {}
-            Ok(defrag)
+            while !turn.is_cancelled() {
+                if defrag.step()? == DefragProgress::Copied {
+                    return Ok(defrag);
+                }
+            }
+            Err(BackendError::Stale)
         };
         let mut copied = self.off_thread(copying).await?;
         for _ in 0..ROUNDS {
@@ -154,15 +164,18 @@ impl MaintenanceService {
         self.context.blocking(work).await.ok_or_else(|| EtcdError::Stopped.into())
     }
 
-    /// Runs `work`, which replaces the database file, on the commit thread.
-    async fn swap(
-        &self,
-        work: impl FnOnce(&mut Committer) -> Result<Done, BackendError> + Send + 'static,
-    ) -> Result<Result<(), BackendError>, Status> {
-        self.commit.commit_with(|committer| Ok((work(committer)?, ()))).await
+    /// Replaces the database file with the copy, on the commit thread.
+    async fn swap(&self, defrag: Defrag) -> Result<Result<(), BackendError>, Status> {
+        self.commit.commit_with(|committer| Ok((committer.finish_defrag(defrag)?, ()))).await
     }
 }
 
 fn failed(error: &BackendError) -> Status {
-    Status::new(Code::Unknown, error.to_string())
+    let message = match error {
+        BackendError::Stale => {
+            "the leader's database replaced the one that was being defragmented".to_owned()
+        }
+        error => error.to_string(),
+    };
+    Status::new(Code::Unknown, message)
 }

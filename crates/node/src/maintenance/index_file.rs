@@ -1,6 +1,6 @@
 //! The background task that replaces the index file when it is due.
 //!
-//! Invariant: it works for a bounded share of the time, even if every attempt is interrupted.
+//! Invariant: it works for a bounded share of the time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use jobs::Job;
 
 use super::MaintenanceService;
 use crate::index_saver::IndexSaver;
+use crate::pipeline::apply::Turn;
 
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -35,8 +36,9 @@ impl MaintenanceService {
                 self.discard_index().await;
                 continue;
             }
+            let Ok(turn) = self.commit.take_turn().await else { return };
             let start = self.context.now();
-            let result = self.replace_index(&saver).await;
+            let result = self.replace_index(&saver, Arc::new(turn)).await;
             let took = self.context.now().since(start);
             if matches!(result, Err(Error::NoSpace)) {
                 // The journal would keep growing, and the member has better uses for the space.
@@ -50,19 +52,19 @@ impl MaintenanceService {
                 job.succeeded();
             }
             let pause = match result {
-                Ok(()) | Err(Error::Interrupted) => took * PAUSE_FACTOR,
+                Ok(()) | Err(Error::Interrupted | Error::Cancelled) => took * PAUSE_FACTOR,
                 Err(_) => RETRY_INTERVAL,
             };
             self.context.sleep(pause).await;
         }
     }
 
-    async fn replace_index(&self, saver: &Arc<IndexSaver>) -> Result<(), Error> {
+    async fn replace_index(&self, saver: &Arc<IndexSaver>, turn: Arc<Turn>) -> Result<(), Error> {
         let view = self.state.view();
         let reserve = self.disk.defrag_reserve();
         let saver = Arc::clone(saver);
-        let lifecycle = Arc::clone(&self.lifecycle);
-        let write = move || saver.write(view, reserve, &|| lifecycle.is_stopping());
+        let writing = Arc::clone(&turn);
+        let write = move || saver.write(view, reserve, &|| writing.is_cancelled());
         let mut draft = self.context.blocking(write).await.ok_or(Error::Cancelled)??;
         let state = self.committed_snapshot().await.map_err(|_| Error::Cancelled)?.state;
         let catch_up = move || draft.catch_up(&state).map(|()| draft);

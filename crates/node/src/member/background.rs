@@ -49,6 +49,9 @@ pub(crate) fn start_background_tasks(node: &Node, owners: &Owners, options: &Opt
     node.spawn_job(JobSpec::on_demand("v2-expiry"), StopMember, |node, _| {
         node.v2().clone().expire_keys()
     });
+    node.spawn_job(JobSpec::on_demand("page-release"), StopMember, |node, _| {
+        node.disk_guard().clone().release_held_pages_when_due()
+    });
 }
 
 /// Only operators read the samples, so a stepped member takes none.

@@ -4,12 +4,9 @@
 //! the views must go while there is still room for the writes that arrive in the meantime.
 
 use apply::Quota;
-use backend::Sizes;
+use backend::{HELD_BYTES_MIN, Sizes};
 
 use super::context::Context;
-
-/// Less than this is held after ordinary commits, and is not worth a failed response.
-const HELD_BYTES_MIN: u64 = 1 << 20;
 
 /// Whether old views hold over a third of the room between the data and the quota or the reserve.
 pub(crate) fn needs_held_pages(context: &Context, sizes: &Sizes) -> bool {

@@ -30,6 +30,7 @@ const STOPPING: &[&str] = &[
     "lease-clock",
     "lease-expiry",
     "lease-handover",
+    "page-release",
     "proposal-timeouts",
     "publish",
     "purge",

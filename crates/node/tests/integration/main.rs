@@ -15,6 +15,8 @@ mod learner_limits;
 mod limits;
 mod member;
 mod old_database;
+mod overlap;
+mod purge;
 mod received;
 mod removal;
 mod renewals;

@@ -7,9 +7,9 @@ use proto::RequestKind;
 use proto::error::Error as EtcdError;
 use tokio::sync::oneshot;
 
-use super::ApplyContext;
 use super::auditing::audit_applied;
 use super::events::{ApplyAction, Cost, Delay, Origin};
+use super::{ApplyContext, Turn};
 use crate::metrics::Slow;
 use crate::pipeline::commit::{CommitTask, compaction_task};
 use crate::pipeline::raft::RaftEvent;
@@ -93,6 +93,10 @@ impl ApplyContext {
             ApplyAction::CommittedSnapshot(waiter, committed, data) => {
                 // The caller may have left.
                 let _ = waiter.send((committed, data));
+            }
+            ApplyAction::GrantTurn(task) => {
+                // If the task has left, this drops the turn.
+                let _ = task.send(Turn::new(self));
             }
             ApplyAction::Snapshot(committed, data) => {
                 self.save_snapshot(&committed, data);

@@ -24,6 +24,7 @@ use types::Index;
 
 use super::batch::{Batch, Due};
 use super::events::{ApplyAction, ApplyEvent, Cost, Delay, Origin};
+use super::turns::Turns;
 use crate::database::Loaded;
 use crate::options::Limits;
 use crate::pipeline::commit::InstallCount;
@@ -53,10 +54,7 @@ pub struct ApplyCore<T> {
     purposes: BTreeMap<SnapshotRequestId, Purpose<T>>,
     /// The snapshot data as of the write buffer that is being committed, if a purpose needs it.
     frozen_data: Option<Bytes>,
-    /// Scheduled compactions that have not started. The index is being compacted for the first.
-    compactions: VecDeque<ScheduledCompaction>,
-    /// A compaction is running, from its initial commit to its last step.
-    compacting: bool,
+    turns: Turns,
     snapshot_count: u64,
     last_snapshot: Index,
     /// The index of the last [`ApplyEvent::SnapshotFrom`].
@@ -109,8 +107,7 @@ impl<T> ApplyCore<T> {
             installs: InstallCount::default(),
             purposes: BTreeMap::new(),
             frozen_data: None,
-            compactions: compaction.into_iter().collect(),
-            compacting: false,
+            turns: Turns::new(compaction),
             snapshot_count,
             last_snapshot,
             snapshot_from: Index(0),
@@ -236,6 +233,8 @@ impl<T> ApplyCore<T> {
                 ApplyEvent::StorageVersion(version) => self.migrate(version)?,
                 ApplyEvent::SnapshotFrom(index) => self.snapshot_from = index,
                 ApplyEvent::SnapshotSaved(index) => _ = self.version_at.take_if(|at| *at <= index),
+                ApplyEvent::TurnRequested(task) => self.turns.add_task(task),
+                ApplyEvent::TurnFinished => self.turns.finish(),
             }
         }
         self.migrate_late()?;
@@ -267,7 +266,7 @@ impl<T> ApplyCore<T> {
         }
         if !self.installing {
             self.snapshot_if_due();
-            self.begin_compaction();
+            self.begin_long_job(&mut actions);
             self.commit(commit_wanted, &mut actions);
         }
         Ok(actions)
@@ -364,15 +363,11 @@ impl<T> ApplyCore<T> {
     /// callers waiting for a committed snapshot get one of the new file.
     fn installed(&mut self, loaded: Loaded) {
         let Loaded { applier, compaction } = loaded;
-        if self.compacting {
-            env::cover!("snapshot: installed during a compaction");
-        }
         self.applier.install(applier);
         self.batch.make_urgent();
         self.installing = false;
         self.installs = self.installs.next();
-        self.compactions = compaction.into_iter().collect();
-        self.compacting = false;
+        self.turns.installed(compaction);
         self.snapshotting = false;
         self.version_at = None;
         self.frozen_data = None;
@@ -386,7 +381,8 @@ impl<T> ApplyCore<T> {
 
     fn installed_action(&self) -> ApplyAction<T> {
         let revision = self.applier.view().read.compact_revision();
-        ApplyAction::Installed { compacted: self.compactions.is_empty().then_some(revision) }
+        let is_finished = !self.turns.has_waiting_compaction();
+        ApplyAction::Installed { compacted: is_finished.then_some(revision) }
     }
 
     /// Removes compaction orders from the effects, because the core runs those itself.
@@ -394,7 +390,7 @@ impl<T> ApplyCore<T> {
         let effects = std::mem::take(&mut applied.effects);
         for effect in effects {
             match effect {
-                Effect::Compact(order) => self.compactions.push_back(order),
+                Effect::Compact(order) => self.turns.add_compaction(order),
                 Effect::ClusterVersion { from, to } => {
                     if from.is_some_and(|from| to < from) || V2::is_left(from, to) {
                         self.version_at = Some(applied.index);
@@ -411,29 +407,27 @@ impl<T> ApplyCore<T> {
         self.purposes.insert(id, purpose);
     }
 
-    /// Compacts one slice of the index for the oldest compaction, and starts removing its records
-    /// once the index is done.
-    fn begin_compaction(&mut self) {
-        if self.compacting {
-            return;
+    /// Starts the job whose turn has come. A compaction first compacts the index, one slice in each
+    /// round, and then starts removing its records.
+    fn begin_long_job(&mut self, actions: &mut Vec<ApplyAction<T>>) {
+        if let Some(order) = self.turns.due_compaction() {
+            if self.applier.compact_index(&order, self.compacted_leaves) == Slice::More {
+                env::cover!("compaction: the index is done in slices");
+                return;
+            }
+            let compaction = self.applier.begin_compaction(order);
+            self.want(Purpose::Compaction(Box::new(compaction)));
         }
-        let Some(order) = self.compactions.front() else { return };
-        if self.applier.compact_index(order, self.compacted_leaves) == Slice::More {
-            env::cover!("compaction: the index is done in slices");
-            return;
+        if let Some(task) = self.turns.start_next() {
+            actions.push(ApplyAction::GrantTurn(task));
         }
-        let compaction = self.applier.begin_compaction(*order);
-        self.compactions.pop_front();
-        self.compacting = true;
-        self.want(Purpose::Compaction(Box::new(compaction)));
     }
 
     /// Whether the next round has work even if no event arrives.
     #[must_use]
     pub fn has_more(&self) -> bool {
         let can_apply = !self.waiting.is_empty() && !self.applier.is_full();
-        let can_compact = !self.compacting && !self.compactions.is_empty();
-        !self.installing && (can_apply || can_compact)
+        !self.installing && (can_apply || self.turns.is_due())
     }
 
     /// Handles a finished compaction step. After the last step, returns the action that announces
@@ -450,7 +444,7 @@ impl<T> ApplyCore<T> {
             actions.push(ApplyAction::Compact(compaction, Delay::Pause, self.installs));
             return None;
         }
-        self.compacting = false;
+        self.turns.finish();
         Some(ApplyAction::CompactionFinished { revision: compaction.revision() })
     }
 

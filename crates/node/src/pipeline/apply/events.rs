@@ -10,6 +10,7 @@ use proto::raftpb::{Entry, Message, Snapshot};
 use proto::version::Version;
 use types::Index;
 
+use super::turns::TurnWaiter;
 use crate::database::Loaded;
 use crate::pipeline::commit::InstallCount;
 
@@ -47,6 +48,10 @@ pub enum ApplyEvent<T> {
     SnapshotFrom(Index),
     /// The local snapshot at this index is durable.
     SnapshotSaved(Index),
+    /// A task wants a turn among the long jobs.
+    TurnRequested(TurnWaiter),
+    /// The task that had the turn has dropped it.
+    TurnFinished,
 }
 
 /// Output of the apply core. The driver must perform actions in order.
@@ -81,6 +86,8 @@ pub enum ApplyAction<T> {
     },
     /// Deliver a committed snapshot and its snapshot data to the caller that requested it.
     CommittedSnapshot(T, CommittedSnapshot, Bytes),
+    /// Give the turn to this task.
+    GrantTurn(TurnWaiter),
     /// Save a raft snapshot of this state, with this data.
     Snapshot(CommittedSnapshot, Bytes),
     /// Send this state and snapshot data to a peer with this message.

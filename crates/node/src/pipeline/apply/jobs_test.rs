@@ -128,6 +128,7 @@ impl Cores {
                     self.round(ApplyEvent::Compacted { compaction, step })
                 }
                 Finished::Installed(loaded) => self.round(ApplyEvent::Installed(loaded)),
+                Finished::Postponed(task) => self.tasks.push_back(*task),
                 Finished::SnapshotFile(..) | Finished::Nothing => {}
             }
         }

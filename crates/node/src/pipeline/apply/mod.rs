@@ -1,5 +1,5 @@
 //! The apply thread: `core` is the state machine, and `driver` connects it to the member. `actions`
-//! performs the core's output, and `effects` the side effects of entries.
+//! performs the core's output, and `effects` the side effects of entries. `turns` orders the long jobs.
 
 mod actions;
 mod auditing;
@@ -9,10 +9,12 @@ mod driver;
 mod effects;
 mod events;
 mod logging;
+mod turns;
 
 pub(crate) use self::core::ApplyCore;
 pub(crate) use self::driver::{ApplyDriver, Step};
 pub(crate) use self::events::ApplyEvent;
+pub(crate) use self::turns::Turn;
 
 use std::sync::Arc;
 

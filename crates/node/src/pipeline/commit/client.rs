@@ -8,7 +8,7 @@ use proto::error::{Error as EtcdError, Status};
 use tokio::sync::oneshot;
 
 use super::{CommitTask, Finished};
-use crate::pipeline::apply::ApplyEvent;
+use crate::pipeline::apply::{ApplyEvent, Turn};
 use crate::pipeline::{Lifecycle, Owners, Queues};
 
 /// Sends work to the commit thread. A `Status` means that the member is stopping.
@@ -21,6 +21,17 @@ pub(crate) struct CommitClient {
 impl CommitClient {
     pub(crate) fn new(owners: &Owners) -> Self {
         Self { queues: Arc::clone(&owners.queues), lifecycle: Arc::clone(&owners.lifecycle) }
+    }
+
+    /// Waits for the compactions that are scheduled and the turns that were requested earlier.
+    pub(crate) async fn take_turn(&self) -> Result<Turn, Status> {
+        let (sender, receiver) = oneshot::channel();
+        self.queues.apply().push(ApplyEvent::TurnRequested(sender));
+        tokio::select! {
+            biased;
+            () = self.lifecycle.stopped() => Err(EtcdError::Stopped.into()),
+            turn = receiver => turn.map_err(|_| EtcdError::Stopped.into()),
+        }
     }
 
     /// A committed snapshot of the database that includes everything applied so far.

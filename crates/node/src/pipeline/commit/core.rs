@@ -58,6 +58,8 @@ pub enum Finished {
     Installed(Box<Loaded>),
     /// A snapshot file is durable, or could not be written.
     SnapshotFile(Box<Snapshot>, Result<Saved, snap::Error>),
+    /// A compaction step must be queued again later, because it could fill the disk now.
+    Postponed(Box<CommitTask>),
     /// The task was abandoned, or changed nothing.
     Nothing,
 }
@@ -82,6 +84,10 @@ pub fn compaction_task(
     CommitTask::Maintain(Box::new(move |committer, installs| {
         if file != installs {
             return Ok(Finished::Nothing);
+        }
+        if committer.compaction_needs_held_pages()? {
+            let again = compaction_task(compaction, batch_records, file);
+            return Ok(Finished::Postponed(Box::new(again)));
         }
         let step = Box::new(compaction.step(committer, batch_records)?);
         Ok(Finished::Compacted { compaction, step })

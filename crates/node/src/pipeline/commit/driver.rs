@@ -15,6 +15,11 @@ use crate::pipeline::wal::WalTask;
 use crate::pipeline::{Lifecycle, Owners, Queues};
 use crate::state::Context;
 
+/// The pause before a postponed compaction step is tried again.
+const POSTPONE_INTERVAL: Duration = Duration::from_millis(100);
+/// A step that is postponed this often is logged. Ordinary reads finish sooner.
+const POSTPONEMENTS_LOGGED: u64 = 10;
+
 /// Connects the commit core to the queues. Each step runs one task, or one half of a commit; the
 /// second half waits for the WAL to be durable.
 pub(crate) struct CommitDriver {
@@ -26,6 +31,8 @@ pub(crate) struct CommitDriver {
     prepared: Option<(Monotonic, Index)>,
     /// When the previous commit began, and its index.
     previous: Option<(Monotonic, Index)>,
+    /// How often the next compaction step has been postponed.
+    postponements: u64,
     context: Arc<Context>,
     queues: Arc<Queues>,
     lifecycle: Arc<Lifecycle>,
@@ -42,6 +49,7 @@ impl CommitDriver {
             start: Monotonic::default(),
             prepared: None,
             previous: None,
+            postponements: 0,
             context: Arc::clone(&owners.context),
             queues: Arc::clone(&owners.queues),
             lifecycle: Arc::clone(&owners.lifecycle),
@@ -103,10 +111,11 @@ impl CommitDriver {
     }
 
     /// Delivers the result of a task.
-    pub(crate) fn deliver(&self, finished: Finished) {
+    pub(crate) fn deliver(&mut self, finished: Finished) {
         match finished {
             Finished::Committed(done) => self.queues.apply().push(ApplyEvent::Committed(done)),
             Finished::Compacted { compaction, step } => {
+                self.postponements = 0;
                 let took = self.context.now().since(self.start);
                 self.context.metrics().store.compaction_step(took, step.deleted);
                 self.queues.apply().push(ApplyEvent::Compacted { compaction, step });
@@ -115,8 +124,26 @@ impl CommitDriver {
                 self.queues.apply().push(ApplyEvent::Installed(loaded));
             }
             Finished::SnapshotFile(snapshot, saved) => self.snapshot_file_saved(snapshot, saved),
+            Finished::Postponed(task) => self.postpone(task),
             Finished::Nothing => {}
         }
+    }
+
+    fn postpone(&mut self, task: Box<CommitTask>) {
+        self.postponements += 1;
+        if self.postponements == POSTPONEMENTS_LOGGED {
+            tracing::warn!(
+                "paused the compaction, because the disk is nearly full and a snapshot or response \
+                 that is still being sent holds the freed pages"
+            );
+        }
+
+        let context = Arc::clone(&self.context);
+        let queues = Arc::clone(&self.queues);
+        self.context.tasks().spawn(Box::pin(async move {
+            context.sleep(POSTPONE_INTERVAL).await;
+            queues.commit().push(*task);
+        }));
     }
 
     /// Has the WAL record a snapshot whose file is saved. A failed save is fatal.

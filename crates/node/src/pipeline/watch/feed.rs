@@ -2,8 +2,8 @@
 //! that a write does not wake the watch thread.
 //!
 //! Invariants: the hub gets the newest view before a stream opens; it gets the first view of each
-//! commit and compaction, so that its own view pins no old pages; it gets a view's permissions
-//! before the view.
+//! commit, compaction and maintenance step, so that its own view pins no old pages; it gets a view's
+//! permissions before the view.
 
 use std::sync::{Arc, Mutex};
 
@@ -25,8 +25,8 @@ struct State {
     streams: usize,
     /// The newest view, if the hub does not have it.
     held: Option<ReadView>,
-    /// The committed index and the compact revision of the last view.
-    base: Option<(Index, i64)>,
+    /// The database transaction and the compact revision of the last view.
+    base: Option<(u64, i64)>,
     /// Whether auth was enabled in the last view, and its auth revision.
     auth: Option<(bool, u64)>,
 }
@@ -47,7 +47,7 @@ impl ViewFeed {
     /// Takes the view after the entries up to `applied`.
     pub(crate) fn advance(&self, view: ReadView, applied: Index) {
         let committed = view.committed().position().index;
-        let base = Some((committed, view.compact_revision()));
+        let base = Some((view.committed().pages().txid().0, view.compact_revision()));
         let mut state = locked(&self.state);
         let has_same_base = std::mem::replace(&mut state.base, base) == base;
         // Entries that are not in the database yet will be committed, which publishes another view.

@@ -17,6 +17,7 @@ use proto::version::Version;
 use simenv::SimDisk;
 use types::MemberId;
 
+use super::metered::MeteredDisk;
 use super::stepped::SteppedMember;
 
 /// A network that records raft messages and delivers nothing.
@@ -106,6 +107,17 @@ impl Follower {
         let mut member = SteppedMember::open(disk, Arc::new(network.clone()), options).await?;
         member.settle().await;
         Ok(Self { member, network, term: 2 })
+    }
+
+    /// Like [`open`](Self::open), with peers that pass the check of their history.
+    pub async fn open_metered(disk: &Arc<MeteredDisk>, options: &Options) -> Self {
+        let network = Recorder::default();
+        network.respond_not_found();
+        let peers = Arc::new(network.clone());
+        let opening = SteppedMember::open_through(disk.clone(), disk.files.clone(), peers, options);
+        let mut member = opening.await.unwrap();
+        member.settle().await;
+        Self { member, network, term: 2 }
     }
 
     /// Starts a new member, which applies a put of the key `first`.

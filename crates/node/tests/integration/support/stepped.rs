@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Identity;
-use env::{Clock, Monotonic, Task, Tasks, Work};
+use env::{Clock, Disk, Monotonic, Task, Tasks, Work};
 use node::peer_api::Network;
 use node::stepped::{SteppedNode, Worker};
 use node::{ApplyResult, Env, Node, Options};
@@ -98,8 +98,18 @@ impl SteppedMember {
         network: Arc<dyn Network>,
         options: &Options,
     ) -> Result<Self, node::Error> {
+        Self::open_through(Arc::new(disk.clone()), disk, network, options).await
+    }
+
+    /// Like [`open`](Self::open), but the member reaches `disk` through `wrapper`.
+    pub async fn open_through(
+        wrapper: Arc<dyn Disk>,
+        disk: SimDisk,
+        network: Arc<dyn Network>,
+        options: &Options,
+    ) -> Result<Self, node::Error> {
         let clock = SimClock::new();
-        let mut env = Env::new(Arc::new(disk.clone()), Arc::new(clock.clone()), network);
+        let mut env = Env::new(wrapper, Arc::new(clock.clone()), network);
         let tasks = Arc::new(SimTasks { clock, advanced: Arc::default() });
         env.tasks = Arc::<SimTasks>::clone(&tasks);
         let registry = telemetry::Registry::new();
@@ -139,6 +149,11 @@ impl SteppedMember {
 
     pub fn now(&self) -> Monotonic {
         self.tasks.clock.now()
+    }
+
+    /// Lets time pass without a step.
+    pub fn skip(&self, time: Duration) {
+        self.tasks.clock.advance(time);
     }
 
     /// Steps each of these workers once, then yields to the tasks.

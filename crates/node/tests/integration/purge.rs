@@ -1,0 +1,66 @@
+//! How the space of purged WAL segments is freed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::{Disk, OpenMode};
+use node::stepped::Worker;
+use node::{Keep, Options};
+
+use crate::support::follower::{Follower, options};
+use crate::support::metered::MeteredDisk;
+use crate::support::put_request;
+
+const SEGMENT_BYTES: u64 = 5 << 20;
+
+/// A member whose next step purges one segment.
+async fn about_to_purge(available: u64) -> (Follower, Arc<MeteredDisk>) {
+    let options = Options {
+        segment_bytes: SEGMENT_BYTES,
+        snapshot_count: 2,
+        catchup_entries: 1,
+        keep: Keep { wals: Some(1), snapshots: None },
+        ..options()
+    };
+    let disk = MeteredDisk::new(available);
+    let mut follower = Follower::open_metered(&disk, &options).await;
+    for bytes in [[900_000; 6], [1; 6]].concat() {
+        follower.replicate(&put_request("k", &"v".repeat(bytes)));
+        follower.member.settle().await;
+    }
+    assert_eq!(disk.segments().len(), 2);
+
+    follower.member.skip(Duration::from_secs(30));
+    (follower, disk)
+}
+
+#[tokio::test]
+async fn segment_is_freed_in_steps_unless_the_disk_is_nearly_full() {
+    for (available, is_gradual) in [(1 << 30, true), (300 << 20, false)] {
+        let (mut follower, disk) = about_to_purge(available).await;
+        let before = disk.meter().available;
+        follower.member.run(30, &Worker::ALL).await;
+
+        assert!(disk.meter().available >= before + SEGMENT_BYTES);
+        assert_eq!(disk.meter().freed_max <= 4 << 20, is_gradual);
+    }
+}
+
+#[tokio::test]
+async fn reader_keeps_the_whole_segment() {
+    let (mut follower, disk) = about_to_purge(1 << 30).await;
+    let reader = disk.open(&disk.segments()[0], OpenMode::Read).unwrap();
+    follower.member.run(30, &Worker::ALL).await;
+
+    assert_eq!(disk.segments().len(), 1);
+    assert!(reader.len().unwrap() >= SEGMENT_BYTES);
+}
+
+#[tokio::test]
+async fn power_cut_brings_back_no_truncated_segment() {
+    let (mut follower, disk) = about_to_purge(1 << 30).await;
+    let oldest = disk.segments().remove(0);
+    follower.member.run(30, &Worker::ALL).await;
+
+    assert!(!follower.member.after_power_cut().files().contains(&oldest));
+}
