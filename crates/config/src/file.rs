@@ -165,7 +165,9 @@ impl Reader<'_> {
             let inner = format!("{path}.");
             let wrong_shape = |expected: &str| {
                 let message = format!("invalid value for {path} on line {line}");
-                let name = find(&path).map_or("", |flag| flag.name);
+                // `password:x` without a space is the value of its section.
+                let flag = find(&path).or_else(|| find(&format!("{inner}password")));
+                let name = flag.map_or("", |flag| flag.name);
                 invalid(explain(message, &redact_setting(name, &self.show(node)), expected))
             };
             if KEY_PATHS.iter().any(|(key_path, _)| key_path.starts_with(&inner)) {

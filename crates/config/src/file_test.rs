@@ -252,6 +252,7 @@ fn a_refused_file_does_not_show_its_secrets() {
     for content in [
         "discovery-config: {client: {auth: {password: [hunter2]}}}",
         "discovery-config: {client: {auth: {password: {hunter2}}}}",
+        "discovery-config:\n client:\n  auth:\n   password:hunter2",
         "join-user: [root:hunter2]",
         "ETCD_ROOT_PASSWORD=hunter2\nETCD_NAME=m1",
         "--join-user=root:hunter2",

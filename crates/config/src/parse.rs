@@ -73,6 +73,11 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
             return Outcome::Exit { code: 2, stdout: String::new(), stderr: unknown_flag(&name) };
         }
     };
+    // An empty variable in a script must not turn a check into a start.
+    if rest.is_empty() && !flags.is_set(&Flag::check_config) && has_check_word(arguments) {
+        let stderr = format!("the flag before --check-config needs a value\n{USAGE}");
+        return Outcome::Exit { code: 2, stdout: String::new(), stderr };
+    }
     if rest.is_empty() && flags.version {
         let plain = environment::value(&context.variables, "OXETCD_PLAIN_VERSION");
         let is_plain = !matches!(plain, None | Some("" | "0" | "false"));
@@ -119,7 +124,11 @@ pub fn is_check(arguments: &[String]) -> bool {
     let mut flags = Flags::new();
     // The parser stops at a stray word, which is one of the mistakes to report.
     let rest = flags.parse(arguments.get(1..).unwrap_or_default()).unwrap_or_default();
-    flags.check_config || rest.iter().any(|word| word == "--check-config")
+    flags.check_config || has_check_word(rest)
+}
+
+fn has_check_word(words: &[String]) -> bool {
+    words.iter().any(|word| word == "--check-config")
 }
 
 fn unknown_flag(name: &str) -> String {

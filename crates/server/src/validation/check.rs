@@ -76,6 +76,9 @@ fn check_member(validation: &mut Validation, config: &Config) {
         let dir = config.wal_path();
         tracing::warn!("{} has no WAL, so the member would start without data", dir.display());
     }
+    if config.force_new_cluster {
+        tracing::warn!("force-new-cluster is set, so a start can remove all other members");
+    }
     if is_first_start && config.discovery.is_none() && config.join.is_none() {
         validation.step(|_| Ok(check_initial_cluster(config)?));
     }

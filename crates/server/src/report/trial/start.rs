@@ -38,6 +38,7 @@ pub fn try_next(running: &Config, disk: &Arc<dyn Disk>, node: &Node) -> NextStar
     errors.extend(log_errors(with_files));
     errors.extend(address_errors(&config));
     errors.extend(version_error(&config, node));
+    errors.extend(learner_error(&config, node));
 
     let errors = errors.iter().map(|error| display::redact_text(error).into_owned()).collect();
     NextStart { config, tokens: loaded.tokens.map(|it| it.describe()), errors }
@@ -58,6 +59,12 @@ fn version_error(config: &Config, node: &Node) -> Option<String> {
     let level = max_cluster_version(config).ceiling(Some(cluster));
     membership::versions::is_below_cluster(level, Some(cluster))
         .then(|| node::Error::BelowCluster { level, cluster }.to_string())
+}
+
+fn learner_error(config: &Config, node: &Node) -> Option<String> {
+    let learners = node.view().cluster.members().filter(|member| member.is_learner).count();
+    let limit = config.max_learners;
+    (learners > limit).then(|| format!("--max-learners is {limit}, but the cluster has {learners}"))
 }
 
 /// Why a start would fail to open the member's data.

@@ -70,8 +70,12 @@ impl Host {
     }
 
     fn doctor(&self) -> String {
+        self.etcdctl("doctor")
+    }
+
+    fn etcdctl(&self, command: &str) -> String {
         let timeouts = e2e::ETCDCTL_TIMEOUTS.join(" ");
-        self.run(&format!("etcdctl --endpoints={} {timeouts} doctor", self.ports[0].url())).1
+        self.run(&format!("etcdctl --endpoints={} {timeouts} {command}", self.ports[0].url())).1
     }
 
     #[track_caller]
@@ -138,6 +142,39 @@ fn doctor_reports_a_rotated_log_whose_directory_is_unusable() {
     host.run("mv logs old");
     host.run("touch logs");
     host.expect_finding("restart-fails", "--log-outputs");
+}
+
+#[test]
+fn doctor_reports_a_learner_limit_below_the_number_of_learners() {
+    let host = Host::new();
+    host.configure("max-learners: 2");
+    let _member = host.start();
+    let ports = [(); 2].map(|()| Port::take().unwrap());
+    for url in ports.iter().map(Port::url) {
+        poll::until("the learner is listed", || {
+            host.etcdctl(&format!("member add learner --learner --peer-urls={url}"));
+            host.etcdctl("member list").contains(&url)
+        });
+    }
+    assert!(!host.doctor().contains("restart-fails"));
+
+    host.configure("");
+    host.expect_finding("restart-fails", "--max-learners is 1, but the cluster has 2");
+}
+
+#[test]
+fn a_flag_without_its_value_does_not_turn_the_check_into_a_start() {
+    let host = Host::new();
+    host.configure("");
+    let (code, text) = host.run("etcd --config-file=etcd.yaml --name --check-config");
+    assert!(code == 2 && text.contains("needs a value"), "{text}");
+}
+
+#[test]
+fn the_check_warns_of_a_forced_start() {
+    let host = Host::new();
+    host.configure("force-new-cluster: true");
+    host.expect_check(0, "Warning: force-new-cluster is set");
 }
 
 /// The pipe has no writer, so a read would block.
