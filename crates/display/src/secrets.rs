@@ -160,7 +160,7 @@ fn url_passwords_in_words(text: &str) -> Vec<Range<usize>> {
     // Each separator is one byte long.
     for word in text.split(|it: char| it.is_ascii_whitespace() || matches!(it, '"' | '\\')) {
         if word.contains("://") || word.rsplit_once('@').is_some_and(|(_, rest)| has_port(rest)) {
-            let found = url_passwords(word).into_iter().filter(|it| !is_part_of_path(word, it));
+            let found = url_passwords(word).into_iter().filter(|it| !is_part_of_image(word, it));
             passwords.extend(found.map(|password| start + password.start..start + password.end));
         }
         start += word.len() + 1;
@@ -168,19 +168,12 @@ fn url_passwords_in_words(text: &str) -> Vec<Range<usize>> {
     passwords
 }
 
-/// Whether a supposed password in `word` is an image's tag before its digest, or a port and a path
-/// that has an `@`. If a host and a port follow, it is more likely a password with a slash.
-fn is_part_of_path(word: &str, password: &Range<usize>) -> bool {
+/// Whether a supposed password in `word` is the part of an image's name before its digest. Any other
+/// port and path before an `@` may be a password with a slash, as in `https://user:12/ab@host`.
+fn is_part_of_image(word: &str, password: &Range<usize>) -> bool {
     let after = &word[password.end + 1..];
-    let password = &word[password.clone()];
-    if password.contains('@') {
-        return false;
-    }
-
     let is_digest = DIGEST_PREFIXES.iter().any(|prefix| after.starts_with(prefix));
-    let is_address = has_port(after) || after.starts_with('[');
-    let is_path = password.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
-    is_digest || (is_path && !is_address)
+    is_digest && !word[password.clone()].contains('@')
 }
 
 fn has_port(address: &str) -> bool {
@@ -252,14 +245,12 @@ mod tests {
     }
 
     #[test]
-    fn a_key_with_an_at_sign_in_its_path_is_not_a_password() {
+    fn an_image_with_a_digest_has_no_password() {
         for key in [
             "https://reg:5000/app@sha256:ab",
             "https://[::1]:5000/app@sha256:12",
             "reg:5000/app@sha256:12",
             "docker://app:1.2@sha512:ab",
-            "https://h:8080/users/a@example.com",
-            "https://h:4873/@scope/name",
         ] {
             assert_eq!(redact_text(key), key);
         }
@@ -268,6 +259,7 @@ mod tests {
             "http://u:12/hunter2@h:1",
             "http://u:12/hunter2@[::1]:1",
             "http://u:a/hunter2@h",
+            "https://u:12/hunter2@example.com",
         ] {
             assert!(!redact_text(url).contains("hunter2"), "{url}");
         }
