@@ -41,7 +41,7 @@ pub(super) struct Bridge<M> {
     has_started: bool,
     /// The request's method is HEAD.
     omits_body: bool,
-    /// The client waits for `100 Continue` before it sends the body.
+    /// The client waits for `100 Continue`. Java's does so even if it has no body to send.
     expects_continue: bool,
     meaning: PhantomData<fn() -> M>,
 }
@@ -68,7 +68,7 @@ impl<M: Meaning> Bridge<M> {
         let omits_body = head.method() == b"HEAD";
         let expect = head.fields().find(|field| field.name == b"expect");
         let expects_continue =
-            !is_bodiless && expect.is_some_and(|it| it.value.eq_ignore_ascii_case(b"100-continue"));
+            expect.is_some_and(|it| it.value.eq_ignore_ascii_case(b"100-continue"));
         Self {
             request_body,
             consumed: 0,

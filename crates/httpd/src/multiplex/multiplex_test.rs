@@ -145,6 +145,20 @@ async fn client_that_expects_100_continue_gets_it_before_it_sends_the_body() {
 }
 
 #[tokio::test]
+async fn request_without_a_body_also_gets_100_continue() {
+    with_fixture(async |fixture| {
+        let request = Request::post("http://host/echo").header("expect", "100-continue");
+        let mut client = fixture.client.clone().ready().await.unwrap();
+        let (mut response, _stream) = client.send_request(request.body(()).unwrap(), true).unwrap();
+
+        let interim = std::future::poll_fn(|context| response.poll_informational(context)).await;
+        assert_eq!(interim.unwrap().unwrap().status(), 100);
+        assert_eq!(response.await.unwrap().status(), 200);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn response_to_head_has_a_length_and_no_body() {
     with_fixture(async |fixture| {
         let response = fixture.send(Method::HEAD, "/large", Bytes::new()).await.0.await.unwrap();
