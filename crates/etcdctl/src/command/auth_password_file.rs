@@ -59,7 +59,9 @@ pub async fn enable(context: &Context, client: &Client, password: &str) -> Resul
     }
 
     let Err(error) = login else {
-        return run.clean_up().await.map_err(request_failure);
+        run.clean_up().await.map_err(request_failure)?;
+        // Until its temporary user was deleted, a concurrent run could disable authentication.
+        return run.check_login(ROOT).await.map_err(request_failure);
     };
     let problem = match error.known() {
         Some(EtcdError::AuthFailed) => "has another password than the one in --root-password-file",
@@ -92,7 +94,8 @@ fn is_error<T>(result: &Result<T, Error>, expected: EtcdError) -> bool {
 }
 
 fn request_failure(error: Error) -> Failure {
-    let hint = is_worth_repeating(&error).then_some(RUN_AGAIN);
+    let is_undone = error.known() == Some(EtcdError::AuthNotEnabled);
+    let hint = (is_undone || is_worth_repeating(&error)).then_some(RUN_AGAIN);
     Failure::from(error).with_hint(hint)
 }
 

@@ -117,6 +117,27 @@ fn root_without_a_password_causes_no_lockout() {
 }
 
 #[test]
+fn a_concurrent_run_with_a_wrong_password_cannot_undo_a_success() {
+    let (mut shell, _ports) = set_up();
+    shell.ok("cd pki; etcdutl cert user alice");
+    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let _member = start(&shell, "");
+    shell.ok("etcdctl user add root:hunter2");
+
+    // The delays vary the order of the two runs' requests.
+    for millis in (0..60).step_by(4) {
+        let right = shell.run(&format!(
+            "trap wait EXIT; {WITH_FILE}=wrong & sleep 0.{millis:03}; {WITH_FILE}=right"
+        ));
+        if right.code != 0 {
+            shell.ok(&format!("{WITH_FILE}=right"));
+        }
+        fails(&shell, "etcdctl put key value", "permission denied");
+        shell.ok("etcdctl auth disable --user=root:hunter2");
+    }
+}
+
+#[test]
 fn hidden_characters_in_a_file_of_secrets_are_reported_and_kept() {
     let (shell, ports) = set_up();
     shell.ok(r"printf '\357\273\277hunter2\r\n' >pki/a/secret");
