@@ -295,8 +295,8 @@ impl Context {
         if self.globals.command_timeout_given { self.timed(work).await } else { work.await }
     }
 
-    /// Runs a request of `client` that may carry megabytes. Unless `--command-timeout` was given, it
-    /// may exceed that time for as long as a member passes a probe, since the link may just be slow.
+    /// Runs a request of `client` that may send or copy megabytes. Unless `--command-timeout` was
+    /// given, it may exceed that time while a member passes a probe, since a link or disk may be slow.
     ///
     /// # Errors
     /// As [`timed`](Self::timed).

@@ -30,7 +30,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         let client = context.client_of(vec![endpoint.clone()]).await?;
         let start = Instant::now();
         let request = DefragmentRequest {};
-        let outcome = context.timed(client.send(Safety::Write, &request)).await;
+        // The member first finishes a running compaction, so even a small database can take long.
+        let outcome = context.timed_transfer(&client, client.send(Safety::Write, &request)).await;
         let took = took(start.elapsed());
         match outcome {
             Ok(_) => {

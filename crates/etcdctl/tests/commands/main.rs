@@ -6,6 +6,7 @@
 mod check;
 mod command_lines;
 mod completion;
+mod defrag;
 mod differential;
 mod errors;
 mod files;
