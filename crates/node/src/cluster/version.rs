@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use apply::V2;
 use jobs::Job;
-use membership::{Member, versions};
+use membership::versions;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};
 use proto::version::{self, Version};
@@ -146,11 +146,9 @@ impl ClusterService {
         &self,
         timeout: Duration,
     ) -> BTreeMap<MemberId, Option<Version>> {
-        let view = self.state.view();
-        let (others, me): (Vec<Member>, MemberId) = {
-            let me = self.context.member_id();
-            (view.cluster.members().filter(|member| member.id != me).cloned().collect(), me)
-        };
+        // A view would hold database pages for as long as a peer is silent.
+        let others = self.state.other_members();
+        let me = self.context.member_id();
         let mut found = BTreeMap::from([(me, Some(self.state.advertised_version()))]);
         let pending: Vec<_> = others
             .into_iter()

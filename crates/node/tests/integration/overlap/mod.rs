@@ -238,3 +238,16 @@ async fn defrag_in_place_names_a_stalled_transfer_whose_pages_are_released_later
     run.serve(30).await;
     assert!(run.disk.meter().available >= before + MIB);
 }
+
+#[tokio::test]
+async fn defrag_in_place_does_not_wait_for_a_silent_peer() {
+    let fixture = Fixture::new().await;
+    let mut run = Run::new(&fixture, NO_COPY, &[]).await;
+    run.follower.network.hang();
+    while !run.follower.network.is_hung("/version") {
+        run.serve(1).await;
+    }
+
+    let defrag = run.start(Job::Defrag).await;
+    run.finish(defrag).await.unwrap();
+}

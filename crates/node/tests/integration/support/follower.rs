@@ -25,6 +25,8 @@ use super::stepped::SteppedMember;
 pub struct Recorder {
     sent: Arc<Mutex<Vec<Message>>>,
     responds: Arc<AtomicBool>,
+    /// The paths of the requests that hang, if they do.
+    hung: Arc<Mutex<Option<Vec<String>>>>,
 }
 
 impl Recorder {
@@ -44,10 +46,24 @@ impl Recorder {
     pub fn respond_not_found(&self) {
         self.responds.store(true, Ordering::Relaxed);
     }
+
+    /// Lets all further requests hang.
+    pub fn hang(&self) {
+        *self.hung.lock().unwrap() = Some(Vec::new());
+    }
+
+    /// Whether a request for this path hangs.
+    pub fn is_hung(&self, path: &str) -> bool {
+        self.hung.lock().unwrap().iter().flatten().any(|hung| hung == path)
+    }
 }
 
 impl Network for Recorder {
     fn request(&self, request: PeerRequest) -> ResponseFuture {
+        if let Some(hung) = &mut *self.hung.lock().unwrap() {
+            hung.push(request.path);
+            return Box::pin(std::future::pending());
+        }
         if !self.responds.load(Ordering::Relaxed) {
             return Alone.request(request);
         }
