@@ -24,7 +24,7 @@ use crate::chunks::Chunks;
 use crate::connect;
 use crate::http_pool::{BufferedResponse, PostError, check_post};
 use crate::inbound::SnapshotOutcome;
-use crate::limits::{RESPONSE_BYTES_MAX, SNAPSHOT_RESPONSE_TIMEOUT, SNAPSHOT_STALL_TIMEOUT};
+use crate::limits::{RESPONSE_BYTES_MAX, SNAPSHOT_RESPONSE_TIMEOUT, SNAPSHOT_SEND_TIMEOUT};
 use crate::message_stream;
 use crate::peer_status::{Failure, PeerStatus};
 use crate::pipeline::report_post_error;
@@ -166,7 +166,7 @@ async fn post_to(
             true => SendError::Database,
             false => PostError::from(error).into(),
         })?,
-        error = watchdog(&progress, shared.scaled(SNAPSHOT_STALL_TIMEOUT)) => return Err(error),
+        error = watchdog(&progress, shared.scaled(SNAPSHOT_SEND_TIMEOUT)) => return Err(error),
     };
     Ok(check_post(url, PATH, &response)?)
 }
@@ -287,5 +287,22 @@ impl Body for SnapshotBody {
             Poll::Pending => {}
         }
         chunk.map_ok(Frame::data)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Both timers run on one thread, so a busy machine cannot reorder them.
+    #[tokio::test]
+    async fn watchdog_fires_only_after_a_send_buffer_could_drain_at_30_kb_a_second() {
+        const SPEEDUP: u32 = 200;
+        let drain_time = Duration::from_secs((2 << 20) / 30_000);
+        let progress = Progress::default();
+        let mut stalled = Box::pin(watchdog(&progress, SNAPSHOT_SEND_TIMEOUT / SPEEDUP));
+
+        assert!(tokio::time::timeout(drain_time / SPEEDUP, &mut stalled).await.is_err());
+        assert!(matches!(stalled.await, SendError::Stalled(_)));
     }
 }
