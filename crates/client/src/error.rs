@@ -8,6 +8,10 @@ use tonic::{Code, ConnectError, Status};
 /// The metadata key under which the status of a compacted watch carries the compaction's revision.
 const COMPACT_REVISION: &str = "compact-revision";
 
+/// The metadata key of a member that waits to join. For older clients, it sends the text of
+/// [`Outage::NotReady`].
+const JOINING: &str = "oxetcd-joining";
+
 /// Parts of the texts with which grpc-go and tonic refuse a message for its size. They have no
 /// status code of their own: quotas and the rate limits of proxies use the same one.
 const SIZE_TEXTS: [&str; 4] = ["larger than max", "too large", "size limit", "more than 4GB"];
@@ -55,6 +59,8 @@ impl From<Status> for Error {
     fn from(status: Status) -> Self {
         if status.code() == Code::DeadlineExceeded {
             Self::Deadline
+        } else if status.metadata().contains_key(JOINING) {
+            Self::Status(Box::new(Status::new(status.code(), Outage::Joining.text())))
         } else {
             Self::Status(Box::new(status))
         }

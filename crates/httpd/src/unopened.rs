@@ -12,18 +12,16 @@ use crate::health;
 use crate::query::Query;
 use crate::reply::{self, Reply};
 
+/// The gRPC metadata key by which `client` tells a waiting member from a starting one.
+const JOINING: &str = "oxetcd-joining";
+
 /// Passes liveness probes, because a restart would begin a repair or a restore again. Every other
 /// request that the listener lets through gets the reason.
 #[must_use]
 pub fn reply_while_unopened(outage: Outage, request: &Parts) -> Reply {
     let kind = request.headers.get(CONTENT_TYPE);
     if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
-        let mut reply = Reply::default();
-        let headers = reply.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        headers.insert("grpc-status", service::Error::from(outage).code.number().into());
-        headers.insert("grpc-message", HeaderValue::from_static(outage.text()));
-        return reply;
+        return grpc_refusal(outage);
     }
     let query = Query::parse(request.uri.query().unwrap_or_default());
     match request.uri.path() {
@@ -39,6 +37,20 @@ pub fn reply_while_unopened(outage: Outage, request: &Parts) -> Reply {
     }
 }
 
+fn grpc_refusal(mut outage: Outage) -> Reply {
+    let mut reply = Reply::default();
+    let headers = reply.headers_mut();
+    if outage == Outage::Joining {
+        // A client leaves a member only for a text that it knows, and 0.4.0 lacks this one.
+        outage = Outage::NotReady;
+        headers.insert(JOINING, HeaderValue::from_static("true"));
+    }
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert("grpc-status", service::Error::from(outage).code.number().into());
+    headers.insert("grpc-message", HeaderValue::from_static(outage.text()));
+    reply
+}
+
 fn metrics(outage: Outage) -> String {
     let mut text = format!("oxetcd_out_of_service{{reason=\"{}\"}} 1\n", outage.name());
     if outage == Outage::Joining {
@@ -46,4 +58,18 @@ fn metrics(outage: Outage) -> String {
         text.push_str("etcd_server_has_leader 0\n");
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_member_refuses_calls_with_a_text_that_older_clients_know() {
+        let request = http::Request::builder().header(CONTENT_TYPE, "application/grpc");
+        let (request, ()) = request.body(()).unwrap().into_parts();
+        let reply = reply_while_unopened(Outage::Joining, &request);
+        assert_eq!(reply.headers()["grpc-message"], Outage::NotReady.text());
+        assert!(reply.headers().contains_key(JOINING));
+    }
 }
