@@ -13,7 +13,6 @@ fn a_waiting_member_tells_probes_and_tools_that_it_waits() {
     let metrics = Port::take().unwrap();
     shell.ok(&format!("etcdutl init --members={members} --out=pki"));
     shell.ok(&format!("echo 'listen-metrics-urls: {}' >>pki/a/etcd.yaml", metrics.url()));
-    shell.ok("echo 'unsafe-no-fsync: true' >>pki/a/etcd.yaml");
     shell.setup = ". pki/root.env".to_owned();
     let _first = shell.spawn(&format!("exec {START}"));
     shell.wait_for("cat background.log", |log| log.contains("waiting to join"));
@@ -35,7 +34,11 @@ fn a_waiting_member_tells_probes_and_tools_that_it_waits() {
         text.contains("CRITICAL member-waiting") && text.contains("does not respond")
     });
 
-    let _second = shell.spawn("exec etcd --config-file=pki/b/etcd.yaml");
+    let second = shell.spawn("exec etcd --config-file=pki/b/etcd.yaml");
+    shell.wait_for("etcdctl doctor", |text| text.contains("voters up: 2 of 2"));
+
+    // The fix for a stopped member has flags, which a configuration file overrides.
+    drop(second);
     shell.wait_for("etcdctl doctor", |text| {
         text.contains("NOTE config-file-in-use") && text.contains("pki/a/etcd.yaml")
     });
