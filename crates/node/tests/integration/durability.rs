@@ -24,10 +24,15 @@ fn options() -> Options {
     options
 }
 
+#[tokio::main(flavor = "current_thread")]
+async fn files_of_a_first_start() -> SimDisk {
+    SteppedMember::start_on(SimDisk::new(), &options()).await.stop()
+}
+
 /// Starts a member on threads, and waits until its own entries are in the database.
 async fn start() -> (Member, SimDisk) {
     // A fault knows a file by its name at opening, which is temporary in a first start.
-    let disk = SteppedMember::start_on(SimDisk::new(), &options()).await.stop();
+    let disk = tokio::task::spawn_blocking(files_of_a_first_start).await.unwrap();
     let network: Arc<dyn Network> = Arc::new(Alone);
     let member = support::start_on(Arc::new(disk.clone()), &options(), &network).unwrap();
 

@@ -12,6 +12,7 @@ use node::{ApplyResult, Env, Node, Options};
 use proto::error::Status;
 use proto::etcdserverpb::InternalRaftRequest;
 use simenv::{SimClock, SimDisk};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -108,6 +109,9 @@ impl SteppedMember {
         network: Arc<dyn Network>,
         options: &Options,
     ) -> Result<Self, node::Error> {
+        let flavor = Handle::current().runtime_flavor();
+        assert_eq!(flavor, RuntimeFlavor::CurrentThread, "the clock would outrun other threads");
+
         let clock = SimClock::new();
         let mut env = Env::new(wrapper, Arc::new(clock.clone()), network);
         let tasks = Arc::new(SimTasks { clock, advanced: Arc::default() });
