@@ -50,6 +50,8 @@ pub enum StateFile {
     Takeover,
     /// The revision bump and the peer address of a forced start that has finished.
     TakenOver,
+    /// Marks the operator's consent to complete an old database from the WAL.
+    ReplayWal,
 }
 
 impl StateFile {
@@ -73,6 +75,7 @@ impl StateFile {
             Self::Resynced => "resynced",
             Self::Takeover => "takeover",
             Self::TakenOver => "taken-over",
+            Self::ReplayWal => "replay-wal",
         }
     }
 }

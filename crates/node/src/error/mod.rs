@@ -136,7 +136,13 @@ pub enum Error {
          to index {applied}, and beside it is no database of the snapshot at index {snapshot}",
         database.display()
     )]
-    DatabaseMissing { database: PathBuf, applied: Index, snapshot: Index },
+    DatabaseMissing {
+        database: PathBuf,
+        applied: Index,
+        snapshot: Index,
+        /// Whether the WAL can complete the database.
+        can_replay: bool,
+    },
     #[error("{} does not match this member's WAL: it has no member {member}", database.display())]
     ForeignDatabase { database: PathBuf, member: MemberId },
     #[error("the snapshot in {} does not match this member's WAL: its members differ",

@@ -17,6 +17,8 @@ use types::{Index, MemberId, Term};
 use crate::support::stepped::SteppedMember;
 use crate::support::{self, get_here, put_request};
 
+const CONSENT: &str = "/data/member/replay-wal";
+
 fn options() -> Options {
     Options { segment_bytes: 16 << 10, ..support::options(Path::new("/data")) }
 }
@@ -42,6 +44,7 @@ async fn with_old_database(first: &Options, second: &Options) -> SimDisk {
     let disk = write(disk, second, 5..10).await;
     let disk = write(disk, first, 10..50).await;
     disk.put_file(&first.paths.database(), &old);
+    disk.put_file(Path::new(CONSENT), b"");
     disk
 }
 
@@ -55,7 +58,7 @@ async fn refusal(disk: SimDisk) -> Error {
 
 async fn assert_not_replayed(disk: SimDisk) {
     let error = refusal(disk).await;
-    assert!(matches!(error, Error::DatabaseMissing { .. }), "{error}");
+    assert!(matches!(error, Error::DatabaseMissing { can_replay: false, .. }), "{error}");
 }
 
 fn change_position(disk: &SimDisk, change: fn(&mut backend::Position)) {
@@ -82,6 +85,20 @@ async fn every_write_returns_also_after_a_power_cut_during_the_replay() {
             assert!((0..50).all(|key| get_here(&member.node(), &key.to_string()).is_some()));
         }
     }
+}
+
+#[tokio::test]
+async fn each_replay_needs_the_operators_consent() {
+    let disk = with_old_database(&options(), &options()).await;
+    let consent = Path::new(CONSENT);
+    disk.remove_file(consent).unwrap();
+    let error = refusal(disk.clone()).await;
+    assert!(matches!(error, Error::DatabaseMissing { can_replay: true, .. }), "{error}");
+
+    let disk = disk.killed(disk.operations());
+    disk.put_file(consent, b"");
+    let disk = SteppedMember::start_on(disk, &options()).await.stop();
+    assert!(!disk.exists(consent).unwrap());
 }
 
 #[tokio::test]

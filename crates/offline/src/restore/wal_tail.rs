@@ -32,8 +32,13 @@ pub fn recover(
 ) -> Result<Option<Summary>> {
     let index = source.state.position().index;
     let entries = entries_after(member, index).unwrap_or_else(|problem| {
-        let intact = intact_entries_after(member, source.state.position());
+        let mut intact = intact_entries_after(member, source.state.position());
         if let Some(last) = intact.last() {
+            // The committed entries may have brought an old database past the newest snapshot.
+            if let Ok(rest) = entries_after(member, Index(last.index)) {
+                intact.extend(rest);
+                return intact;
+            }
             tracing::warn!(
                 error = problem.message(),
                 "first-missing-index" = last.index + 1,

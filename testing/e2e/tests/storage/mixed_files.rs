@@ -80,7 +80,7 @@ impl Case {
     fn starts_without_command(self) -> bool {
         match (self.database, self.wal) {
             (Missing, Current | Older) => !matches!(self.snapshots, Current | Older),
-            (Older, Current) => true,
+            (Older, Current) => self.snapshots != Current,
             (database, wal) => database == wal && wal != Corrupt,
         }
     }
@@ -362,6 +362,18 @@ fn etcdutl_does_not_apply_an_old_wal_to_a_restored_database() {
 
     let member = history.start(&options(&data.join("new"), None)).unwrap();
     assert_eq!(key_values(&member), history.key_values[..SAVED]);
+}
+
+#[test]
+fn etcdutl_completes_an_old_database_from_the_whole_wal() {
+    let history = History::record(WITH_SNAPSHOTS, false);
+    let case = Case { database: Older, wal: Current, snapshots: Current, has_wal_dir: false };
+    let data = history.arrange(case).paths.data;
+    let restore = "etcdutl snapshot restore --skip-hash-check member/snap/db --data-dir=new";
+    shell(&data, &format!("{restore} 2>log && ! grep 'writes are missing' log >&2")).unwrap();
+
+    let member = history.start(&options(&data.join("new"), None)).unwrap();
+    assert_eq!(key_values(&member), history.key_values);
 }
 
 #[test]

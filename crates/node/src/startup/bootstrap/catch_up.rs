@@ -1,6 +1,9 @@
 //! Brings a sole voter's outdated database up to its newest snapshot, from the entries in the WAL.
 //! A member with other voters fetches their database instead.
 //!
+//! This needs the operator's consent, because an old database may have been put there to undo those
+//! entries. Without it the start fails, as Go's does.
+//!
 //! Invariant: each commit leaves an earlier state of the raft log, so a start after a crash goes on
 //! from there.
 
@@ -8,6 +11,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use apply::{V2, Waiter};
+use data_dir::state_file::StateFile;
 use membership::Store as Members;
 use proto::raftpb::Entry;
 use types::MemberId;
@@ -22,20 +26,25 @@ use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::store_loader::StoreLoader;
 
 impl BootContext<'_> {
-    /// Applies the entries after `applied`, through `snapshot`, to the closed database. Returns `false`
-    /// and changes nothing unless they are known to continue it.
-    pub(super) async fn catch_up(
-        &self,
-        applied: EntryId,
-        snapshot: EntryId,
-    ) -> Result<bool, Error> {
+    /// Applies the entries after `applied`, through `snapshot`, to the closed database. Fails and
+    /// changes nothing unless they are known to continue it, and the operator has consented.
+    pub(super) async fn catch_up(&self, applied: EntryId, snapshot: EntryId) -> Result<(), Error> {
+        let refusal = |can_replay| Error::DatabaseMissing {
+            database: self.options.paths.database(),
+            applied: applied.index,
+            snapshot: snapshot.index,
+            can_replay,
+        };
         // Every restored database is in the first term, whichever log it belongs to.
         if applied.term.get() <= BOOTSTRAP_TERM {
-            return Ok(false);
+            return Err(refusal(false));
         }
-        let Some(me) = self.sole_voter().await else { return Ok(false) };
+        let Some(me) = self.sole_voter().await else { return Err(refusal(false)) };
         if !self.has_all_entries(applied, snapshot)? {
-            return Ok(false);
+            return Err(refusal(false));
+        }
+        if !self.options.paths.state_files(&*self.env.disk).has(StateFile::ReplayWal)? {
+            return Err(refusal(true));
         }
         tracing::warn!(
             "applied-index" = applied.index.get(),
@@ -63,8 +72,7 @@ impl BootContext<'_> {
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         outcome?;
-        commit(&mut applier, &mut committer)?;
-        Ok(true)
+        commit(&mut applier, &mut committer)
     }
 
     /// This member's ID, if it is the only voter at the end of the raft log or is forced to be.

@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use data_dir::state_file::StateFile;
 use data_dir::{MemberDir, Paths};
 use display::shell_word;
 use env::Disk;
@@ -41,6 +42,7 @@ impl Remedy {
                 }
                 is_sole().then(|| restore_without_wal(options))
             }
+            Error::DatabaseMissing { can_replay: true, .. } => Some(replay_wal(disk, paths)),
             _ if error.is_corruption() => for_corruption(disk, options, error),
             _ => None,
         }
@@ -123,6 +125,14 @@ fn move_wal(disk: &dyn Disk, paths: &Paths) -> Remedy {
         message: "the WAL of this database is not in --wal-dir; check that its volume is mounted, \
                   run this command to move the WAL there, and start the member again",
         command: steps.join(" && "),
+    }
+}
+
+fn replay_wal(disk: &dyn Disk, paths: &Paths) -> Remedy {
+    Remedy {
+        message: "the database is outdated, but the WAL has all later writes; to apply them, run \
+                  this command and start the member again",
+        command: format!("touch {}", quoted(&paths.state_files(disk).path(StateFile::ReplayWal))),
     }
 }
 

@@ -11,6 +11,7 @@ use apply::{Replayed, V2, snapshot_data};
 use backend::schema::migration::plan;
 use backend::{Backend, Committer};
 use bytes::Bytes;
+use data_dir::state_file::StateFile;
 use membership::{Cluster, Store as Members};
 use proto::raftpb::{ConfState, HardState, Snapshot, SnapshotMetadata};
 use proto::{version, walpb};
@@ -53,6 +54,7 @@ impl BootContext<'_> {
             base = self.base_snapshot(true, applied)?;
         }
 
+        let mut has_replayed = false;
         while backend.last_committed().position().index.get() < base.metadata.index {
             let position = backend.last_committed().position();
             let applied = EntryId { index: position.index, term: position.term };
@@ -64,15 +66,18 @@ impl BootContext<'_> {
                 // The member stopped after it had adopted a received snapshot, and before it had
                 // installed the database that came with it.
                 (backend, committer) = self.database_at_snapshot(index).await?;
-            } else if Box::pin(self.catch_up(applied, snapshot)).await? {
+            } else {
+                Box::pin(self.catch_up(applied, snapshot)).await?;
+                has_replayed = true;
                 (backend, committer) = database::open(self.env, self.options).await?;
                 // The entries may have changed the version, which decides on the usable snapshots.
                 base = self.base_snapshot_of(&backend)?;
-            } else {
-                return Err(self.database_missing(applied.index, index));
             }
             check_schema(&backend)?;
             store_loader = StoreLoader::start(&backend, disk, paths);
+        }
+        if has_replayed {
+            paths.state_files(&**disk).remove(StateFile::ReplayWal)?;
         }
 
         if !has_database && base.metadata.index == 0 {
@@ -82,7 +87,8 @@ impl BootContext<'_> {
     }
 
     fn database_missing(&self, applied: Index, snapshot: Index) -> Error {
-        Error::DatabaseMissing { database: self.options.paths.database(), applied, snapshot }
+        let database = self.options.paths.database();
+        Error::DatabaseMissing { database, applied, snapshot, can_replay: false }
     }
 
     /// Replaces the closed database with the one received for the base snapshot at `index`.
