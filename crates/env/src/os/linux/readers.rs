@@ -62,7 +62,7 @@ pub(crate) fn watch_readers(file: &File) {
     }
 }
 
-/// Opens a file. Its watch pauses meanwhile, because inotify does not report who opens a file.
+/// Opens a file. Its watch pauses meanwhile, because an inotify event does not name the process.
 pub(crate) fn open_unnoticed(path: &Path, options: &OpenOptions) -> io::Result<File> {
     if locked(&WATCHED).is_empty() {
         return options.open(path);
