@@ -10,6 +10,7 @@ use std::process::Command;
 const GO_MINOR: u32 = 26;
 
 const MIRROR: &str = "http://deb.debian.org/debian";
+const SECURITY_MIRROR: &str = "http://deb.debian.org/debian-security";
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /// Waits for the lock on an installation directory. One process installs; the others wait and reuse
@@ -54,14 +55,17 @@ pub fn package(folder: &Path, name: &str) -> Result<()> {
     std::fs::rename(&unpacked, folder).with_context(|| format!("move to {}", folder.display()))
 }
 
-/// Unpacks glibc and libgcc of the machine's Debian release, for another `architecture`.
+/// Unpacks glibc and libgcc of the machine's Debian release with its security updates, for another
+/// `architecture`.
 ///
 /// # Errors
 /// If downloading or unpacking fails.
 pub fn c_library(folder: &Path, architecture: &'static str) -> Result<()> {
     let mut work = Work::new(folder)?;
     work.foreign_architecture = Some(architecture);
-    work.update(&own_suite()?)?;
+    let suite = own_suite()?;
+    work.add_source(&format!("{suite}-security"))?;
+    work.update(&suite)?;
     work.apt(&["download", "libc6", "libgcc-s1"])?;
     let unpacked = work.unpack(&work.folder)?;
     // The image's package database is made from `PACKAGE/control`.
@@ -193,15 +197,20 @@ pub fn maven() -> Command {
     maven
 }
 
-/// The mirror and keyring from the machine's `debian.sources`, or the defaults.
-fn mirror() -> (String, String) {
-    let text = std::fs::read_to_string("/etc/apt/sources.list.d/debian.sources");
-    let text = text.unwrap_or_default();
+/// The mirror and keyring for `suite` from the text of a `debian.sources`, or the defaults. Security
+/// suites have an archive of their own.
+fn mirror(sources: &str, suite: &str) -> (String, String) {
+    let is_security = suite.ends_with("-security");
+    let fits =
+        |line: &str| line.starts_with("Suites:") && line.contains("-security") == is_security;
+    let stanza = sources.split("\n\n").find(|stanza| stanza.lines().any(fits));
     let field = |name: &str| {
-        let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+        let value = stanza?.lines().find_map(|line| line.strip_prefix(name))?;
         Some(value.trim().to_owned())
     };
-    let mirror = field("URIs:").unwrap_or_else(|| MIRROR.to_owned());
+
+    let default = if is_security { SECURITY_MIRROR } else { MIRROR };
+    let mirror = field("URIs:").unwrap_or_else(|| default.to_owned());
     (mirror, field("Signed-By:").unwrap_or_else(|| KEYRING.to_owned()))
 }
 
@@ -237,17 +246,23 @@ impl Work {
         Ok(path)
     }
 
-    /// Fetches the package lists of this suite only.
-    fn update(&self, suite: &str) -> Result<()> {
-        let (mirror, keyring) = mirror();
+    fn add_source(&self, suite: &str) -> Result<()> {
+        let machine = std::fs::read_to_string("/etc/apt/sources.list.d/debian.sources");
+        let (mirror, keyring) = mirror(&machine.unwrap_or_default(), suite);
         let text = format!(
             "Types: deb\nURIs: {mirror}\nSuites: {suite}\nComponents: main\nSigned-By: {keyring}\n"
         );
         let sources = self.make("sources")?;
-        std::fs::write(sources.join("private.sources"), text).context("write the sources")?;
+        std::fs::write(sources.join(format!("{suite}.sources")), text).context("write the sources")
+    }
+
+    /// Fetches the package lists of this suite, and of those that were added before.
+    fn update(&self, suite: &str) -> Result<()> {
+        self.add_source(suite)?;
         self.make("lists/partial")?;
         self.make("cache/archives/partial")?;
-        self.apt(&["update"])
+        // By default, an unreachable suite is only a warning, and its packages would be missed.
+        self.apt(&["update", "-o", "APT::Update::Error-Mode=any"])
     }
 
     /// Unpacks all packages in `downloads` except a native C library, which must be the machine's own.
@@ -301,5 +316,19 @@ impl Work {
 impl Drop for Work {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.folder);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn security_suite_has_its_own_mirror() {
+        let main = "URIs: file:/main\nSuites: bookworm bookworm-updates\n";
+        let both = format!("URIs: file:/fixes\nSuites: bookworm-security\n\n{main}");
+        assert_eq!(mirror(&both, "trixie").0, "file:/main");
+        assert_eq!(mirror(&both, "bookworm-security").0, "file:/fixes");
+        assert_eq!(mirror(main, "bookworm-security").0, SECURITY_MIRROR);
     }
 }
