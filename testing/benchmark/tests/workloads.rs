@@ -147,6 +147,12 @@ fn kubernetes_runs_share_a_store() -> Result<()> {
     assert!(updates["watch_p50_ms"].as_f64() > Some(0.0));
     assert!(updates["watch_p99_ms"].as_f64() >= updates["watch_p50_ms"].as_f64());
 
+    assert_eq!(etcd.run_with("kubernetes-fill --overwrite=40", &store)?["newest_revision"], 263);
+    let replay = etcd.run("--total=40 kubernetes-replay --after=260")?;
+    assert!(replay["response_bytes"].as_u64() > Some(40 * 3000), "no previous values: {replay}");
+    assert!(etcd.run("--total=39 kubernetes-replay --after=260").is_err());
+    assert!(etcd.run("kubernetes-fill --objects=3 --overwrite=4").is_err());
+
     let refused = etcd.run("kubernetes-updates --rate=1000 --seconds=0.002 --val-size=1800000")?;
     assert_eq!((&refused["requests"], &refused["failures"]), (&0.into(), &2.into()));
     Ok(())

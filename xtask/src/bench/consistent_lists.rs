@@ -1,5 +1,5 @@
-//! How long a real kube-apiserver's consistent lists wait for its watch cache, and what a short
-//! interval of progress notifications costs. Needs `curl`, `openssl` and `micromamba`.
+//! How long a real kube-apiserver's consistent lists wait for its watch cache, and what it costs
+//! while idle. Needs `curl`, `openssl` and `micromamba`.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -13,56 +13,75 @@ use serde_json::Value;
 use super::results::{Side, median};
 use super::subject::{Run, Subject, log_tail, write_certificates};
 
-/// How the API server and the three members are configured.
+/// How the API server is connected to the three members.
 #[derive(Clone, Copy, Debug)]
 pub struct Layout {
     pub row: &'static str,
     /// The number of members in `--etcd-servers`.
     endpoints: usize,
-    /// `--watch-progress-notify-interval`.
-    interval: &'static str,
 }
 
 /// As kubeadm sets up a control plane.
-pub const ONE_ENDPOINT: Layout = Layout { row: "apiserver-1", endpoints: 1, interval: "5s" };
-pub const ALL_ENDPOINTS: Layout = Layout { row: "apiserver-3", endpoints: 3, ..ONE_ENDPOINT };
-/// Go etcd raises this interval to 100 ms.
-pub const SHORT_INTERVAL: Layout =
-    Layout { row: "apiserver-notify", interval: "20ms", ..ALL_ENDPOINTS };
+pub const ONE_ENDPOINT: Layout = Layout { row: "apiserver-1", endpoints: 1 };
+pub const ALL_ENDPOINTS: Layout = Layout { row: "apiserver-3", endpoints: 3 };
 
 const PACKAGE: &str = "kubernetes-server=1.34";
 const TOKEN: &str = "benchmark";
 const NAMESPACE: &str = "/api/v1/namespaces/default";
-const LISTS: u64 = 100;
+const LISTS: u64 = 50;
+/// The API server requests progress at most every 100 ms, so a list after a longer pause need not wait.
+const PAUSE: Duration = Duration::from_millis(150);
+const SPACED_LISTS: u64 = 11;
 /// The time without requests over which CPU time is measured.
 const IDLE_MS: u64 = 5000;
 
-pub fn measure(run: &mut Run, Layout { row, endpoints, interval }: Layout) -> Result<()> {
-    // Go 3.5 has only the experimental name, and Go 3.7 only the other.
-    let prefix = if run.side == Side::Reference { "experimental-" } else { "" };
-    let flag = format!("--{prefix}watch-progress-notify-interval={interval}");
-    let subject = run.subjects.start_program(run.subjects.program(run.side), 3, &[&flag])?;
-    // Most API servers of a control plane use a follower.
-    run.subjects.move_leader(&subject, 2)?;
-    let server = ApiServer::start(&subject, endpoints)?;
-    let lists = run.scale.of(LISTS);
-    server.write_and_list(lists / 10)?;
+/// An API server on three members.
+pub struct ControlPlane {
+    server: ApiServer,
+    subject: Subject,
+}
 
-    let [seconds_before, waits_before] = server.cache_waits()?;
-    let times = server.write_and_list(lists)?;
-    let [seconds, waits] = server.cache_waits()?;
-    ensure!(waits - waits_before >= lists as f64, "lists bypassed the watch cache");
-    run.record(&format!("{row}.wait"), (seconds - seconds_before) * 1000.0 / lists as f64);
-    run.record(&format!("{row}.p50"), median(times));
-
-    let cpu_seconds = || anyhow::Ok([subject.usage()?.cpu_s, server.cpu_seconds()?]);
-    let (before, start) = (cpu_seconds()?, Instant::now());
-    std::thread::sleep(Duration::from_millis(run.scale.of(IDLE_MS)));
-    let (after, idle) = (cpu_seconds()?, start.elapsed().as_secs_f64());
-    for (at, name) in ["members-cpu", "apiserver-cpu"].into_iter().enumerate() {
-        run.record(&format!("{row}.{name}"), (after[at] - before[at]) * 1000.0 / idle);
+impl ControlPlane {
+    pub fn start(run: &Run, layout: Layout) -> Result<Self> {
+        // Go 3.5 has only the experimental name, and Go 3.7 only the other.
+        let prefix = if run.side == Side::Reference { "experimental-" } else { "" };
+        // kubeadm sets this interval.
+        let flag = format!("--{prefix}watch-progress-notify-interval=5s");
+        let subject = run.subjects.start_program(run.subjects.program(run.side), 3, &[&flag])?;
+        // Most API servers of a control plane use a follower.
+        run.subjects.move_leader(&subject, 2)?;
+        let server = ApiServer::start(&subject, layout.endpoints)?;
+        Ok(Self { server, subject })
     }
-    Ok(())
+
+    pub fn measure(&self, run: &mut Run, row: &str) -> Result<()> {
+        let Self { server, subject } = self;
+        let lists = run.scale.of(LISTS);
+        server.write_and_list(lists.div_ceil(10))?;
+
+        let [seconds_before, waits_before] = server.cache_waits()?;
+        let times = server.write_and_list(lists)?;
+        let [seconds, waits] = server.cache_waits()?;
+        ensure!(waits - waits_before >= lists as f64, "lists bypassed the watch cache");
+        run.record(&format!("{row}.wait"), (seconds - seconds_before) * 1000.0 / lists as f64);
+        run.record(&format!("{row}.p50"), median(times));
+
+        let mut spaced = Vec::new();
+        for _ in 0..run.scale.of(SPACED_LISTS) {
+            std::thread::sleep(PAUSE);
+            spaced.extend(server.write_and_list(1)?);
+        }
+        run.record(&format!("{row}.spaced"), median(spaced));
+
+        let cpu_seconds = || anyhow::Ok([subject.usage()?.cpu_s, server.cpu_seconds()?]);
+        let (before, start) = (cpu_seconds()?, Instant::now());
+        std::thread::sleep(Duration::from_millis(run.scale.of(IDLE_MS)));
+        let (after, idle) = (cpu_seconds()?, start.elapsed().as_secs_f64());
+        for (at, name) in ["members-cpu", "apiserver-cpu"].into_iter().enumerate() {
+            run.record(&format!("{row}.{name}"), (after[at] - before[at]) * 1000.0 / idle);
+        }
+        Ok(())
+    }
 }
 
 /// A kube-apiserver on loopback.

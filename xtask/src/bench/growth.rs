@@ -45,5 +45,5 @@ fn cpu_micros(run: &Run, Request { row, size, batch }: Request) -> Result<f64> {
     let subject = run.subjects.start_program(program, 1, &["--max-txn-ops=500"])?;
     let [size, batch, rest] = [size, batch, REST_MS].map(|count| run.scale.of(count));
     let workload = format!("unrelated {row} --size={size} --rest-ms={rest}");
-    Ok(subject.load(Load::new(1, 1, batch).cold(), &workload)?.cpu_s_per_100k * 10.0)
+    Ok(subject.load(Load::new(1, 1, batch).cold(), &workload)?.cpu_micros())
 }

@@ -183,7 +183,10 @@ fn slow_link(run: &mut Run, row: &str) -> Result<()> {
 }
 
 fn record_gap_and_failures(run: &mut Run, row: &str, history: &History, start: f64) {
-    run.record(&format!("{row}.gap"), history.longest_gap_ms(start));
+    let gap = history.longest_gap_ms(start);
+    run.record(&format!("{row}.gap"), gap);
+    run.samples.add(&format!("{row}.worst-gap"), run.side, gap);
+
     let failures = history.failures(start);
     run.record(&format!("{row}.failed"), failures.values().sum::<u32>().into());
     for (error, count) in failures {

@@ -2,6 +2,7 @@
 
 use super::loads::{LOADS, Workload};
 use super::results::{Medians, Sides, counts_failures, row_of};
+use super::watch_lag::RATE_FACTOR_MIN;
 
 use Floor::{FractionOfReference, NoFailures, OwnRatio, TimesReference};
 
@@ -87,11 +88,27 @@ const MEMORY: [Entry; 7] = [
     ("million.resident-restarted", "1,000,000 keys, after a restart", HALF),
 ];
 
-const LARGE_READS: [Entry; 4] = [
+const OBJECTS: [Entry; 7] = [
     ("large-lists.seconds", "12 lists of 200 MB at once, s", None),
-    ("range-stream.paged", "300 MB in pages of 500, s", None),
-    ("range-stream.streamed", "300 MB with RangeStream, s", None),
-    ("range-stream.relative", "RangeStream relative to pages", Some(OwnRatio(TOLERANCE))),
+    ("range-stream.seconds", "400 MB with RangeStream, s", None),
+    ("range-stream.cpu", "RangeStream, CPU µs per object", None),
+    ("range-pages.cpu", "pages of 10,000, CPU µs per object", None),
+    ("prev-kv.cpu", "replayed event with `prev_kv`, CPU µs", None),
+    ("short-lists.3.range", "3 objects with Range, CPU µs", None),
+    ("short-lists.3.stream", "3 objects with RangeStream, CPU µs", None),
+];
+
+const REGRESSIONS: [Entry; 10] = [
+    ("apiserver-1.wait", "one endpoint: mean wait for the cache, ms", TENTH),
+    ("apiserver-3.wait", "three endpoints: mean wait for the cache, ms", NO_SLOWER),
+    ("short-lists.3.relative", "3 objects: CPU of RangeStream relative to Range", TWOFOLD),
+    ("short-lists.100.relative", "100 objects: CPU of RangeStream relative to Range", TWOFOLD),
+    ("cold-list.paged-rate", "cold disk: objects per second in pages of 500", None),
+    ("cold-list.streamed-rate", "cold disk: objects per second with RangeStream", None),
+    ("watch-lag.rate", "watched updates per second", Some(TimesReference(RATE_FACTOR_MIN))),
+    ("watch-lag.failed", "failed updates in the worst round", NONE_FAILS),
+    ("watch-lag.first", "watch lag in the first quarter, ms", None),
+    ("watch-lag.last", "watch lag in the last quarter, ms", None),
 ];
 
 const MILLION: [Entry; 10] = [
@@ -126,17 +143,16 @@ const ORDINARY: [Entry; 8] = [
     ("updates-200.cpu", "200 updates a second: CPU ms", Some(FractionOfReference(0.6))),
 ];
 
-const CONSISTENT_LISTS: [Entry; 10] = [
-    ("apiserver-1.wait", "one endpoint: mean wait for the cache", TENTH),
-    ("apiserver-1.p50", "one endpoint: median list", None),
-    ("apiserver-3.wait", "three endpoints: mean wait for the cache", NO_SLOWER),
-    ("apiserver-3.p50", "three endpoints: median list", None),
+const CONSISTENT_LISTS: [Entry; 5] = [
+    ("apiserver-1.p50", "one endpoint: median list, without a pause", None),
+    (
+        "apiserver-3.p50",
+        "three endpoints: median list, without a pause",
+        Some(FractionOfReference(0.2)),
+    ),
+    ("apiserver-3.spaced", "three endpoints: median list, 150 ms apart", None),
     ("apiserver-3.members-cpu", "three endpoints: members' CPU per idle second", None),
     ("apiserver-3.apiserver-cpu", "three endpoints: API server's CPU per idle second", None),
-    ("apiserver-notify.wait", "short interval: mean wait for the cache", None),
-    ("apiserver-notify.p50", "short interval: median list", None),
-    ("apiserver-notify.members-cpu", "short interval: members' CPU per idle second", None),
-    ("apiserver-notify.apiserver-cpu", "short interval: API server's CPU per idle second", None),
 ];
 
 const JOURNALED: [Entry; 8] = [
@@ -168,14 +184,17 @@ const DISTANCE: [Entry; 5] = [
     ("far-leader.p50", "put, 15 s after a far member was elected", Some(FractionOfReference(0.15))),
 ];
 
-const INCIDENT_TIMES: [Entry; 12] = [
+const INCIDENT_TIMES: [Entry; 15] = [
     (
         "leader-killed-retry.gap",
         "leader killed, retrying client: longest gap",
         Some(FractionOfReference(0.2)),
     ),
+    ("leader-killed-retry.worst-gap", "the same in the worst round", None),
     ("leader-killed.gap", "leader killed: longest gap", TENTH),
+    ("leader-killed.worst-gap", "the same in the worst round", None),
     ("leader-frozen.gap", "leader frozen: longest gap", Some(FractionOfReference(0.3))),
+    ("leader-frozen.worst-gap", "the same in the worst round", None),
     (
         "leader-stopped.gap",
         "leader stopped with SIGTERM: longest gap",
@@ -250,7 +269,8 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("p50", "Median latency in ms", false, [loads("p50"), listed(&COMMANDS)].concat()),
         ("p99", "99th percentile latency in ms", false, loads("p99")),
         ("memory", "Resident memory in MiB", true, listed(&MEMORY)),
-        ("large-reads", "Large reads", false, listed(&LARGE_READS)),
+        ("objects", "Reads from one member", false, listed(&OBJECTS)),
+        ("regressions", "Further checks of lists and watches", false, listed(&REGRESSIONS)),
         ("million", "A store of 1,000,000 keys", false, listed(&MILLION)),
         ("ordinary", "Cost per member and second", false, listed(&ORDINARY)),
         ("apiserver", "Consistent lists of kube-apiserver, ms", false, listed(&CONSISTENT_LISTS)),

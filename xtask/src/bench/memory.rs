@@ -1,12 +1,12 @@
-//! Memory use when idle and under large reads, and the speed of RangeStream.
+//! Memory use when idle and under large reads.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
 use super::loads;
-use super::results::Side;
-use super::subject::{Load, Run, Subject};
+use super::scattered::{self, VALUE_BYTES};
+use super::subject::{Load, Run};
 
 /// The keys of a small member, and how long it rests before its memory is read.
 const SMALL_KEYS: u64 = 10_000;
@@ -14,10 +14,8 @@ const REST: Duration = Duration::from_secs(2);
 
 const IDLE_STREAMS: u64 = 20_000;
 
-/// The value size for large reads, and their key counts: 200 MB and 300 MB.
-const VALUE_BYTES: u64 = 4000;
-const LISTED_KEYS: u64 = 50_000;
-const STREAMED_KEYS: u64 = 75_000;
+/// A list has 200 MB.
+const LISTED_KEYS: u64 = scattered::OBJECTS / 2;
 const LISTS: usize = 12;
 /// The free memory without which the reference is spared the lists, as a multiple of their bytes.
 const REFERENCE_MEMORY_FACTOR: u64 = 4;
@@ -45,43 +43,17 @@ pub fn idle_streams(run: &mut Run) -> Result<()> {
 pub fn large_lists(run: &mut Run) -> Result<()> {
     let keys = run.scale.of(LISTED_KEYS);
     let needed = REFERENCE_MEMORY_FACTOR * LISTS as u64 * keys * VALUE_BYTES;
-    if run.side != Side::Oxetcd && available_bytes()? < needed {
+    if run.side.is_go() && available_bytes()? < needed {
         eprintln!("    skipped: less than {} MiB of memory is available", needed >> 20);
         return Ok(());
     }
     let load = Load::new(LISTS, LISTS, LISTS as u64).cold();
-    let figures = start_filled(run, keys)?.load(load, "range 0 :")?;
+    let (store, _) = scattered::filled(run, 1)?;
+    let figures = store.subject.load(load, &format!("{} --limit={keys}", scattered::LIST))?;
     figures.ensure_responses_of(keys * VALUE_BYTES)?;
     run.record("large-lists.peak", figures.peak_resident_mib);
     run.record("large-lists.seconds", figures.seconds);
     Ok(())
-}
-
-/// The time to read a large range as a stream and in pages, alternating.
-pub fn range_stream(run: &mut Run) -> Result<()> {
-    let keys = run.scale.of(STREAMED_KEYS);
-    let subject = start_filled(run, keys)?;
-    let seconds = |flags: &str| -> Result<f64> {
-        let figures = subject.load(Load::new(1, 1, 1), &format!("range 0 : {flags}"))?;
-        figures.ensure_responses_of(keys * VALUE_BYTES)?;
-        Ok(figures.seconds)
-    };
-    // Warm the page cache and the server's mappings.
-    seconds("--stream")?;
-    for _ in 0..run.scale.rounds {
-        let (paged, streamed) = (seconds("--limit=500 --paginate")?, seconds("--stream")?);
-        run.record("range-stream.paged", paged);
-        run.record("range-stream.streamed", streamed);
-        run.record("range-stream.relative", streamed / paged);
-    }
-    Ok(())
-}
-
-fn start_filled(run: &Run, keys: u64) -> Result<Subject> {
-    let subject = run.subjects.start(run.side)?;
-    let puts = format!("put --key-size=16 --val-size={VALUE_BYTES} --key-space-size={keys}");
-    subject.load(Load::new(100, 10, keys).cold(), &puts)?;
-    Ok(subject)
 }
 
 fn available_bytes() -> Result<u64> {

@@ -3,7 +3,6 @@
 
 use anyhow::Result;
 
-use super::results::Side;
 use super::subject::{Figures, Load, Run, Subject};
 
 const KEYS: u64 = 1_000_000;
@@ -27,7 +26,7 @@ pub fn measure(run: &mut Run) -> Result<()> {
     subject.load(many(keys / 1000), &put(keys, 1000, "x"))?;
     let old = filled.newest_revision;
     // The reference takes about 0.2 s for each of these.
-    let requests = if run.side == Side::Oxetcd { 1000 } else { 11 };
+    let requests = if run.side.is_go() { 11 } else { 1000 };
     for (name, flags, values) in [
         ("million.first", "--limit=1".to_owned(), 1),
         ("million.first-old", format!("--limit=1 --rev={old}"), 1),

@@ -18,22 +18,30 @@ mod memory;
 mod million;
 mod ordinary;
 mod page;
+mod pairs;
 mod plan;
 mod plot;
 mod probe;
 mod recovery;
 mod results;
+mod scattered;
+mod short_lists;
 mod slow_follower;
 mod subject;
 mod table;
 mod timeline;
+mod watch_lag;
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
+use consistent_lists::ControlPlane;
+use kubernetes::Store;
 use plan::{Plan, Step, Task};
-use results::{Medians, Samples};
+use results::{Medians, Samples, Side};
+use scattered::Objects;
 use subject::{Run, Subjects};
 
 /// Runs the benchmarks, prints the tables and writes them with their plots.
@@ -53,18 +61,41 @@ pub fn run(arguments: &[&str]) -> Result<()> {
     if let Some(program) = &plan.latest {
         subjects.add_latest(program)?;
     }
+    if let Some(folder) = &plan.before {
+        subjects.add_before(folder)?;
+    }
     let mut samples = Samples::default();
     let failed = measure(&plan, &subjects, &mut samples);
     // A failed row shows its earlier rounds here, but not in the manual.
     let (mut medians, version) = (samples.medians(), &subjects.reference_version);
-    print!("{}", table::report(&medians, version));
-    page::write_run(&medians, version)?;
+    let pairs = pairs::table(&samples);
+    if plan.shows_pairs() {
+        print!("{pairs}");
+    } else {
+        print!("{}", table::report(&medians, version));
+    }
+    page::write_run(&medians, pairs, version)?;
     medians.retain(|name, _| !failed.contains(&results::row_of(name)));
     if plan.is_publishable() && version == page::REFERENCE_VERSION {
         page::update(&medians)?;
     }
     ensure!(failed.is_empty(), "these rows failed: {}", failed.join(","));
     Ok(())
+}
+
+/// A side's servers that take long to set up. They stay idle while the other sides are measured.
+#[derive(Default)]
+struct Kept {
+    objects: Option<Objects>,
+    members: Option<Store>,
+    control_plane: Option<ControlPlane>,
+}
+
+fn kept_or_started<T>(kept: &mut Option<T>, start: impl FnOnce() -> Result<T>) -> Result<&mut T> {
+    match kept {
+        Some(servers) => Ok(servers),
+        None => Ok(kept.insert(start()?)),
+    }
 }
 
 /// Runs the steps of `plan`, and shows the progress on standard error. Returns the rows that failed.
@@ -75,36 +106,54 @@ fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Vec<&'sta
         let seconds = start.elapsed().as_secs();
         format!("{}:{:02}", seconds / 60, seconds % 60)
     };
+    let mut kept = BTreeMap::<Side, Kept>::new();
     for (done, Step { task, side, round }) in steps.iter().enumerate() {
+        if done > 0 && !task.shares_servers_with(&steps[done - 1].task) {
+            kept.clear();
+        }
         if failed.contains(&task.rows()[0]) {
             continue;
         }
         let name = format!("{side}, round {}: {}", round + 1, task.rows().join(", "));
         eprintln!("[{}/{} {}] {name}", done + 1, steps.len(), clock());
         let run = &mut Run { subjects, side: *side, scale: plan.scale, samples };
-        let result = match task {
-            Task::Loads(setup, rows) => loads::measure(run, *setup, rows),
-            Task::Command => command::measure(run),
-            Task::ConsistentLists(layout) => consistent_lists::measure(run, *layout),
-            Task::IdleMember => memory::idle_member(run),
-            Task::IdleStreams => memory::idle_streams(run),
-            Task::LargeLists => memory::large_lists(run),
-            Task::RangeStream => memory::range_stream(run),
-            Task::Million => million::measure(run),
-            Task::OneKey => million::one_key(run, *round),
-            Task::Ordinary(rows) => ordinary::measure(run, rows),
-            Task::DistantReads(rows) => distance::reads(run, rows),
-            Task::Journaled(row) => journaled::measure(run, row),
-            Task::Growth(request) => growth::measure(run, *request),
-            Task::ResumeTogether => growth::resume_together(run),
-            Task::FarLeader => distance::far_leader(run),
-            Task::Incident(incident, rows) => incidents::measure(run, *incident, rows),
-        };
-        if let Err(error) = result {
+        if let Err(error) = measure_task(run, task, *round, kept.entry(*side).or_default()) {
             eprintln!("    failed: {error:#}");
             failed.extend(task.rows());
         }
     }
     eprintln!("finished in {}", clock());
     failed
+}
+
+fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Result<()> {
+    match task {
+        Task::Loads(setup, rows) => loads::measure(run, *setup, rows),
+        Task::Command => command::measure(run),
+        Task::ConsistentLists(layout) => {
+            let start = || ControlPlane::start(run, *layout);
+            kept_or_started(&mut kept.control_plane, start)?.measure(run, layout.row)
+        }
+        Task::IdleMember => memory::idle_member(run),
+        Task::IdleStreams => memory::idle_streams(run),
+        Task::LargeLists => memory::large_lists(run),
+        Task::Scattered(read) => {
+            kept_or_started(&mut kept.objects, || Objects::start(run))?.measure(run, *read)
+        }
+        Task::ShortLists => short_lists::measure(run),
+        Task::WatchLag => {
+            let start = || Ok(scattered::filled(run, watch_lag::MEMBERS)?.0);
+            let store = kept_or_started(&mut kept.members, start)?;
+            watch_lag::measure(run, store)
+        }
+        Task::Million => million::measure(run),
+        Task::OneKey => million::one_key(run, round),
+        Task::Ordinary(rows) => ordinary::measure(run, rows),
+        Task::DistantReads(rows) => distance::reads(run, rows),
+        Task::Journaled(row) => journaled::measure(run, row),
+        Task::Growth(request) => growth::measure(run, *request),
+        Task::ResumeTogether => growth::resume_together(run),
+        Task::FarLeader => distance::far_leader(run),
+        Task::Incident(incident, rows) => incidents::measure(run, *incident, rows),
+    }
 }

@@ -20,21 +20,22 @@ const PAGE: &str = "docs/performance.md";
 const FOLDER: &str = "docs/performance";
 const RESULTS: &str = "results.tsv";
 const END_MARKER: &str = "<!-- /bench -->";
-/// The tables that the manual leaves out. The first describes neither server, and the median
-/// latency follows from the throughput.
-const REPORT_ONLY: [&str; 2] = ["generator", "p50"];
+/// The tables that the manual leaves out. The first describes neither server, the median latency
+/// follows from the throughput, and the others only guard against regressions.
+const REPORT_ONLY: [&str; 4] = ["generator", "p50", "growth", "regressions"];
 
 /// Files and their contents.
 type Files = Vec<(PathBuf, String)>;
 
 /// Replaces `target/bench` with the tables, medians and plots of a run.
-pub fn write_run(medians: &Medians, version: &str) -> Result<()> {
+pub fn write_run(medians: &Medians, pairs: String, version: &str) -> Result<()> {
     let folder = harness::target_folder().join("bench");
     if folder.exists() {
         fs::remove_dir_all(&folder).with_context(|| format!("remove {}", folder.display()))?;
     }
     let mut files = data_files(&folder, medians, version);
     files.push((folder.join("results.md"), table::report(medians, version)));
+    files.push((folder.join("pairs.md"), pairs));
     write(&folder, &files)?;
     eprintln!("wrote {}", folder.display());
     Ok(())

@@ -7,25 +7,30 @@ use anyhow::{Context, Result, bail, ensure};
 use super::incidents::{self, Incident};
 use super::loads::{LOADS, Setup, Workload};
 use super::results::{LATEST_VERSION, Side};
+use super::scattered::Read;
 use super::subject::Scale;
-use super::{command, consistent_lists, distance, growth, journaled, ordinary};
+use super::{
+    command, consistent_lists, distance, growth, journaled, ordinary, short_lists, watch_lag,
+};
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
 const ROUNDS: usize = 5;
-/// The most rounds of the rows that mostly wait.
-const SHORT_ROUNDS_MAX: usize = 3;
+/// The default number of rounds of the rows that mostly wait.
+const SHORT_ROUNDS: usize = 3;
+
+/// The parts that run only if they are named.
+const OPTIONAL: [&str; 3] = ["cold-list", "watch-lag", "one-key"];
 
 /// The part that has the rows of [`incidents`].
 const INCIDENTS: &str = "incidents";
 
 /// The tasks other than the request workloads and the incidents, each with its part.
-fn other_tasks() -> [(&'static str, Task); 20] {
+fn other_tasks() -> [(&'static str, Task); 24] {
     [
         ("commands", Task::Command),
         ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
         ("apiserver", Task::ConsistentLists(consistent_lists::ONE_ENDPOINT)),
         ("apiserver", Task::ConsistentLists(consistent_lists::ALL_ENDPOINTS)),
-        ("apiserver", Task::ConsistentLists(consistent_lists::SHORT_INTERVAL)),
         ("distance", Task::DistantReads(distance::READS.map(|(row, ..)| row).into())),
         ("distance", Task::FarLeader),
         ("journaled", Task::Journaled(journaled::EXT4)),
@@ -38,13 +43,18 @@ fn other_tasks() -> [(&'static str, Task); 20] {
         ("memory", Task::IdleMember),
         ("memory", Task::IdleStreams),
         ("memory", Task::LargeLists),
-        ("memory", Task::RangeStream),
+        ("objects", Task::ShortLists),
+        ("objects", Task::Scattered(Read::Streamed)),
+        ("objects", Task::Scattered(Read::Paged)),
+        ("objects", Task::Scattered(Read::PrevKv)),
+        ("cold-list", Task::Scattered(Read::Cold)),
+        ("watch-lag", Task::WatchLag),
         ("million", Task::Million),
         ("one-key", Task::OneKey),
     ]
 }
 
-/// What is measured on one fresh server or cluster.
+/// What is measured on one server or cluster.
 #[derive(Clone, Debug)]
 pub enum Task {
     Loads(Setup, Vec<&'static Workload>),
@@ -53,7 +63,9 @@ pub enum Task {
     IdleMember,
     IdleStreams,
     LargeLists,
-    RangeStream,
+    Scattered(Read),
+    ShortLists,
+    WatchLag,
     Million,
     OneKey,
     Ordinary(Vec<&'static str>),
@@ -82,25 +94,39 @@ impl Task {
             Self::IdleMember => "idle-member",
             Self::IdleStreams => "idle-streams",
             Self::LargeLists => "large-lists",
-            Self::RangeStream => "range-stream",
+            Self::Scattered(read) => read.row(),
+            Self::ShortLists => short_lists::ROW,
+            Self::WatchLag => watch_lag::ROW,
             Self::Million => "million",
             Self::OneKey => "one-key",
         }]
     }
 
-    /// In how many of `rounds` the task runs on `side`.
-    fn rounds(&self, side: Side, rounds: usize) -> usize {
-        match (self, side) {
+    /// Whether the servers that the `previous` step has kept are still needed.
+    pub fn shares_servers_with(&self, previous: &Self) -> bool {
+        matches!((self, previous), (Self::Scattered(_), Self::Scattered(_)))
+            || self.rows() == previous.rows()
+    }
+
+    /// In how many rounds of `plan` the task runs on `side`.
+    fn rounds(&self, side: Side, plan: &Plan) -> usize {
+        match self {
             // The latest Go comes without an etcdctl.
-            (Self::Command, Side::Latest) => 0,
-            (Self::Loads(..) | Self::Command | Self::Incident(..), _)
-            | (Self::OneKey, Side::Oxetcd) => rounds,
-            (Self::IdleMember | Self::Ordinary(_) | Self::DistantReads(_) | Self::FarLeader, _)
-            | (Self::Journaled(_) | Self::ResumeTogether | Self::ConsistentLists(_), _)
-            | (Self::Growth(_), Side::Oxetcd) => rounds.min(SHORT_ROUNDS_MAX),
-            // The reference has no RangeStream, and growth compares oxetcd with itself.
-            (Self::RangeStream, Side::Reference) | (Self::Growth(_), _) => 0,
-            _ => 1,
+            Self::Command if side == Side::Latest => 0,
+            // The reference has no RangeStream.
+            Self::ShortLists if side == Side::Reference => 0,
+            // Growth compares oxetcd with itself.
+            Self::Growth(_) if side.is_go() => 0,
+            Self::Scattered(read) if !read.runs_on(side) => 0,
+            Self::OneKey if side.is_go() => 1,
+            Self::IdleStreams | Self::LargeLists | Self::Million => 1,
+            Self::Loads(..)
+            | Self::Command
+            | Self::Incident(..)
+            | Self::Scattered(_)
+            | Self::ShortLists
+            | Self::OneKey => plan.scale.rounds,
+            _ => plan.short_rounds,
         }
     }
 }
@@ -117,11 +143,15 @@ pub struct Step {
 #[derive(Debug)]
 pub struct Plan {
     pub scale: Scale,
+    /// The rounds of the rows that mostly wait.
+    short_rounds: usize,
     /// The parts and rows named by `--only`.
     only: Option<Vec<String>>,
     skips_reference: bool,
     /// The server named by `--latest-go`.
     pub latest: Option<PathBuf>,
+    /// The folder named by `--before`.
+    pub before: Option<PathBuf>,
 }
 
 /// Every row, with its part.
@@ -135,20 +165,22 @@ fn rows() -> Vec<(&'static str, &'static str)> {
 
 pub fn usage() -> String {
     let mut usage = format!(
-        "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]] [--skip-go] [--latest-go FILE]
+        "Usage: cargo xtask bench [--quick] [--rounds N] [--only NAME[,NAME]]
+                         [--skip-go] [--latest-go FILE] [--before DIR]
        cargo xtask bench --render
        cargo xtask bench kubernetes --help    (large stores under the Kubernetes load)
        cargo xtask bench recovery             (Go's client through each incident; needs root)
 
   --quick      use a tenth of the requests and keys (a smoke test, not a measurement)
-  --rounds N   number of runs from which medians are taken (default {ROUNDS})
-  --only       run only these parts or rows; one-key runs only if it is named
-  --skip-go    measure only oxetcd, for example to compare two builds named by OXETCD_BIN
+  --rounds N   number of runs from which medians are taken (default {ROUNDS}, or {SHORT_ROUNDS} for slow rows)
+  --only       run only these parts or rows; cold-list, watch-lag and one-key run only if named
+  --skip-go    leave out Go etcd 3.5
   --latest-go  also measure this server of Go etcd {LATEST_VERSION}
+  --before     also measure the older oxetcd in this folder
   --render     run nothing; rewrite docs/performance.md from docs/performance/results.tsv
 
-A run writes its tables and plots to target/bench. With at least {ROUNDS} rounds and without --quick
-or --skip-go, it also replaces its rows in docs/performance.md.
+A run writes its tables and plots to target/bench. With at least {ROUNDS} rounds and without --quick,
+--skip-go or --before, it also replaces its rows in docs/performance.md.
 
 Parts and their rows:
 "
@@ -165,17 +197,28 @@ Parts and their rows:
 impl Plan {
     pub fn parse(arguments: &[&str]) -> Result<Self> {
         let scale = Scale { divisor: 1, rounds: ROUNDS };
-        let mut plan = Self { scale, only: None, skips_reference: false, latest: None };
+        let mut plan = Self {
+            scale,
+            short_rounds: SHORT_ROUNDS,
+            only: None,
+            skips_reference: false,
+            latest: None,
+            before: None,
+        };
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value =
                 || arguments.next().with_context(|| format!("{argument} needs a value"));
             match *argument {
                 "--quick" => plan.scale.divisor = 10,
-                "--rounds" => plan.scale.rounds = value()?.parse().context("--rounds")?,
+                "--rounds" => {
+                    plan.scale.rounds = value()?.parse().context("--rounds")?;
+                    plan.short_rounds = plan.scale.rounds;
+                }
                 "--only" => plan.only = Some(value()?.split(',').map(str::to_owned).collect()),
                 "--skip-go" => plan.skips_reference = true,
                 "--latest-go" => plan.latest = Some(value()?.into()),
+                "--before" => plan.before = Some(value()?.into()),
                 "--render" => bail!("--render takes no other arguments"),
                 other => bail!("unknown bench argument {other}\n{}", usage()),
             }
@@ -190,13 +233,21 @@ impl Plan {
 
     /// Whether the run follows the method that the manual describes.
     pub fn is_publishable(&self) -> bool {
-        self.scale.divisor == 1 && self.scale.rounds >= ROUNDS && !self.skips_reference
+        self.scale.divisor == 1
+            && self.scale.rounds >= ROUNDS
+            && !self.skips_reference
+            && self.before.is_none()
+    }
+
+    /// Whether the run is a comparison with another server than the reference, which has no floors.
+    pub fn shows_pairs(&self) -> bool {
+        self.before.is_some() || (self.skips_reference && self.latest.is_some())
     }
 
     fn selects(&self, part: &str, row: &str) -> bool {
         match &self.only {
             Some(names) => names.iter().any(|name| name == part || name == row),
-            None => part != "one-key",
+            None => !OPTIONAL.contains(&part),
         }
     }
 
@@ -205,9 +256,10 @@ impl Plan {
     fn sides(&self, task: &Task, round: usize) -> Vec<Side> {
         let reference = (!self.skips_reference).then_some(Side::Reference);
         let latest = self.latest.is_some().then_some(Side::Latest);
+        let before = self.before.is_some().then_some(Side::Before);
         let mut sides: Vec<_> =
-            [reference, Some(Side::Oxetcd), latest].into_iter().flatten().collect();
-        sides.retain(|side| round < task.rounds(*side, self.scale.rounds));
+            [reference, Some(Side::Oxetcd), latest, before].into_iter().flatten().collect();
+        sides.retain(|side| round < task.rounds(*side, self));
         let first = round.checked_rem(sides.len()).unwrap_or(0);
         sides.rotate_left(first);
         sides
@@ -272,6 +324,7 @@ mod tests {
                 "oxetcd put-1,get-1000",
                 "Go put-1,get-1000",
                 "oxetcd range-stream",
+                "oxetcd range-stream",
             ]
         );
         assert_eq!(steps(&["--rounds", "1", "--only", "watches"]).len(), 4);
@@ -297,11 +350,30 @@ mod tests {
     }
 
     #[test]
-    fn default_plan_has_every_row_but_one_key() {
+    fn older_build_alternates_in_every_requested_round_and_is_not_published() {
+        let steps =
+            steps(&["--skip-go", "--before", "old", "--rounds", "7", "--only", "apiserver-3"]);
+        let sides: Vec<_> =
+            steps.iter().map(|step| step.trim_end_matches(" apiserver-3")).collect();
+        assert_eq!(sides.len(), 14);
+        assert_eq!(sides[..4], ["oxetcd", "before", "before", "oxetcd"]);
+        assert!(!Plan::parse(&["--before", "old"]).unwrap().is_publishable());
+    }
+
+    #[test]
+    fn layouts_of_the_api_server_share_no_servers() {
+        let one = Task::ConsistentLists(consistent_lists::ONE_ENDPOINT);
+        let all = Task::ConsistentLists(consistent_lists::ALL_ENDPOINTS);
+        assert!(all.shares_servers_with(&all));
+        assert!(!all.shares_servers_with(&one));
+    }
+
+    #[test]
+    fn default_plan_has_every_row_but_the_optional_ones() {
         let steps = Plan::parse(&[]).unwrap().steps();
         for (_, row) in rows() {
             let is_run = steps.iter().any(|step| step.task.rows().contains(&row));
-            assert_eq!(is_run, row != "one-key", "{row}");
+            assert_eq!(is_run, !OPTIONAL.contains(&row), "{row}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Samples, their medians, and the file that keeps the medians.
 //!
 //! A figure is named `<row>.<measure>`. A side that has no figure is NaN. A count of failures
-//! takes its worst sample instead of the median, which would hide a rare failure.
+//! and a `worst-` measure take the worst sample instead of the median, which would hide a rare event.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ pub const LATEST_VERSION: &str = "3.7.5";
 const HEADING: &str = "figure\tgo\toxetcd\tlatest go";
 
 /// One of the servers under comparison.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Side {
     /// Go etcd.
     Reference,
@@ -22,6 +22,14 @@ pub enum Side {
     Oxetcd,
     /// Go etcd [`LATEST_VERSION`]. No floor depends on it.
     Latest,
+    /// An older oxetcd. Only the [pairs](super::pairs) show it.
+    Before,
+}
+
+impl Side {
+    pub fn is_go(self) -> bool {
+        matches!(self, Self::Reference | Self::Latest)
+    }
 }
 
 impl fmt::Display for Side {
@@ -29,6 +37,7 @@ impl fmt::Display for Side {
         match self {
             Self::Reference => f.write_str("Go"),
             Self::Oxetcd => f.write_str("oxetcd"),
+            Self::Before => f.write_str("before"),
             Self::Latest => write!(f, "Go {LATEST_VERSION}"),
         }
     }
@@ -53,18 +62,26 @@ pub type Medians = BTreeMap<String, Sides>;
 
 /// The samples of a run by figure name and side.
 #[derive(Debug, Default)]
-pub struct Samples(BTreeMap<String, [Vec<f64>; 3]>);
+pub struct Samples(BTreeMap<String, [Vec<f64>; 4]>);
 
 impl Samples {
     pub fn add(&mut self, name: &str, side: Side, value: f64) {
         self.0.entry(name.to_owned()).or_default()[side as usize].push(value);
     }
 
-    pub fn medians(self) -> Medians {
-        let medians = self.0.into_iter().map(|(name, samples)| {
-            let [reference, oxetcd, latest] =
-                samples.map(if counts_failures(&name) { worst } else { median });
-            (name, Sides { reference, oxetcd, latest })
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    /// The samples in the order of their rounds.
+    pub fn of(&self, name: &str, side: Side) -> &[f64] {
+        self.0.get(name).map_or(&[], |sides| &sides[side as usize])
+    }
+
+    pub fn medians(&self) -> Medians {
+        let medians = self.0.iter().map(|(name, samples)| {
+            let [reference, oxetcd, latest, _] = samples.each_ref().map(|side| summary(name, side));
+            (name.clone(), Sides { reference, oxetcd, latest })
         });
         medians.collect()
     }
@@ -79,8 +96,13 @@ pub fn counts_failures(name: &str) -> bool {
     name.ends_with("failed")
 }
 
-fn worst(counts: Vec<f64>) -> f64 {
-    counts.into_iter().fold(f64::NAN, f64::max)
+/// The one value that stands for the samples of the figure `name`.
+pub fn summary(name: &str, samples: &[f64]) -> f64 {
+    if counts_failures(name) || name.contains(".worst-") {
+        samples.iter().copied().fold(f64::NAN, f64::max)
+    } else {
+        median(samples.to_vec())
+    }
 }
 
 /// The median. For an even count, the lower of the two middle values; NaN if there are none.
@@ -162,6 +184,13 @@ mod tests {
             samples.add("a.failed", Side::Oxetcd, count);
         }
         assert!(to_tsv(&samples.medians()).ends_with("a.failed\tNaN\t2\tNaN\n"));
+    }
+
+    #[test]
+    fn worst_gap_is_that_of_the_worst_round() {
+        let gaps = [18.0, 305.0, 17.0];
+        assert_eq!(summary("a.gap", &gaps), 18.0);
+        assert_eq!(summary("a.worst-gap", &gaps), 305.0);
     }
 
     #[test]

@@ -51,6 +51,7 @@ pub struct Subjects {
     pub etcdctl: PathBuf,
     oxetcd: PathBuf,
     latest: Option<PathBuf>,
+    before: Option<PathBuf>,
     benchmark: PathBuf,
     /// The version of the reference etcd.
     pub reference_version: String,
@@ -72,16 +73,22 @@ impl Subjects {
         }
         let reference_version = reference.version.clone();
         let [reference, etcdctl] = ["etcd", "etcdctl"].map(|name| reference.program(name));
-        Ok(Self { reference, etcdctl, oxetcd, latest: None, benchmark, reference_version })
+        Ok(Self {
+            reference,
+            etcdctl,
+            oxetcd,
+            latest: None,
+            before: None,
+            benchmark,
+            reference_version,
+        })
     }
 
     /// Adds the server of [`Side::Latest`].
     pub fn add_latest(&mut self, program: &Path) -> Result<()> {
         let name = format!("--latest-go {}", program.display());
         let program = program.canonicalize().context(name.clone())?;
-        let mut command = Command::new(&program);
-        command.arg("--version").env_remove("OXETCD_PLAIN_VERSION");
-        let version = output_of(&mut command)?;
+        let version = version_of(&program)?;
         let has_version = version.starts_with(&format!("etcd Version: {LATEST_VERSION}\n"));
         ensure!(
             has_version && !version.contains("oxetcd"),
@@ -89,6 +96,14 @@ impl Subjects {
             Side::Latest
         );
         self.latest = Some(program);
+        Ok(())
+    }
+
+    /// Adds the server of [`Side::Before`].
+    pub fn add_before(&mut self, folder: &Path) -> Result<()> {
+        let program = folder.join("etcd");
+        let found = program.canonicalize();
+        self.before = Some(found.with_context(|| format!("find {}", program.display()))?);
         Ok(())
     }
 
@@ -173,6 +188,7 @@ impl Subjects {
         match side {
             Side::Reference => &self.reference,
             Side::Oxetcd => &self.oxetcd,
+            Side::Before => self.before.as_ref().expect("only --before plans this side"),
             Side::Latest => self.latest.as_ref().expect("only --latest-go plans this side"),
         }
     }
@@ -202,6 +218,11 @@ impl Subjects {
         let benchmark = self.benchmark.clone();
         Ok(Subject { benchmark, cluster, client_flags: Vec::new(), ports: Vec::new() })
     }
+}
+
+/// The output of a server's `--version`. Only oxetcd's has the word `oxetcd`.
+pub fn version_of(program: &Path) -> Result<String> {
+    output_of(Command::new(program).arg("--version").env_remove("OXETCD_PLAIN_VERSION"))
 }
 
 /// Writes a CA and two P-256 certificates. With `harness::pki`, every command would wait for aws-lc
@@ -351,6 +372,11 @@ pub struct Figures {
 }
 
 impl Figures {
+    /// The servers' CPU time per request, in microseconds.
+    pub fn cpu_micros(&self) -> f64 {
+        self.cpu_s_per_100k * 10.0
+    }
+
     /// Fails unless the responses had at least `bytes` on average: a short read would look cheap.
     pub fn ensure_responses_of(&self, bytes: u64) -> Result<()> {
         let actual = self.bytes_per_response;

@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn rows_show_whether_their_floor_is_met() {
         let medians = "put-1000.cpu\t10\t2.5\nput-100.cpu\t10\t3.01\nput-1.cpu\tNaN\t12345\n\
-                       get-1000.rate\t10\t29.9\nrange-stream.relative\tNaN\t0.9";
+                       get-1000.rate\t10\t29.9\none-key.relative\tNaN\t0.9";
         let report = report(&from_tsv(medians).unwrap(), "3.5.16");
         for expected in [
             "| load | row | Go 3.5.16 | oxetcd | ratio | floor | met | aim |",
@@ -81,7 +81,7 @@ mod tests {
             "| put, 100 clients | `put-100` | 10.0 | 3.01 | 0.301 | ratio ≤ 0.30 | NO | 0.15 |",
             "| put, 1 client | `put-1` |  | 12,345 |  |  |  |  |",
             "| linearizable get, 1,000 clients | `get-1000` | 10.0 | 29.9 | 2.99 | ratio ≥ 3.00 | NO |",
-            "| RangeStream relative to pages | `range-stream` | 0.900 | oxetcd ≤ 1.10 | yes |",
+            "| CPU per put, one key relative to new keys | `one-key` | 0.900 | oxetcd ≤ 1.10 | yes |",
             "2 of 4 floors hold.",
         ] {
             assert!(report.lines().any(|line| line == expected), "{expected}\n{report}");

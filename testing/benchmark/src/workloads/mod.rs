@@ -53,6 +53,8 @@ pub enum Workload {
     KubernetesUpdates(kubernetes::updates::Options),
     /// Lists the objects in pages, until the end or a time limit. Counts objects.
     KubernetesList(kubernetes::list::Options),
+    /// Watches the objects with `prev_kv` from a past revision, which --total events must follow.
+    KubernetesReplay(kubernetes::replay::Options),
 }
 
 /// Connects and runs the workload of `arguments`.
@@ -78,6 +80,9 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
         Workload::KubernetesFill(options) => kubernetes::fill::measure(arguments, pool, options),
         Workload::KubernetesUpdates(options) => {
             kubernetes::updates::measure(arguments, pool, options)
+        }
+        Workload::KubernetesReplay(options) => {
+            kubernetes::replay::measure(arguments, pool, options)
         }
         Workload::KubernetesList(options) => kubernetes::list::measure(arguments, pool, options),
     }

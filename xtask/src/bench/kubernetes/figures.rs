@@ -18,6 +18,10 @@ impl Figure {
         Self { value: f64::NAN, text: text.to_owned() }
     }
 
+    pub fn verdict(holds: bool) -> Self {
+        Self::text(if holds { "yes" } else { "NO" })
+    }
+
     pub fn count(count: f64) -> Self {
         Self::text(&shown_count(count))
     }

@@ -7,6 +7,7 @@
 mod cache;
 mod figures;
 mod options;
+mod purge;
 mod rows;
 mod save_speed;
 mod store;
@@ -17,11 +18,13 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use super::results::Side;
-use super::subject::Subjects;
-use figures::Figures;
+use super::subject::{Subjects, version_of};
+use super::watch_lag::RATE_FACTOR_MIN;
+pub use cache::Cache;
+use figures::{Figure, Figures};
 use options::{Build, Options, Row};
 use rows::Run;
-pub use store::{Generator, Store};
+pub use store::{Generator, Report, Store};
 
 /// Runs the benchmark, prints its table and writes it to `target/bench-kubernetes.md`.
 pub fn run(arguments: &[&str]) -> Result<()> {
@@ -36,6 +39,11 @@ pub fn run(arguments: &[&str]) -> Result<()> {
     }
     let mut figures = Figures::default();
     let failed = measure(&options, &subjects, &mut figures);
+    judge_write_rate(&mut figures, Build::Go);
+    if options.builds.contains(&Build::Before) && !version_of(&options.before)?.contains("oxetcd") {
+        judge_write_rate(&mut figures, Build::Before);
+    }
+
     let report = format!("{options}:\n\n{}", figures.table(&options.builds));
     print!("{report}");
     let file = harness::target_folder().join("bench-kubernetes.md");
@@ -43,6 +51,16 @@ pub fn run(arguments: &[&str]) -> Result<()> {
     eprintln!("wrote {}", file.display());
     ensure!(failed.is_empty(), "these rows failed: {}", failed.join(", "));
     Ok(())
+}
+
+/// Records whether three members were fast enough beside the Go etcd `other`, if both were measured.
+fn judge_write_rate(figures: &mut Figures, other: Build) {
+    let mut rate = |build| Some(figures.column(build).get(Row::Members, rows::RATE)?.value);
+    if let (Some(current), Some(go)) = (rate(Build::Current), rate(other)) {
+        let label = format!("at least {RATE_FACTOR_MIN} times the rate of {}", other.name());
+        let verdict = Figure::verdict(current >= RATE_FACTOR_MIN * go);
+        figures.column(Build::Current).add(Row::Members, &label, verdict);
+    }
 }
 
 /// Measures every selected row of every subject, and returns those that failed.

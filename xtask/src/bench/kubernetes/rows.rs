@@ -11,9 +11,11 @@ use serde_json::Value;
 use super::cache::{self, each_file};
 use super::figures::{Column, Figure};
 use super::options::{MIX, Options, Row, joined};
+use super::purge;
 use super::save_speed::{self, Condition};
 use super::store::{Report, Store, remove, with_peak_memory};
 use crate::bench::subject::Subjects;
+use crate::bench::watch_lag::Lag;
 use crate::process;
 
 const MB: f64 = 1e6;
@@ -29,9 +31,8 @@ const COMMIT_WAIT: Duration = Duration::from_millis(500);
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// A new member has caught up when it has the revision that the leader had this long ago.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(250);
-/// A lag grows if it more than doubles, and by more than this many milliseconds.
-const LAG_GROWTH_MIN_MS: f64 = 100.0;
 
+pub const RATE: &str = "updates per second";
 const TIME: &str = "time, s";
 const CPU: &str = "CPU per update, µs";
 const MEMORY: &str = "peak anonymous memory, MiB";
@@ -122,6 +123,8 @@ impl<'a> Run<'a> {
         self.record("file, MB", file / MB);
         self.record("file / keys and values", file / contents);
         self.record("data directory, MB", directory as f64 / MB);
+
+        purge::wait(store.subject.cluster.members())?;
         self.store = Some(store);
         Ok(())
     }
@@ -163,7 +166,7 @@ impl<'a> Run<'a> {
         let run = || store.updates(rate, Some(seconds))?.finish();
         let (updates, memory) = with_peak_memory(store.member().server()?.pid(), run);
         let updates = updates?;
-        self.record("updates per second", updates.per_second());
+        self.record(RATE, updates.per_second());
         self.record(CPU, updates.cpu_micros());
         self.record_updates(&updates);
         self.record(MEMORY, memory);
@@ -181,12 +184,13 @@ impl<'a> Run<'a> {
     fn members(&mut self) -> Result<()> {
         let Options { objects, members_rate, period, .. } = *self.options;
         let (store, _) = self.filled(3, objects.min(MEMBERS_OBJECTS_MAX), &self.options.values)?;
+        purge::wait(store.subject.cluster.members())?;
+
         let updates = self.undisturbed(&store, members_rate, period.as_secs_f64())?;
-        let (first, last) = (updates.get("watch_first_lag_ms"), updates.get("watch_last_lag_ms"));
-        self.record("watch lag in the first quarter, ms", first);
-        self.record("watch lag in the last quarter, ms", last);
-        let grows = last - first > first.max(LAG_GROWTH_MIN_MS);
-        self.record("watch lag grows", Figure::text(if grows { "yes" } else { "no" }));
+        let lag = Lag::of(&updates);
+        self.record("watch lag in the first quarter, ms", lag.first_ms);
+        self.record("watch lag in the last quarter, ms", lag.last_ms);
+        self.record("watches keep up", Figure::verdict(lag.is_bounded()));
         Ok(())
     }
 

@@ -100,10 +100,19 @@ impl Store {
             format!("--revisions={}", subject.cluster.folder().join("revisions").display()),
         ];
         let store = Self { subject, voters, etcdctl: subjects.etcdctl.clone(), objects };
-        let mut fill = store.generator("kubernetes-fill")?;
-        fill.args(&store.objects).arg(FILL_CLIENTS);
-        let report = Generator::start(fill)?.finish().with_context(|| store.log())?;
+        let report = store.fill(&[])?;
         Ok((store, report))
+    }
+
+    /// Writes `count` random objects again, without a watcher.
+    pub fn overwrite(&self, count: u64) -> Result<()> {
+        self.fill(&[format!("--overwrite={count}")]).map(drop)
+    }
+
+    fn fill(&self, flags: &[String]) -> Result<Report> {
+        let mut fill = self.generator("kubernetes-fill")?;
+        fill.args(&self.objects).arg(FILL_CLIENTS).args(flags);
+        Generator::start(fill)?.finish().with_context(|| self.log())
     }
 
     /// The first member.

@@ -1,14 +1,15 @@
-//! Creates the objects.
+//! Creates the objects, or overwrites random ones.
 
-use std::ops::Range;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use clap::Args;
+use env::{Rng, SeededRng};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 
-use super::objects::Objects;
-pub use super::objects::Options;
+use super::objects::{self, Objects};
 use crate::Arguments;
 use crate::report::Report;
 use crate::stopwatch::Stopwatch;
@@ -18,19 +19,46 @@ use crate::workloads::fields;
 
 const OBJECTS_PER_TRANSACTION: u64 = 16;
 
+/// The parameters of the kubernetes-fill workload.
+#[derive(Args, Clone, Debug)]
+pub struct Options {
+    #[command(flatten)]
+    store: objects::Options,
+    /// Send this many writes to random objects, instead of one to each object.
+    #[arg(long)]
+    overwrite: Option<u64>,
+}
+
 struct Fill {
     objects: Objects,
+    writes: u64,
+    /// Chooses the objects of `--overwrite`.
+    rng: Option<SeededRng>,
     /// The objects in each client's transaction.
-    in_flight: Vec<Range<u64>>,
+    in_flight: Vec<BTreeSet<u64>>,
     /// The total size of the keys and values.
     bytes: usize,
 }
 
+impl Fill {
+    /// The objects of the transaction `number`. It must not write a key twice.
+    fn objects_of(&mut self, number: u64) -> BTreeSet<u64> {
+        let first = number * OBJECTS_PER_TRANSACTION;
+        let count = OBJECTS_PER_TRANSACTION.min(self.writes - first);
+        let Some(rng) = &mut self.rng else { return (first..first + count).collect() };
+
+        let mut objects = BTreeSet::new();
+        while objects.len() < count as usize {
+            objects.insert(rng.below(self.objects.count()));
+        }
+        objects
+    }
+}
+
 impl Operations for Fill {
     fn start(&mut self, sender: &mut Sender, client: usize, number: u64) {
-        let first = number * OBJECTS_PER_TRANSACTION;
-        self.in_flight[client] = first..self.objects.count().min(first + OBJECTS_PER_TRANSACTION);
-        let puts = self.in_flight[client].clone().map(|object| {
+        self.in_flight[client] = self.objects_of(number);
+        let puts = self.in_flight[client].iter().map(|&object| {
             let (key, value) = (Objects::key(object), self.objects.value(object, Duration::ZERO));
             self.bytes += key.len() + value.len();
             let put = PutRequest { key, value, ..PutRequest::default() };
@@ -42,7 +70,7 @@ impl Operations for Fill {
 
     fn read(&mut self, client: usize, response: &[u8]) -> Result<i64> {
         let revision = fields::revision(response);
-        for object in self.in_flight[client].clone() {
+        for &object in &self.in_flight[client] {
             self.objects.set_revision(object, revision)?;
         }
         Ok(revision)
@@ -51,9 +79,19 @@ impl Operations for Fill {
 
 /// Reports objects as requests. A latency is that of a transaction.
 pub fn measure(arguments: &Arguments, pool: &mut Pool, options: &Options) -> Result<Report> {
-    let objects = Objects::open(options)?;
-    let (requests, in_flight) = (objects.count(), vec![0..0; arguments.clients()]);
-    let mut clients = Clients::new(Fill { objects, in_flight, bytes: 0 }, arguments.clients());
+    let objects = Objects::open(&options.store)?;
+    let requests = options.overwrite.unwrap_or(objects.count());
+    let needed = requests.min(OBJECTS_PER_TRANSACTION);
+    ensure!(objects.count() >= needed, "--overwrite needs at least {needed} objects");
+
+    let fill = Fill {
+        objects,
+        writes: requests,
+        rng: options.overwrite.map(SeededRng::new),
+        in_flight: vec![BTreeSet::new(); arguments.clients()],
+        bytes: 0,
+    };
+    let mut clients = Clients::new(fill, arguments.clients());
     let stopwatch = Stopwatch::start(&arguments.pids)?;
     clients.start(pool, 0..requests.div_ceil(OBJECTS_PER_TRANSACTION));
     pool.run(&mut clients)?;

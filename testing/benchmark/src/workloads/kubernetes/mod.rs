@@ -6,6 +6,7 @@
 pub mod fill;
 pub mod list;
 mod objects;
+pub mod replay;
 mod series;
 pub mod updates;
 mod watcher;
