@@ -11,10 +11,11 @@ use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The arguments of `cargo xtask bench`.
+/// The arguments of `cargo xtask bench`. With `--quick`, the store of `objects` would fit the page
+/// cache, and its streamed lists and `prev_kv` would not train the reads of uncached pages.
 const TRAINING: [&str; 3] = [
     "--skip-go --rounds 1 --quick --only puts,reads,watches,leases,members,memory,million",
-    "--skip-go --rounds 1 --only put-1,get-1,members-1,updates-200",
+    "--skip-go --rounds 1 --only put-1,get-1,members-1,updates-200,objects",
     "kubernetes --objects 50000 --updates 5000 --rate 1000 --members-rate 1000 --seconds 5 \
      --only compaction,list,save,killed,restart,quotas,audit,catch-up,defrag,members",
 ];
