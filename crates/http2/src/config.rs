@@ -13,6 +13,7 @@ pub(crate) const OUTPUT_BYTES_MAX: usize = 1 << 20;
 pub(crate) const SHARED_BYTES_MIN: usize = 2 << 10;
 /// The longest that the acknowledgement of a ping waits for a response to be written with. It is
 /// the time for which Linux delays a TCP acknowledgement.
+/// Without the wait, the benchmark `put-100` takes 33% more CPU time.
 pub(crate) const PING_ACK_DELAY_MAX: Duration = Duration::from_millis(40);
 /// How long a graceful shutdown waits for the acknowledgement of its ping.
 pub(crate) const SHUTDOWN_PING_TIMEOUT: Duration = Duration::from_secs(1);

@@ -55,6 +55,7 @@ pub(crate) struct PublishedState {
     context: Arc<Context>,
     raft_status: RwLock<RaftStatus>,
     /// The read index of a sole voter; 0 if reads must go through raft.
+    /// Without it, the benchmark `get-1` takes 2.3 times the CPU time.
     local_read_index: AtomicU64,
     leadership: Sender<Leadership>,
     view: Published<View>,

@@ -91,7 +91,7 @@ impl RaftDriver {
 
     /// What the next step waits for. While a WAL append is in flight, proposals do not wake raft, so
     /// they batch into the next append (etcd also takes the next `Ready` only after persisting the
-    /// last).
+    /// last). Without this wait, the benchmark `put-100` takes 11% more CPU time.
     pub(crate) fn idle(&self) -> Idle {
         let now = self.context.now();
         let sync_wait_end = self.appending.oldest().map(|sent| sent + SYNC_WAIT_MAX);
@@ -333,6 +333,7 @@ impl RaftDriver {
 
     /// Apply's progress wakes raft only if an election or further committed entries may wait for
     /// it. Otherwise raft learns of it with the next event, which saves a wake-up per batch.
+    /// With that wake-up, the benchmark `put-1` takes 13% more CPU time.
     fn idle_wake_on(&self) -> WakeOn {
         let status = self.core.status();
         let is_waiting = status.leader == MemberId(0) || self.applying < status.committed;

@@ -29,7 +29,7 @@ const RECENT_REVISIONS: i64 = 20_000;
 ///
 /// A response costs much more than a further event in it. So while many watchers follow frequent
 /// writes, the writes of a few milliseconds share their responses. A write after a longer gap is
-/// sent at once.
+/// sent at once. Without the pause, the benchmark `watch-1` takes twice the CPU time.
 fn pause_after(responses: usize) -> Duration {
     const RESPONSES_MIN: usize = 100;
     const MICROS_PER_RESPONSE: u64 = 8;

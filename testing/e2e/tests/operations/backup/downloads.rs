@@ -78,7 +78,8 @@ fn logs_are_fetched_ahead_up_to_a_bound() {
     assert_eq!(before_the_snapshot.load(SeqCst), AHEAD);
 }
 
-/// Prints the times. With larger counts, this is the benchmark of `docs/benchmarking.md`.
+/// Prints the times. As a benchmark, run it on optimized programs with `OXETCD_BACKUP_LOGS=2000`
+/// and `OXETCD_BACKUP_OUTAGE_SECONDS=60`.
 #[test]
 fn slow_store_restores_also_across_an_outage() {
     const LATENCY: Duration = Duration::from_millis(100);
