@@ -37,7 +37,7 @@ pub fn check(
 ) -> Result<Logging, Error> {
     let logging = Logging::from_flags(flags)?;
     crate::Audit::from_flags(flags)?;
-    check_urls(flags, notices)?;
+    check_urls(flags)?;
     discovery::check(flags, notices)?;
     crate::join::check(flags)?;
     check_times(flags)?;
@@ -113,15 +113,10 @@ fn check_backup(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
     Ok(())
 }
 
-fn check_urls(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
+fn check_urls(flags: &Flags) -> Result<(), Error> {
     check_listeners(&flags.listen_peer_urls)?;
     check_listeners(&flags.listen_client_urls)?;
     check_listeners(&flags.listen_client_http_urls)?;
-    if flags.listen_client_http_urls.is_empty() {
-        let text = "Running http and grpc server on single port. This is not recommended for \
-                    production.";
-        notices.push(Notice::Warning(text.to_owned()));
-    }
     check_listeners(&flags.listen_metrics_urls)?;
     let peers = &flags.advertise_peer_urls;
     check_advertised(peers).map_err(|fault| {

@@ -100,6 +100,9 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
             }
             notices.iter().for_each(Notice::log);
             go_variables::log_ignored();
+            if config.listen_client_http_urls.is_empty() {
+                log_single_port();
+            }
             let command_line = config::redact_arguments(&arguments);
             // Go looks for the setting anywhere in the variable.
             let http2_debug =
@@ -107,6 +110,15 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
             run::run(*config, Environment { disk, command_line, http2_debug }, signals)
         }
     }
+}
+
+/// Logs Go's warning as information, since tools may search for its text. On a shared port, Go
+/// serves gRPC through its general HTTP server. oxetcd serves it in the same way on every port.
+fn log_single_port() {
+    tracing::info!(
+        hint = "This advice is for Go etcd. oxetcd needs no separate port.",
+        "Running http and grpc server on single port. This is not recommended for production."
+    );
 }
 
 /// Logs invalid flags and returns the exit code.

@@ -85,6 +85,22 @@ impl Host {
     }
 }
 
+#[test]
+fn a_single_client_port_is_logged_without_a_warning() {
+    let host = Host::new();
+    host.configure("log-outputs: [etcd.log]");
+    let _member = host.start();
+
+    let (code, checked) = host.run("etcd --config-file=etcd.yaml --check-config");
+    assert!(code == 0 && !checked.contains("Warning"), "{checked}");
+
+    let line = poll::until("the port is logged", || {
+        let log = std::fs::read_to_string(host.folder.path().join("etcd.log")).unwrap();
+        log.lines().find(|line| line.contains("grpc server on single port")).map(str::to_owned)
+    });
+    assert!(line.contains(r#""level":"info""#), "{line}");
+}
+
 /// Edits that fail a start, each with a part of its error.
 const FATAL_EDITS: &[(&str, &str)] = &[
     ("peer-transport-security: {cert-file: none.crt, key-file: a.key}", "none.crt"),
