@@ -166,11 +166,13 @@ impl Folders {
             }
         };
         let [listen_client, listen_peer] = member.listen_urls();
+        let has_data_dir = shared.lines().any(|line| line.starts_with("data-dir:"));
+        let data_dir = if has_data_dir { "" } else { "data-dir: data\n" };
         let mut config = format!(
             "name: \"{}\"\n\
              # Makes all paths relative to this file.\n\
              work-dir: .\n\
-             data-dir: data\n\n\
+             {data_dir}\n\
              listen-client-urls: {listen_client}\n\
              advertise-client-urls: {client}\n\
              listen-peer-urls: {listen_peer}\n\

@@ -36,6 +36,9 @@ const INDIVIDUAL: [(&str, &str); 10] = [
     ("leader-priority", "1"),
     ("distributed-tracing-instance-id", ""),
 ];
+/// The individual keys that are shared after all if several members have the same absolute path.
+/// Such members must be on separate machines, whose layout a further machine probably has too.
+const DIRECTORIES: [&str; 2] = ["data-dir", "wal-dir"];
 
 #[derive(Default)]
 pub struct SharedSettings {
@@ -63,8 +66,12 @@ pub fn carry_over(dir: &Path, others: &[Member], new: &Member) -> Result<SharedS
         seen.push(key);
         let given = Vec::from_iter(all.iter().filter(|(_, setting)| setting.key == *key));
         let count = |value: &str| given.iter().filter(|(_, it)| it.value() == value).count();
-        let individual = INDIVIDUAL.iter().find(|(name, _)| name == key);
         let majority = given.iter().find(|(_, it)| 2 * count(&it.value()) > given.len());
+        let is_shared_directory = DIRECTORIES.contains(&key.as_str())
+            && !shares_host
+            && majority
+                .is_some_and(|(_, it)| it.value().starts_with('/') && count(&it.value()) > 1);
+        let individual = INDIVIDUAL.iter().find(|(name, _)| name == key && !is_shared_directory);
         let reason = match (individual, majority) {
             (Some((_, own)), _) if count(own) == given.len() => continue,
             (Some(_), _) => "it describes one member",

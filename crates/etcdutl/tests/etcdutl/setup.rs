@@ -293,6 +293,39 @@ fn server_names_outlast_renewals() {
 }
 
 #[test]
+fn further_host_gets_the_absolute_directories_that_the_others_share() {
+    let cases: [(&[&str], &str, bool); 5] = [
+        (&["/srv/etcd", "/srv/etcd"], "192.0.2.3", true),
+        (&["/srv/etcd", "/srv/etcd"], "192.0.2.1:3000", false),
+        (&["/srv/a", "/srv/b"], "192.0.2.3", false),
+        (&["../etcd", "../etcd"], "192.0.2.3", false),
+        (&["/srv/etcd"], "192.0.2.3", false),
+    ];
+    for (paths, host, is_shared) in cases {
+        let folder = Folder::new("directories").unwrap();
+        let dir = folder.path();
+        succeeded(init(dir, &["a=192.0.2.1", "b=192.0.2.2"][..paths.len()].join(",")));
+        for (name, path) in ["a", "b"].iter().zip(paths) {
+            let file = dir.join(name).join("etcd.yaml");
+            let settings = format!("data-dir: {path}\nwal-dir: {path}-wal");
+            let config = fs::read_to_string(&file).unwrap().replace("data-dir: data", &settings);
+            fs::write(file, config).unwrap();
+        }
+
+        let printed = succeeded(cert(dir, &format!("member c={host}"))).out();
+
+        let config = fs::read_to_string(dir.join("c/etcd.yaml")).unwrap();
+        let directories = Vec::from_iter(config.lines().filter(|line| line.contains("-dir:")));
+        let expected: &[&str] = match is_shared {
+            true => &["work-dir: .", "data-dir: /srv/etcd", "wal-dir: /srv/etcd-wal"],
+            false => &["work-dir: .", "data-dir: data"],
+        };
+        assert_eq!(directories, expected, "{paths:?}, {host}");
+        assert_eq!(printed.contains("is not carried over"), !is_shared, "{printed}");
+    }
+}
+
+#[test]
 fn further_member_gets_shared_settings_and_the_rest_is_reported() {
     let folder = Folder::new("settings").unwrap();
     let dir = folder.path();
