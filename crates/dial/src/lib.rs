@@ -7,6 +7,10 @@
 //!
 //! Invariant: a lookup's result is never reused, because a pod's address can pass to another
 //! cluster.
+//!
+//! On a busy connection, detecting a dead host needs Linux and `AF_NETLINK` sockets. It does not
+//! work behind a relay that acknowledges data and then loses it; there, give `grpc-proxy`
+//! `--dial-keepalive-time=10s`.
 
 mod lookup;
 mod race;

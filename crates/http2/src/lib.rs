@@ -21,6 +21,10 @@
 //!
 //! Server push, priorities and extended CONNECT are not supported. As in Go, field values may start
 //! or end with whitespace, and `:authority` may be any field value.
+//!
+//! No test tier runs the conformance suites `h2spec -P /version` and `httpwg`. For them, start a
+//! server with `--max-concurrent-streams=100`, because h2spec opens as many streams as a server
+//! advertises. Cases that send a bad frame after a valid head can fail when the response is faster.
 
 mod backlog;
 pub mod block;

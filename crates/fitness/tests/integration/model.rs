@@ -2,6 +2,16 @@
 //!
 //! Each event follows the previous one after a second, or once the cluster is at rest. The members
 //! have equal priorities, or the third voter is about to take over for its higher one.
+//!
+//! The test checks these properties:
+//!
+//! - A member that was found to differ does not serve until its data is the majority's.
+//! - No hand-over or disk outage stops a cluster that serves, and no hand-over for priority stops a
+//!   member.
+//! - The actions stop after the last event, and no disk outage or alarm outlasts its cause.
+//!
+//! The model's members notice a cut link at once, and a full member still stores entries. The
+//! simulator covers the real timing.
 
 use proto::outage::Outage;
 

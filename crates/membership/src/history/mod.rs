@@ -8,6 +8,9 @@
 //! of such directories. Any two quorums intersect, so its members need not agree on one.
 //!
 //! Invariant: a missing record alone never separates two members.
+//!
+//! The check therefore misses a restored member that returns to a directory without
+//! `member/history`. Only a new token protects against that.
 
 mod fence;
 #[cfg(test)]

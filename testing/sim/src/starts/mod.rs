@@ -1,8 +1,32 @@
-//! Tries every start of a stopped cluster on right and wrong data directories (`docs/testing.md`).
+//! Tries every start of a stopped cluster on right and wrong data directories.
 //!
 //! `case` lists the combinations, and `fixture` prepares a cluster's directories and backup. `site`
 //! runs the machines, `diagnosis` runs `doctor` on them, `trial` checks the invariants, and `operator`
 //! follows the printed advice. All decisions are those of the server's crates.
+//!
+//! A case's name, such as `grown/auto/ecc/early1/back`, has these parts:
+//!
+//! | part | values |
+//! |---|---|
+//! | cluster | `sole`; three members that are `static` or have `join`; three that have `grown` from one, whose first has `--join` only in `grown-join` |
+//! | `--restore-from-backup` | `unset`, `auto` |
+//! | each member's directory | `c` for current, `e` for empty, `o` for an older copy, and `s` or `n` if restored with the same or a new token |
+//! | start | `together`, or one member `early` or `late` |
+//! | afterwards | the current directories come `back`, or the others `stay` |
+//!
+//! Cases that only swap members with the same role count once. That leaves 1,417 with at most one
+//! kind of wrong directory, and 4,060 others. Each checks four invariants with the real joiner,
+//! uploader and `doctor` rules. The transport's dials, the service manager, the operator and the
+//! ranking of `recover plan` are models.
+//!
+//! ```sh
+//! cargo run --profile=simulator -p sim -- --starts simple:1/4    # the first of four batches of the 1,417
+//! cargo run --profile=simulator -p sim -- --starts rest:1200     # the others, for up to 20 minutes
+//! cargo run --profile=simulator -p sim -- --starts sole/auto/e/together/back    # one case, with its trace
+//! ```
+//!
+//! An odd `--seed` puts an election between the older copy and the current directory. The test
+//! `starts::` runs a seeded sample, or what `OXETCD_STARTS` selects in the same way.
 
 mod case;
 mod diagnosis;

@@ -6,6 +6,9 @@
 //!
 //! Invariants: at most one job has the turn; the task that has it never waits for a transfer or a
 //! peer, and gives it up once the member stops or has installed a received database.
+//!
+//! With under 16 MiB of disk space, a compaction also pauses while readers hold the pages that it
+//! has freed, because its next steps would fill the disk and stop the member.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,8 +1,21 @@
 //! Connects `--join` and `--restore-from-backup` to the start of a member.
 //!
-//! An automatic restore runs inside [`prepare`]: `Joiner::first_start` decides on it, has `restore`
-//! build it with `offline::continuous::restore_newest`, and moves the files into place. The member
-//! then has a WAL, so `node::open` treats it as a restart.
+//! With `--join` or `--restore-from-backup`, a member without a WAL does the following before
+//! `node::open`. Paths are under `crates`. Both flags use a `Joiner`: a sole member that may
+//! restore itself gets one without `--join`.
+//!
+//! 1. `prepare` (`server/src/start/joining/mod.rs`) checks the directory with
+//!    `node::check_first_start`, and calls `Joiner::first_start`.
+//! 2. The joiner (`join/src/joiner.rs`) polls the other members in rounds. After each,
+//!    `join/src/decide` chooses to wait, to join, to bootstrap or to restore. A join or a bootstrap
+//!    continues as a first start.
+//! 3. For a restore, `join/src/restorer.rs` chooses the timeline, and calls the trait
+//!    `BackupStore`. Its implementation (`server/src/start/joining/restore.rs`) calls
+//!    `restore_newest` (`offline/src/continuous/automatic.rs`), which builds a data directory at
+//!    `Paths::staged` (`data-dir/src/paths.rs`). After a `RestoreError`, a later round tries again.
+//! 4. If the next round still finds the other members empty, `join/src/files.rs` moves the files
+//!    into place. The member now has a WAL, so `node::open` treats it as a restart. The other
+//!    members join it. If a crash interrupts the move, `Joiner::new` finishes it at the next start.
 
 mod host;
 mod rehearsal;

@@ -2,6 +2,17 @@
 //! affects. Each case has its own network namespace and name server.
 //!
 //! oxetcd must pass every cell, so none can be worse than Go's. The other tests here are a sample.
+//!
+//! With oxetcd, lease renewals, watches, both proxies and the backup must work during the fault,
+//! and `doctor` must name no wrong cause. The renewals go on for longer than a request between
+//! members may take. This prints the whole table, as root:
+//!
+//! ```sh
+//! cargo test --workspace --test=main network_faults::whole_table -- --ignored --nocapture
+//! ```
+//!
+//! `OXETCD_FAULT_FILTER=PacketLoss,oxetcd/AddressChange/TLS` selects cases by parts of their names.
+//! `OXETCD_FAULT_CASES` is the number of clusters at once, by default 6.
 
 mod fault;
 mod http_proxy;

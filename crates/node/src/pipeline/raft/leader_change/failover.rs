@@ -7,6 +7,10 @@
 //!
 //! The first turns are close together, so on a slow network two campaigns can cross and split the
 //! vote. The candidates then take turns again, spaced by the round trip that their votes took.
+//!
+//! Followers still wait for the election timeout if a proxy or a DNS failure hides that the
+//! leader's port refuses connections, or if they need a Go member's vote. Between distant members,
+//! the election takes up to eight round trips more.
 
 use std::time::Duration;
 
