@@ -76,6 +76,8 @@ pub struct Server {
     key_reads: Arc<Pool>,
     /// The memory for responses that are not sent yet.
     responses: Arc<ResponseBudget>,
+    /// The chunks of a `RangeStream` are merged until they have this size.
+    merged_chunk_bytes: usize,
     watch_keys: Arc<WatchKeys>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
@@ -112,6 +114,7 @@ impl Server {
             large_reads: read::large_reads(plan),
             key_reads: plan.pool(None, Capacity::of(read::KEY_READS_MAX)),
             responses: Arc::new(ResponseBudget::new(plan)),
+            merged_chunk_bytes: settings.request_bytes_max / 2,
             watch_keys: Arc::new(WatchKeys::new(plan)),
             is_draining: tokio::sync::watch::Sender::new(false),
             deployment: None,
@@ -126,6 +129,12 @@ impl Server {
     #[must_use]
     pub fn with_memory(self, bytes: u64) -> Self {
         Self { responses: Arc::new(ResponseBudget::new(&MemoryPlan::new(bytes))), ..self }
+    }
+
+    /// Streams even a short list in several chunks. For tests.
+    #[must_use]
+    pub fn without_merged_chunks(self) -> Self {
+        Self { merged_chunk_bytes: 0, ..self }
     }
 
     /// The bytes that large responses keep in memory, of what they could read again.

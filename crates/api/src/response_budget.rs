@@ -16,7 +16,7 @@ use mvcc::ResponseMemory;
 use service::{ConnectionId, Share};
 
 /// The most bytes of a small response.
-pub(crate) const SMALL_BYTES_MAX: usize = apply::RESPONSE_BYTES_MAX;
+const SMALL_BYTES_MAX: usize = apply::RESPONSE_BYTES_MAX;
 /// The most bytes of key-values in a medium response, unless it has a single key.
 pub(crate) const MEDIUM_BYTES_MAX: usize = 512 << 10;
 /// What a large response holds beyond the cache: its rows, and chunks on their way to the socket.
@@ -62,8 +62,19 @@ impl ResponseBudget {
 
     /// A place for a large response; `None` if there is none now.
     pub(crate) fn try_place(&self, connection: Option<ConnectionId>) -> Option<Share> {
+        self.try_places(connection, PLACE_BYTES)
+    }
+
+    /// Enough places to cover `bytes`; `None` if they are not free now.
+    pub(crate) fn try_places(
+        &self,
+        connection: Option<ConnectionId>,
+        bytes: usize,
+    ) -> Option<Share> {
         let Some(_) = connection else { return Some(Share::default()) };
-        self.large.try_acquire(connection, PLACE_BYTES).map(Share::new)
+        self.large
+            .try_acquire(connection, bytes.clamp(PLACE_BYTES, u32::MAX as usize))
+            .map(Share::new)
     }
 
     /// Waits for enough places to cover `bytes`.

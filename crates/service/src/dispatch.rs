@@ -11,7 +11,7 @@ use proto::DecodeError;
 
 use crate::stream::{Boxed, ReplySource};
 use crate::table::types::*;
-use crate::{Caller, Error, Method, Reply, Service};
+use crate::{Caller, Error, Method, Reply, Service, Share};
 
 /// What a transport needs of a message. Unlike [`Message`], it can encode a trait object.
 pub trait Encode: Send + Sync + 'static {
@@ -195,6 +195,10 @@ struct ErasedReplies<M>(Replies<M>);
 impl<M: Message + 'static> ReplySource<AnyResponse> for ErasedReplies<M> {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<AnyResponse, Error>>> {
         self.0.poll_next(context).map_ok(|response| AnyResponse(Box::new(response)))
+    }
+
+    fn take_share(&mut self) -> Option<Share> {
+        self.0.take_share()
     }
 }
 

@@ -67,7 +67,9 @@ impl Servers {
             election: options.settings.election,
         };
         let quotas = locked(&self.quotas).get(&number).and_then(Weak::upgrade);
-        let server = Arc::new(Server::new(node.clone(), settings).with_quotas(quotas.clone()));
+        let server = Server::new(node.clone(), settings).with_quotas(quotas.clone());
+        // All simulated lists are short, but writes and compactions must also fall between chunks.
+        let server = Arc::new(if number == 1 { server } else { server.without_merged_chunks() });
         let handle = ServerHandle { number, process, server, node: node.clone(), quotas };
         self.lock().insert(number, handle);
     }

@@ -1,15 +1,19 @@
 //! `KV.RangeStream`: a range in chunks. Each chunk is read from the view that is current when the
 //! stream has capacity for it.
 //!
+//! The store's first chunks have few keys, as in Go, so they are merged. A short list is then a
+//! single chunk, which takes the same threads and budgets as a [`Range`](crate::read).
+//!
 //! Invariants: at most [`CHUNKS_MAX`] chunks are buffered for the caller; a chunk is read only when
-//! it can be queued immediately; all are small until the stream has places in the budget.
+//! it can be queued immediately; each holds a share of a budget until it is sent; the header is in
+//! the last chunk that has keys, where Kubernetes expects it.
 
-use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use ::auth::Identity;
-use mvcc::{Counts, RangeStream};
+use mvcc::{Counts, KEYS_INLINE_MAX, RangeStream, ReadView};
 use node::ReadKind;
+use prost::Message;
 use proto::access::Op;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
@@ -18,16 +22,22 @@ use tokio::sync::mpsc;
 use types::KeyRange;
 
 use crate::authorize::Principal;
-use crate::read::read_error;
-use crate::response_budget::SMALL_BYTES_MAX;
+use crate::read::{read_error, run_holding};
+use crate::response_budget::MEDIUM_BYTES_MAX;
 use crate::{Server, stream_login};
 use service::stream::ReplySource;
-use service::{Caller, Error, Replies, Share, check, stream};
+use service::{Caller, ConnectionId, Error, Replies, Share, check};
 
 /// The most chunks buffered for the caller. One chunk can be twice `--max-request-bytes`.
 const CHUNKS_MAX: usize = 1;
 
-type Slots = mpsc::Sender<Result<raw::RangeStreamResponse, Error>>;
+/// A chunk with its share of a budget, or the error that fails the stream.
+type Item = Result<(raw::RangeResponse, Share), Error>;
+
+/// Only the last chunk has a header. It carries the revision of all chunks.
+const fn is_last(item: &Item) -> bool {
+    !matches!(item, Ok((raw::RangeResponse { header: None, .. }, _)))
+}
 
 pub(crate) async fn open(
     server: &Server,
@@ -44,31 +54,46 @@ pub(crate) async fn open(
     view.auth
         .check_op(&identity, op, |id, from| view.leases.seek_key(id, from))
         .map_err(EtcdError::from)?;
+
+    let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
+    let keys_visited = view.read.keys_visited(&keys, Some(&request));
+    let mut reader = ChunkReader {
+        chunks: RangeStream::new(request, server.settings.request_bytes_max),
+        connection: caller.connection,
+        is_single_key: keys_visited <= 1,
+        places: None,
+    };
+    let first = match keys_visited {
+        ..=KEYS_INLINE_MAX => reader.read(server, &view.read.clone().non_blocking()),
+        _ => None,
+    };
+    if first.as_ref().is_some_and(is_last) {
+        return Ok(Replies::new(Queue { items: Items::Only(first), share: None }));
+    }
+
+    let (slots, receiver) = mpsc::channel(CHUNKS_MAX);
+    if let Some(first) = first {
+        slots.try_reserve().expect("a new queue has room").send(first);
+    }
     let caller = caller.for_stream();
     stream_login::record(&view, &caller, &identity);
-    drop(view);
-    let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
-    let chunks = RangeStream::new(request, server.settings.request_bytes_max);
-    let (slots, replies) = stream::replies_of(CHUNKS_MAX);
-    let places = Arc::default();
-    let queue = Queue { replies, _places: Arc::clone(&places) };
-    let producer = ChunkProducer {
-        server: server.clone(),
-        caller,
-        identity,
-        has_auth_or_alarm,
-        keys,
-        chunks,
-        places,
-    };
+    let producer =
+        ChunkProducer { server: server.clone(), caller, identity, has_auth_or_alarm, keys, reader };
     server.spawn_producer(slots.clone(), Box::pin(producer.run(slots)));
-    Ok(Replies::new(queue))
+    Ok(Replies::new(Queue { items: Items::Produced(receiver), share: None }))
 }
 
-/// The caller's end, which keeps the places after the last chunk has been read.
+/// The caller's end of a stream.
 struct Queue {
-    replies: Replies<raw::RangeStreamResponse>,
-    _places: Arc<OnceLock<Share>>,
+    items: Items,
+    /// Covers the chunk that was returned last.
+    share: Option<Share>,
+}
+
+enum Items {
+    /// The whole list was read on the caller's task.
+    Only(Option<Item>),
+    Produced(mpsc::Receiver<Item>),
 }
 
 impl ReplySource<raw::RangeStreamResponse> for Queue {
@@ -76,19 +101,92 @@ impl ReplySource<raw::RangeStreamResponse> for Queue {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<raw::RangeStreamResponse, Error>>> {
-        self.replies.poll_next(context)
+        self.share = None;
+        let item = match &mut self.items {
+            Items::Only(item) => item.take(),
+            Items::Produced(receiver) => ready!(receiver.poll_recv(context)),
+        };
+        Poll::Ready(item).map_ok(|(chunk, share)| {
+            self.share = Some(share);
+            raw::RangeStreamResponse { range_response: Some(chunk) }
+        })
+    }
+
+    fn take_share(&mut self) -> Option<Share> {
+        self.share.take()
     }
 }
 
-/// The result of reading a chunk.
-enum Step {
-    Chunk(raw::RangeResponse),
-    /// The chunk is not small, and the stream has no places yet.
-    NeedsPlaces,
-    End,
+/// Reads a stream's chunks within the budgets for responses.
+struct ChunkReader {
+    chunks: RangeStream,
+    connection: Option<ConnectionId>,
+    is_single_key: bool,
+    /// Without places, each chunk must pass as a small or medium response.
+    places: Option<Share>,
 }
 
-/// The state of the task that produces a stream's chunks.
+impl ChunkReader {
+    /// Reads the next chunk. Returns `None`, and keeps the position, if the chunk needs places, or
+    /// if it needs the disk and `view` is non-blocking.
+    fn read(&mut self, server: &Server, view: &ReadView) -> Option<Item> {
+        let position = self.chunks.clone();
+        let result = server.timed(ReadKind::Range, || {
+            let mut chunk = self.read_merged(view, server.merged_chunk_bytes)?;
+            if let Some(header) = &mut chunk.header {
+                *header = pb::ResponseHeader { revision: header.revision, ..server.bare_header() };
+            }
+            let share = self.share_for(server, &chunk).ok_or(mvcc::Error::TooMuch)?;
+            Ok(((chunk, share), Counts { ranges: 1, ..Counts::default() }))
+        });
+        if let Err(mvcc::Error::TooMuch) = result {
+            self.chunks = position;
+            return None;
+        }
+        Some(result.map_err(|error| read_error(&server.node, error)))
+    }
+
+    /// Merges the store's chunks until they have `bytes_min`, or the next one exceeds a limit.
+    fn read_merged(
+        &mut self,
+        view: &ReadView,
+        bytes_min: usize,
+    ) -> mvcc::Result<raw::RangeResponse> {
+        let mut bytes_max = self.chunks.chunk_bytes_max();
+        let first = if self.places.is_some() || self.is_single_key {
+            self.chunks.next(view)?
+        } else {
+            bytes_max = bytes_max.min(MEDIUM_BYTES_MAX);
+            self.chunks.next(&view.with_read_limit(bytes_max))?
+        };
+        let mut merged = first.expect("no chunk is read after the last");
+
+        while merged.header.is_none() {
+            let bytes = merged.encoded_len();
+            if bytes >= bytes_min.min(bytes_max) {
+                break;
+            }
+            let mut next = match self.chunks.next(&view.with_read_limit(bytes_max - bytes)) {
+                Err(mvcc::Error::TooMuch) => break,
+                next => next?.expect("the last chunk has a header"),
+            };
+            merged.kvs.append(&mut next.kvs);
+            merged = raw::RangeResponse { kvs: merged.kvs, ..next };
+        }
+        Ok(merged)
+    }
+
+    /// A last chunk that is not large does without the places, so that an unread short list holds
+    /// only its own size.
+    fn share_for(&self, server: &Server, chunk: &raw::RangeResponse) -> Option<Share> {
+        let own_share = || server.responses.whole(self.connection, chunk.encoded_len());
+        let Some(places) = &self.places else { return own_share() };
+        let is_short_end = chunk.header.is_some() && chunk.encoded_len() <= MEDIUM_BYTES_MAX;
+        is_short_end.then(own_share).flatten().or_else(|| Some(places.clone()))
+    }
+}
+
+/// The state of the task that reads a stream's chunks on blocking threads.
 struct ChunkProducer {
     server: Server,
     /// With the next two fields, the [`Principal`] of the call, which the task outlives.
@@ -96,84 +194,61 @@ struct ChunkProducer {
     identity: Identity,
     has_auth_or_alarm: bool,
     keys: KeyRange,
-    chunks: RangeStream,
-    places: Arc<OnceLock<Share>>,
+    reader: ChunkReader,
 }
 
 impl ChunkProducer {
-    async fn run(mut self, slots: Slots) {
+    /// If no places are free, waits for them only after a chunk has turned out to need them.
+    async fn run(mut self, slots: mpsc::Sender<Item>) {
+        let server = self.server.clone();
+        let connection = self.caller.connection;
+        // The transport holds a chunk too.
+        let place_bytes = self.reader.chunks.chunk_bytes_max().saturating_mul(CHUNKS_MAX + 1);
+        self.reader.places = server.responses.try_places(connection, place_bytes);
+
         // The reservation fails once the caller has dropped the stream.
         while let Ok(slot) = slots.reserve().await {
-            let chunk;
-            (self, chunk) = match self.next().await {
-                Ok(next) => next,
+            let turn = match self.reader.is_single_key {
+                true => server.key_reads.acquire(connection, 1).await,
+                false => server.turn(Some(&self.caller)).await,
+            };
+            let read = move || (self.read_if_permitted(), self);
+            let item;
+            (item, self) = match run_holding(&server.node, turn, read).await {
+                Ok(done) => done,
                 Err(error) => return slot.send(Err(error)),
             };
-            match chunk {
-                Err(error) => return slot.send(Err(error)),
-                Ok(Step::End) => break,
-                Ok(Step::Chunk(chunk)) => slot.send(Ok(self.reply(chunk))),
-                Ok(Step::NeedsPlaces) => {
-                    // The transport holds a chunk too.
-                    let bytes = self.chunks.chunk_bytes_max().saturating_mul(CHUNKS_MAX + 1);
-                    let connection = self.caller.connection;
-                    tokio::select! {
-                        biased;
-                        () = slots.closed() => break,
-                        places = self.server.responses.places(connection, bytes) => {
-                            self.places.get_or_init(|| places);
-                        }
+            // The range may have gained keys since they were counted.
+            self.reader.is_single_key = false;
+
+            match item {
+                Some(item) if is_last(&item) => return slot.send(item),
+                Some(item) => slot.send(item),
+                None => tokio::select! {
+                    biased;
+                    () = slots.closed() => return,
+                    places = server.responses.places(connection, place_bytes) => {
+                        self.reader.places = Some(places);
                     }
-                }
+                },
             }
         }
     }
 
-    fn principal(&self) -> Principal<'_> {
-        Principal {
+    /// Reads the next chunk, if the caller still has permission. `None` if the chunk needs places.
+    fn read_if_permitted(&mut self) -> Option<Item> {
+        let view = self.server.node.view();
+        let principal = Principal {
             caller: &self.caller,
             identity: self.identity.clone(),
             has_auth_or_alarm: self.has_auth_or_alarm,
-        }
-    }
-
-    /// Reads the next chunk, if the caller still has permission.
-    async fn next(mut self) -> Result<(Self, Result<Step, Error>), Error> {
-        let server = self.server.clone();
-        let reading = move || {
-            let view = self.server.node.view();
-            let permitted =
-                self.server.identity_in(&view, &self.principal()).and_then(|identity| {
-                    Ok(view.auth.access(&identity).read(&self.keys).map_err(EtcdError::from)?)
-                });
-            let chunk = match permitted {
-                Ok(()) => {
-                    let chunks = &mut self.chunks;
-                    let has_places = self.places.get().is_some();
-                    let limited = (!has_places).then(|| view.read.with_read_limit(SMALL_BYTES_MAX));
-                    let chunk = self.server.timed(ReadKind::Range, || {
-                        let chunk = chunks.next(limited.as_ref().unwrap_or(&view.read))?;
-                        let ranges = u64::from(chunk.is_some());
-                        Ok((chunk, Counts { ranges, ..Counts::default() }))
-                    });
-                    match chunk {
-                        Ok(chunk) => Ok(chunk.map_or(Step::End, Step::Chunk)),
-                        Err(mvcc::Error::TooMuch) => Ok(Step::NeedsPlaces),
-                        Err(error) => Err(read_error(&self.server.node, error)),
-                    }
-                }
-                Err(refusal) => Err(refusal),
-            };
-            (self, chunk)
         };
-        server.spawn_large_read(reading).await
-    }
-
-    /// Only the last chunk has a header. It carries the revision of all chunks.
-    fn reply(&self, mut chunk: raw::RangeResponse) -> raw::RangeStreamResponse {
-        if let Some(header) = &mut chunk.header {
-            *header = pb::ResponseHeader { revision: header.revision, ..self.server.bare_header() };
+        let permitted = self.server.identity_in(&view, &principal).and_then(|identity| {
+            Ok(view.auth.access(&identity).read(&self.keys).map_err(EtcdError::from)?)
+        });
+        match permitted {
+            Ok(()) => self.reader.read(&self.server, &view.read),
+            Err(refusal) => Some(Err(refusal)),
         }
-        raw::RangeStreamResponse { range_response: Some(chunk) }
     }
 }

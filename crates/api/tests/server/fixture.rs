@@ -58,6 +58,11 @@ impl TestMember {
         self.member.as_ref().unwrap().node()
     }
 
+    /// A server that streams even a short list in several chunks.
+    pub fn with_small_chunks(&self) -> Server {
+        self.server.clone().without_merged_chunks()
+    }
+
     pub fn paths(&self) -> Paths {
         Paths::new(&self.data_dir, None)
     }

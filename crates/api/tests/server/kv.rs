@@ -121,7 +121,7 @@ async fn large_ranges_and_streams_return_every_key_once() {
 
     for (limit, count, more) in [(0, 3000, false), (1500, 1500, true), (3000, 3000, false)] {
         let request = pb::RangeRequest { limit, revision, ..range("\0", "\0") };
-        let stream = member.range_stream(&anonymous(), request).await.unwrap();
+        let stream = member.with_small_chunks().range_stream(&anonymous(), request).await.unwrap();
         let all = chunks(stream).await.unwrap();
         let (last, before) = all.split_last().unwrap();
         assert!(all.len() > 3, "{} chunks", all.len());
@@ -170,7 +170,8 @@ async fn large_range_is_read_off_the_network_thread() {
 async fn a_stream_stays_at_its_revision_while_keys_change() {
     let member = TestMember::start("pinned").await;
     fill(&member, 500).await;
-    let mut stream = member.range_stream(&anonymous(), range("\0", "\0")).await.unwrap();
+    let server = member.with_small_chunks();
+    let mut stream = server.range_stream(&anonymous(), range("\0", "\0")).await.unwrap();
     let first = stream.next().await.unwrap().unwrap().range_response.unwrap();
     for number in 0..500 {
         let key = format!("{number:010}");

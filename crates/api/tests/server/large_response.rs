@@ -12,7 +12,7 @@ use service::{Caller, Chunked, ConnectionId, Error, Reply, Service};
 
 use crate::fixture::{TestMember, anonymous, chunks, range};
 
-fn connect() -> Caller {
+pub fn connect() -> Caller {
     Caller { connection: Some(ConnectionId::unique()), ..anonymous() }
 }
 
@@ -30,7 +30,7 @@ async fn receive<T: Message + Default>(mut response: Chunked) -> T {
     T::decode(&message[..]).unwrap()
 }
 
-fn txn(requests: impl IntoIterator<Item = Request>) -> pb::TxnRequest {
+pub fn txn(requests: impl IntoIterator<Item = Request>) -> pb::TxnRequest {
     let success = requests.into_iter().map(|request| pb::RequestOp { request: Some(request) });
     pb::TxnRequest { success: success.collect(), ..pb::TxnRequest::default() }
 }

@@ -13,6 +13,7 @@ mod large_response;
 mod lease;
 mod maintenance;
 mod quotas;
+mod range_stream;
 mod refusals;
 mod reports;
 mod revocation;

@@ -59,7 +59,7 @@ async fn assert_streams_get(member: TestMember, edit: Edit, expected: Option<Etc
         let key = format!("a{number}").into();
         member.put(&ann, pb::PutRequest { key, lease: 7, ..Default::default() }).await.unwrap();
     }
-    let list = member.range_stream(&ann, range("a", "b")).await.unwrap();
+    let list = member.with_small_chunks().range_stream(&ann, range("a", "b")).await.unwrap();
     let renewals = ann.for_stream();
     member.check_stream(&renewals).unwrap();
 

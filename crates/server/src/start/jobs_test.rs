@@ -5,7 +5,7 @@ use harness::poll::until_async;
 use harness::{Folder, Port, http_get};
 use node::{Job, JobSpec, Node};
 use offline::origin::Origin;
-use proto::etcdserverpb::{RangeRequest, SnapshotRequest};
+use proto::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
 use proto::oxetcd::v1::{BackupNowRequest, SelfCheckRequest};
 use service::{Caller, Service};
 use tokio::sync::watch;
@@ -165,8 +165,14 @@ async fn stream_whose_producer_panics_fails_instead_of_ending() {
     assert!(matches!(snapshot.next().await, Some(Err(_))));
     fixture.wait_for_report("response-stream").await;
 
+    // A shorter list needs no producer.
+    for key in ["k1", "k2"] {
+        let value = vec![0; 300_000].into();
+        let put = PutRequest { key: key.into(), value, ..PutRequest::default() };
+        api.put(&caller, put).await.unwrap();
+    }
     fixture.job("response-stream").inject_panic();
-    let range = RangeRequest { key: "k".into(), ..RangeRequest::default() };
+    let range = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
     let mut chunks = api.range_stream(&caller, range.clone()).await.unwrap();
     assert!(matches!(chunks.next().await, Some(Err(_))));
 
