@@ -102,17 +102,19 @@ impl Feed {
         }
     }
 
-    /// Waits for a new progress notification with at least `revision_min`. The history then has all
+    /// Requests progress until a response has at least `revision_min`. The history then has all
     /// events up to the returned header's revision. The caller must set a timeout.
+    ///
+    /// An unrequested notification does not count, because it may predate the client's last write.
     pub async fn progress(&self, revision_min: i64) -> ResponseHeader {
         let mut changes = self.history().subscribe();
         let mut notifications = self.notifications();
-        let seen = changes.borrow().progress_count;
+        let seen = changes.borrow().requested_count;
         let mut requests = tokio::time::interval(PROGRESS_INTERVAL);
         loop {
             let (count, header, next) = {
                 let history = changes.borrow_and_update();
-                (history.progress_count, history.progress, history.next)
+                (history.requested_count, history.progress, history.next)
             };
             if count > seen && header.revision >= revision_min {
                 return header;

@@ -80,3 +80,16 @@ async fn progress_above_a_requested_revision_stays_for_the_next_read() {
     assert!(cursor.readable().now_or_never().is_some());
     assert_eq!(read(&mut cursor, i64::MAX), Some(12));
 }
+
+#[tokio::test]
+async fn unrequested_notification_is_no_response_to_a_progress_request() {
+    let [cursor] = cursors([(false, 0)]);
+    let mut progress = pin!(cursor.feed().progress(10));
+    assert_eq!(progress.as_mut().now_or_never(), None);
+    notify(&cursor, 11, Instant::now());
+    assert_eq!(progress.as_mut().now_or_never(), None);
+
+    let header = ResponseHeader { revision: 12, ..ResponseHeader::default() };
+    cursor.feed().shared.add_progress(header, false, Instant::now());
+    assert_eq!(progress.now_or_never(), Some(header));
+}

@@ -48,9 +48,9 @@ pub struct History {
     bytes: usize,
     /// The header of the latest progress notification of either kind.
     pub progress: ResponseHeader,
-    /// The number of progress notifications.
-    pub progress_count: u64,
-    /// The number of those that the member sent unasked.
+    /// The number of responses to progress requests.
+    pub requested_count: u64,
+    /// The number of notifications that the member sent unasked.
     pub periodic_count: u64,
     /// When progress last woke all readers.
     woke_at: Option<Instant>,
@@ -83,7 +83,7 @@ impl History {
     ) -> bool {
         self.next = self.next.max(header.revision + 1);
         self.progress = header;
-        self.progress_count += 1;
+        self.requested_count += u64::from(!is_periodic);
         self.periodic_count += u64::from(is_periodic);
         let wakes_all = self.woke_at.is_none_or(|at| now >= at + WAKE_INTERVAL);
         if wakes_all {
