@@ -8,6 +8,7 @@ pub(crate) mod lag;
 pub(crate) mod permissions;
 pub(crate) mod probes;
 mod room;
+mod standing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use proto::raw::WatchResponse;
 
 use self::permissions::Permissions;
 use self::probes::Probes;
+use self::standing::StandingRequests;
 use crate::change::History;
 use crate::event::{Action, Create, Event, StreamId};
 use crate::id_map::IdMap;
@@ -82,6 +84,7 @@ pub struct Hub<H> {
     overdrafts: BTreeMap<u64, room::Overdraft>,
     permissions: Option<Arc<dyn Permissions>>,
     probes: Arc<Probes>,
+    standing: StandingRequests,
 }
 
 impl<H: History> Hub<H> {
@@ -102,6 +105,7 @@ impl<H: History> Hub<H> {
             overdrafts: BTreeMap::new(),
             permissions: None,
             probes: Arc::default(),
+            standing: StandingRequests::default(),
         }
     }
 
@@ -255,6 +259,7 @@ impl<H: History> Hub<H> {
             stream.paused.remove(&id);
             self.probes.remove(stream.connection, &watcher, id);
         }
+        self.standing.remove(id);
         self.update_ready(watcher.stream);
     }
 
@@ -267,12 +272,14 @@ impl<H: History> Hub<H> {
             let watcher = self.watchers.remove(&id).expect("a stream's watchers exist");
             self.index.remove(&watcher.range, id);
             self.probes.remove(closed.connection, &watcher, id);
+            self.standing.remove(id);
         }
     }
 
     fn progress(&mut self, stream: StreamId, actions: &mut Vec<Action>) {
         if let Some(entry) = self.streams.get_mut(&stream) {
             entry.progress_requested = true;
+            self.standing.record(stream);
             self.respond_to_progress(stream, actions);
         }
     }

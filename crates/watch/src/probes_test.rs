@@ -3,6 +3,9 @@
 use super::*;
 use crate::Denial;
 
+#[path = "standing_test.rs"]
+mod standing_requests;
+
 const STREAM: StreamId = StreamId(0);
 const CONNECTION: u64 = 7;
 
@@ -17,6 +20,11 @@ impl Permissions for Uniform {
 
 fn pods(start_revision: i64) -> Create {
     create(KeyRange::Range("pods/".into(), "pods0".into()), 0, start_revision)
+}
+
+fn positions(notifications: Vec<Action>) -> Vec<(i64, i64)> {
+    let responses = notifications.into_iter().map(unwrap_send);
+    responses.map(|(_, it)| (it.watch_id, it.header.unwrap().revision)).collect()
 }
 
 struct Fixture {
@@ -63,8 +71,7 @@ impl Fixture {
 
     /// The watch ID and the revision of each notification. They stay queued.
     fn notifications(&mut self) -> Vec<(i64, i64)> {
-        let responses = self.hub.respond_to_probes().into_iter().map(unwrap_send);
-        responses.map(|(_, it)| (it.watch_id, it.header.unwrap().revision)).collect()
+        positions(self.hub.respond_to_probes())
     }
 
     fn probe(&mut self) -> Vec<(i64, i64)> {

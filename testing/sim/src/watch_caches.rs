@@ -1,5 +1,6 @@
 //! API servers that read the revision and follow it with a watch, while watch threads stall and a
-//! member is cut off. The checker verifies each progress notification that their reads prompt.
+//! member is cut off. The checker verifies each progress notification that their reads and their
+//! standing progress requests prompt.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,7 @@ pub(crate) fn run(sim: &mut Sim, plan: &Plan) -> Option<()> {
         return Some(());
     }
     let mut plan = Plan { members: MEMBERS, spares: 0, ..*plan };
-    // So only reads prompt the notifications of single watchers.
+    // So only reads and progress requests prompt the notifications of single watchers.
     plan.flags.progress_interval = Duration::from_hours(24);
     side_cluster::run(sim, &plan, "watch caches", |sim| follow_reads(sim, &plan))
 }
@@ -47,6 +48,9 @@ fn follow_reads(sim: &mut Sim, plan: &Plan) -> Result<(), String> {
     sim.net.restore_links();
     stall_watch_threads(sim, rng, 6);
     stop_and_check_clients(sim, &record).ok_or("the clients do not finish")?;
+    if record.seen().tally.notified_without_reads == 0 {
+        return Err("no progress request stayed in force".to_owned());
+    }
     let is_notified = record.seen().tally.watchers_notified > 0;
     is_notified.then_some(()).ok_or_else(|| "no read prompted a notification".to_owned())
 }

@@ -99,7 +99,8 @@ impl Probes {
     }
 }
 
-fn target_of(connection: Option<u64>, watcher: &Watcher) -> Option<Target> {
+/// `None` unless the watcher is like that of a watch cache.
+pub(super) fn target_of(connection: Option<u64>, watcher: &Watcher) -> Option<Target> {
     let connection = connection.filter(|_| watcher.progress_notify)?;
     let KeyRange::Range(start, end) = &watcher.range else { return None };
     let key = start.strip_suffix(b"/")?;

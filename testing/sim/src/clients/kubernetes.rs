@@ -10,9 +10,13 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
 };
+use service::ConnectionId;
 
 use crate::clients::session::Session;
 
+/// The connection of an API server whose reads go to other endpoints. Its watchers request progress
+/// after each event.
+pub(super) const WATCH_ONLY: ConnectionId = ConnectionId(1);
 /// The number of distinct objects.
 const OBJECTS: u64 = 12;
 /// Objects per page of a list.

@@ -169,6 +169,11 @@ pub fn begin_watch_caches(sim: &mut Sim, record: &Arc<Record>, clients: ClientMi
     for (target, request) in watches {
         sim.spawn(Box::pin(watcher::run(session(), target, request)));
     }
+    for member in 0..sim.hosts().len() {
+        let session = session().on_connection(kubernetes::WATCH_ONLY);
+        let request = kubernetes::cache_watch(2, true);
+        sim.spawn(Box::pin(watcher::run(session, WatchTarget::Member(member), request)));
+    }
 }
 
 /// Starts a watcher with a random request and target.

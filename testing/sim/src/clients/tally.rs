@@ -26,8 +26,10 @@ pub struct Tally {
     pub watches_revoked: u64,
     /// Paused watches that continued when their permission returned.
     pub watches_resumed: u64,
-    /// Progress notifications for a single watcher.
+    /// Progress notifications for a single watcher that has not requested progress lately.
     pub watchers_notified: u64,
+    /// Progress notifications for a single watcher whose connection has no reads.
+    pub notified_without_reads: u64,
     /// Puts that a quota on keys refused.
     pub key_refusals: u64,
     /// Puts that a quota on bytes refused because of history.

@@ -10,6 +10,7 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchResponse};
 
+use crate::clients::kubernetes::WATCH_ONLY;
 use crate::clients::login;
 use crate::clients::session::Session;
 use crate::clients::stream::Stream;
@@ -18,6 +19,8 @@ use crate::servers::ServerHandle;
 
 /// The interval between progress requests.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(900);
+/// How long a progress request may prompt notifications, if the watch thread also stalls.
+const PROGRESS_EFFECT: Duration = Duration::from_millis(500);
 /// The delay between attempts to reach the member.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The retry delay for a guest, which may have to wait until it is granted permission.
@@ -149,6 +152,8 @@ struct Watcher {
     next: i64,
     /// Like `next`, for the stream's second watch while that is active.
     twin_next: Option<i64>,
+    /// The time of the last progress request.
+    requested_at: Duration,
 }
 
 pub(super) async fn run(session: Session, watch_target: WatchTarget, request: WatchCreateRequest) {
@@ -156,8 +161,17 @@ pub(super) async fn run(session: Session, watch_target: WatchTarget, request: Wa
     let record = std::sync::Arc::clone(&session.record);
     let (watches, twins) = (Vec::new(), Vec::new());
     let (watch_id, twin_next) = (0, None);
-    let mut watcher =
-        Watcher { session, watch_target, request, watches, twins, watch_id, next, twin_next };
+    let mut watcher = Watcher {
+        session,
+        watch_target,
+        request,
+        watches,
+        twins,
+        watch_id,
+        next,
+        twin_next,
+        requested_at: Duration::ZERO,
+    };
     record.watching.fetch_add(1, Ordering::Relaxed);
     watcher.watch().await;
     let mut seen = record.seen();
@@ -246,7 +260,7 @@ impl Watcher {
         stream.create(&request).await;
         // The progress notification must come after the events that are still pending.
         if self.session.rng.below(4) == 0 {
-            stream.progress().await;
+            self.request_progress(&mut stream).await;
         }
         if self.end_trial(trial, &mut stream).await.is_none() {
             return StreamEnd::Broken;
@@ -350,10 +364,13 @@ impl Watcher {
             if let Received::Response(response) = &received {
                 access.check(&self.session, handle, response);
                 self.check_notification(handle, response);
+                if !response.events.is_empty() && self.is_watch_only() {
+                    self.request_progress(stream).await;
+                }
             }
             match received {
                 Received::Ended => return StreamEnd::Broken,
-                Received::Nothing => stream.progress().await,
+                Received::Nothing => self.request_progress(stream).await,
                 Received::Response(response) if self.is_of_twin(&response) => {
                     self.record_twin_response(response)
                 }
@@ -365,12 +382,25 @@ impl Watcher {
         }
     }
 
+    async fn request_progress(&mut self, stream: &mut Stream) {
+        self.requested_at = self.session.record.now().0;
+        stream.progress().await;
+    }
+
+    fn is_watch_only(&self) -> bool {
+        self.session.caller().connection == Some(WATCH_ONLY)
+    }
+
     /// Checks that a single watcher's progress notification was requested, and is not below its start
     /// or its last event. The history checker allows that, because Go 3.5 disregards the start.
     fn check_notification(&self, handle: &ServerHandle, response: &WatchResponse) {
         let is_progress = response.events.is_empty() && !response.created && !response.canceled;
         if is_progress && response.watch_id >= 0 {
-            self.session.count(|tally| tally.watchers_notified += 1);
+            if self.is_watch_only() {
+                self.session.count(|tally| tally.notified_without_reads += 1);
+            } else if self.session.record.now().0 > self.requested_at + PROGRESS_EFFECT {
+                self.session.count(|tally| tally.watchers_notified += 1);
+            }
             let next = if self.is_of_twin(response) { self.twin_next } else { Some(self.next) };
             let goes_back = response.header.map(|header| header.revision + 1) < next;
             if goes_back || !self.request.progress_notify {

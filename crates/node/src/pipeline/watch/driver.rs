@@ -90,7 +90,8 @@ impl WatchDriver {
         if self.hub.needs_catch_up() {
             return Some(Duration::ZERO);
         }
-        self.gauges_due.map(|due| due.since(self.context.now()))
+        let due = self.gauges_due.into_iter().chain(self.hub.standing_requests_due()).min();
+        due.map(|due| due.since(self.context.now()))
     }
 
     /// Feeds the hub and delivers its responses, blocking for at most `wait` if there are no
@@ -138,8 +139,9 @@ impl WatchDriver {
             self.paused_until = self.context.now() + pause_after(responses);
         }
 
-        // Probes follow the views, whose revisions they wait for.
-        let notifications = self.hub.respond_to_probes();
+        // Probes and standing requests follow the views, whose revisions they wait for.
+        let mut notifications = self.hub.respond_to_probes();
+        notifications.extend(self.hub.respond_to_standing_requests(self.context.now()));
         self.streams.deliver(notifications);
 
         // Lagging watchers come last and get one step, so that they do not hold up synced ones.

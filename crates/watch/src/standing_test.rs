@@ -1,0 +1,105 @@
+//! Progress notifications while a progress request stays in force.
+
+use env::Monotonic;
+
+use super::*;
+
+const fn at(millis: u64) -> Monotonic {
+    Monotonic(millis * 1_000_000)
+}
+
+impl Fixture {
+    fn request_progress(&mut self, millis: u64) {
+        self.handle(Event::Progress(STREAM));
+        assert_eq!(self.round(millis), []);
+    }
+
+    /// The watch ID and the revision of each notification, which the client reads.
+    fn round(&mut self, millis: u64) -> Vec<(i64, i64)> {
+        let actions = self.hub.respond_to_standing_requests(at(millis));
+        self.hub.drained(STREAM, usize::MAX);
+        positions(actions)
+    }
+
+    fn round_after_write(&mut self, millis: u64) -> Vec<(i64, i64)> {
+        self.put(&["other"]);
+        self.round(millis)
+    }
+}
+
+#[test]
+fn only_watchers_of_a_prefix_with_progress_notify_are_notified() {
+    let silent = Create { progress_notify: false, ..pods(0) };
+    let of_key = create(KeyRange::Key("pods".into()), 0, 0);
+    let mut fixture = Fixture::new([silent, of_key, pods(0)]);
+    fixture.request_progress(0);
+    assert_eq!(fixture.round_after_write(10), [(2, 2)]);
+}
+
+#[test]
+fn notifications_stop_110_ms_after_the_last_request() {
+    let mut fixture = Fixture::new([pods(0)]);
+    assert_eq!(fixture.round_after_write(0), []);
+    fixture.request_progress(0);
+    fixture.request_progress(100);
+    assert_eq!(fixture.round_after_write(208), [(0, 3)]);
+    assert_eq!(fixture.round_after_write(210), []);
+    fixture.put(&["other"]);
+    assert_eq!(fixture.hub.standing_requests_due(), None);
+}
+
+#[test]
+fn revisions_within_an_interval_share_a_round() {
+    let mut fixture = Fixture::new([pods(0)]);
+    fixture.request_progress(0);
+    assert_eq!(fixture.round_after_write(10), [(0, 2)]);
+    assert_eq!(fixture.round_after_write(10), []);
+    assert_eq!(fixture.round_after_write(11), []);
+    assert_eq!(fixture.hub.standing_requests_due(), Some(at(12)));
+    assert_eq!(fixture.round(12), [(0, 4)]);
+    assert_eq!(fixture.hub.standing_requests_due(), None);
+}
+
+#[test]
+fn interval_grows_with_the_watchers() {
+    let mut fixture = Fixture::new((0..200).map(|_| pods(0)));
+    fixture.request_progress(0);
+    fixture.put(&["other"]);
+    assert_eq!(fixture.hub.standing_requests_due(), Some(at(10)));
+}
+
+#[test]
+fn notification_is_above_the_last_event_and_not_below_the_start() {
+    let mut fixture = Fixture::new([pods(0), pods(4)]);
+    fixture.request_progress(0);
+    fixture.put(&["pods/a"]);
+    assert_eq!(fixture.round(10), []);
+    assert_eq!(fixture.round_after_write(20), [(0, 3)]);
+    assert_eq!(fixture.round_after_write(30), [(0, 4), (1, 4)]);
+}
+
+#[test]
+fn paused_or_lagging_watcher_is_notified_only_after_its_events() {
+    let mut fixture = Fixture::new([pods(0)]);
+    fixture.request_progress(0);
+    fixture.handle(Event::Permissions(Arc::new(Uniform(Some(Denial::NotGranted)))));
+    fixture.put(&["pods/a"]);
+    assert_eq!(fixture.round_after_write(10), []);
+    fixture.handle(Event::Permissions(Arc::new(Uniform(None))));
+    assert_eq!(fixture.round_after_write(20), []);
+    assert_eq!(fixture.hub.catch_up().unwrap().len(), 1);
+    assert_eq!(fixture.round_after_write(30), [(0, 5)]);
+}
+
+#[test]
+fn removed_watcher_leaves_no_request_behind() {
+    for removal in [Event::Cancel(STREAM, 0), Event::Close(STREAM)] {
+        let mut fixture = Fixture::new([pods(0)]);
+        fixture.request_progress(0);
+        fixture.handle(Event::Progress(STREAM));
+        fixture.handle(removal);
+        fixture.put(&["other"]);
+        assert_eq!(fixture.hub.standing_requests_due(), None);
+        assert_eq!(fixture.round(10), []);
+    }
+}
