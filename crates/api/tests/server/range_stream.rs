@@ -1,10 +1,12 @@
 //! Tests of how `RangeStream` cuts a list into chunks, and of what the chunks wait for and hold.
 
+use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use prost::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{self as pb, RangeRequest};
+use proto::raw::RangeResponse;
 use service::dispatch::AnyRequest;
 use service::{Method, Reply, Service};
 
@@ -29,16 +31,23 @@ fn first_keys(limit: i64) -> RangeRequest {
     RangeRequest { limit, ..range("0", "a") }
 }
 
+/// Reads a stream in a single poll, on a thread that cannot spawn a task.
+fn stream_without_runtime(server: &api::Server, request: RangeRequest) -> Vec<RangeResponse> {
+    let request = RangeRequest { serializable: true, ..request };
+    let read = async { chunks(server.range_stream(&connect(), request).await?).await };
+    let poll = || pin!(read).poll(&mut Context::from_waker(Waker::noop()));
+    match std::thread::scope(|scope| scope.spawn(poll).join().unwrap()) {
+        Poll::Ready(all) => all.unwrap(),
+        Poll::Pending => panic!("the stream waits"),
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn short_list_is_one_chunk_that_needs_no_other_task() {
     let member = filled("short-list", 1).await;
-    let context = &mut Context::from_waker(Waker::noop());
     for request in [range("a", "b"), range("007", ""), first_keys(30), first_keys(500)] {
         let expected = member.range(&anonymous(), request.clone()).await.unwrap();
-        let mut stream = member.range_stream(&connect(), request).await.unwrap();
-        let Poll::Ready(Some(Ok(reply))) = stream.poll_next(context) else { panic!("not ready") };
-        assert!(reply.range_response == Some(expected));
-        assert!(matches!(stream.poll_next(context), Poll::Ready(None)));
+        assert!(stream_without_runtime(&member, request) == [expected]);
     }
 }
 
