@@ -7,7 +7,7 @@
 //! |---|---|
 //! | the disk or the peers | it [grows](crate::window) while that adds little latency |
 //! | apply | abandoned proposals stay in it; at a long lag, backlogs are refused |
-//! | the watch thread | applied proposals stay in it, and it allows no burst |
+//! | the watch thread | applied proposals stay in it; it shrinks, and allows no burst |
 //!
 //! Invariants: a proposal with priority waits only for others with priority, and is never refused;
 //! watches delay no response and hold a permit for at most [`WATCH_HOLD_MAX`], so writes continue
@@ -36,7 +36,7 @@ const ABANDONED_ENTRIES_MIN: u64 = 256;
 /// The window of a quiet member: about three small proposals.
 const QUIET_BYTES_MAX: usize = 4 * ENTRY_BYTES;
 /// A shorter lag of the watch thread is ordinary batching.
-const WATCH_LAG_MIN: Duration = Duration::from_millis(50);
+pub const WATCH_LAG_MIN: Duration = Duration::from_millis(50);
 const WATCH_HOLD_MAX: Duration = Duration::from_millis(400);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -86,6 +86,12 @@ struct State {
     next_log: Monotonic,
 }
 
+impl State {
+    fn watches_lag(&self, now: Monotonic) -> bool {
+        self.watches_lag_since.is_some_and(|since| now >= since + WATCH_LAG_MIN)
+    }
+}
+
 impl Controller {
     /// A controller whose window is at least `window_bytes`, which is [`WINDOW_BYTES`] in a server.
     #[must_use]
@@ -124,11 +130,15 @@ impl Controller {
     #[must_use]
     pub fn release(&self, now: Monotonic, demand: Demand, permit: Permit) -> Option<Monotonic> {
         let mut state = locked(&self.state);
-        let is_lagging = state.watches_lag_since.is_some_and(|since| now >= since + WATCH_LAG_MIN);
-        if !is_lagging || demand.has_priority || permit.is_from_reserve() {
+        if !state.watches_lag(now) || demand.has_priority || permit.is_from_reserve() {
             return None;
         }
         let timer = state.held.is_none().then(|| now + WATCH_HOLD_MAX);
+        if timer.is_some() {
+            // Each expired hold admits a whole window, however far the watches lag.
+            state.window.shrink(now);
+            self.resize(&mut state, now);
+        }
         state.held.get_or_insert((Vec::new(), now + WATCH_HOLD_MAX)).0.push(permit);
         timer
     }
@@ -137,7 +147,8 @@ impl Controller {
     pub fn on_applied(&self, now: Monotonic, demand: Demand, admitted: Monotonic) {
         let mut state = locked(&self.state);
         state.progress = now;
-        if !demand.has_priority {
+        // Slowed writes have a low latency, which would make the window grow.
+        if !demand.has_priority && !state.watches_lag(now) {
             state.window.record(admitted, now, demand.bytes + ENTRY_BYTES);
             self.resize(&mut state, now);
         }
@@ -160,7 +171,7 @@ impl Controller {
         locked(&self.state).watches_lag_since.get_or_insert(now);
     }
 
-    /// Records that the watch thread has caught up, except with clients that read slowly.
+    /// Records that the watch thread has caught up, except with replays and slow clients.
     pub fn on_watches_caught_up(&self) {
         locked(&self.state).watches_lag_since = None;
         self.on_timer(Monotonic(u64::MAX));
@@ -180,7 +191,7 @@ impl Controller {
 
     /// Gives the pool the window's current size, and returns that.
     fn resize(&self, state: &mut State, now: Monotonic) -> usize {
-        let burst = if state.held.is_some() { 0 } else { BURST_WINDOWS * state.window.bytes_min };
+        let burst = if state.watches_lag(now) { 0 } else { BURST_WINDOWS * state.window.bytes_min };
         let capacity = Capacity { burst, ..with_reserve(state.window.bytes(now)) };
         if std::mem::replace(&mut state.capacity, capacity) != capacity {
             self.ordinary.resize(capacity);
@@ -231,6 +242,32 @@ mod tests {
             assert!(turn.now_or_never().is_some());
             assert!(plan.is_idle());
         }
+    }
+
+    #[test]
+    fn window_shrinks_while_watches_lag_and_grows_again_afterwards() {
+        let controller = Controller::new(&MemoryPlan::new(u64::MAX), WINDOW_BYTES);
+        // A round on a slow disk. Returns the window's size in multiples of the minimum.
+        let round = |number: u64| {
+            let start = 500 * number;
+            if let Some(due) = write(&controller, at(start)) {
+                controller.on_timer(due);
+            }
+            for _ in 0..32 {
+                controller.on_applied(at(start + 20), WHOLE, at(start));
+            }
+            locked(&controller.state).capacity.shared / WINDOW_BYTES
+        };
+        assert_eq!([0, 1, 2].map(round), [2, 4, 8]);
+
+        controller.on_watches_busy(at(1100));
+        assert_eq!([3, 4, 5, 6].map(round), [4, 2, 1, 1]);
+        let admissions = [(); 2].map(|()| controller.admit(at(3400), None, WHOLE, 0));
+        assert!(matches!(admissions[1], Admission::Queued(_)), "an expired hold allows a burst");
+        drop(admissions);
+
+        controller.on_watches_caught_up();
+        assert_eq!([7, 8].map(round), [2, 4]);
     }
 
     #[test]

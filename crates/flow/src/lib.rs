@@ -18,7 +18,7 @@ mod window;
 
 pub use claim::{CALL_BYTES, Claim};
 pub use condition::Condition;
-pub use controller::{Admission, Controller, Demand};
+pub use controller::{Admission, Controller, Demand, WATCH_LAG_MIN};
 pub use metrics::register_metrics;
 pub use plan::{Budget, MemoryPlan};
 pub use pool::{Capacity, ConnectionId, Permit, Pool, Turn};

@@ -88,6 +88,11 @@ impl Window {
         self.resize(now, if has_room { self.bytes * 2 } else { self.bytes / 2 });
     }
 
+    /// Halves the window, down to its minimum.
+    pub(crate) fn shrink(&mut self, now: Monotonic) {
+        self.resize(now, self.bytes / 2);
+    }
+
     fn resize(&mut self, now: Monotonic, bytes: usize) {
         self.bytes = bytes.clamp(self.bytes_min, self.bytes_max);
         self.round = Round { start: now, ..Round::default() };

@@ -1478,6 +1478,9 @@ pub struct SelfCheckResponse {
     /// One for each of the report's `certificates`. Empty up to release 0.2.0.
     #[prost(message, repeated, tag = "70")]
     pub validities: crate::runtime::alloc::vec::Vec<Validity>,
+    /// The revisions by which the slowest watcher lags. Zero in older releases.
+    #[prost(uint64, tag = "71")]
+    pub watch_lag_revisions: u64,
 }
 impl crate::runtime::Name for SelfCheckResponse {
     const NAME: &'static str = "SelfCheckResponse";

@@ -19,7 +19,12 @@ const SERVER_LIMITS: Limits = Limits {
 
 impl List {
     /// Appends a revision that changes these keys.
-    fn commit(&mut self, kind: Kind, keys: impl IntoIterator<Item = usize>, value_bytes: usize) {
+    pub(super) fn commit(
+        &mut self,
+        kind: Kind,
+        keys: impl IntoIterator<Item = usize>,
+        value_bytes: usize,
+    ) {
         self.revision += 1;
         for key in keys {
             let key = Bytes::from(format!("k{key}"));
@@ -97,20 +102,6 @@ fn resuming_after_a_header_revision_skips_no_event() {
             assert_eq!(Some(&header), revisions(&response).last(), "lagging: {is_lagging}");
         }
     }
-}
-
-#[test]
-fn hub_owes_only_recent_events_that_a_stream_has_room_for() {
-    let mut clients = Clients::with_limits(1, SERVER_LIMITS);
-    (0..100).for_each(|key| clients.list.commit(Kind::Put, [key], 100_000));
-    clients.event(Event::View(clients.list.clone()));
-    clients.event(Event::Create(StreamId(0), create(KeyRange::All, 0, 2)));
-    assert!(clients.hub.owes_recent_events(100) && !clients.hub.owes_recent_events(99));
-    while clients.hub.needs_catch_up() {
-        clients.catch_up_once();
-    }
-    assert_eq!(clients.hub.counts(), (1, 1), "the client reads nothing");
-    assert!(!clients.hub.owes_recent_events(100));
 }
 
 /// A history that counts the changes read from it.

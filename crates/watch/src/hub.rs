@@ -2,6 +2,7 @@
 //!
 //! This file handles client requests; [`delivery`] sends events, and [`room`] bounds the queues.
 
+pub(crate) mod backpressure;
 pub(crate) mod clients;
 mod delivery;
 pub(crate) mod lag;
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use proto::raw::WatchResponse;
 
+use self::backpressure::Backpressure;
 use self::permissions::Permissions;
 use self::probes::Probes;
 use self::standing::StandingRequests;
@@ -78,6 +80,7 @@ pub struct Hub<H> {
     /// Streams that have lagging watchers and enough room for a catch-up step.
     ready: BTreeSet<StreamId>,
     sweep: Sweep,
+    backpressure: Backpressure,
     /// The bytes queued for all streams.
     queued: usize,
     /// By connection.
@@ -101,6 +104,7 @@ impl<H: History> Hub<H> {
             index: Index::default(),
             ready: BTreeSet::new(),
             sweep: Sweep::default(),
+            backpressure: Backpressure::default(),
             queued: 0,
             overdrafts: BTreeMap::new(),
             permissions: None,
@@ -256,6 +260,7 @@ impl<H: History> Hub<H> {
         if let Some(stream) = self.streams.get_mut(&watcher.stream) {
             stream.watchers.remove(&watcher.watch_id);
             stream.lagging.remove(&id);
+            stream.overflowed.remove(&id);
             stream.paused.remove(&id);
             self.probes.remove(stream.connection, &watcher, id);
         }

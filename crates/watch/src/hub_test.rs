@@ -15,6 +15,8 @@ use crate::Filter;
 use crate::change::{Change, Changes, Kind};
 use crate::response::weight;
 
+#[path = "backpressure_test.rs"]
+mod backpressure;
 #[path = "batching_test.rs"]
 mod batching;
 #[path = "earlier_views_test.rs"]

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::hub::backpressure::Credit;
+
 /// The maximum number of compacted watch ids that a stream remembers.
 const COMPACTED_IDS_MAX: usize = 10_000;
 
@@ -12,6 +14,9 @@ pub(crate) struct Stream {
     pub(crate) watchers: BTreeMap<i64, u64>,
     /// The watchers that are neither synced nor paused.
     pub(crate) lagging: BTreeSet<u64>,
+    /// The lagging watchers that were synced until the stream had no room.
+    pub(crate) overflowed: BTreeSet<u64>,
+    pub(crate) credit: Credit,
     /// The watchers that have lost their permission, each with the number of ticks since then.
     pub(crate) paused: BTreeMap<u64, u32>,
     /// The next watch id to assign automatically.

@@ -3,7 +3,7 @@
 //!
 //! A watcher that lags by a few revisions thus waits for at most one sweep through the history,
 //! however often other watchers start at the oldest revision. Watchers that need compacted
-//! revisions cannot wait that long and bypass the sweep.
+//! revisions cannot wait that long and bypass the sweep. So do those for which writes slow down.
 
 /// The position of the current sweep.
 #[derive(Debug, Default)]

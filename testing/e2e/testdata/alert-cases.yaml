@@ -111,6 +111,18 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="EtcdSeparateClusters",severity="critical"}', value: 1}
+  - name: a watcher lags for longer than a replay takes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'oxetcd_watch_lag_revisions{job="etcd",instance="a"}', values: 10001x15}
+      - {series: 'oxetcd_watch_lag_revisions{job="etcd",instance="busy"}', values: 10000x15}
+      - {series: 'oxetcd_watch_lag_revisions{job="etcd",instance="replay"}', values: 0x12 900000x2}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdWatchLagging",severity="warning",instance="a"}', value: 1}
   - name: separate backup stores
     interval: 1m
     input_series:

@@ -69,6 +69,7 @@ mod side_cluster;
 mod sim;
 #[cfg(test)]
 mod slow_follower_test;
+mod stalled_watcher;
 mod starts;
 mod summary;
 mod tasks;

@@ -43,6 +43,7 @@ use crate::settings;
 use crate::shared_faults;
 use crate::shortage;
 use crate::sim::{ExitCounts, Sim};
+use crate::stalled_watcher;
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
 use crate::watch_caches;
@@ -274,6 +275,7 @@ fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<
     reads::run(sim, plan)?;
     overwritten::run(sim, plan)?;
     watch_caches::run(sim, plan)?;
+    stalled_watcher::run(sim, plan)?;
     restarts::run(sim, plan)?;
     priorities::settle(sim, plan)?;
     shared_faults::run(sim, plan, rng)?;

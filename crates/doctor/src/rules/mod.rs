@@ -29,6 +29,7 @@ mod serving;
 mod space;
 mod tolerance;
 mod waiting;
+mod watches;
 
 pub use backup::{BackupState, backup_facts, backups_are_split};
 pub use before_stop::{StopSafety, StopVerdict, before_stop};
@@ -106,6 +107,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     latency::slow_peer,
     latency::distant_leader,
     latency::member_lagging,
+    watches::watch_lagging,
     latency::frequent_elections,
     consistency::version_skew,
     consistency::build_skew,

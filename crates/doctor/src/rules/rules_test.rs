@@ -410,6 +410,8 @@ fn disk_needs_room_for_wal_segments_and_a_copy_of_the_database() {
 #[test]
 fn self_check_has_limits() {
     assert_eq!([4999, 5000].map(|ms| checked(|_, it| it.wal_write_ms = ms)), ["", "disk-failing!"]);
+    let lag = |revisions| checked(|_, it| it.watch_lag_revisions = revisions);
+    assert_eq!([10_000, 10_001].map(lag), ["", "watch-lagging"]);
     let gone = Volume { error: "not found".to_owned(), ..Volume::default() };
     assert_eq!(checked(|_, it| it.wal_volume = Some(gone)), "disk-failing!");
     let open = |files| checked(|_, it| (it.open_files, it.open_files_max) = (files, 100));

@@ -109,6 +109,7 @@ impl InspectionService {
         let listed = self.initial_cluster.parse::<InitialCluster>().ok();
         let listed = listed.and_then(|it| it.members("").ok()).unwrap_or_default();
         let view = self.state.view();
+        check.watch_lag_revisions = self.context.metrics().watches.lag(view.read.revision());
         let name = |id| match view.cluster.member(id).filter(|member| member.is_started()) {
             Some(member) => member.attributes.name.clone(),
             None => id.to_string(),

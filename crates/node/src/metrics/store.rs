@@ -1,6 +1,7 @@
 //! Metrics of store operations, compactions, leases and watches.
 
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use env::Monotonic;
@@ -190,6 +191,8 @@ pub struct Watches {
     streams: Gauge,
     watchers: Gauge,
     slow: Gauge,
+    /// The revision that the slowest watcher has reached; `i64::MAX` without watchers.
+    reached: AtomicI64,
     pending: Gauge,
     events: Counter,
     send: Histogram,
@@ -208,6 +211,7 @@ impl Watches {
             watchers: registry.gauge("etcd_debugging_mvcc_watcher_total", "Watches."),
             slow: registry
                 .gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers that are lagging."),
+            reached: AtomicI64::new(i64::MAX),
             pending: registry.gauge(
                 "etcd_debugging_mvcc_pending_events_total",
                 "Events that wait for their streams.",
@@ -241,6 +245,16 @@ impl Watches {
 
     pub(crate) fn lagging(&self, lagging: usize) {
         self.slow.set(lagging as f64);
+    }
+
+    /// Sets the revision that the slowest watcher has reached; `None` without watchers.
+    pub(crate) fn reached(&self, revision: Option<i64>) {
+        self.reached.store(revision.unwrap_or(i64::MAX), Ordering::Relaxed);
+    }
+
+    /// By how much the slowest watcher lags the store's `revision`, even if the watch thread hangs.
+    pub(crate) fn lag(&self, revision: i64) -> u64 {
+        u64::try_from(revision - self.reached.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     /// Counts events queued for a stream.

@@ -59,6 +59,13 @@ fn numbers(registry: &Registry, state: &Arc<PublishedState>) {
     number(
         registry,
         state,
+        "oxetcd_watch_lag_revisions",
+        "Revisions by which the slowest watcher lags.",
+        |state| state.context().metrics().watches.lag(state.view().read.revision()) as f64,
+    );
+    number(
+        registry,
+        state,
         "etcd_server_is_learner",
         "1 while this member is a learner.",
         |state| {

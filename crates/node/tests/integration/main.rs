@@ -26,5 +26,6 @@ mod support;
 mod tokens;
 mod unused_snapshots;
 mod watch_feed;
+mod watch_lag;
 mod watches;
 mod wiped;

@@ -37,6 +37,7 @@ impl<H: History> Hub<H> {
         // Earlier views are kept only briefly, so the watchers that need them go first.
         let compacted = self.views.newest().compacted();
         let urgent = positions.clone().next().filter(|next| *next < compacted);
+        let urgent = urgent.or_else(|| self.take_owed_turn(&lagging));
         if let Some(from) = urgent.or_else(|| self.sweep.position(positions, self.revision)) {
             let lagging = &lagging[lagging.partition_point(|(next, _)| *next < from)..];
             let rooms = self.ready.iter().map(|id| (*id, self.room(&self.streams[id])));
@@ -140,6 +141,7 @@ impl<H: History> Hub<H> {
                 env::cover!("watch: a stream is full");
                 env::planted!("slow-watch-loses", { continue });
                 self.mark_lagging(id, from);
+                self.mark_overflowed(id);
             }
         }
     }
@@ -203,6 +205,7 @@ impl<H: History> Hub<H> {
         self.index.insert(&watcher.range, id);
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         stream.lagging.remove(&id);
+        stream.overflowed.remove(&id);
     }
 
     pub(super) fn mark_lagging(&mut self, id: u64, from: i64) {

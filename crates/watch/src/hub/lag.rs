@@ -24,12 +24,10 @@ pub struct Lag {
 }
 
 impl<H> Hub<H> {
-    /// Whether a watcher lags by at most `revisions` and waits for the hub, not for its client.
+    /// The revision through which synced watchers have their events; `None` without any watcher.
     #[must_use]
-    pub fn owes_recent_events(&self, revisions: i64) -> bool {
-        let mut ids = self.ready.iter().flat_map(|stream| &self.streams[stream].lagging);
-        let from = self.revision - revisions;
-        ids.any(|id| self.watchers[id].next > from && self.watchers[id].next != COMPACTED)
+    pub fn synced_revision(&self) -> Option<i64> {
+        (!self.watchers.is_empty()).then_some(self.revision)
     }
 
     /// The `limit` watchers that lag most, in that order. Visits every lagging watcher.

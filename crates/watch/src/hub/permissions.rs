@@ -115,6 +115,7 @@ impl<H: History> Hub<H> {
         }
         let entry = self.streams.get_mut(&stream).expect("a watcher's stream is open");
         entry.lagging.remove(&id);
+        entry.overflowed.remove(&id);
         entry.paused.entry(id).or_default();
     }
 

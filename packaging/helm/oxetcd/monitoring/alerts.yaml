@@ -78,6 +78,13 @@ groups:
         annotations:
           summary: "More than 1,000 committed entries wait to be applied."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdmemberlagging"
+      - alert: EtcdWatchLagging
+        expr: oxetcd_watch_lag_revisions{job="etcd"} > 10000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A watcher lags by more than 10,000 revisions."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdwatchlagging"
       - alert: EtcdSlowFsync
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="etcd"}[5m])) > 0.5
         for: 10m

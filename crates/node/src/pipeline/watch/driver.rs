@@ -18,12 +18,8 @@ use crate::pipeline::{Owners, Queues};
 use crate::state::{Context, needs_held_pages};
 use crate::sync::WakeOn;
 
-/// The delay before the gauge of lagging watchers is updated. Counting visits every stream.
+/// The delay before the gauges of lagging watchers are updated. Counting visits every stream.
 const GAUGES_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A watcher that lags by more is replaying history, or its client has paused. Writes do not slow down
-/// for it.
-const RECENT_REVISIONS: i64 = 20_000;
 
 /// How long new views wait after a step that sent `responses` to synced watchers.
 ///
@@ -50,6 +46,11 @@ pub(crate) struct WatchDriver {
     gauges_due: Option<Monotonic>,
     /// Until this time, new views and drained streams do not wake the thread. Client requests do.
     paused_until: Monotonic,
+    /// When the hub's credits were last updated, and when the last step finished.
+    credits_updated: Monotonic,
+    step_finished: Monotonic,
+    /// By how many revisions the slowest watcher lagged the hub at the last update of the gauges.
+    worst_lag: u64,
     sizes: Sizes,
     queued_bytes: Arc<AtomicUsize>,
     context: Arc<Context>,
@@ -77,6 +78,9 @@ impl WatchDriver {
             events: Vec::new(),
             gauges_due: None,
             paused_until: Monotonic::default(),
+            credits_updated: Monotonic::default(),
+            step_finished: Monotonic::default(),
+            worst_lag: 0,
             sizes: owners.state.sizes().clone(),
             queued_bytes: owners.context.memory().gauge(flow::Budget::WatchEvents),
             context: Arc::clone(&owners.context),
@@ -107,34 +111,34 @@ impl WatchDriver {
             pause => (WakeOn::Urgent, Some(wait.map_or(pause, |wait| wait.min(pause)))),
         };
         self.queues.watch().drain_for(wake_on, &mut self.events, wait);
-        self.context.controller().on_watches_busy(self.context.now());
+        let started = self.context.now();
+        let idle = if was_lagging { Duration::ZERO } else { started.since(self.step_finished) };
+        if self.hub.watchers() > 0 {
+            self.context.controller().on_watches_busy(started);
+        }
 
         keep_needed_views(&mut self.events, &mut self.compacted);
         if (was_lagging || !self.events.is_empty()) && self.gauges_due.is_none() {
             self.gauges_due = Some(self.context.now() + GAUGES_INTERVAL);
         }
 
-        // A client that has its response finds its watcher counted.
-        let deliver = |hub: &Hub<ReadView>, actions| {
-            self.context.metrics().watches.counts(hub.streams(), hub.watchers());
-            self.streams.deliver(actions);
-        };
-
         // Events keep their order, so that permissions take effect before the writes after them. A
         // request's permits return only once it is handled, which bounds the queue.
         let mut responses = 0;
-        for event in self.events.drain(..) {
+        let mut events = std::mem::take(&mut self.events);
+        for event in events.drain(..) {
             let permits = permits_of(&event);
             let is_view = matches!(event, Event::View(_));
             let actions = self.hub.handle(event)?;
             if is_view {
                 responses += actions.len();
             }
-            deliver(&self.hub, actions);
+            self.deliver(actions);
             if let Some((stream, permits)) = permits {
                 self.streams.release_permits(stream, permits);
             }
         }
+        self.events = events;
         if responses > 0 {
             self.paused_until = self.context.now() + pause_after(responses);
         }
@@ -145,12 +149,9 @@ impl WatchDriver {
         self.streams.deliver(notifications);
 
         // Lagging watchers come last and get one step, so that they do not hold up synced ones.
+        self.update_backpressure(started, idle);
         if self.hub.needs_catch_up() {
-            let mut actions = self.hub.catch_up()?;
-            if self.hub.queued_bytes() / 2 >= self.context.limits().watch.total_bytes {
-                actions.iter_mut().for_each(share_events);
-            }
-            deliver(&self.hub, actions);
+            self.catch_up()?;
         }
 
         // Earlier views are dropped after the catch-up, which may read compacted history in them.
@@ -159,11 +160,9 @@ impl WatchDriver {
         }
 
         // Report the resulting state to flow control, the metrics and operators.
-        if !self.hub.owes_recent_events(RECENT_REVISIONS) {
-            self.context.controller().on_watches_caught_up();
-        }
         self.queued_bytes.store(self.hub.queued_bytes(), Ordering::Relaxed);
-        self.update_gauges_if_due();
+        self.step_finished = self.context.now();
+        self.update_gauges();
         self.streams.report_lag(&self.hub);
         Ok(())
     }
@@ -173,11 +172,52 @@ impl WatchDriver {
         self.streams.close_all();
     }
 
-    fn update_gauges_if_due(&mut self) {
-        if self.gauges_due.is_some_and(|due| due <= self.context.now()) {
-            self.gauges_due = None;
-            self.context.metrics().watches.lagging(self.hub.counts().1);
+    fn deliver(&self, actions: Vec<Action>) {
+        // A client that has its response finds its watcher counted.
+        self.context.metrics().watches.counts(self.hub.streams(), self.hub.watchers());
+        self.streams.deliver(actions);
+    }
+
+    /// Decides whether writes stay slowed after the events of a step, which has `started` after an
+    /// `idle` time. This precedes the catch-up, so that writes do not wait for a replay's reads.
+    fn update_backpressure(&mut self, started: Monotonic, idle: Duration) {
+        let now = self.context.now();
+        self.hub.update_credits(now, now.since(self.credits_updated).saturating_sub(idle));
+        self.credits_updated = now;
+
+        // The views that arrived during a long step are late already. Sending them first leaves the
+        // hub some idle time, in which a slightly slower member catches up with this one's writes.
+        let has_late_views = now.since(started) >= flow::WATCH_LAG_MIN
+            && !self.hub.needs_catch_up()
+            && !self.queues.watch().is_empty();
+        if !has_late_views && !self.hub.owes_events() {
+            self.context.controller().on_watches_caught_up();
         }
+    }
+
+    fn catch_up(&mut self) -> Result<(), mvcc::Error> {
+        let mut actions = self.hub.catch_up()?;
+        if self.hub.queued_bytes() / 2 >= self.context.limits().watch.total_bytes {
+            actions.iter_mut().for_each(share_events);
+        }
+        self.deliver(actions);
+        if !self.hub.owes_events() {
+            self.context.controller().on_watches_caught_up();
+        }
+        Ok(())
+    }
+
+    fn update_gauges(&mut self) {
+        let now = self.step_finished;
+        let metrics = &self.context.metrics().watches;
+        if self.gauges_due.is_some_and(|due| due <= now) {
+            // A stalled client causes no step, but its credit must run out.
+            self.gauges_due = self.hub.owes_events().then(|| now + GAUGES_INTERVAL);
+            self.worst_lag = self.hub.lagging(1).first().map_or(0, |lag| lag.revisions);
+            metrics.lagging(self.hub.counts().1);
+        }
+        let synced = self.hub.synced_revision();
+        metrics.reached(synced.map(|revision| revision.saturating_sub_unsigned(self.worst_lag)));
     }
 }
 

@@ -1,0 +1,97 @@
+//! Writers that are faster than the watch hub.
+
+use std::path::Path;
+
+use futures_util::FutureExt as _;
+use node::WatchStream;
+use node::stepped::Worker;
+use simenv::SimDisk;
+use watch::Create;
+
+use crate::support::stepped::SteppedMember;
+use crate::support::{options, put, put_request};
+use crate::watches::from_now;
+
+const WRITERS: usize = 8;
+const VALUE_BYTES: usize = 1000;
+/// The rounds in a simulated second.
+const SECOND: usize = 100;
+
+/// A member with constant writes. Each batch of them overflows a stream, and a lagging watcher gets
+/// one event in each round.
+async fn busy_member() -> SteppedMember {
+    let mut options = options(Path::new("/data"));
+    options.limits.window_bytes = 6 * flow::ENTRY_BYTES;
+    options.limits.watch.stream_bytes = 3 * VALUE_BYTES;
+    options.limits.watch.stream_bytes_min = 1;
+    options.limits.watch.read_bytes = 1;
+    let member = SteppedMember::start_on(SimDisk::new(), &options).await;
+    for _ in 0..WRITERS {
+        let node = member.node();
+        let value = "v".repeat(VALUE_BYTES);
+        tokio::spawn(async move { while put(&node, "k", &value).await.is_ok() {} });
+    }
+    member
+}
+
+async fn watch(member: &SteppedMember, start_revision: i64) -> WatchStream {
+    let (requests, stream) = member.node().open_watch();
+    requests.create(Create { start_revision, ..from_now() }).await;
+    stream
+}
+
+/// Runs for a second, in which `streams` are read at once. Returns the number of writes.
+async fn run_second(member: &mut SteppedMember, streams: &mut [WatchStream]) -> i64 {
+    let before = member.node().view().read.revision();
+    for _ in 0..SECOND {
+        member.work(&Worker::ALL).await;
+        for stream in &mut *streams {
+            while stream.next().now_or_never().flatten().is_some() {}
+        }
+    }
+    member.node().view().read.revision() - before
+}
+
+fn lag(member: &SteppedMember) -> i64 {
+    let metrics = member.metrics();
+    let value = metrics.lines().find_map(|line| line.strip_prefix("oxetcd_watch_lag_revisions "));
+    value.unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn writes_slow_down_for_a_watcher_that_reads_at_once() {
+    let mut member = busy_member().await;
+    assert!(run_second(&mut member, &mut []).await > 150);
+    let mut streams = [watch(&member, 0).await];
+    for _ in 0..4 {
+        let writes = run_second(&mut member, &mut streams).await;
+        assert!(writes > 50, "{writes} writes");
+        assert!(lag(&member) < 50, "{} revisions", lag(&member));
+    }
+}
+
+#[tokio::test]
+async fn replay_slows_no_write() {
+    let mut member = busy_member().await;
+    let alone = run_second(&mut member, &mut []).await;
+    let mut streams = [watch(&member, 2).await];
+    assert!(run_second(&mut member, &mut streams).await >= alone);
+    assert!(lag(&member) > alone);
+}
+
+#[tokio::test]
+async fn lag_is_reported_while_the_hub_hangs_and_ends_with_the_watcher() {
+    let mut member = SteppedMember::start().await;
+    let stream = watch(&member, 0).await;
+    member.settle().await;
+    assert_eq!(lag(&member), 0);
+
+    let _write = member.propose(put_request("k", "v"));
+    member.run(12, &[Worker::Raft, Worker::Log, Worker::Apply]).await;
+    assert_eq!(lag(&member), 1);
+    assert_eq!(member.node().inspection().self_check().await.watch_lag_revisions, 1);
+
+    drop(stream);
+    member.apply(put_request("k", "v")).await.unwrap();
+    assert_eq!(lag(&member), 0);
+}
