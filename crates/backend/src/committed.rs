@@ -249,7 +249,7 @@ impl Committed {
     }
 
     /// Converts the result of a cursor move into a record.
-    pub(crate) fn read_record(
+    fn read_record(
         &self,
         row: bolt::Result<Option<bolt::Entry<'_>>>,
     ) -> Result<Option<(RecordKey, Bytes)>> {

@@ -107,13 +107,26 @@ impl View {
     #[must_use]
     pub fn fetch<'a>(&'a self, revisions: &'a [Revision]) -> Fetch<'a> {
         debug_assert!(revisions.is_sorted(), "revisions to fetch do not ascend");
-        Fetch { reader: self.reader(), revisions: revisions.iter() }
+        Fetch { reader: self.reader_for(revisions.len()), revisions: revisions.iter() }
     }
 
     /// Like [`fetch`](Self::fetch), but the values are borrowed, which saves counting references.
     #[must_use]
     pub const fn reader(&self) -> RecordReader<'_> {
-        RecordReader { view: self, cursor: None, announced: 0, misses: 0 }
+        RecordReader { view: self, cursor: None, announced: 0, misses: 0, is_scattered: false }
+    }
+
+    /// A [`reader`](Self::reader) for values that are probably read once; see
+    /// [`bolt::Cursor::scattered`].
+    #[must_use]
+    pub fn scattered_reader(&self) -> RecordReader<'_> {
+        RecordReader { is_scattered: true, ..self.reader() }
+    }
+
+    /// The reader for a range of `count` keys. A single key is likely to be read again.
+    #[must_use]
+    pub fn reader_for(&self, count: usize) -> RecordReader<'_> {
+        if count > 1 { self.scattered_reader() } else { self.reader() }
     }
 
     /// Starts reading the values that were put at ascending revisions, in parallel.
@@ -133,6 +146,11 @@ impl View {
     fn buffer_of(&self, revision: Revision) -> Option<&Prefix> {
         let covers = |buffer: &&Prefix| buffer.first().is_some_and(|key| key.revision <= revision);
         [&self.active, &self.frozen].into_iter().find(covers)
+    }
+
+    fn record_at(&self, cursor: &bolt::Cursor) -> Result<Option<(RecordKey, Bytes)>> {
+        let key = cursor.entry().map(|row| self.committed.record_key(row.key())).transpose()?;
+        Ok(key.zip(cursor.owned_value()))
     }
 
     fn cursor(&self) -> Result<bolt::Cursor> {
@@ -170,13 +188,16 @@ impl Records<'_> {
             let found = match &mut self.stage {
                 Stage::Start if self.view.buffer_of(self.from).is_some() => None,
                 Stage::Start => {
-                    let mut cursor = self.view.cursor()?;
-                    let row = cursor.seek(&RecordKey::revision_bytes(self.from));
-                    let found = self.view.committed.read_record(row)?;
+                    let mut cursor = self.view.cursor()?.scattered();
+                    cursor.seek(&RecordKey::revision_bytes(self.from))?;
+                    let found = self.view.record_at(&cursor)?;
                     self.stage = Stage::File(cursor);
                     found
                 }
-                Stage::File(cursor) => self.view.committed.read_record(cursor.next())?,
+                Stage::File(cursor) => {
+                    cursor.next()?;
+                    self.view.record_at(cursor)?
+                }
                 Stage::Frozen(position) => step(&self.view.frozen, position),
                 Stage::Active(position) => step(&self.view.active, position),
                 Stage::End => return Ok(None),
@@ -234,6 +255,7 @@ pub struct RecordReader<'a> {
     announced: usize,
     /// The cursor's cache misses at the last read-ahead.
     misses: u64,
+    is_scattered: bool,
 }
 
 /// Where a value was found.
@@ -243,15 +265,16 @@ enum Found<'a> {
 }
 
 impl RecordReader<'_> {
-    /// Call before each read, with its revision and the following ones. If recent reads have missed
-    /// the page cache, this starts the next reads in parallel; otherwise it costs nothing.
+    /// Call before each read, with its revision and the following ones. If recent reads have needed
+    /// the device, this starts the next reads in parallel; otherwise it costs nothing.
     ///
     /// # Errors
     /// If the file cannot be read.
     pub fn expect(&mut self, upcoming: impl Iterator<Item = Revision>) -> Result<()> {
         self.announced = self.announced.saturating_sub(1);
         let misses = self.cursor.as_ref().map_or(0, bolt::Cursor::misses);
-        if self.announced > 0 || misses == self.misses || !self.view.is_blocking {
+        let needs_device = misses != self.misses && self.view.committed.pages().is_cold();
+        if self.announced > 0 || !needs_device || !self.view.is_blocking {
             return Ok(());
         }
         self.announced = READ_AHEAD_RECORDS;
@@ -270,11 +293,16 @@ impl RecordReader<'_> {
         }))
     }
 
-    fn get_shared(&mut self, revision: Revision) -> Result<Option<Bytes>> {
-        Ok(self.find(revision)?.map(|found| match found {
-            Found::Buffer(value) => value.clone(),
-            Found::File(row) => row.shared_value(),
-        }))
+    /// Like [`get`](Self::get), for a value that outlives the next read.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn get_owned(&mut self, revision: Revision) -> Result<Option<Bytes>> {
+        Ok(match self.find(revision)? {
+            None => None,
+            Some(Found::Buffer(value)) => Some(value.clone()),
+            Some(Found::File(_)) => self.cursor.as_ref().and_then(bolt::Cursor::owned_value),
+        })
     }
 
     fn find(&mut self, revision: Revision) -> Result<Option<Found<'_>>> {
@@ -284,6 +312,7 @@ impl RecordReader<'_> {
         }
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
+            none if self.is_scattered => none.insert(self.view.cursor()?.scattered()),
             none => none.insert(self.view.cursor()?),
         };
         let Some(row) = cursor.seek(&RecordKey::revision_bytes(revision))? else { return Ok(None) };
@@ -297,7 +326,7 @@ impl Iterator for Fetch<'_> {
     fn next(&mut self) -> Option<Self::Item> {
         let upcoming = self.revisions.clone().copied();
         let revision = *self.revisions.next()?;
-        Some(self.reader.expect(upcoming).and_then(|()| self.reader.get_shared(revision)))
+        Some(self.reader.expect(upcoming).and_then(|()| self.reader.get_owned(revision)))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

@@ -29,6 +29,9 @@ const OVERHEAD_BYTES: usize = 192;
 const FILE_DIVISOR: u64 = 32;
 const LEAF_CREDITS: u8 = 1;
 const BRANCH_CREDITS: u8 = 6;
+/// A full shard admits one in this many scattered leaves. A long list then evicts little, and the
+/// leaves of a list that is repeated still end up in the cache.
+const ADMISSION_INTERVAL: u32 = 16;
 
 /// A sharded cache of parsed pages.
 pub(crate) struct Cache {
@@ -66,6 +69,11 @@ impl Cache {
         self.shard(id).index.contains_key(&id)
     }
 
+    /// Whether a page that a scattered read has missed is worth caching.
+    pub(crate) fn admits(&self, page: &Page) -> bool {
+        self.shard(page.id()).admits(page, self.shard_bytes.load(Ordering::Relaxed))
+    }
+
     /// Caches a page, unless it is too large for its shard.
     pub(crate) fn insert(&self, page: &Arc<Page>) {
         self.shard(page.id()).insert(page, self.shard_bytes.load(Ordering::Relaxed));
@@ -89,6 +97,9 @@ struct Shard {
     index: HashMap<PageId, usize, BuildHasherDefault<IdHasher>>,
     hand: usize,
     bytes: usize,
+    /// The scattered leaves that found the shard full, modulo [`ADMISSION_INTERVAL`].
+    candidates: u32,
+    last_candidate: PageId,
 }
 
 struct Slot {
@@ -111,6 +122,17 @@ impl Shard {
         let slot = self.slots[*self.index.get(&id)?].as_mut()?;
         slot.credits = Slot::credits_of(&slot.page);
         Some(Arc::clone(&slot.page))
+    }
+
+    fn admits(&mut self, page: &Page, bytes_max: usize) -> bool {
+        let has_room = self.bytes + charge(page) <= bytes_max;
+        // Keys that were written together, and are read one by one, miss the same leaf again.
+        if has_room || !page.is_leaf() || page.id() == self.last_candidate {
+            return true;
+        }
+        self.last_candidate = page.id();
+        self.candidates = (self.candidates + 1) % ADMISSION_INTERVAL;
+        self.candidates == 0
     }
 
     fn insert(&mut self, page: &Arc<Page>, bytes_max: usize) {

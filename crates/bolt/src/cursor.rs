@@ -16,6 +16,7 @@ use crate::descent::{self, Frame};
 use crate::error::Result;
 use crate::file::{PageFile, Wait};
 use crate::page::Page;
+use crate::scattered::LeafBuffer;
 use crate::view::View;
 
 /// Iterates over a bucket in key order. Created by [`View::cursor`]; keeps the view alive.
@@ -30,6 +31,8 @@ pub struct Cursor {
     edge: Edge,
     wait: Wait,
     misses: u64,
+    /// Only a scattered cursor has one.
+    buffer: Option<LeafBuffer>,
 }
 
 /// The position of a cursor that has no frames.
@@ -103,7 +106,16 @@ impl Cursor {
     pub(crate) fn new(view: View, root: Option<Arc<Page>>, over_buckets: bool) -> Self {
         let frames = Vec::new();
         let edge = Edge::BeforeFirst;
-        Self { view, over_buckets, root, frames, edge, wait: Wait::Allowed, misses: 0 }
+        Self {
+            view,
+            over_buckets,
+            root,
+            frames,
+            edge,
+            wait: Wait::Allowed,
+            misses: 0,
+            buffer: None,
+        }
     }
 
     /// Makes a move fail if it would wait for the device, with an error for which
@@ -112,6 +124,25 @@ impl Cursor {
     pub const fn non_blocking(mut self) -> Self {
         self.wait = Wait::Never;
         self
+    }
+
+    /// Tunes the cursor for seeks to many keys that lie far apart. Once the page cache is full, it
+    /// reads most leaves without caching them.
+    #[must_use]
+    pub fn scattered(mut self) -> Self {
+        self.buffer = Some(LeafBuffer::default());
+        self
+    }
+
+    /// The value at the current position, like [`Entry::shared_value`]. The value of a leaf that a
+    /// [scattered](Self::scattered) cursor has not cached is copied, so that the leaf can be freed.
+    #[must_use]
+    pub fn owned_value(&self) -> Option<Bytes> {
+        let entry = self.entry()?;
+        Some(match &self.buffer {
+            Some(buffer) if buffer.holds(entry.value()) => Bytes::copy_from_slice(entry.value()),
+            _ => entry.shared_value(),
+        })
     }
 
     /// The number of pages that the cursor has not found in the page cache.
@@ -283,7 +314,11 @@ impl Cursor {
             Some(child) => child,
             None => {
                 self.misses += 1;
-                file.read_into_cache(id, self.view.meta().high_water, self.wait)?
+                let high_water = self.view.meta().high_water;
+                match &mut self.buffer {
+                    Some(buffer) => buffer.read(file, id, high_water, self.wait)?,
+                    None => file.read_into_cache(id, high_water, self.wait)?,
+                }
             }
         };
         descent::check(file, &self.frames, &child)?;

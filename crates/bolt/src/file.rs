@@ -20,7 +20,7 @@ use crate::error::{Error, Fault, READ, Result};
 use crate::page::{Header, Page, PageId, Txid};
 use crate::page_checksums::PageChecksums;
 use crate::raw_file::RawFile;
-use crate::read_ahead::LeafPages;
+use crate::read_ahead::{LeafPages, WarmReads};
 
 /// Whether a read may wait for the device.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,6 +37,7 @@ pub(crate) struct PageFile {
     page_size: usize,
     cache: Cache,
     leaf_pages: LeafPages,
+    warm_reads: WarmReads,
     live: Mutex<BTreeSet<Txid>>,
     sums: Option<PageChecksums>,
     /// The first checksum mismatch. Once it is set, page loads fail.
@@ -61,8 +62,8 @@ impl PageFile {
     ) -> Self {
         let cache = Cache::new(cache_bytes);
         let corruption = OnceLock::new();
-        let (leaf_pages, live) = Default::default();
-        Self { file, path, page_size, cache, leaf_pages, live, sums, corruption }
+        let (leaf_pages, warm_reads, live) = Default::default();
+        Self { file, path, page_size, cache, leaf_pages, warm_reads, live, sums, corruption }
     }
 
     pub(crate) const fn sums(&self) -> Option<&PageChecksums> {
@@ -157,13 +158,41 @@ impl PageFile {
     }
 
     fn read_run_with(&self, id: PageId, high_water: u64, wait: Wait) -> Result<Bytes> {
-        self.check_inside(id, 1, high_water)?;
-        let len = self.leaf_pages.get().min(high_water - id.0) as usize * self.page_size;
+        let len = self.estimated_run_bytes(id, high_water)?;
         let mut start = vec![0; len];
         self.fill(id, self.offset(id), &mut start, wait)?;
         let run = self.complete_run(start.into(), id, high_water, wait)?;
         // A slice would keep the surplus pages in memory.
         Ok(if run.len() < len { Bytes::copy_from_slice(&run) } else { run })
+    }
+
+    /// The size of the first read of the run at `id`.
+    pub(crate) fn estimated_run_bytes(&self, id: PageId, high_water: u64) -> Result<usize> {
+        self.check_inside(id, 1, high_water)?;
+        Ok(self.leaf_pages.get().min(high_water - id.0) as usize * self.page_size)
+    }
+
+    /// Fills the buffer from page `id` on, and records whether that needs the device.
+    pub(crate) fn fill_and_track_waits(
+        &self,
+        id: PageId,
+        buffer: &mut [u8],
+        wait: Wait,
+    ) -> Result<()> {
+        if self.file.reports_cache_misses() {
+            let read = self.fill(id, self.offset(id), buffer, Wait::Never);
+            if !read.as_ref().is_err_and(Error::would_block) {
+                self.warm_reads.add();
+                return read;
+            }
+        }
+        self.warm_reads.reset();
+        self.fill(id, self.offset(id), buffer, wait)
+    }
+
+    /// See [`View::is_cold`](crate::View::is_cold).
+    pub(crate) fn is_cold(&self) -> bool {
+        !self.warm_reads.are_enough()
     }
 
     /// Returns the verified run of page `id`. `start` holds one or more pages from there on, of

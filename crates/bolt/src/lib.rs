@@ -58,6 +58,7 @@ mod raw_file;
 mod read_ahead;
 mod rebalance;
 mod scan;
+mod scattered;
 mod spans;
 mod transaction;
 mod view;

@@ -152,6 +152,11 @@ impl Page {
         Ok(page)
     }
 
+    /// The same page in memory of its own.
+    pub(crate) fn copy(&self) -> Self {
+        Self { header: self.header, bytes: Bytes::copy_from_slice(&self.bytes) }
+    }
+
     /// Checks every element, so that the accessors need not.
     fn check(&self) -> Result<(), Fault> {
         let elements_end = HEADER_BYTES + self.count() * ELEMENT_BYTES;

@@ -12,6 +12,13 @@ use crate::page::{Page, PageId};
 use crate::view::View;
 
 impl View {
+    /// Whether [`read_ahead`](Self::read_ahead) is worth its cost. It is not while
+    /// [scattered](crate::Cursor::scattered) cursors find their pages in the OS page cache.
+    #[must_use]
+    pub fn is_cold(&self) -> bool {
+        self.file().is_cold()
+    }
+
     /// Has the OS start reading the pages that hold `keys`, which should ascend. Waits for the
     /// branches and for one leaf.
     ///
@@ -49,6 +56,29 @@ fn children<K: AsRef<[u8]>>(
         let count = rest.partition_point(|key| end.is_none_or(|end| key.as_ref() < end));
         Some((branch.child(index), keys.split_off(..=count)?))
     })
+}
+
+/// Counts the scattered reads in a row that did not need the device.
+#[derive(Default)]
+pub(crate) struct WarmReads(AtomicU32);
+
+impl WarmReads {
+    /// Several times the keys that callers read ahead at once, since their pages may arrive in time.
+    const ENOUGH: u32 = 512;
+
+    pub(crate) fn are_enough(&self) -> bool {
+        self.0.load(Ordering::Relaxed) >= Self::ENOUGH
+    }
+
+    pub(crate) fn add(&self) {
+        if !self.are_enough() {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn reset(&self) {
+        self.0.store(0, Ordering::Relaxed);
+    }
 }
 
 /// An estimate of the number of pages that nine in ten leaves do not exceed. It moves slowly, so that

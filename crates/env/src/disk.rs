@@ -295,6 +295,12 @@ pub trait File: Send + Sync + 'static {
         self.read_at(buffer, offset)
     }
 
+    /// Whether [`read_cached_at`](Self::read_cached_at) fails instead of waiting for the device.
+    /// It may be true until the first such read has shown otherwise.
+    fn reports_cache_misses(&self) -> bool {
+        false
+    }
+
     /// Declares that the content is not needed once this handle is closed. If the file is large, is
     /// locked by this handle, and has no name and no other reader by then, its space is freed in
     /// small steps in the background: freeing gigabytes at once delays the syncs of other files.

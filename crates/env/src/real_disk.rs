@@ -6,6 +6,7 @@ use std::io::{self, IoSlice, Read};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
@@ -35,7 +36,11 @@ impl Disk for RealDisk {
             OpenMode::Truncate => options.write(true).create(true).truncate(true),
         };
         let file = os::open_unnoticed(path, &options)?;
-        Ok(Arc::new(RealFile(file, GradualFree::default())))
+        Ok(Arc::new(RealFile {
+            file,
+            gradual_free: GradualFree::default(),
+            reports_cache_misses: AtomicBool::new(true),
+        }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -141,13 +146,17 @@ impl Disk for RealDisk {
 }
 
 /// The fields are dropped in order, and the second needs the first to be closed.
-struct RealFile(fs::File, GradualFree);
+struct RealFile {
+    file: fs::File,
+    gradual_free: GradualFree,
+    reports_cache_misses: AtomicBool,
+}
 
 impl File for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match self.0.read_at(&mut buffer[filled..], offset + filled as u64) {
+            match self.file.read_at(&mut buffer[filled..], offset + filled as u64) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -159,77 +168,84 @@ impl File for RealFile {
 
     fn write_vectored_at(&self, buffers: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
         for group in buffers.chunks(BUFFERS_PER_CALL_MAX) {
-            offset = write_group(&self.0, group, offset)?;
+            offset = write_group(&self.file, group, offset)?;
         }
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
+        self.file.sync_all()
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.1.watch(&self.0, len);
-        self.0.set_len(len)
+        self.gradual_free.watch(&self.file, len);
+        self.file.set_len(len)
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        os::allocate(&self.0, len)
+        os::allocate(&self.file, len)
     }
 
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        os::punch_hole(&self.0, offset, len)
+        os::punch_hole(&self.file, offset, len)
     }
 
     fn try_lock(&self, lock: Lock) -> io::Result<bool> {
         match lock {
             Lock::FlockExclusive => {
-                self.1.watch(&self.0, self.len()?);
-                os::try_flock(&self.0, FlockOperation::NonBlockingLockExclusive)
+                self.gradual_free.watch(&self.file, self.len()?);
+                os::try_flock(&self.file, FlockOperation::NonBlockingLockExclusive)
             }
-            Lock::FlockShared => os::try_flock(&self.0, FlockOperation::NonBlockingLockShared),
-            Lock::OfdExclusive => os::try_lock_segment(&self.0),
+            Lock::FlockShared => os::try_flock(&self.file, FlockOperation::NonBlockingLockShared),
+            Lock::OfdExclusive => os::try_lock_segment(&self.file),
         }
     }
 
     fn forget_cached(&self, offset: u64, len: u64) {
         let Some(len) = NonZeroU64::new(len) else { return };
         // This is only advice, so a failure is harmless.
-        let _ = os::forget_cached(&self.0, offset, Some(len));
+        let _ = os::forget_cached(&self.file, offset, Some(len));
     }
 
     fn read_ahead(&self, offset: u64, len: u64) {
-        os::read_ahead(&self.0, offset, len);
+        os::read_ahead(&self.file, offset, len);
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        match os::read_cached(&self.0, buffer, offset) {
+        match os::read_cached(&self.file, buffer, offset) {
             Ok(count) if count == buffer.len() || offset + count as u64 >= self.len()? => Ok(count),
             Ok(_) => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
             // Not every file system can tell. Any other error occurs again.
-            Err(_) => self.read_at(buffer, offset),
+            Err(_) => {
+                self.reports_cache_misses.store(false, Ordering::Relaxed);
+                self.read_at(buffer, offset)
+            }
         }
     }
 
+    fn reports_cache_misses(&self) -> bool {
+        self.reports_cache_misses.load(Ordering::Relaxed)
+    }
+
     fn free_gradually(&self) {
-        self.1.arm(&self.0);
+        self.gradual_free.arm(&self.file);
     }
 
     fn watch_readers(&self) {
-        os::watch_readers(&self.0);
+        os::watch_readers(&self.file);
     }
 
     fn is_unreachable(&self) -> bool {
-        os::is_unreachable(&self.0)
+        os::is_unreachable(&self.file)
     }
 }
 
@@ -302,6 +318,14 @@ mod tests {
         assert_eq!((file.read_cached_at(&mut back, 1).expect("read"), &back), (4, b"bcde"));
         assert_eq!(file.read_cached_at(&mut back, 4).expect("read the tail"), 2);
         fs::remove_dir_all(dir).expect("clean up");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn file_system_without_non_blocking_reads_reports_no_cache_misses() {
+        let file = RealDisk.open(Path::new("/proc/self/comm"), OpenMode::Read).expect("open");
+        assert_eq!(file.read_cached_at(&mut [0], 0).expect("read"), 1);
+        assert!(!file.reports_cache_misses());
     }
 
     #[test]

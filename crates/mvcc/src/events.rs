@@ -79,6 +79,11 @@ impl ReadView {
         if from <= self.compact_revision {
             return None;
         }
+        // Counting the keys of a wide range is much cheaper than running out of steps in it.
+        if self.live_keys_in(range) as usize >= *steps_left {
+            *steps_left = 0;
+            return None;
+        }
         self.index.revisions_since(range, from, steps_left)
     }
 

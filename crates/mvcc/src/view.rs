@@ -153,14 +153,10 @@ impl ReadView {
     /// # Errors
     /// If the backend cannot be read.
     pub fn prev_kv(&self, key: &[u8], mod_revision: i64) -> Result<Option<Bytes>> {
-        // Here revision 0 is the state before the first write, not the newest revision.
-        if mod_revision <= 1 {
+        if !self.has_state_before(mod_revision) {
             return Ok(None);
         }
-        match self.get(key, mod_revision - 1) {
-            Err(Error::Compacted | Error::FutureRevision) => Ok(None),
-            other => other,
-        }
+        self.new_prev_kv(key, mod_revision)
     }
 
     /// Like [`prev_kv`](Self::prev_kv), for an event that is new in this view, without checking the
@@ -171,19 +167,52 @@ impl ReadView {
     /// # Errors
     /// If the backend cannot be read.
     pub fn new_prev_kv(&self, key: &[u8], mod_revision: i64) -> Result<Option<Bytes>> {
-        let entry = self.index.get(key, mod_revision - 1);
-        entry.map(|entry| self.record(key, entry.revision)).transpose()
+        let Some(entry) = self.index.get(key, mod_revision - 1) else { return Ok(None) };
+        let bytes = self.records.scattered_reader().get_owned(entry.revision)?;
+        self.checked(entry.revision, bytes, |found| found == key).map(Some)
     }
 
-    /// Starts reading the records that keys had at main revisions, in parallel.
+    /// The [`prev_kv`](Self::prev_kv) of several events, each given by its key and `mod_revision`.
+    /// They are read in the order of the file, until they exceed `bytes_max`. The others are `None`.
     ///
     /// # Errors
     /// If the backend cannot be read.
-    pub fn read_ahead<'a>(&self, keys: impl Iterator<Item = (&'a [u8], i64)>) -> Result<()> {
-        let entries = keys.filter_map(|(key, at)| self.index.get(key, at));
-        let mut revisions: Vec<Revision> = entries.map(|entry| entry.revision).collect();
-        revisions.sort_unstable();
-        Ok(self.records.read_ahead(revisions.into_iter())?)
+    pub fn prev_kvs(
+        &self,
+        events: &[(&[u8], i64)],
+        bytes_max: usize,
+    ) -> Result<Vec<Option<Bytes>>> {
+        let mut order = Vec::with_capacity(events.len());
+        for (position, &(key, mod_revision)) in events.iter().enumerate() {
+            if self.has_state_before(mod_revision)
+                && let Some(entry) = self.index.get(key, mod_revision - 1)
+            {
+                order.push((entry.revision, position));
+            }
+        }
+        order.sort_unstable();
+
+        let mut values = vec![None; events.len()];
+        let mut bytes = 0;
+        let mut reader = self.records.scattered_reader();
+        for (done, &(revision, position)) in order.iter().enumerate() {
+            reader.expect(order[done..].iter().map(|(revision, _)| *revision))?;
+            let (key, _) = events[position];
+            let value =
+                self.checked(revision, reader.get_owned(revision)?, |found| found == key)?;
+            bytes += value.len();
+            values[position] = Some(value);
+            if bytes > bytes_max {
+                break;
+            }
+        }
+        Ok(values)
+    }
+
+    /// Whether the revision before `mod_revision` can be read.
+    fn has_state_before(&self, mod_revision: i64) -> bool {
+        // Here revision 0 is the state before the first write, not the newest revision.
+        mod_revision > 1 && self.read_at(mod_revision - 1).is_ok()
     }
 
     /// Reads the record of `key` at exactly `revision`.

@@ -48,8 +48,10 @@ impl<H: History> Matcher<'_, '_, H> {
 
     fn encode(&self, change: &Change, with_prev_kv: bool) -> Result<Bytes, H::Error> {
         let prev_kv = if with_prev_kv && !change.creates {
-            self.ahead.before_read(self.view, |change| self.needs_prev_kv(change))?;
-            (self.value_at)(self.view, &change.key, change.revision - 1)?
+            match self.ahead.take(self.view, change, |change| self.needs_prev_kv(change))? {
+                Some(value) => Some(value),
+                None => (self.value_at)(self.view, &change.key, change.revision - 1)?,
+            }
         } else {
             None
         };

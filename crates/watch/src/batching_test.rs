@@ -152,9 +152,9 @@ impl History for Counted {
         self.list.new_value_at(key, revision)
     }
 
-    fn read_previous_ahead(&self, changes: &[&Change]) -> Result<(), Infallible> {
+    fn read_previous_ahead(&self, changes: &[&Change]) -> Result<Vec<Option<Bytes>>, Infallible> {
         self.ahead.borrow_mut().push(changes.iter().map(|change| change.revision).collect());
-        Ok(())
+        self.list.read_previous_ahead(changes)
     }
 }
 

@@ -114,11 +114,12 @@ pub trait History: Clone {
     /// If the backend cannot be read.
     fn new_value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Self::Error>;
 
-    /// Announces that the previous values of these changes are about to be read.
+    /// The previous values of these changes, as from [`value_at`](Self::value_at). Any of them may be
+    /// left out, as `None` or by a shorter result.
     ///
     /// # Errors
     /// If the backend cannot be read.
-    fn read_previous_ahead(&self, _changes: &[&Change]) -> Result<(), Self::Error> {
-        Ok(())
+    fn read_previous_ahead(&self, _changes: &[&Change]) -> Result<Vec<Option<Bytes>>, Self::Error> {
+        Ok(Vec::new())
     }
 }

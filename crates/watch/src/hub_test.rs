@@ -104,6 +104,14 @@ impl History for List {
         Ok(self.value(key, revision).filter(|_| revision >= self.compacted))
     }
 
+    fn read_previous_ahead(&self, changes: &[&Change]) -> Result<Vec<Option<Bytes>>, Infallible> {
+        let read = |change: &&Change| match change.revision % 5 {
+            0 => Ok(None),
+            _ => self.value_at(&change.key, change.revision - 1),
+        };
+        changes.iter().map(read).collect()
+    }
+
     fn new_value_at(&self, key: &[u8], revision: i64) -> Result<Option<Bytes>, Infallible> {
         assert!(revision + 1 >= self.removed, "{revision} is removed");
         Ok(self.value(key, revision))

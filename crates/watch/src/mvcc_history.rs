@@ -6,6 +6,9 @@ use types::{KeyRange, Revision};
 
 use crate::change::{Change, Changes, History, Kind};
 
+/// Reading ahead stops once a group of previous values has this size.
+const READ_AHEAD_BYTES: usize = 512 << 10;
+
 impl History for ReadView {
     type Error = Error;
 
@@ -49,8 +52,10 @@ impl History for ReadView {
         self.new_prev_kv(key, revision + 1)
     }
 
-    fn read_previous_ahead(&self, changes: &[&Change]) -> Result<(), Error> {
-        self.read_ahead(changes.iter().map(|change| (&change.key[..], change.revision - 1)))
+    fn read_previous_ahead(&self, changes: &[&Change]) -> Result<Vec<Option<Bytes>>, Error> {
+        let events: Vec<_> =
+            changes.iter().map(|change| (&change.key[..], change.revision)).collect();
+        self.prev_kvs(&events, READ_AHEAD_BYTES)
     }
 }
 

@@ -79,3 +79,15 @@ fn only_new_changes_and_their_previous_values_are_read_below_the_compact_revisio
         assert_eq!(history.new_value_at(b"a", revision).unwrap().as_ref(), new_value, "{revision}");
     }
 }
+
+#[test]
+fn previous_values_that_are_read_ahead_equal_those_of_single_reads() {
+    for compacted in 1..=5 {
+        let history = history(compacted);
+        let changes = history.new_changes(2, 6, usize::MAX).unwrap().changes;
+        let group: Vec<_> = changes.iter().collect();
+        let read = |change: &Change| history.value_at(&change.key, change.revision - 1).unwrap();
+        let expected: Vec<_> = changes.iter().map(read).collect();
+        assert_eq!(history.read_previous_ahead(&group).unwrap(), expected, "{compacted}");
+    }
+}

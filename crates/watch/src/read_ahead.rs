@@ -1,43 +1,52 @@
-//! Starts reading the `prev_kv` of upcoming events in parallel. Each is a random read, and one at a
-//! time they would be slower than the writes that cause them.
+//! Reads the `prev_kv` of upcoming events in groups. Each is a random read. A group costs less CPU
+//! time than single reads, and the device serves it in parallel.
 //!
 //! Nothing is done before the first `prev_kv` is needed, so other watchers pay nothing for this.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+
+use bytes::Bytes;
 
 use crate::change::{Change, History};
 
-/// The number of values whose reads are started at once.
+/// The number of values in a group.
 const VALUES_MAX: usize = 128;
 
 /// The progress of reading ahead in a list of changes.
 pub(crate) struct ReadAhead<'a> {
-    /// The changes that have not been considered yet.
-    rest: Cell<&'a [Change]>,
-    /// The number of values that were read ahead and have not been read since.
-    announced: Cell<usize>,
+    changes: &'a [Change],
+    /// The position after the last group.
+    end: Cell<usize>,
+    /// The unused values of the last group, with the ascending positions of their changes.
+    values: RefCell<VecDeque<(usize, Option<Bytes>)>>,
 }
 
 impl<'a> ReadAhead<'a> {
-    pub(crate) const fn new(changes: &'a [Change]) -> Self {
-        Self { rest: Cell::new(changes), announced: Cell::new(0) }
+    pub(crate) fn new(changes: &'a [Change]) -> Self {
+        Self { changes, end: Cell::new(0), values: RefCell::default() }
     }
 
-    /// Call before each read of a `prev_kv`. `is_needed` says which changes will have one read.
-    pub(crate) fn before_read<H: History>(
+    /// The `prev_kv` of one of the changes, or `None` if the caller must read it. `is_needed` says
+    /// which changes are likely to need theirs.
+    pub(crate) fn take<H: History>(
         &self,
         view: &H,
+        change: &Change,
         is_needed: impl Fn(&Change) -> bool,
-    ) -> Result<(), H::Error> {
-        if self.announced.get() == 0 && self.rest.get().len() > 1 {
-            let mut rest = self.rest.get().iter();
-            let needed = rest.by_ref().filter(|change| is_needed(change));
-            let needed: Vec<&Change> = needed.take(VALUES_MAX).collect();
-            self.rest.set(rest.as_slice());
-            self.announced.set(needed.len());
-            view.read_previous_ahead(&needed)?;
+    ) -> Result<Option<Bytes>, H::Error> {
+        let position = self.changes.element_offset(change).expect("the change is in the list");
+        let mut values = self.values.borrow_mut();
+        if position >= self.end.get() && self.changes.len() > 1 {
+            let upcoming = (position..).zip(&self.changes[position..]);
+            let needed = upcoming.filter(|(_, change)| is_needed(change));
+            let (positions, group): (Vec<_>, Vec<_>) = needed.take(VALUES_MAX).unzip();
+            self.end.set(positions.last().unwrap_or(&position) + 1);
+            *values = positions.into_iter().zip(view.read_previous_ahead(&group)?).collect();
         }
-        self.announced.set(self.announced.get().saturating_sub(1));
-        Ok(())
+
+        // Watchers join and leave during a scan, so the group may have other changes than are needed.
+        while values.pop_front_if(|(at, _)| *at < position).is_some() {}
+        Ok(values.pop_front_if(|(at, _)| *at == position).and_then(|(_, value)| value))
     }
 }

@@ -33,10 +33,15 @@ impl File for SimFile {
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        if !self.disk.state().page_cache.has(self.id, offset, buffer.len() as u64) {
+        let is_cached = self.disk.state().page_cache.has(self.id, offset, buffer.len() as u64);
+        if !is_cached && self.reports_cache_misses() {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         self.read_at(buffer, offset)
+    }
+
+    fn reports_cache_misses(&self) -> bool {
+        !self.disk.state().page_cache.hides_misses
     }
 
     fn write_vectored_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {

@@ -14,6 +14,7 @@ pub(crate) struct PageCache {
     /// The pages that were read or read ahead since the eviction. `None` while all are cached.
     pages: Option<BTreeSet<(Id, u64)>>,
     waits: u64,
+    pub(crate) hides_misses: bool,
 }
 
 fn pages_of(file: Id, offset: u64, len: u64) -> impl Iterator<Item = (Id, u64)> {
@@ -42,7 +43,14 @@ impl PageCache {
 impl SimDisk {
     /// Empties the cache. From now on it holds what is read or read ahead.
     pub fn evict(&self) {
-        self.state().page_cache = PageCache { pages: Some(BTreeSet::new()), waits: 0 };
+        let cache = &mut self.state().page_cache;
+        cache.pages = Some(BTreeSet::new());
+        cache.waits = 0;
+    }
+
+    /// Makes non-blocking reads wait for the device, as on a file system that lacks them.
+    pub fn hide_cache_misses(&self) {
+        self.state().page_cache.hides_misses = true;
     }
 
     /// The number of reads since [`evict`](Self::evict) that were not cached.

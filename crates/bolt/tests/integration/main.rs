@@ -9,4 +9,5 @@ mod format;
 mod golden;
 mod in_place;
 mod model;
+mod scattered;
 mod support;

@@ -155,7 +155,7 @@ impl Deferred {
         for of_txn in order.chunk_by_mut(|a, b| a >> 64 == b >> 64) {
             of_txn.sort_unstable_by_key(|ranked| rows[*ranked as u64 as usize].revision.sub);
         }
-        let mut reader = self.view.records.reader();
+        let mut reader = self.view.records.reader_for(order.len());
         for (done, ranked) in order.iter().enumerate() {
             reader.expect(order[done..].iter().map(|next| rows[*next as u64 as usize].revision))?;
             let row = &mut rows[*ranked as u64 as usize];

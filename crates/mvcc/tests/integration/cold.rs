@@ -41,6 +41,20 @@ fn page() -> RangeRequest {
     RangeRequest { key: key(0), range_end: key(PAGE), ..RangeRequest::default() }
 }
 
+/// The values that an update of the page's keys would replace.
+fn previous_values(fixture: &Fixture, bytes_max: usize) -> Vec<Option<Bytes>> {
+    let view = fixture.view();
+    let keys: Vec<Bytes> = (0..PAGE).map(key).collect();
+    let events: Vec<_> = keys.iter().map(|key| (&key[..], view.revision() + 1)).collect();
+    view.prev_kvs(&events, bytes_max).unwrap()
+}
+
+#[test]
+fn a_group_of_previous_values_is_bounded() {
+    let previous = previous_values(&cold_store(), 9000);
+    assert_eq!(previous.into_iter().flatten().count(), 5);
+}
+
 #[test]
 fn a_list_and_previous_values_are_read_ahead() {
     let mut fixture = cold_store();
@@ -56,10 +70,8 @@ fn a_list_and_previous_values_are_read_ahead() {
     assert!((1..WAITS_MAX).contains(&fixture.disk.waits()), "{}", fixture.disk.waits());
 
     evict(&mut fixture);
-    let (view, keys): (_, Vec<Bytes>) = (fixture.view(), (0..PAGE).map(key).collect());
-    view.read_ahead(keys.iter().map(|key| (&key[..], view.revision()))).unwrap();
-    let previous = |key: &Bytes| view.prev_kv(key, view.revision() + 1).unwrap().unwrap();
-    assert_eq!(keys.iter().map(previous).collect::<Vec<_>>(), whole.kvs);
+    let previous = previous_values(&fixture, usize::MAX);
+    assert_eq!(previous.into_iter().flatten().collect::<Vec<_>>(), whole.kvs);
     assert!(fixture.disk.waits() < WAITS_MAX, "{}", fixture.disk.waits());
 }
 
