@@ -1,11 +1,14 @@
 //! Writers that are faster than the watch hub.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 
 use futures_util::FutureExt as _;
-use node::WatchStream;
 use node::stepped::Worker;
-use simenv::SimDisk;
+use node::{Node, WatchStream};
+use simenv::{SimClock, SimDisk};
+use types::KeyRange;
 use watch::Create;
 
 use crate::support::stepped::SteppedMember;
@@ -94,4 +97,51 @@ async fn lag_is_reported_while_the_hub_hangs_and_ends_with_the_watcher() {
     drop(stream);
     member.apply(put_request("k", "v")).await.unwrap();
     assert_eq!(lag(&member), 0);
+}
+
+/// A waker that makes the hub's current step long, and queues work for the next.
+struct LongStep {
+    clock: SimClock,
+    node: Node,
+}
+
+impl Wake for LongStep {
+    fn wake(self: Arc<Self>) {
+        self.clock.advance(flow::WATCH_LAG_MIN);
+        drop(self.node.open_watch());
+    }
+}
+
+/// The number of writes in the 300 ms between a long step of the hub and its next step.
+async fn writes_after_long_step(member: &mut SteppedMember) -> i64 {
+    let (requests, mut stream) = member.node().open_watch();
+    let waker = Waker::from(Arc::new(LongStep { clock: member.clock(), node: member.node() }));
+    assert!(stream.poll_next(&Context::from_waker(&waker)).is_pending());
+    requests.refuse("any response wakes the reader".to_owned()).await;
+    member.step(Worker::Watch);
+
+    let before = member.node().view().read.revision();
+    let others: Vec<_> = Worker::ALL.into_iter().filter(|it| *it != Worker::Watch).collect();
+    member.run(30, &others).await;
+    member.node().view().read.revision() - before
+}
+
+#[tokio::test]
+async fn writes_stay_slowed_after_a_long_step_until_the_hub_has_done_its_queued_work() {
+    let mut member = busy_member().await;
+    let (requests, _stream) = member.node().open_watch();
+    requests.create(Create { range: KeyRange::Key("quiet".into()), ..from_now() }).await;
+    member.settle().await;
+
+    let writes = writes_after_long_step(&mut member).await;
+    assert!(writes <= 2 * WRITERS as i64, "{writes} writes");
+    assert!(run_second(&mut member, &mut []).await > 150);
+}
+
+#[tokio::test]
+async fn long_step_of_a_hub_without_watchers_slows_no_write() {
+    let mut member = busy_member().await;
+    member.settle().await;
+    let writes = writes_after_long_step(&mut member).await;
+    assert!(writes > 40, "{writes} writes");
 }

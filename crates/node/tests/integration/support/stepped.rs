@@ -155,6 +155,10 @@ impl SteppedMember {
         self.tasks.clock.now()
     }
 
+    pub fn clock(&self) -> SimClock {
+        self.tasks.clock.clone()
+    }
+
     /// Lets time pass without a step.
     pub fn skip(&self, time: Duration) {
         self.tasks.clock.advance(time);
