@@ -11,8 +11,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The commit of release 0.3.0.
-const LAST_RELEASE: &str = "395cd387";
+/// The commit of release 0.4.0.
+const LAST_RELEASE: &str = "dd009134";
 
 /// The version of cargo-semver-checks. It must know the JSON format of the workspace's Rust.
 const CHECKER_VERSION: &str = "0.51.0";
@@ -23,11 +23,9 @@ const PROMISED: [&str; 11] = [
 ];
 
 /// Findings that break no promise: the crate, the checker's lint, and the start of its line.
-const ALLOWED: [(&str, &str, &str); 2] = [
+const ALLOWED: [(&str, &str, &str); 1] = [
     // The settings that `config::parse` returns may gain fields.
     ("config", "constructible_struct_adds_field", "field Config."),
-    // It is re-exported from another crate, which the checker cannot follow.
-    ("config", "function_missing", "function config::redact_arguments,"),
 ];
 
 /// JSON output is unstable. If cargo itself had `RUSTC_BOOTSTRAP`, it would rebuild everything.
