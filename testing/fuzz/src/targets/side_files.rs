@@ -18,7 +18,7 @@ use crate::input::Input;
 use crate::target::{Target, choices};
 
 pub(super) const TARGETS: &[Target] = &[
-    Target::new("log-end", log_end, choices, 3000),
+    Target::new("log-end", log_end, log_end_seeds, 3000),
     Target::new("checksums", checksums, choices, 300),
 ];
 
@@ -77,6 +77,24 @@ static DURABLE_LOG: LazyLock<Vec<(std::path::PathBuf, Vec<u8>)>> = LazyLock::new
     let content = |path: std::path::PathBuf| disk.content(&path).map(|content| (path, content));
     disk.files().into_iter().filter_map(content).collect()
 });
+
+/// Inputs that zero a part of a segment, with and without the durable offset. Mutation alone reaches
+/// the cases that need both too rarely.
+fn log_end_seeds() -> Vec<Vec<u8>> {
+    // The choices of `log_end` and `corrupt` for 255 zeros at one place.
+    let zeros = |file: u8, place: u16| {
+        let [high, low] = place.to_be_bytes();
+        [1, 0, file, high, low, 1, 255]
+    };
+    let mut seeds = choices();
+    for segment in 0..3 {
+        for place in (0..1024).step_by(32) {
+            seeds.push(zeros(segment, place).to_vec());
+            seeds.push([zeros(segment, place), zeros(0, 0)].concat());
+        }
+    }
+    seeds
+}
 
 /// Corrupts the segments of a synced WAL, its durable offset file, or both. If either is intact, no
 /// entry may be lost silently. A repair with the missing entries must yield only original entries.
