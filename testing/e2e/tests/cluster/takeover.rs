@@ -39,7 +39,8 @@ fn refused_takeover(cluster: &mut Cluster) -> String {
     assert_eq!(listing(&member.options.data_dir), files);
     member.options.arguments = usual_arguments;
 
-    let LogLine { message, fields, .. } = member.log().pop().unwrap();
+    let fatal = member.log().into_iter().rfind(|line| line.level == "fatal");
+    let LogLine { message, fields, .. } = fatal.unwrap();
     assert_eq!(message, "cannot take over from a running quorum");
     fields["error"].as_str().unwrap().to_owned()
 }

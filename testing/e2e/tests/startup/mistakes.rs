@@ -9,11 +9,14 @@ use e2e::{ETCDCTL_TIMEOUTS, Member, runtime, server_under_test};
 use harness::poll::{self, DEADLINE};
 use harness::{Cluster, LogLine, read_log};
 
-/// Starts a member that must exit, and returns its last log line.
+/// Starts a member that must exit, and returns its fatal log line. Other threads may log after it.
 fn fails(member: &mut harness::Member) -> String {
     member.spawn().unwrap();
     assert_eq!(member.wait_exit(DEADLINE).unwrap().code, 1);
-    let LogLine { message, fields, .. } = member.log().pop().unwrap();
+    let log = member.log();
+    let fatal = log.iter().rfind(|line| line.level == "fatal");
+    // A refused configuration has no fatal line, and starts no other thread.
+    let LogLine { message, fields, .. } = fatal.or(log.last()).unwrap();
     format!("{message} {fields}")
 }
 
