@@ -240,20 +240,21 @@ impl Committed {
         let mut cursor = self.record_cursor()?;
         let mut start = Some(from);
         Ok(std::iter::from_fn(move || {
-            let row = match start.take() {
+            let moved = match start.take() {
                 Some(from) => cursor.seek(&RecordKey::revision_bytes(from)),
                 None => cursor.next(),
             };
-            self.read_record(row).transpose()
+            match moved {
+                Ok(_) => self.record_at(&cursor).transpose(),
+                Err(error) => Some(Err(error.into())),
+            }
         }))
     }
 
-    /// Converts the result of a cursor move into a record.
-    fn read_record(
-        &self,
-        row: bolt::Result<Option<bolt::Entry<'_>>>,
-    ) -> Result<Option<(RecordKey, Bytes)>> {
-        row?.map(|row| Ok((self.record_key(row.key())?, row.shared_value()))).transpose()
+    /// The record at a cursor's position.
+    pub(crate) fn record_at(&self, cursor: &bolt::Cursor) -> Result<Option<(RecordKey, Bytes)>> {
+        let key = cursor.entry().map(|row| self.record_key(row.key())).transpose()?;
+        Ok(key.zip(cursor.owned_value()))
     }
 
     /// A cursor over the bucket `key`.

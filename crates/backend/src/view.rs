@@ -148,11 +148,6 @@ impl View {
         [&self.active, &self.frozen].into_iter().find(covers)
     }
 
-    fn record_at(&self, cursor: &bolt::Cursor) -> Result<Option<(RecordKey, Bytes)>> {
-        let key = cursor.entry().map(|row| self.committed.record_key(row.key())).transpose()?;
-        Ok(key.zip(cursor.owned_value()))
-    }
-
     fn cursor(&self) -> Result<bolt::Cursor> {
         let cursor = self.committed.record_cursor()?;
         Ok(if self.is_blocking { cursor } else { cursor.non_blocking() })
@@ -190,13 +185,13 @@ impl Records<'_> {
                 Stage::Start => {
                     let mut cursor = self.view.cursor()?.scattered();
                     cursor.seek(&RecordKey::revision_bytes(self.from))?;
-                    let found = self.view.record_at(&cursor)?;
+                    let found = self.view.committed.record_at(&cursor)?;
                     self.stage = Stage::File(cursor);
                     found
                 }
                 Stage::File(cursor) => {
                     cursor.next()?;
-                    self.view.record_at(cursor)?
+                    self.view.committed.record_at(cursor)?
                 }
                 Stage::Frozen(position) => step(&self.view.frozen, position),
                 Stage::Active(position) => step(&self.view.active, position),
