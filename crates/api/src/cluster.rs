@@ -23,8 +23,9 @@ pub(crate) async fn list(
         }
         server.node.linearize().await?;
     }
-    let members = server.node.view().cluster.members().map(to_wire).collect();
-    Ok(pb::MemberListResponse { header: Some(server.bare_header()), members })
+    let view = server.node.view();
+    let members = view.cluster.members().map(to_wire).collect();
+    Ok(pb::MemberListResponse { header: server.header_at(0, view.term), members })
 }
 
 pub(crate) async fn add(
@@ -40,7 +41,7 @@ pub(crate) async fn add(
         attributes: Attributes::default(),
     };
     let members = change(server, Change::Add(added.clone())).await?;
-    let header = Some(server.bare_header());
+    let header = server.bare_header();
     Ok(pb::MemberAddResponse { header, member: Some(to_wire(&added)), members })
 }
 
@@ -50,7 +51,7 @@ pub(crate) async fn remove(
     request: pb::MemberRemoveRequest,
 ) -> Result<pb::MemberRemoveResponse, Error> {
     let members = change(server, Change::Remove(MemberId(request.id))).await?;
-    Ok(pb::MemberRemoveResponse { header: Some(server.bare_header()), members })
+    Ok(pb::MemberRemoveResponse { header: server.bare_header(), members })
 }
 
 pub(crate) async fn update(
@@ -67,7 +68,7 @@ pub(crate) async fn update(
     }
     let update = Change::Update { id: MemberId(request.id), peer_urls: request.peer_urls };
     let members = change(server, update).await?;
-    Ok(pb::MemberUpdateResponse { header: Some(server.bare_header()), members })
+    Ok(pb::MemberUpdateResponse { header: server.bare_header(), members })
 }
 
 pub(crate) async fn promote(
@@ -78,7 +79,7 @@ pub(crate) async fn promote(
     let token = principal.caller.token.clone();
     let members = server.node.cluster().promote_member(MemberId(request.id), token).await?;
     let members = members.iter().map(to_wire).collect();
-    Ok(pb::MemberPromoteResponse { header: Some(server.bare_header()), members })
+    Ok(pb::MemberPromoteResponse { header: server.bare_header(), members })
 }
 
 async fn change(server: &Server, change: Change) -> Result<Vec<pb::Member>, Error> {

@@ -57,15 +57,14 @@ impl Origin {
 
 impl Server {
     /// Reads a draft's results once, on a blocking thread. Without a place, fails with `TooMuch`
-    /// unless the response turns out to be small or medium.
+    /// unless the response turns out to be small or medium. The draft's header must be complete.
     pub(crate) fn measure<T>(
         &self,
         connection: Option<ConnectionId>,
-        mut draft: Draft,
+        draft: Draft,
         place: Option<Share>,
         origin: Origin,
     ) -> mvcc::Result<Outcome<T>> {
-        self.fill_header(draft.header());
         let bytes_max = if place.is_some() { usize::MAX } else { MEDIUM_BYTES_MAX };
         let response = LargeResponse::new(draft, &self.responses.memory, bytes_max)?;
         let medium = Some(response.encoded_len()).filter(|bytes| *bytes <= MEDIUM_BYTES_MAX);
@@ -79,6 +78,7 @@ impl Server {
         caller: &Caller,
         mut draft: Box<Draft>,
     ) -> Result<Outcome<T>, Error> {
+        self.fill_header(draft.header(), &self.node.view());
         let connection = caller.connection;
         let mut place = self.responses.try_place(connection);
         loop {

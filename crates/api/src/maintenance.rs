@@ -48,11 +48,12 @@ pub(crate) async fn status(
     errors.extend(view.alarms.of_kind(AlarmType::None.into()).into_iter().map(StatusError::Alarm));
     let downgrade = view.cluster.downgrade();
     Ok(pb::StatusResponse {
-        header: server.header(view.read.revision()),
+        header: server.header_of(&view),
         version: SERVER.to_string(),
         db_size: sizes.reported() as i64,
         leader: raft.leader.get(),
         raft_index: raft.committed.get(),
+        // Unlike the header and Go, this has raft's own term, which belongs to `leader`.
         raft_term: raft.term.get(),
         raft_applied_index: view.index.get(),
         errors: errors.iter().map(ToString::to_string).collect(),

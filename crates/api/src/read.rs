@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use ::auth::Identity;
+use apply::View;
 use flow::{Budget, Capacity, MemoryPlan, Permit, Pool};
 use mvcc::{Applied, Counts, Draft, KEYS_INLINE_MAX, ReadView};
 use node::{Node, ReadKind};
@@ -140,9 +141,9 @@ impl Server {
         limit: impl FnOnce(&ReadView) -> ReadView,
     ) -> Option<Result<Outcome<Q::Response>, Error>> {
         self.read_now(identity, request, |view| {
-            let (mut response, counts) = request.whole(&limit(view))?;
+            let (mut response, counts) = request.whole(&limit(&view.read))?;
             let share = self.responses.whole(connection, response.encoded_len());
-            self.fill_header(Q::header(&mut response));
+            self.fill_header(Q::header(&mut response), view);
             Ok((Outcome::Whole(response, share.ok_or(mvcc::Error::TooMuch)?), counts))
         })
     }
@@ -184,7 +185,8 @@ impl Server {
             let request = Arc::clone(request);
             let read = move || {
                 server.read_now(&identity, &*request, |view| {
-                    let (draft, counts) = request.draft(view)?;
+                    let (mut draft, counts) = request.draft(&view.read)?;
+                    server.fill_header(draft.header(), view);
                     Ok((server.measure(connection, draft, place, Origin::Read)?, counts))
                 })
             };
@@ -200,7 +202,7 @@ impl Server {
         &self,
         identity: &Identity,
         request: &Q,
-        read: impl FnOnce(&ReadView) -> mvcc::Result<(T, Counts)>,
+        read: impl FnOnce(&View) -> mvcc::Result<(T, Counts)>,
     ) -> Option<Result<T, Error>> {
         let view = self.node.view();
         let permitted =
@@ -208,7 +210,7 @@ impl Server {
         if let Err(refusal) = permitted {
             return Some(Err(EtcdError::from(refusal).into()));
         }
-        match self.timed(Q::KIND, || read(&view.read)) {
+        match self.timed(Q::KIND, || read(&view)) {
             Err(mvcc::Error::TooMuch) => None,
             result => Some(result.map_err(|error| read_error(&self.node, error))),
         }

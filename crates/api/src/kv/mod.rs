@@ -128,7 +128,7 @@ pub(crate) async fn serve_put(
     let Response::Put(mut response) = response else {
         return complete(server, principal, response).await;
     };
-    server.fill_header(&mut response.header);
+    server.fill_header(&mut response.header, &server.node.view());
     Ok(Outcome::Whole(response, Share::default()))
 }
 
@@ -150,7 +150,7 @@ pub(crate) async fn serve_delete_range(
     let Response::DeleteRange(mut response) = response else {
         return complete(server, principal, response).await;
     };
-    server.fill_header(&mut response.header);
+    server.fill_header(&mut response.header, &server.node.view());
     Ok(Outcome::Whole(response, Share::default()))
 }
 
@@ -174,7 +174,7 @@ pub(crate) async fn serve_txn(
     let Response::Txn(mut response) = response else {
         return complete(server, principal, response).await;
     };
-    server.fill_header(&mut response.header);
+    server.fill_header(&mut response.header, &server.node.view());
     Ok(Outcome::Whole(response, Share::default()))
 }
 

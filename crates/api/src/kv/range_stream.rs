@@ -19,7 +19,7 @@ use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use proto::raw;
 use tokio::sync::mpsc;
-use types::KeyRange;
+use types::{KeyRange, Term};
 
 use crate::authorize::Principal;
 use crate::read::{read_error, run_holding};
@@ -59,6 +59,7 @@ pub(crate) async fn open(
     let keys_visited = view.read.keys_visited(&keys, Some(&request));
     let mut reader = ChunkReader {
         chunks: RangeStream::new(request, server.settings.request_bytes_max),
+        term: view.term,
         connection: caller.connection,
         is_single_key: keys_visited <= 1,
         places: None,
@@ -120,6 +121,8 @@ impl ReplySource<raw::RangeStreamResponse> for Queue {
 /// Reads a stream's chunks within the budgets for responses.
 struct ChunkReader {
     chunks: RangeStream,
+    /// The applied term when the stream began. Later views are read at the first chunk's revision.
+    term: Term,
     connection: Option<ConnectionId>,
     is_single_key: bool,
     /// Without places, each chunk must pass as a small or medium response.
@@ -133,8 +136,8 @@ impl ChunkReader {
         let position = self.chunks.clone();
         let result = server.timed(ReadKind::Range, || {
             let mut chunk = self.read_merged(view, server.merged_chunk_bytes)?;
-            if let Some(header) = &mut chunk.header {
-                *header = pb::ResponseHeader { revision: header.revision, ..server.bare_header() };
+            if let Some(header) = chunk.header {
+                chunk.header = server.header_at(header.revision, self.term);
             }
             let share = self.share_for(server, &chunk).ok_or(mvcc::Error::TooMuch)?;
             Ok(((chunk, share), Counts { ranges: 1, ..Counts::default() }))

@@ -20,7 +20,7 @@ use crate::fixture::{TestMember, anonymous, refusal};
 use crate::tenants::caller;
 
 /// A sole member with the key and the lease of the calls, and without auth.
-async fn start(name: &str) -> TestMember {
+pub async fn start(name: &str) -> TestMember {
     let member = TestMember::with_options(name, &|options| {
         // A leader that has lost its quorum does not find out during the test.
         options.election_ticks = 1000;
@@ -36,16 +36,18 @@ async fn start(name: &str) -> TestMember {
     member
 }
 
-/// Adds a second voter that never starts.
-async fn lose_quorum(member: &TestMember) {
+/// Adds a second voter that never starts, and returns its ID.
+pub async fn lose_quorum(member: &TestMember) -> u64 {
     let peer_urls = vec!["http://127.0.0.1:2".to_owned()];
     let request = pb::MemberAddRequest { peer_urls, is_learner: false };
     let added = member.member_add(&caller("root"), request).await.unwrap();
 
-    let id = format!("{:x}", added.member.unwrap().id);
-    until_async("raft counts it", async || member.raft_json().await.unwrap().contains(&id)).await;
+    let id = added.member.unwrap().id;
+    let hex = format!("{id:x}");
+    until_async("raft counts it", async || member.raft_json().await.unwrap().contains(&hex)).await;
     // Raft has published the effects of one step when it responds in the next.
     member.raft_json().await.unwrap();
+    id
 }
 
 /// Runs a call up to its first wait.

@@ -52,6 +52,9 @@ fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
     };
     let report = &survey.report;
     let header = survey.report.header.unwrap_or_default();
+    let own_row = survey.rows.iter().find(|row| row.info.id == header.member_id);
+    let own_status = own_row.and_then(|row| row.status.as_ref().ok());
+    let raft_term = own_status.map_or(header.raft_term, |status| status.raft_term);
     let activities = survey.rows.iter().map(|row| row.activity.as_ref());
     html! {
         section.card.verdict.(tone) {
@@ -79,7 +82,7 @@ fn verdict(survey: &Survey, diagnosis: &Report) -> Markup {
                 div { dt { "Writes" } dd #writes { (members::total(activities, |it| it.writes)) } }
                 div { dt { "Keys" } dd { (display::count(report.keys.unsigned_abs())) } }
                 div { dt { "Revision" } dd { (display::count(header.revision.unsigned_abs())) } }
-                div { dt { "Raft term" } dd { (header.raft_term) } }
+                div { dt { "Raft term" } dd { (raft_term) } }
             }
         }
     }

@@ -242,7 +242,7 @@ impl Node {
         self.0.raft.raft_json().await
     }
 
-    /// The current raft term.
+    /// The current raft term. Response headers have [`View::term`] instead, which can be lower.
     #[must_use]
     pub fn term(&self) -> Term {
         self.raft().term

@@ -98,8 +98,13 @@ impl<S: Service> Keys<S> {
     }
 
     async fn execute(&self, parsed: KeyRequest, caller: &Caller) -> Result<Reply, Error> {
+        let is_local_read = parsed.request.method == v2store::Method::Get;
+        let term_before = self.applied_term();
         let event =
             self.node.v2().request_for(caller, parsed.request).await.map_err(store_error)?;
+        // Old data must not get a term that was applied after the read.
+        let term = if is_local_read { term_before } else { self.applied_term() };
+
         let status = if event.is_created() { StatusCode::CREATED } else { StatusCode::OK };
         let index = event.etcd_index;
         let writes_value = matches!(
@@ -111,7 +116,7 @@ impl<S: Service> Keys<S> {
         } else {
             event_line(event)
         };
-        Ok(self.with_indexes(reply::with_type(status, reply::JSON, body), index))
+        Ok(self.with_indexes(reply::with_type(status, reply::JSON, body), index, term))
     }
 
     /// The head goes out at once. The body has a line per event, and closes at shutdown, when the
@@ -126,7 +131,7 @@ impl<S: Service> Keys<S> {
         let watcher =
             self.node.v2().watch(&request.path, request.recursive, wait.stream, wait.since)?;
         let head = reply::with_type(StatusCode::OK, reply::JSON, String::new());
-        let head = self.with_indexes(head, watcher.start_index());
+        let head = self.with_indexes(head, watcher.start_index(), self.applied_term());
         let lines = stream::unfold((watcher, Arc::clone(&self.v3)), |(mut watcher, v3)| async {
             let anonymous = Caller::default();
             let event = tokio::select! {
@@ -144,12 +149,16 @@ impl<S: Service> Keys<S> {
         Ok(head.map(|_| StreamBody::new(lines).boxed_unsync()))
     }
 
-    fn with_indexes(&self, mut reply: Reply, etcd_index: u64) -> Reply {
+    fn applied_term(&self) -> u64 {
+        self.node.view().term.get()
+    }
+
+    fn with_indexes(&self, mut reply: Reply, etcd_index: u64, term: u64) -> Reply {
         let raft = self.node.raft();
         let headers = reply.headers_mut();
         headers.insert(reply::ETCD_INDEX, etcd_index.into());
         headers.insert("x-raft-index", raft.committed.get().into());
-        headers.insert("x-raft-term", raft.term.get().into());
+        headers.insert("x-raft-term", term.into());
         reply
     }
 }
