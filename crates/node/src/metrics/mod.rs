@@ -27,8 +27,6 @@ pub struct Metrics {
     /// Disk latencies.
     pub storage: Storage,
     pub(crate) leases: Leases,
-    applied: Gauge,
-    committed: Gauge,
     has_leader: Gauge,
     is_leader: Gauge,
     leader_changes: Counter,
@@ -47,8 +45,6 @@ impl Metrics {
             watches: Watches::new(registry),
             storage: Storage::new(registry),
             leases: Leases::new(registry),
-            applied: gauge("etcd_server_proposals_applied_total", "The last entry applied."),
-            committed: gauge("etcd_server_proposals_committed_total", "The last entry committed."),
             has_leader: gauge("etcd_server_has_leader", "1 while there is a leader."),
             is_leader: gauge("etcd_server_is_leader", "1 while this member leads."),
             leader_changes: registry.counter(
@@ -73,14 +69,6 @@ impl Metrics {
                 &["Reason"],
             ),
         }
-    }
-
-    pub(crate) fn applied(&self, index: u64) {
-        self.applied.set(index as f64);
-    }
-
-    pub(crate) fn committed(&self, index: u64) {
-        self.committed.set(index as f64);
     }
 
     pub(crate) fn leader(&self, before: MemberId, now: MemberId, is_leader: bool) {

@@ -28,6 +28,20 @@ fn numbers(registry: &Registry, state: &Arc<PublishedState>) {
     number(
         registry,
         state,
+        "etcd_server_proposals_applied_total",
+        "The last entry applied.",
+        |state| state.view().index.get() as f64,
+    );
+    number(
+        registry,
+        state,
+        "etcd_server_proposals_committed_total",
+        "The last entry committed.",
+        |state| state.raft_status().committed.get() as f64,
+    );
+    number(
+        registry,
+        state,
         "etcd_debugging_mvcc_current_revision",
         "The store's revision.",
         |state| state.view().read.revision() as f64,

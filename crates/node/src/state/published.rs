@@ -124,7 +124,6 @@ impl PublishedState {
         }
         *self.raft_status.write().unwrap_or_else(PoisonError::into_inner) = status;
         let metrics = self.context.metrics();
-        metrics.committed(status.committed.get());
         metrics.leader(before.leader, status.leader, status.is_leader);
         if before.leader != status.leader {
             let election = self.context.settings().election;

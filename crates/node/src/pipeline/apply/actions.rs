@@ -128,7 +128,6 @@ impl ApplyContext {
     /// Updates the metrics for an applied entry, and warns if it was slow.
     fn record_applied(&self, applied: &apply::Applied, cost: Cost) {
         let metrics = self.context.metrics();
-        metrics.applied(applied.index.get());
         metrics.store.count(applied.counts);
         let Some(kind) = applied.kind else { return };
         if kind == RequestKind::Compaction {
