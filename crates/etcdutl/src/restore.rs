@@ -62,13 +62,14 @@ pub fn spec() -> Spec {
         summary: "Makes the data directory of a new cluster's member from a backup",
         details: "\
 Makes the data directory of a new cluster's member from a backup: a snapshot file, or the URL of a
-continuous backup. Run it on that member's host, with that member's name and peer URLs.
+continuous backup. Run it on that member's host, with that member's name and peer URLs. Choose a
+new --initial-cluster-token for each restore, and use it for all members.
 
 --bump-revision counts from the backup's revision. If the cluster was restored since the backup was
 made, add the amounts of those restores too.",
         examples: &[
-            "etcdutl snapshot restore backup.db --bump-revision=1000000000 --mark-compacted",
-            "etcdutl snapshot restore file:///mnt/backup/etcd --data-dir=restored.etcd --to-time=15m",
+            "etcdutl snapshot restore backup.db --initial-cluster-token=NEW_TOKEN --bump-revision=1000000000 --mark-compacted",
+            "etcdutl snapshot restore file:///mnt/backup/etcd --initial-cluster-token=NEW_TOKEN --to-time=15m",
         ],
         flags: [
             flags![

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use backup::newest::REVISION_BUMP;
 use data_dir::MemberDir;
+use env::{Clock as _, RealClock};
 use membership::{Member, Url};
 use offline::error::{Result, failure};
 use proto::version;
@@ -101,13 +102,15 @@ fn url_remark(member: &Member, listened: &[String]) -> &'static str {
 fn restore(best: &Survivor, own: &Member, may_lose_writes: bool) -> Result<String> {
     let name = &own.attributes.name;
     let pairs: Vec<String> = own.peer_urls.iter().map(|url| format!("{name}={url}")).collect();
+    // A second recovery from the same directory must not reuse the IDs of the first.
+    let now = RealClock::new().wall().unix_seconds();
     let mut flags = vec![
         ("skip-hash-check", String::new()),
         ("name", name.clone()),
         ("data-dir", new_dir(std::slice::from_ref(best), own)?),
         ("initial-advertise-peer-urls", own.peer_urls.join(",")),
         ("initial-cluster", pairs.join(",")),
-        ("initial-cluster-token", format!("recovered-{}-{}", best.cluster_id, best.index)),
+        ("initial-cluster-token", format!("recovered-{}-{now}", best.cluster_id)),
     ];
     if may_lose_writes {
         flags.push(("bump-revision", REVISION_BUMP.to_string()));

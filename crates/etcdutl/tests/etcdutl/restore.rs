@@ -171,3 +171,19 @@ fn write_error_leaves_no_directory(etcd: Etcd) {
     assert_failed(&crate::fixture::run(Path::new("sh"), &words), 1, &["file too large"]);
     assert_eq!(tree(folder.path()), before);
 }
+
+#[test]
+fn restore_warns_only_if_it_keeps_the_ids() {
+    let (folder, file) = Etcd::Oxetcd37.backup().file();
+    let warns = |source: &Path, name: &str, token: &str| {
+        let dir = folder.path().join(name);
+        let mut words = vec!["snapshot", "restore", text(source), "--skip-hash-check"];
+        words.extend(["--data-dir", text(&dir), "--initial-cluster-token", token]);
+        succeeded(etcdutl(&words)).err().contains("one new --initial-cluster-token")
+    };
+    assert!(!warns(&file, "original", "usual"));
+
+    let database = folder.path().join("original/member/snap/db");
+    assert!(warns(&database, "same", "usual"));
+    assert!(!warns(&database, "new", "new"));
+}

@@ -21,6 +21,10 @@ use crate::error::{IoContext as _, Result, failure};
 use crate::member_dir::OfflineMember as _;
 use crate::progress::Progress;
 
+const SAME_IDS_WARNING: &str = "this restore reuses the old cluster's IDs with a lower raft term, \
+    which a running Patroni refuses; restart such clients, or restore all members with one new \
+    --initial-cluster-token";
+
 /// The bytes to copy between updates of the progress bar.
 const CHUNK_BYTES: u64 = 16 << 20;
 /// The highest revision to bump to. It leaves room for 2^62 further writes.
@@ -83,6 +87,9 @@ fn copy(source: &Database, path: &Path) -> Result<()> {
 pub fn rewrite(dir: &MemberDir, summary: Summary, cluster: &NewCluster, bump: u64) -> Result<()> {
     let mut writer = open_copy(dir)?;
     summary.footprints.into_iter().for_each(|footprint| writer.learn(footprint));
+    if reuses_member_id(&writer, cluster)? {
+        tracing::warn!("cluster-id" = %cluster.id, "{SAME_IDS_WARNING}");
+    }
     replace_members(&mut writer, &cluster.members)?;
     // An alarm of the old members would refuse writes, and their downgrade would refuse new members.
     if cluster.members.len() == 1 {
@@ -97,6 +104,22 @@ pub fn rewrite(dir: &MemberDir, summary: Summary, cluster: &NewCluster, bump: u6
         bump_revision(&mut writer, summary.revision, bump)?;
     }
     dir.trim_database(writer.commit()?.size_bytes())
+}
+
+/// Whether a new member has the ID of a present or removed member of the backup. A database has no
+/// cluster ID, but that derives from the IDs of the initial members.
+fn reuses_member_id(writer: &Writer, cluster: &NewCluster) -> Result<bool> {
+    for bucket in [Bucket::Members, Bucket::MembersRemoved] {
+        if !writer.has_bucket(bucket.as_bytes()) {
+            continue;
+        }
+        for added in &cluster.members {
+            if writer.get(bucket.as_bytes(), &member::key(added.id))?.is_some() {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Opens the database in a staged directory, with page checksums. Creates it if it is missing.

@@ -7,6 +7,7 @@ use e2e::clusters::{self, Membership};
 use e2e::{Member, runtime, server_under_test};
 use harness::poll::{self, DEADLINE};
 use harness::{Cluster, LogLine, reference};
+use proto::etcdserverpb::ResponseHeader;
 
 const TAKEOVER: [&str; 2] = ["--force-new-cluster", "--force-new-cluster-bump-amount=1000000"];
 
@@ -110,4 +111,59 @@ fn second_site_does_not_take_over_too() {
     survivor.start().unwrap();
 
     assert!(refused_takeover(&mut cluster).contains(&cluster.members()[1].peer_url()));
+}
+
+/// The header of a linearizable read.
+fn header(endpoint: &str) -> ResponseHeader {
+    runtime().block_on(async {
+        let client = e2e::connect(vec![endpoint.to_owned()]).await;
+        client.get("k").await.unwrap().header.unwrap()
+    })
+}
+
+/// The survivor misses elections of an oxetcd member and a Go member, which later return.
+fn assert_term_exceeds_that_of_the_lost_members(flags: &[&str]) {
+    let programs =
+        vec![server_under_test(), server_under_test(), reference().unwrap().program("etcd")];
+    let mut cluster = clusters::started(programs, &[]);
+    let endpoints = cluster.endpoints();
+    let survivors_term = header(&endpoints[0]).raft_term;
+    cluster.member(0).terminate().unwrap();
+
+    runtime().block_on(async {
+        for _ in 0..4 {
+            let leader = clusters::wait_for_leader(&cluster).await;
+            let follower = Membership::through(&endpoints[3 - leader]).id().await;
+            Membership::through(&endpoints[leader]).move_leader(follower).await.unwrap();
+        }
+    });
+    let lost = header(&endpoints[1]);
+    assert!(lost.raft_term >= survivors_term + 4);
+    cluster.member(1).kill().unwrap();
+    cluster.member(2).kill().unwrap();
+
+    cluster.member(0).options.arguments.extend(flags.iter().map(ToString::to_string));
+    cluster.member(0).start().unwrap();
+    let forced = header(&endpoints[0]);
+    assert_eq!(forced.cluster_id, lost.cluster_id);
+    assert!(forced.raft_term > lost.raft_term, "{forced:?} after {lost:?}");
+
+    for position in [1, 2] {
+        cluster.member(position).spawn().unwrap();
+    }
+    for position in [1, 2] {
+        cluster.member(position).wait_exit(DEADLINE).unwrap();
+    }
+    assert_eq!(header(&endpoints[0]), forced);
+    assert_eq!(member_count(&endpoints[0]), 1);
+}
+
+#[test]
+fn takeover_exceeds_the_term_of_the_lost_members() {
+    assert_term_exceeds_that_of_the_lost_members(&TAKEOVER);
+}
+
+#[test]
+fn forced_start_without_a_bump_exceeds_the_term_of_the_lost_members() {
+    assert_term_exceeds_that_of_the_lost_members(&["--force-new-cluster"]);
 }

@@ -53,6 +53,10 @@ fn keys(server: &impl Server) -> f64 {
     metric(server, "etcd_debugging_mvcc_keys_total ")
 }
 
+fn cluster_id(server: &impl Server) -> String {
+    call(server, "/v3/maintenance/status", &json!({}))["header"]["cluster_id"].to_string()
+}
+
 /// Starts a member that must refuse its directory, and returns the command that it logs.
 fn way_out(member: &mut Member) -> Option<String> {
     assert_eq!(member.start_and_fail(DEADLINE), 1);
@@ -128,11 +132,16 @@ fn lost_writes_are_found_once_the_member_has_run_on_the_copy() {
 #[test]
 fn copy_with_a_database_ahead_of_its_wal_is_refused_and_can_be_restored() {
     let (mut member, target) = sole_member(&[SUMS, DATABASE, END]);
+    member.start();
+    let old_id = cluster_id(&member);
+    member.kill();
+
     member.options.data_dir = target;
     let command = way_out(&mut member).expect("the log has a command");
     shell(&format!("{:?}/{command} 2>/dev/null", harness::oxetcd().unwrap()));
     member.options.data_dir.add_extension("restored");
     member.start();
+    assert_ne!(cluster_id(&member), old_id, "clients may refuse a lower term under the old ID");
     assert_eq!(keys(&member), 2.0);
 }
 

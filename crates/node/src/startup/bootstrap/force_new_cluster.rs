@@ -21,6 +21,11 @@ use super::BootContext;
 use super::replay;
 use super::takeover::Takeover;
 use crate::error::Error;
+use crate::pipeline::raft::BOOTSTRAP_TERM;
+
+/// Exceeds the elections that a survivor can have missed. The cluster keeps its ID, and Patroni
+/// refuses a term below one that it has seen under that ID.
+const TERM_MARGIN: u64 = 1_000_000;
 
 impl BootContext<'_> {
     /// Commits the whole raft log and appends the removal of all other members, like Go's
@@ -62,9 +67,12 @@ impl BootContext<'_> {
             appended.push(Entry { index, term: term.get(), ..Entry::default() });
         }
         let old = contents.hard_state;
+        // Only the hard state gets the margin. After a torn write, uncommitted entries of so high a
+        // term would win an election in the old cluster.
+        let next_term = if appended.is_empty() { term.get() } else { with_margin(term) };
         let hard_state = HardState {
-            term: term.get(),
-            vote: if term.get() == old.term { old.vote } else { 0 },
+            term: next_term,
+            vote: if next_term == old.term { old.vote } else { 0 },
             commit: unchanged.get() + appended.len() as u64,
         };
         if amount > 0 {
@@ -120,6 +128,14 @@ fn forced_term(contents: &Contents, unadopted: &[walpb::Snapshot]) -> Term {
     Term(of_entries.chain(after_snapshots).fold(contents.hard_state.term, u64::max))
 }
 
+/// Leaves the first term as it is, because a restored member is recognized by it.
+const fn with_margin(term: Term) -> u64 {
+    if term.get() <= BOOTSTRAP_TERM {
+        return term.get();
+    }
+    term.get().saturating_add(TERM_MARGIN)
+}
+
 /// Builds the entries after `last` that leave this member as the only voter. It is added or
 /// promoted before the others are removed, so that there is always a voter.
 fn entries(
@@ -163,6 +179,12 @@ mod tests {
         let indexes: Vec<u64> = entries.iter().map(|entry| entry.index).collect();
         assert_eq!(indexes, (8..8 + entries.len() as u64).collect::<Vec<_>>());
         entries.iter().map(|entry| replay::change(entry).unwrap()).collect()
+    }
+
+    #[test]
+    fn term_of_a_restore_gets_no_margin() {
+        assert_eq!(with_margin(Term(1)), 1);
+        assert_eq!(with_margin(Term(2)), 2 + TERM_MARGIN);
     }
 
     #[test]

@@ -17,6 +17,9 @@ use crate::options::Options;
 /// Keeps clients from seeing a revision twice, after a restore that may lose writes.
 const REVISION_BUMP: &str = "--bump-revision=1000000000 --mark-compacted";
 
+/// A restore lowers the term, which Patroni accepts only with a new cluster ID.
+const NEW_TOKEN: &str = "--initial-cluster-token=restored-$(date +%s)";
+
 /// What an operator can do about a failed start.
 #[derive(Debug)]
 pub struct Remedy {
@@ -185,7 +188,7 @@ fn restore(options: &Options, database: &Path) -> String {
         format!("--name={}", shell_word(name)),
         format!("--initial-advertise-peer-urls={}", shell_word(urls.join(","))),
         format!("--initial-cluster={}", shell_word(members.join(","))),
-        format!("--initial-cluster-token={}", shell_word(&options.initial_cluster_token)),
+        NEW_TOKEN.to_owned(),
         format!("--data-dir={}", quoted(&restored_dir(&paths.data))),
     ];
     if paths.has_separate_wal() {
