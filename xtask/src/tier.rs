@@ -56,6 +56,7 @@ const FULL_ONLY: &[&str] = &[
     "e2e::cluster::mixed::beside_",
     "e2e::cluster::two_sites::larger_layout",
     "e2e::cluster::network_faults::whole_table",
+    "e2e::cluster::unhealthy::catching_up_",
     "e2e::operations::console::browser::",
     "e2e::operations::restore::revisions_restore_from_s3_after_an_outage",
     "e2e::third_party::clients::",

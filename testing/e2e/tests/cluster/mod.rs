@@ -22,3 +22,4 @@ mod swap;
 mod swap_releases;
 mod takeover;
 mod two_sites;
+mod unhealthy;
