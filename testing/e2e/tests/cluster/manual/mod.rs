@@ -239,8 +239,9 @@ fn a_learner_is_tried_beside_go_members_and_removed() {
         return;
     }
     let trial = Section::read("migration.md", "Try a learner first");
-    let [start, status, doctor, remove] = ["--join=", "endpoint status", "doctor", "member remove"]
-        .map(|part| trial.command("etcd", part));
+    let start = trial.command("etcd", "--join=");
+    let [status, doctor, remove] = ["endpoint status", "doctor", "member remove"]
+        .map(|part| trial.command("ETCDCTL_ENDPOINTS=", part));
     let mut fixture = Fixture::new();
     for line in Commands::read().members {
         fixture.start(&line);
