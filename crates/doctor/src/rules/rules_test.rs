@@ -496,6 +496,23 @@ fn history_is_discarded_only_if_nothing_else_makes_room() {
 }
 
 #[test]
+fn history_is_not_discarded_for_one_members_lower_quota() {
+    let mut report = healthy();
+    status(&mut report).db_size = 990;
+    status(&mut report).db_size_in_use = 990;
+    status(&mut report).errors = vec!["alarm:NOSPACE".to_owned()];
+    let mut facts = facts_of(&report);
+    status(&mut report).db_size_quota = 10_000;
+    facts.members[1].state = facts_of(&report).members.remove(0).state;
+
+    let findings = examine(&facts).findings;
+    for name in ["alarm-nospace", "quota-nearly-used"] {
+        let finding = findings.iter().find(|finding| finding.name == name).unwrap();
+        assert!(finding.advice.contains("quotas differ"), "{finding:?}");
+    }
+}
+
+#[test]
 fn names_stay_one_word_in_commands() {
     let mut report = healthy();
     report.peers[0].connected = false;

@@ -13,6 +13,8 @@ pub const QUOTA_WARNING_PERCENT: u64 = 80;
 pub const QUOTA_CRITICAL_PERCENT: u64 = 95;
 
 const RECLAIM: &str = "space reclaim";
+const RAISE_QUOTA: &str = "The members' quotas differ, and the data fits the highest. Restart the \
+                           other members with that --quota-backend-bytes, and check again.";
 
 /// `part` as a percentage of `whole`, rounded down.
 #[must_use]
@@ -41,6 +43,14 @@ fn reclaim_keeping_history(facts: &Facts) -> Option<String> {
     let command =
         facts.etcdctl_for_all(&format!("{RECLAIM} --keep={}", revision.saturating_mul(2)));
     all_fit(facts, |status| status.db_size_in_use).then_some(command)
+}
+
+/// Whether every database is well below the highest quota of any member.
+fn all_fit_highest_quota(facts: &Facts) -> bool {
+    let highest = facts.observed().filter_map(|(_, it)| it.quota).max().unwrap_or(0);
+    facts.observed().all(|(_, it)| {
+        it.quota.is_some() && percent(it.status.db_size, highest) < QUOTA_WARNING_PERCENT
+    })
 }
 
 pub fn alarm_nospace(facts: &Facts) -> Finding {
@@ -72,6 +82,7 @@ pub fn alarm_nospace(facts: &Facts) -> Finding {
         Some(command) => {
             ("Defragment the members and disarm the alarm. The history fits.", command)
         }
+        None if all_fit_highest_quota(facts) => (RAISE_QUOTA, facts.etcdctl_for_all("doctor")),
         None => (
             "Discard the history, defragment the members and disarm the alarm.",
             facts.etcdctl_for_all(RECLAIM),
@@ -102,6 +113,7 @@ pub fn quota_nearly_used(facts: &Facts) -> Finding {
     });
     let (advice, command) = match reclaim_keeping_history(facts) {
         Some(command) => ("Release the free pages. The history fits.", command),
+        None if all_fit_highest_quota(facts) => (RAISE_QUOTA, facts.etcdctl_for_all("doctor")),
         None => (
             "Discard the history and release the free pages. If etcdctl space shows mostly live \
              data, delete keys or raise --quota-backend-bytes.",
