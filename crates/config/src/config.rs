@@ -322,8 +322,8 @@ declare_config! {
         backup_full_interval: Duration = flags.backup_full_interval.or_zero(),
         /// The interval between uploads of committed entries; zero for the default.
         backup_log_interval: Duration = flags.backup_log_interval.or_zero(),
-        /// How long a point stays restorable; zero for ever.
-        backup_retention: Duration = flags.backup_retention.or_zero(),
+        /// How long a point stays restorable; zero for ever, and if the value lacks its unit.
+        backup_retention: Duration = backup_retention(flags),
         /// The most learners that the cluster may have.
         max_learners: usize = usize::try_from(flags.max_learners).unwrap_or(0),
         /// The intervals of the periodic checks.
@@ -369,8 +369,12 @@ declare_config! {
         diagnostics: telemetry::Diagnostics = crate::logging::diagnostics(flags),
         /// Set if the configuration was read from a file.
         file: Option<crate::ConfigFile> = None,
-        /// One sentence for each unknown key or variable that resembles a setting.
+        /// One sentence for each unknown key or variable that resembles a setting, and for a backup
+        /// retention that lacks its unit.
         misspelled_settings: Vec<String> = Vec::new(),
+        /// One sentence for each mistake that a start accepts, but that endangers the backup or the
+        /// way back to Go etcd.
+        hazards: Vec<String> = Vec::new(),
         /// The variable that asks for a root password, as Bitnami's image takes it. It has no effect.
         root_password_variable: Option<&'static str> = None,
         /// Whether the server has cleared `force_new_cluster` and its bump amount, because they are
@@ -581,4 +585,17 @@ pub(crate) fn limit_or(limit: i64, default: u64) -> u64 {
         0 => default,
         limit => limit.max(1).unsigned_abs(),
     }
+}
+
+/// Whether the file's `backup-retention` is a bare number that cannot be meant as nanoseconds.
+pub(crate) fn retention_lacks_unit(flags: &Flags) -> bool {
+    let retention = flags.backup_retention.or_zero();
+    flags.unitless.contains(Flag::backup_retention.name)
+        && !retention.is_zero()
+        && retention < Duration::from_mins(1)
+}
+
+/// Zero expires nothing.
+fn backup_retention(flags: &Flags) -> Duration {
+    if retention_lacks_unit(flags) { Duration::ZERO } else { flags.backup_retention.or_zero() }
 }

@@ -57,6 +57,8 @@ macro_rules! declare_config {
             pub given: std::collections::BTreeSet<&'static str>,
             /// Those of them whose value a later one has replaced.
             pub replaced: std::collections::BTreeSet<&'static str>,
+            /// Those of them that the configuration file gives as a number without a unit.
+            pub unitless: std::collections::BTreeSet<&'static str>,
             /// The aliases whose flag is also set, to another value. The flag's value counts.
             pub overridden: std::collections::BTreeSet<&'static str>,
             /// The feature gates that deprecated flags have set, by the flag's name.

@@ -87,6 +87,7 @@ struct Setting {
     path: String,
     line: u64,
     text: String,
+    is_number: bool,
 }
 
 /// Sets flags, which must have their defaults, from the file's content.
@@ -120,6 +121,9 @@ pub fn apply(
     settings.sort_by_key(|setting| setting.flag.kind != Kind::Gates);
     for setting in settings {
         set(flags, &setting)?;
+        if setting.is_number {
+            flags.unitless.insert(setting.flag.name);
+        }
     }
     // With a file, the default advertised URLs stay valid whatever the client listeners are.
     flags.given.insert(Flag::advertise_client_urls.name);
@@ -183,7 +187,8 @@ impl Reader<'_> {
                 if !matches!(node.value, Value::Null) {
                     let text = self.text(flag, node);
                     let text = text.ok_or_else(|| wrong_shape(&flag.kind.expected()))?;
-                    self.settings.push(Setting { flag, path, line, text });
+                    let is_number = matches!(node.value, Value::Number(_));
+                    self.settings.push(Setting { flag, path, line, text, is_number });
                 }
             } else {
                 let hint = hint(&path);
@@ -234,23 +239,36 @@ impl Reader<'_> {
 
 /// Suggests a correction for an unknown key.
 fn hint(path: &str) -> Option<String> {
-    let path = path.replace('_', "-");
+    Some(match intended(path)? {
+        Intended::Key(key) => format!("did you mean {key}?"),
+        Intended::FlagWithoutKey(name) => {
+            format!("--{name} has no key and cannot be set in a configuration file")
+        }
+    })
+}
+
+/// The setting that an unknown key resembles.
+#[derive(PartialEq, Eq)]
+pub enum Intended {
+    Key(&'static str),
+    FlagWithoutKey(&'static str),
+}
+
+pub fn intended(path: &str) -> Option<Intended> {
+    let path = path.to_ascii_lowercase().replace('_', "-");
     let name = path.rsplit('.').next().unwrap_or_default().trim_start_matches('-');
     let name = name.strip_prefix("etcd-").unwrap_or(name);
     let is_peer = path.starts_with("peer-transport-security.");
     let as_peer_flag = format!("peer-{name}");
     let flag = flag::named(&as_peer_flag).filter(|_| is_peer).or_else(|| flag::named(name));
     if let Some(flag) = flag.filter(|flag| flag.status != Status::Ignored) {
-        return Some(match key_of(flag) {
-            Some(key) => format!("did you mean {key}?"),
-            None => format!("--{} has no key and cannot be set in a configuration file", flag.name),
-        });
+        return Some(key_of(flag).map_or(Intended::FlagWithoutKey(flag.name), Intended::Key));
     }
     let keys = flag::all().filter(|flag| flag.status != Status::Ignored).filter_map(key_of);
     let sections = KEY_PATHS.iter().filter_map(|(key_path, _)| Some(key_path.rsplit_once('.')?.0));
     let distances = keys.chain(sections).map(|key| (strsim::damerau_levenshtein(&path, key), key));
     let (distance, key) = distances.min()?;
-    (distance <= TYPO_DISTANCE_MAX.min(name.len() / 3)).then(|| format!("did you mean {key}?"))
+    (distance <= TYPO_DISTANCE_MAX.min(name.len() / 3)).then_some(Intended::Key(key))
 }
 
 /// The key of a flag, with its sections.

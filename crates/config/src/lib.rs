@@ -21,6 +21,7 @@ mod file;
 mod file_values;
 mod flag;
 mod gates;
+mod hazards;
 mod help;
 mod ignored;
 mod join;

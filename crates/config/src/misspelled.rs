@@ -4,6 +4,7 @@
 
 use crate::Notice;
 use crate::config::{FIELD_FLAGS, Flags};
+use crate::file::{self, Intended};
 use crate::flag::Flag;
 
 impl Notice {
@@ -37,6 +38,17 @@ pub fn among(notices: &[Notice], flags: &Flags) -> Vec<String> {
         _ => false,
     };
     notices.iter().filter(is_near_miss).filter_map(Notice::unknown_setting).collect()
+}
+
+/// Whether the notice is about an unknown key or variable that resembles `flag`.
+pub fn resembles(notice: &Notice, flag: &Flag) -> bool {
+    match notice {
+        Notice::UnknownKey { key, .. } => file::intended(key) == Some(Intended::Key(flag.name)),
+        Notice::VariableUnknown { variable } => {
+            name_if_set(variable).and_then(intended).is_some_and(|it| it.name == flag.name)
+        }
+        _ => false,
+    }
 }
 
 /// The name in `name=value`. An empty variable counts as unset.

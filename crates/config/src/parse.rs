@@ -1,6 +1,6 @@
 //! Parses arguments and variables into a configuration, or into a reason to exit.
 
-use crate::config::{Config, DEFAULT_NAME, Flags};
+use crate::config::{Config, DEFAULT_NAME, Flags, retention_lacks_unit};
 use crate::environment;
 use crate::file;
 use crate::flag::{ENABLE_V2V3, Flag, FlagError, Status};
@@ -9,7 +9,7 @@ use crate::help::{USAGE, go_version_text, help_text, version_text};
 use crate::logging::Logging;
 use crate::notice::Notice;
 use crate::refusal::{explain, refuse};
-use crate::{Error, ignored, misspelled, validate};
+use crate::{Error, hazards, ignored, misspelled, validate};
 use go_format::quote;
 use membership::Url;
 
@@ -202,7 +202,8 @@ fn configure_from_file(
     let content = (context.read_file)(path)
         .map_err(|error| file::FileError::Refused(Error::Invalid(error)))?;
     file::apply(flags, &content, notices)?;
-    let config = configure(flags, context, notices).map_err(file::FileError::Refused)?;
+    let mut config = configure(flags, context, notices).map_err(file::FileError::Refused)?;
+    config.hazards.extend(hazards::beside_file(&arguments, &context.variables, flags));
     notices.push(Notice::FileUsed { path: path.to_owned() });
     let ignored = ignored::beside_file(&arguments, &context.variables, flags, &config);
     notices.extend(ignored.iter().cloned().map(Notice::Warning));
@@ -241,6 +242,10 @@ fn configure(
     let mut config = Config::from_flags(flags, logging, gates, auto_compaction);
     config.root_password_variable = environment::root_password_variable(&context.variables);
     config.misspelled_settings = misspelled::among(notices, flags);
+    if retention_lacks_unit(flags) {
+        config.misspelled_settings.extend(hazards::short_retention(flags));
+    }
+    config.hazards = hazards::among(flags, notices);
     warn_of_deprecated_flags(flags, notices);
     notices.extend(ignored::among(flags).map(Notice::Warning));
     if config.name == DEFAULT_NAME {

@@ -104,12 +104,7 @@ fn check_backup(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
     if retention.0 < 0 {
         return refuse("--backup-retention is negative", &retention.to_string(), "0 or more");
     }
-    if retention.0 != 0 && retention.or_zero() < BACKUP_INTERVAL_MIN {
-        notices.push(Notice::Warning(format!(
-            "--backup-retention is only {retention}; in a configuration file, a number without a \
-             unit counts nanoseconds"
-        )));
-    }
+    notices.extend(crate::hazards::short_retention(flags).map(Notice::Warning));
     Ok(())
 }
 
