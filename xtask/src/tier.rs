@@ -39,6 +39,7 @@ const COUNTS: &[(&str, u64, u64)] = &[
     ("OXETCD_JOB_PAIRS", 4, 144),
     ("OXETCD_KILL_ROUNDS", 4, 8),
     ("OXETCD_LOAD_SECONDS", 5, 5),
+    ("OXETCD_NUMBER_SLIPS", 3, 1000),
     ("OXETCD_RAFT_SEEDS", 200, 400),
     ("OXETCD_SEEDS", 100, 200),
     ("OXETCD_SEQUENCES", 12, 40),

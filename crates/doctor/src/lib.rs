@@ -32,6 +32,6 @@ pub use rules::{
     BackupState, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backups_are_split,
     examine, lacks_quorum, percent, split_evidence,
 };
+pub use rules::{Downtime, StopSafety, StopVerdict, before_stop};
 pub use rules::{QUOTA_COLUMNS, RotationStep, is_safe_to_rotate, quota_cells, quota_notes};
 pub use rules::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
-pub use rules::{StopSafety, StopVerdict, before_stop};

@@ -281,6 +281,15 @@ pub trait File: Send + Sync + 'static {
     /// Any OS error.
     fn try_lock(&self, lock: Lock) -> io::Result<bool>;
 
+    /// Whether another handle holds [`Lock::OfdExclusive`]. Takes no lock, so it cannot make that
+    /// handle's [`try_lock`](Self::try_lock) fail.
+    ///
+    /// # Errors
+    /// Any OS error; `Unsupported` on a system without such locks.
+    fn is_ofd_locked(&self) -> io::Result<bool> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Advises the OS to drop a range from its page cache.
     fn forget_cached(&self, _offset: u64, _len: u64) {}
 

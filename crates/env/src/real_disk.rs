@@ -209,6 +209,10 @@ impl File for RealFile {
         }
     }
 
+    fn is_ofd_locked(&self) -> io::Result<bool> {
+        os::is_ofd_locked(&self.file)
+    }
+
     fn forget_cached(&self, offset: u64, len: u64) {
         let Some(len) = NonZeroU64::new(len) else { return };
         // This is only advice, so a failure is harmless.

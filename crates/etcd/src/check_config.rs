@@ -10,12 +10,19 @@ use telemetry::{Format, Level, Logger, LoggerOptions, Record, Sink, Timestamp};
 
 const LINE_CHARS_MAX: usize = 2000;
 const VALID: &str = "The configuration is valid. Ports, peers and data were not checked.\n";
+const HARMFUL_RESTART: &str = "a member runs on this directory, and such a restart would do harm. \
+    Correct the settings. If you intend them, stop the member first; this check then only warns";
 
 /// Checks a parsed configuration, or reports why there is none. Returns the exit code of a start
-/// that fails for the same reason.
+/// that fails for the same reason, or 1 if a restart would do harm.
 pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Disk>) -> ExitCode {
     print_logged_warnings();
+    let hazards = parsed.as_ref().map(|config| &config.hazards[..]).unwrap_or_default();
     for notice in notices {
+        // Hazards are printed below.
+        if matches!(notice, Notice::Warning(text) if hazards.contains(text)) {
+            continue;
+        }
         match notice.unknown_setting() {
             Some(text) => print("Warning", &text),
             None => notice.log(),
@@ -26,9 +33,17 @@ pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Di
         Err(error @ Error::ConflictingVariable { name }) => vec![format!("{name}: {error}")],
         Err(error) => vec![error.to_string()],
         Ok(config) => {
-            let check = server::check_config(config, disk);
+            let mut check = server::check_config(config, disk);
             for pipe in check.pipes {
                 print("Not checked", &format!("the pipe {pipe}, and the files that load with it"));
+            }
+            if check.is_restart_harmful {
+                check.errors.extend(check.hazards);
+                check.errors.push(HARMFUL_RESTART.to_owned());
+            } else {
+                for hazard in &check.hazards {
+                    print("Warning", hazard);
+                }
             }
             check.errors
         }

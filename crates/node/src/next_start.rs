@@ -1,16 +1,46 @@
-//! Checks that a running member's WAL files still suffice for its next start. The member holds them
-//! open, so it notices neither a deleted segment nor a replaced directory.
+//! What a running member's files say about its next start.
 
+use std::io;
 use std::path::Path;
 
+use backend::Bucket;
+use backend::schema::alarm;
 use data_dir::Paths;
 use env::{Disk, Lock, OpenMode};
+use proto::etcdserverpb::AlarmType;
 use proto::version::{V3_5, Version};
 use snap::SnapName;
 use types::Index;
 use wal::SegmentName;
 
-/// Why the next start would not find the member's log, given the cluster's version.
+/// Whether a member, also a Go one, writes the WAL in `dir`. Takes no lock.
+///
+/// # Errors
+/// If a segment cannot be opened, or the system cannot test its lock.
+pub fn is_wal_in_use(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    // Go etcd briefly unlocks a new segment, while it still holds the previous one.
+    for name in names(disk, dir, SegmentName::parse).iter().rev().take(2) {
+        if disk.open(&dir.join(name.to_string()), OpenMode::Read)?.is_ofd_locked()? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The bytes of the database that count against a quota. `None` if it is unreadable, or already has
+/// the NOSPACE alarm.
+pub fn size_unless_full(disk: &dyn Disk, paths: &Paths) -> Option<u64> {
+    let database = backend::open_read_only(disk, &paths.database()).ok()?;
+    for (key, _) in database.rows(Bucket::Alarm).ok()? {
+        if alarm::decode(&key).ok()?.alarm == i32::from(AlarmType::Nospace) {
+            return None;
+        }
+    }
+    Some(database.size())
+}
+
+/// Why the next start would not find the member's log, given the cluster's version. The member holds
+/// its segments open, so it does not notice that one is deleted.
 pub fn wal_error(disk: &dyn Disk, paths: &Paths, version: Option<Version>) -> Option<String> {
     let dir = paths.wal.display();
     let segments = names(disk, &paths.wal, SegmentName::parse);
@@ -89,6 +119,15 @@ mod tests {
         fn error(&self) -> Option<String> {
             wal_error(&RealDisk, &self.paths, None)
         }
+    }
+
+    #[test]
+    fn a_wal_is_in_use_only_while_it_is_locked() {
+        let in_use = |data: &DataDir| is_wal_in_use(&RealDisk, &data.paths.wal).ok();
+        let data = DataDir::with_segments(&[1, 2]);
+        let found = [in_use(&data), in_use(&data.locked())];
+        let expected = if env::os::IS_PORTABLE { [None; 2] } else { [Some(false), Some(true)] };
+        assert_eq!(found, expected);
     }
 
     #[test]

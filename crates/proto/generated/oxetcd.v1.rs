@@ -882,6 +882,13 @@ pub struct Trial {
     /// sentence. Empty in older releases.
     #[prost(string, repeated, tag = "45")]
     pub lowered_limits: crate::runtime::alloc::vec::Vec<crate::runtime::alloc::string::String>,
+    /// The harm that a restart with the edited configuration file would do, each as a sentence. Empty in
+    /// older releases.
+    #[prost(string, repeated, tag = "80")]
+    pub hazards: crate::runtime::alloc::vec::Vec<crate::runtime::alloc::string::String>,
+    /// The next start lacks `--force-new-cluster`, or ignores it. False in older releases.
+    #[prost(bool, tag = "81")]
+    pub keeps_members: bool,
 }
 impl crate::runtime::Name for Trial {
     const NAME: &'static str = "Trial";

@@ -105,6 +105,26 @@ impl Context {
         }
         expiries
     }
+
+    /// The certificate files whose leaf has expired, and the CA file if all of its certificates have.
+    #[must_use]
+    pub fn expired_files(&self) -> Vec<&Path> {
+        let has_expired = |certificate: &Certificate| certificate.not_after() < self.now();
+
+        let mut files = Vec::new();
+        for identity in self.identity.iter().chain(&self.client_identity) {
+            if identity.cached().0.certificates.first().is_some_and(has_expired) {
+                files.push(identity.path());
+            }
+        }
+        if let Some(roots) = &self.roots {
+            let certificates = roots.cached().0;
+            if !certificates.is_empty() && certificates.iter().all(has_expired) {
+                files.push(roots.path());
+            }
+        }
+        files
+    }
 }
 
 pub fn overdue_since(context: &Context, list: &RevocationList) -> Option<i64> {

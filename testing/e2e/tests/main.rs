@@ -11,6 +11,7 @@
 //! | `operations::memory` | `OXETCD_MEMORY_PERCENT=100` | the loads under which a member must stay below 512 MiB |
 //! | `operations::restore` | `OXETCD_BACKUP_KILLS=10` | the leader kills during a continuous backup; three random revisions are restored for each |
 //! | `operations::doctor` | `OXETCD_STOP_STATES=100 OXETCD_STOP_WIDTH=4` | the states in which `--before-stop` is checked by a real restart, and how many run at once |
+//! | `operations::doctor` | `OXETCD_NUMBER_SLIPS=1000` | every wrong number that the restart loop must refuse or survive |
 //! | `startup::check_config` | `OXETCD_CHECK_STRIDE=1` | every command line for which `--check-config` must agree with a start |
 //! | `startup::flags` | `OXETCD_FLAG_STRIDE=1` | every generated command line, instead of a sample |
 //! | `storage::kill_rounds` | `OXETCD_KILL_ROUNDS=200` | the kills that acknowledged writes must survive |

@@ -32,7 +32,7 @@ mod waiting;
 mod watches;
 
 pub use backup::{BackupState, backup_facts, backups_are_split};
-pub use before_stop::{StopSafety, StopVerdict, before_stop};
+pub use before_stop::{Downtime, StopSafety, StopVerdict, before_stop};
 pub use compaction::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
 pub use consistency::split_evidence;
 pub use quotas::{QUOTA_COLUMNS, quota_cells, quota_notes};

@@ -31,10 +31,13 @@ pub fn restart_fails(facts: &Facts) -> Finding {
 }
 
 pub fn restart_changes_settings(facts: &Facts) -> Finding {
-    let evidence = facts.evidence(|observation| {
+    let mut evidence = facts.evidence(|observation| {
         let changes = &observation.check.trial.as_ref()?.pending_changes;
         (!changes.is_empty()).then(|| format!("a restart changes {}", line(&changes.join(", "))))
     });
+    for (member, trial) in facts.trials() {
+        evidence.extend(trial.hazards.iter().map(|it| format!("{}: {}", member.label(), line(it))));
+    }
     Finding {
         name: "restart-changes-settings",
         severity: Severity::Warning,

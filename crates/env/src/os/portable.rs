@@ -59,6 +59,10 @@ pub(crate) fn try_lock_segment(file: &File) -> io::Result<bool> {
     try_flock(file, FlockOperation::NonBlockingLockExclusive)
 }
 
+pub(crate) fn is_ofd_locked(_: &File) -> io::Result<bool> {
+    Err(ErrorKind::Unsupported.into())
+}
+
 pub fn forget_cached(_: &File, _offset: u64, _len: Option<NonZeroU64>) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }

@@ -1,6 +1,7 @@
 //! Loads the certificates that the TLS flags name, for the peer side and the client side.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,6 +106,23 @@ impl TransportSecurity {
             return Vec::new();
         }
         self.peer.defects(true).iter().map(|it| format!("{}: {}", it.file, it.reason)).collect()
+    }
+
+    /// One sentence for each file in use whose expiry fails all new connections.
+    pub fn expired_files(&self, config: &Config) -> Vec<String> {
+        // A start renews the certificates of auto-TLS.
+        let is_given = |settings: &Tls| has_certificate(&settings.options);
+
+        let mut files = BTreeSet::new();
+        if is_given(&config.peer_tls) && config.listen_peer_urls.iter().any(Url::is_tls) {
+            files.extend(self.peer.expired_files());
+        }
+        if let Some(client) = self.client.as_ref().filter(|_| is_given(&config.client_tls)) {
+            files.extend(client.expired_files());
+        }
+        let describe =
+            |file: &Path| format!("{} has expired, so new connections fail", file.display());
+        files.into_iter().map(describe).collect()
     }
 
     /// Whether the common name of a client's certificate identifies a user.

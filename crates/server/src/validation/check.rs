@@ -13,7 +13,7 @@ use env::Disk;
 use join::Host as _;
 use membership::{InitialCluster, Url};
 
-use super::{Run, Validation, access, check_ports, refusal};
+use super::{Run, Validation, access, check_ports, hazards, refusal};
 use crate::StartError;
 use crate::listen::descriptors;
 use crate::proxy::{self, Role};
@@ -28,15 +28,20 @@ pub struct ConfigCheck {
     pub errors: Vec<String>,
     /// The files that were not read because they are pipes.
     pub pipes: Vec<String>,
+    /// The harm that a start would do: lost data, an outage, or a closed way back to Go etcd.
+    pub hazards: Vec<String>,
+    /// Whether there are hazards, and a member runs on the directory.
+    pub is_restart_harmful: bool,
 }
 
-/// Finds the errors of a start that need no port, peer or data. Logs the warnings.
+/// Finds the errors of a start that need no port, peer or data, and its hazards. Logs the warnings.
 #[must_use]
 pub fn check_config(config: &Config, disk: &Arc<dyn Disk>) -> ConfigCheck {
     let mut validation = Validation::dry(disk);
     let memory_bytes = memory::planned_bytes(config.max_memory_bytes);
     validation.step(|_| threads::client_threads(memory_bytes).map_err(refusal));
 
+    let mut hazards = Vec::new();
     let mut errors = match validation.step(|disk| Role::choose(config, &**disk)) {
         Some(Role::Proxy) => {
             check_proxy(&mut validation, config);
@@ -44,12 +49,18 @@ pub fn check_config(config: &Config, disk: &Arc<dyn Disk>) -> ConfigCheck {
             access::log_errors(&Config { audit: None, ..config.clone() })
         }
         _ => {
-            check_member(&mut validation, config);
+            hazards = check_member(&mut validation, config);
             access::log_errors(config)
         }
     };
     errors.extend(validation.errors.iter().map(ToString::to_string));
-    ConfigCheck { errors, pipes: validation.pipes() }
+
+    let is_restart_harmful = !hazards.is_empty()
+        && hazards::is_member_running(config, &*validation.disk).unwrap_or_else(|error| {
+            tracing::warn!("cannot find out whether a member runs on the directory: {error}");
+            false
+        });
+    ConfigCheck { errors, pipes: validation.pipes(), hazards, is_restart_harmful }
 }
 
 fn check_proxy(validation: &mut Validation, config: &Config) {
@@ -58,32 +69,31 @@ fn check_proxy(validation: &mut Validation, config: &Config) {
     validation.step(|_| check_ports(&config.listen_client_urls));
 }
 
-fn check_member(validation: &mut Validation, config: &Config) {
+/// Returns the hazards.
+fn check_member(validation: &mut Validation, config: &Config) -> Vec<String> {
+    let mut hazards = config.hazards.clone();
     if let Some(security) = validation.load(config, None).security {
         for context in &*security.contexts() {
             // Warns of certificates that expire.
             context.refresh();
         }
         for defect in security.peer_defects(config) {
-            tracing::warn!("peers may refuse {defect}");
+            hazards.push(format!("peers may refuse {defect}"));
         }
+        hazards.extend(security.expired_files(config));
     }
     validation.step(|_| Ok(descriptors::client_connections_max()?));
     validation.step(|_| check_data_access(config).map_err(refusal));
 
     let is_first_start = member::is_first_start(config, &*validation.disk);
-    if is_first_start {
-        let dir = config.wal_path();
-        tracing::warn!("{} has no WAL, so the member would start without data", dir.display());
-    }
-    if config.force_new_cluster {
-        tracing::warn!("force-new-cluster is set, so a start can remove all other members");
-    }
     if is_first_start && config.discovery.is_none() && config.join.is_none() {
         validation.step(|_| Ok(check_initial_cluster(config)?));
     }
     validation.step(|disk| check_join(config, disk, is_first_start));
     validation.step(|disk| check_restore_keys(config, &**disk));
+
+    hazards.extend(hazards::of_data(config, &*validation.disk));
+    hazards
 }
 
 fn check_data_access(config: &Config) -> Result<(), String> {

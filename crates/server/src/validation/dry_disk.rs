@@ -1,12 +1,15 @@
 //! The disk of a dry run. It refuses writes, and also pipes: a read would block, or would take the
 //! content from the start that it is meant for.
+//!
+//! It grants each lock without taking it, so that it can read the files of a running member, and never
+//! obstructs a starting one. Such a read can meet a concurrent write, and then fails like a corrupt file.
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSlice};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use env::{DirEntry, Disk, File, Metadata, OpenMode};
+use env::{DirEntry, Disk, File, Lock, Metadata, OpenMode};
 use types::locked;
 
 /// A read-only view of a disk, without its pipes.
@@ -46,7 +49,7 @@ impl Disk for DryDisk {
             return refuse_write();
         }
         self.refuse_pipe(path)?;
-        self.disk.open(path, mode)
+        Ok(Arc::new(DryFile(self.disk.open(path, mode)?)))
     }
 
     fn read_pipe(&self, path: &Path, _: u64) -> io::Result<Option<Vec<u8>>> {
@@ -82,6 +85,46 @@ impl Disk for DryDisk {
     }
 
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
+        refuse_write()
+    }
+}
+
+struct DryFile(Arc<dyn File>);
+
+impl File for DryFile {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.0.read_at(buffer, offset)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn try_lock(&self, _: Lock) -> io::Result<bool> {
+        Ok(true)
+    }
+
+    fn is_ofd_locked(&self) -> io::Result<bool> {
+        self.0.is_ofd_locked()
+    }
+
+    fn write_vectored_at(&self, _: &[IoSlice<'_>], _: u64) -> io::Result<()> {
+        refuse_write()
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        refuse_write()
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        refuse_write()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        refuse_write()
+    }
+
+    fn allocate(&self, _: u64) -> io::Result<()> {
         refuse_write()
     }
 }

@@ -7,6 +7,7 @@
 pub mod access;
 mod check;
 mod dry_disk;
+pub mod hazards;
 
 pub use check::{ConfigCheck, check_config};
 pub use dry_disk::DryDisk;

@@ -49,7 +49,7 @@ fn fail_dial(seen: &mut Observation, member_id: u64) {
 
 #[track_caller]
 fn expect(facts: &Facts, id: usize, safety: StopSafety, text: &str) {
-    let verdict = before_stop(facts, &facts.members[id - 1], None);
+    let verdict = before_stop(facts, &facts.members[id - 1], None, Downtime::Refused);
     assert!(verdict.safety == safety && verdict.reason.contains(text), "{text}: {verdict:?}");
 }
 
@@ -129,7 +129,8 @@ fn an_obstacle_to_a_start_concerns_only_its_member() {
     fn gone() -> String {
         "gone".to_owned()
     }
-    let cases: [Case; 7] = [
+    let cases: [Case; 8] = [
+        (|it| trial(it).hazards.push(gone()), "would do harm: gone"),
         (|it| trial(it).start_errors.push("gone\n".into()), "gone\\n"),
         (
             |it| it.check.tls_defects.push(TlsDefect { reason: gone(), ..Default::default() }),
@@ -166,8 +167,40 @@ fn a_go_member_must_not_force_a_new_cluster() {
     let safety = |suffix| {
         let variables = Ok(format!(r#"{{"cmdline": ["etcd", "--force-new-cluster{suffix}"]}}"#));
         let pages = Pages { member_id: 1, variables, serves_v2: false };
-        before_stop(&facts, &facts.members[0], Some(&pages)).safety
+        before_stop(&facts, &facts.members[0], Some(&pages), Downtime::Refused).safety
     };
     assert_eq!(["", "=true"].map(safety), [StopSafety::Unsafe; 2]);
     assert_eq!(["=false", "-bump-amount=1"].map(safety), [StopSafety::Safe; 2]);
+}
+
+#[test]
+fn a_force_flag_that_the_start_ignores_is_only_mentioned() {
+    let mut facts = cluster(3);
+    seen(&mut facts, 1).check.force_new_cluster = true;
+    trial(seen(&mut facts, 1)).keeps_members = true;
+    let verdict = before_stop(&facts, &facts.members[0], None, Downtime::Refused);
+    assert_eq!(verdict.safety, StopSafety::Safe);
+    assert!(verdict.unchecked[0].what.contains("--force-new-cluster"));
+}
+
+#[test]
+fn accepted_downtime_excuses_only_the_size_of_the_cluster() {
+    let safety =
+        |facts: &Facts| before_stop(facts, &facts.members[0], None, Downtime::Accepted).safety;
+    for voters in [1, 2] {
+        let mut facts = cluster(voters);
+        expect(&facts, 1, StopSafety::Unsafe, "--accept-downtime");
+        assert_eq!(safety(&facts), StopSafety::Safe);
+        trial(seen(&mut facts, 1)).start_errors.push("gone".into());
+        assert_eq!(safety(&facts), StopSafety::Unsafe);
+    }
+    for voters in [2, 3] {
+        let mut facts = cluster(voters);
+        seen(&mut facts, 2).status.leader = 0;
+        assert_eq!(safety(&facts), StopSafety::Unsafe);
+    }
+
+    let mut outdated = cluster(3);
+    outdated.members.pop();
+    assert_eq!(safety(&outdated), StopSafety::Unsafe);
 }

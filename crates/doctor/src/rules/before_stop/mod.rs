@@ -5,6 +5,8 @@
 mod next_start;
 mod quorum;
 
+pub use self::quorum::Downtime;
+
 use super::availability::is_absent;
 use super::{agreement, consistency, history, rollback};
 use crate::collect::RefusalKind;
@@ -23,7 +25,8 @@ const BLOCKING: &[fn(&Facts) -> Finding] = &[
 /// Whether a member may be stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StopSafety {
-    /// The other voters form a quorum, and nothing known prevents the member's next start.
+    /// The other voters form a quorum, or the downtime is accepted. Nothing known prevents the
+    /// member's next start, or makes it harmful.
     Safe,
     /// One of those conditions fails.
     Unsafe,
@@ -45,14 +48,19 @@ pub struct StopVerdict {
 /// Judges a stop of `member`, which is one of the members in `facts`. Its `pages` are needed only if
 /// it runs Go etcd.
 #[must_use]
-pub fn before_stop(facts: &Facts, member: &Member, pages: Option<&Pages>) -> StopVerdict {
+pub fn before_stop(
+    facts: &Facts,
+    member: &Member,
+    pages: Option<&Pages>,
+    downtime: Downtime,
+) -> StopVerdict {
     let refuse = |safety, reason| StopVerdict { safety, reason, unchecked: Vec::new() };
 
     let mut findings = BLOCKING.iter().map(|rule| rule(facts));
     if let Some(finding) = findings.find(|it| !it.evidence.is_empty()) {
         return refuse(StopSafety::Unsafe, format!("etcdctl doctor reports {}", finding.name));
     }
-    let remaining = match quorum::without(facts, member) {
+    let remaining = match quorum::without(facts, member, downtime) {
         Ok(remaining) => remaining,
         Err(reason) => return refuse(StopSafety::Unsafe, reason),
     };
@@ -63,7 +71,8 @@ pub fn before_stop(facts: &Facts, member: &Member, pages: Option<&Pages>) -> Sto
         return refuse(StopSafety::Incomplete, format!("its next start was not checked: {why}"));
     }
 
-    let unchecked = Vec::from_iter(next_start::unchecked(member));
+    let mut unchecked = Vec::from_iter(next_start::unchecked(member));
+    unchecked.extend(next_start::ignored_force_flag(member));
     StopVerdict { safety: StopSafety::Safe, reason: remaining.summary, unchecked }
 }
 

@@ -1,4 +1,4 @@
-//! What is known to keep a stopped member from returning to its cluster.
+//! What is known to keep a stopped member from returning to its cluster, or to make that harmful.
 
 use crate::migration::{Pages, command_line};
 use crate::rules::host::volumes;
@@ -10,13 +10,22 @@ const TEXT_CHARS_MAX: usize = 1000;
 /// After a change of one of these settings, a member may start without its data or its peers.
 const UNSAFE_CHANGES: [&str; 4] = ["data-dir", "wal-dir", "work-dir", "force-new-cluster"];
 
-/// The first reason for which `member` would not rejoin the `voters`.
+/// The first reason for which `member` would not rejoin the `voters`, or would do harm.
 pub fn obstacle(member: &Member, voters: &[&Member], pages: Option<&Pages>) -> Option<String> {
     let observation = member.observation()?;
     if let Some(error) = start_errors(observation).first() {
         return Some(format!("it would not return: {}", display::line(error, TEXT_CHARS_MAX)));
     }
-    if observation.check.force_new_cluster || pages.is_some_and(forces_new_cluster) {
+    if let Some(hazard) = member.trial().and_then(|trial| trial.hazards.first()) {
+        return Some(format!(
+            "its restart would do harm: {}",
+            display::line(hazard, TEXT_CHARS_MAX)
+        ));
+    }
+
+    let keeps_members = member.trial().is_some_and(|trial| trial.keeps_members);
+    let is_forced = observation.check.force_new_cluster || pages.is_some_and(forces_new_cluster);
+    if is_forced && !keeps_members {
         let reason = "it runs with --force-new-cluster; remove that, and restart it unchecked";
         return Some(reason.to_owned());
     }
@@ -70,4 +79,15 @@ pub fn unchecked(member: &Member) -> Option<Unchecked> {
     };
     let what = format!("the files, settings and new connections of {label}");
     Some(Unchecked { what, reason: reason.to_owned() })
+}
+
+/// For a member without an [`obstacle`]: another program may obey the flag that it would ignore.
+pub fn ignored_force_flag(member: &Member) -> Option<Unchecked> {
+    if !member.observation()?.check.force_new_cluster {
+        return None;
+    }
+    Some(Unchecked {
+        what: format!("that --force-new-cluster is removed from {}", member.label()),
+        reason: "its release would not force again, but an older one or Go etcd can".to_owned(),
+    })
 }

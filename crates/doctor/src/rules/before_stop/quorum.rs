@@ -13,6 +13,15 @@ use crate::rules::host::WAL_WRITE_MAX;
 use crate::rules::tolerance::can_dial;
 use crate::{DiskShortage, Facts, Member, disk_shortage};
 
+/// Whether a stop may interrupt a cluster of one or two voters, which has no quorum without either.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Downtime {
+    /// The other voters must form a quorum.
+    Refused,
+    /// The other voter, if any, must be current. A larger cluster must still keep its quorum.
+    Accepted,
+}
+
 /// The current voters that keep running.
 pub struct Remaining<'a> {
     pub voters: Vec<&'a Member>,
@@ -21,7 +30,11 @@ pub struct Remaining<'a> {
 }
 
 /// The quorum that remains without `stopped`, or why there is none.
-pub fn without<'a>(facts: &'a Facts, stopped: &Member) -> Result<Remaining<'a>, String> {
+pub fn without<'a>(
+    facts: &'a Facts,
+    stopped: &Member,
+    downtime: Downtime,
+) -> Result<Remaining<'a>, String> {
     let all = Vec::from_iter(facts.members.iter().filter(|it| !it.info.is_learner));
     let total = all.len();
     let quorum = total / 2 + 1;
@@ -37,6 +50,18 @@ pub fn without<'a>(facts: &'a Facts, stopped: &Member) -> Result<Remaining<'a>, 
     let count = voters.len();
     let summary =
         format!("{count} of {total} voters would serve, and a quorum is {quorum}{faults}");
+
+    let is_only_too_small = total <= 2 && !stopped.info.is_learner && faults.is_empty();
+    if is_only_too_small {
+        if downtime == Downtime::Refused {
+            return Err(format!("{summary}; add --accept-downtime to stop it anyway"));
+        }
+        if !confirm_member_list(facts, &[&voters[..], &[stopped]].concat()) {
+            return Err("the voters do not confirm the member list".to_owned());
+        }
+        let summary = format!("{summary}; the cluster is down until it returns");
+        return Ok(Remaining { voters, summary });
+    }
 
     if count < quorum {
         return Err(summary);

@@ -5,6 +5,7 @@ use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::path::Path;
 
+use nix::libc;
 use rustix::fs::{Advice, FallocateFlags, FlockOperation, FsWord, fadvise, fallocate};
 use rustix::io::{Errno, ReadWriteFlags, preadv2, retry_on_intr};
 
@@ -18,6 +19,14 @@ const EXT4: FsWord = 0xef53;
 const XFS: FsWord = 0x5846_5342;
 const TMPFS: FsWord = 0x0102_1994;
 const OVERLAY: FsWord = 0x794c_7630;
+
+const WHOLE_FILE_LOCK: libc::flock = libc::flock {
+    l_type: libc::F_WRLCK as libc::c_short,
+    l_whence: libc::SEEK_SET as libc::c_short,
+    l_start: 0,
+    l_len: 0,
+    l_pid: 0,
+};
 
 /// Whether the file system is known to count its free inodes. Some network and FUSE file systems
 /// report none as free.
@@ -45,15 +54,7 @@ pub(crate) fn punch_hole(file: &File, offset: u64, len: u64) -> io::Result<()> {
 /// etcd, it falls back to `flock` if the kernel or a sandbox does not offer such locks.
 pub(crate) fn try_lock_segment(file: &File) -> io::Result<bool> {
     use nix::errno::Errno;
-    use nix::libc;
-    let whole = libc::flock {
-        l_type: libc::F_WRLCK as libc::c_short,
-        l_whence: libc::SEEK_SET as libc::c_short,
-        l_start: 0,
-        l_len: 0,
-        l_pid: 0,
-    };
-    match nix::fcntl::fcntl(file, nix::fcntl::FcntlArg::F_OFD_SETLK(&whole)) {
+    match nix::fcntl::fcntl(file, nix::fcntl::FcntlArg::F_OFD_SETLK(&WHOLE_FILE_LOCK)) {
         Ok(_) => Ok(true),
         Err(Errno::EAGAIN | Errno::EACCES) => Ok(false),
         Err(Errno::EINVAL | Errno::ENOSYS | Errno::EOPNOTSUPP | Errno::EPERM) => {
@@ -61,6 +62,12 @@ pub(crate) fn try_lock_segment(file: &File) -> io::Result<bool> {
         }
         Err(error) => Err(error.into()),
     }
+}
+
+pub(crate) fn is_ofd_locked(file: &File) -> io::Result<bool> {
+    let mut lock = WHOLE_FILE_LOCK;
+    nix::fcntl::fcntl(file, nix::fcntl::FcntlArg::F_OFD_GETLK(&mut lock))?;
+    Ok(lock.l_type != libc::F_UNLCK as libc::c_short)
 }
 
 /// Advises the kernel to drop a range from its page cache. Without `len`, up to the file's end.

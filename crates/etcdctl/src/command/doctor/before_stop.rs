@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use cli::failure::Failure;
 use cli::{Flag, errln, write_out};
 use client::EtcdError;
-use doctor::{Facts, StopSafety, StopVerdict, Unchecked};
+use doctor::{Downtime, Facts, StopSafety, StopVerdict, Unchecked};
 use futures_util::future::{join, join_all};
 
 use super::gather::{self, Hashes};
@@ -17,6 +17,8 @@ use crate::context::{Context, Dialer};
 use crate::members;
 use crate::print::json::{Object, array};
 
+pub const ACCEPT_DOWNTIME: Flag<bool> =
+    Flag::new("accept-downtime", "let --before-stop pass in a cluster of one or two voters");
 pub const BEFORE_STOP: Flag<String> =
     Flag::new("before-stop", "only check that the member with this name or ID can be restarted");
 pub const WAIT: Flag<Duration> =
@@ -62,7 +64,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
 fn member_argument(context: &Context) -> Result<String, Failure> {
     let arguments = &context.arguments;
     if !arguments.changed(BEFORE_STOP) {
-        return Err(Failure::arguments("--wait needs --before-stop"));
+        let flag = if arguments.changed(WAIT) { WAIT.name() } else { ACCEPT_DOWNTIME.name() };
+        return Err(Failure::arguments(format!("--{flag} needs --before-stop")));
     }
     if arguments.changed(AFTER_ROTATION_STEP)
         || arguments.changed(BEFORE_MIGRATION)
@@ -93,7 +96,10 @@ async fn attempt(context: &Context, dialer: &Dialer, name: &str) -> Result<StopV
     let pages = gather::pages(context, &members[position..=position]).await;
     let mut facts = gather::facts(context, dialer, &members, views, Hashes::Skip).await;
     add_member_lists(context, dialer, &mut facts).await;
-    Ok(doctor::before_stop(&facts, &facts.members[position], pages.first()))
+
+    let downtime =
+        if context.arguments.get(ACCEPT_DOWNTIME) { Downtime::Accepted } else { Downtime::Refused };
+    Ok(doctor::before_stop(&facts, &facts.members[position], pages.first(), downtime))
 }
 
 /// Adds the lists of the members that gave no report.

@@ -11,7 +11,7 @@ use doctor::migration::advise;
 use doctor::{Facts, Finding, Note, Remedy, Report, RotationStep, Severity, Unchecked};
 use futures_util::future::join;
 
-use self::before_stop::{BEFORE_STOP, WAIT};
+use self::before_stop::{ACCEPT_DOWNTIME, BEFORE_STOP, WAIT};
 use super::endpoint::IMPLIED_CLUSTER;
 use super::top::wrap;
 use crate::context::Context;
@@ -68,6 +68,7 @@ It hashes nothing, and exits with 0 if the stop is safe, or with 11 if it is not
             "etcdctl doctor --before-stop=a --wait=2m",
         ],
         flags: flags![
+            ACCEPT_DOWNTIME,
             AFTER_ROTATION_STEP,
             BEFORE_MIGRATION,
             BEFORE_STOP,
@@ -88,7 +89,10 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     if context.count() != 0 {
         return Err(Failure::arguments("doctor command accepts no arguments"));
     }
-    if context.arguments.changed(BEFORE_STOP) || context.arguments.changed(WAIT) {
+    if context.arguments.changed(BEFORE_STOP)
+        || context.arguments.changed(WAIT)
+        || context.arguments.changed(ACCEPT_DOWNTIME)
+    {
         return Box::pin(before_stop::run(context)).await;
     }
     let rotation_step = RotationStep::named(&context.arguments.get(AFTER_ROTATION_STEP));

@@ -90,6 +90,8 @@ impl Trials {
         trial.pending_changes =
             settings::changes((&self.config, &tokens), (&next.config, next_tokens));
         trial.start_errors = next.errors;
+        trial.hazards = start::new_hazards(&self.config, &next.config, &self.node);
+        trial.keeps_members = start::keeps_members(&next.config, &*self.disk, &self.node);
 
         // A key that was corrected in the file is still without effect until the restart.
         let misspelled = [&self.config, &next.config].map(|it| it.misspelled_settings.clone());

@@ -4,13 +4,14 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
 
-use config::Config;
+use config::{Config, Quota};
 use env::Disk;
 use node::Node;
 
 use crate::listen::listeners;
 use crate::start::member::max_cluster_version;
 use crate::validation::access::{check_writable, describe, log_errors};
+use crate::validation::hazards::{exceeded_quota, ignores_force_flags};
 use crate::validation::{Validation, refusal};
 
 /// What the next start would load.
@@ -42,6 +43,32 @@ pub fn try_next(running: &Config, disk: &Arc<dyn Disk>, node: &Node) -> NextStar
 
     let errors = errors.iter().map(|error| display::redact_text(error).into_owned()).collect();
     NextStart { config, tokens: loaded.tokens.map(|it| it.describe()), errors }
+}
+
+/// The harm that the edits of the configuration file would do. A hazard that the member already runs
+/// with does not count: its correction needs a restart, and may be in flags that this process cannot see.
+pub fn new_hazards(running: &Config, next: &Config, node: &Node) -> Vec<String> {
+    let mut hazards = next.hazards.clone();
+    hazards.retain(|hazard| !running.hazards.contains(hazard));
+
+    let bytes = |config: &Config| match config.quota {
+        Quota::Bytes(bytes) => bytes,
+        Quota::Unlimited => u64::MAX,
+    };
+    if bytes(next) < bytes(running) {
+        hazards.extend(exceeded_quota(next.quota, node.maintenance().sizes().size()));
+    }
+    hazards
+}
+
+/// Whether the next start lacks `--force-new-cluster`, or ignores it.
+pub fn keeps_members(next: &Config, disk: &dyn Disk, node: &Node) -> bool {
+    if !next.force_new_cluster && !next.has_stale_takeover_flags {
+        return true;
+    }
+    // A sole member takes over again. Its files do not show that it is alone while it locks them.
+    let has_peers = node.view().cluster.members().count() > 1;
+    has_peers && (next.has_stale_takeover_flags || ignores_force_flags(next, disk))
 }
 
 fn reread(running: &Config, disk: &dyn Disk) -> Result<Config, String> {

@@ -1,6 +1,7 @@
 //! `etcd --check-config`, and the trial of `etcdctl doctor`, which shares its validation.
 
 mod agreement;
+mod hazards;
 
 use std::process::{Command, Stdio};
 
@@ -8,7 +9,7 @@ use harness::pki::{Ca, Profile};
 use harness::poll::{self, DEADLINE};
 use harness::{Background, Folder, Port, Run, http_get};
 
-/// A folder with the configuration file of one member, and the key pairs `a` and `b`.
+/// A folder with the configuration file of one member, and the key pairs `a`, `b` and `expired`.
 struct Host {
     folder: Folder,
     ports: [Port; 2],
@@ -21,6 +22,7 @@ impl Host {
         for name in ["a", "b"] {
             ca.issue(name, &Profile::loopback(name)).unwrap();
         }
+        ca.issue("expired", &Profile::loopback("expired").valid_days(-2, -1)).unwrap();
         Self { folder, ports: [(); 2].map(|()| Port::take().unwrap()) }
     }
 

@@ -21,15 +21,17 @@ restart() { echo "restart $1"; read -r _; }
 
 fn script() -> String {
     let page = std::fs::read_to_string(workspace_folder().join("docs/upgrading.md")).unwrap();
-    let block = page.split("```").find_map(|it| it.strip_prefix("sh\nfor name in a b c;"));
-    format!("{FUNCTIONS}for name in m1 m2 m3;{}", block.unwrap())
+    let mut blocks = page.split("```").filter_map(|it| it.strip_prefix("sh\n"));
+    let function = blocks.find(|it| it.starts_with("restart_each()")).unwrap();
+    format!("{FUNCTIONS}{function}restart_each m1 m2 m3")
 }
 
 /// Runs the loop, and returns its number of restarts. Only the loop waits for a member's return.
 fn run_loop(cluster: &mut Cluster, flags: &str) -> usize {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", &script()]).current_dir(cluster.folder());
-    command.env("PATH", harness::oxetcd().unwrap()).env("FLAGS", flags);
+    let path = format!("{}:/usr/bin:/bin", harness::oxetcd().unwrap().display());
+    command.env("PATH", path).env("FLAGS", flags);
     command.env("ETCDCTL_ENDPOINTS", cluster.member(0).endpoint());
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut shell = Background(command.spawn().unwrap());
@@ -50,6 +52,7 @@ fn run_loop(cluster: &mut Cluster, flags: &str) -> usize {
         restarts += 1;
         writeln!(shell.0.stdin.as_ref().unwrap()).unwrap();
     }
+    assert_eq!(shell.0.wait().unwrap().success(), restarts == 3);
     restarts
 }
 
@@ -73,7 +76,15 @@ fn the_loop_migrates_and_upgrades_a_cluster_under_writes() {
     let (running, stop) = sync_channel(0);
     let writer = std::thread::spawn(move || write(&endpoints, stop));
 
-    assert_eq!(run_loop(&mut cluster, "--quota-file=missing"), 0);
+    // The Go members cannot report any of these mistakes.
+    for flag in [
+        "--quota-file=missing",
+        "--force-new-cluster",
+        "--quota-backend-bytes=8",
+        "--data-dir=other",
+    ] {
+        assert_eq!(run_loop(&mut cluster, flag), 0, "{flag}");
+    }
     assert_eq!(run_loop(&mut cluster, ""), 3, "the migration");
     assert_eq!(run_loop(&mut cluster, ""), 3, "the upgrade");
 

@@ -2,6 +2,7 @@
 //! start. `OXETCD_STOP_STATES` is the number of seeded states, and `OXETCD_STOP_WIDTH` of those at once.
 
 mod manual;
+mod numbers;
 mod state;
 
 use e2e::in_parallel;
@@ -99,6 +100,7 @@ fn mistakes_fail_at_once_and_a_wait_expires() {
         ("--before-stop=m1 --wait=100ms -w json", 11, r#""safe":false,"reason":"0 of 1 voters"#),
         ("--before-stop=other --wait=1h", 128, "no member has the name"),
         ("--before-stop=", 128, "needs a member's name"),
+        ("--accept-downtime", 128, "--accept-downtime needs --before-stop"),
         ("--wait=1h", 128, "needs --before-stop"),
         ("--before-stop=m1 --before-migration", 128, "cannot be combined"),
     ] {
