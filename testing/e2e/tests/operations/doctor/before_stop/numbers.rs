@@ -216,6 +216,10 @@ fn a_slip_in_a_number_is_refused_or_harmless() {
 fn a_short_retention_is_obeyed_only_with_a_unit() {
     let mut fixture = Fixture::start(1);
     fixture.configure("backup-retention: 2592000");
+    let before_stop = "doctor --before-stop=m1 --accept-downtime";
+    let verdict = etcdctl(&fixture.endpoint, before_stop).out();
+    assert!(verdict.contains("would do harm"), "{verdict}");
+
     fixture.restart();
     for value in ["fourth", "fifth", "sixth"] {
         fixture.put_and_back_up(value);
@@ -224,9 +228,9 @@ fn a_short_retention_is_obeyed_only_with_a_unit() {
     let (_, report) = diagnose(&fixture.endpoint, "", &["setting-ignored"]);
     assert!(finding(&report, "setting-ignored").contains("expires nothing"), "{report}");
 
-    // The mistake does not block its own correction.
+    // A mistake that the member already runs with does not block its stop.
+    retry(&fixture.endpoint, before_stop);
     fixture.configure("backup-retention: 100ms");
-    retry(&fixture.endpoint, "doctor --before-stop=m1 --accept-downtime");
     fixture.restart();
     poll::until("the first point expires", || !fixture.has_first_point());
 }
