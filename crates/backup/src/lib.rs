@@ -5,7 +5,7 @@
 //! * [`store`] is the store's interface, and its implementation for `file://` and `s3://`.
 //! * [`upload`] decides what a member uploads, and when. It has no threads or timers, so the
 //!   simulator runs it too. [`Service`] runs it in a server.
-//! * [`Catalog`] finds the objects that restore a point, and those that retention may remove.
+//! * [`Catalog`] finds the objects that restore a point.
 //! * [`newest`] chooses among several timelines.
 //!
 //! Invariants: of a timeline, only the head is ever overwritten; each log names the entry that it

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::io;
 
-use crate::layout::{Choice, Head, Point, Timeline};
-use crate::store::Store;
+use crate::layout::{Choice, Head, Point, Scan, Timeline};
+use crate::store::{Query, Store};
 use crate::{Catalog, Target};
 
 /// More than the revisions that can be lost, so that no client sees a revision twice.
@@ -16,9 +16,9 @@ pub const CLOCK_DIFFERENCE_MS: u64 = 60_000;
 /// How long the members of one cluster may take to move to its new timeline.
 const MOVE_MS: u64 = 15 * 60_000;
 
-/// All that a store holds.
+/// The timelines in a store.
 pub struct Listing {
-    /// The timelines, oldest first.
+    /// Their [outlines](Catalog::load_outline), oldest first.
     pub catalogs: Vec<Catalog>,
     /// The last decision among them.
     pub choice: Option<Choice>,
@@ -36,7 +36,10 @@ impl Listing {
 
 fn catalogs(store: &dyn Store) -> io::Result<Vec<Catalog>> {
     store.check_exists()?;
-    Timeline::list(store)?.into_iter().map(|timeline| Catalog::load(store, timeline)).collect()
+    Timeline::list(store)?
+        .into_iter()
+        .map(|timeline| Catalog::load_outline(store, timeline))
+        .collect()
 }
 
 /// When a timeline began, in milliseconds since 1970.
@@ -137,7 +140,7 @@ pub fn unrestored(store: &dyn Store, own: Timeline, empty_ms: u64) -> io::Result
     let mut found = Vec::new();
     for timeline in Timeline::list(store)?.into_iter().filter(is_older) {
         let is_rejected = choice.as_ref().is_some_and(|it| it.timeline == own && it.ends(timeline));
-        if !is_rejected && !store.list(&timeline.path("full"))?.is_empty() {
+        if !is_rejected && Scan::fulls(timeline).last(store)?.is_some() {
             found.push(timeline.to_string());
         }
     }
@@ -150,8 +153,11 @@ pub fn unrestored(store: &dyn Store, own: Timeline, empty_ms: u64) -> io::Result
 /// # Errors
 /// If the store fails.
 pub fn reserve_revision(store: &dyn Store) -> io::Result<i64> {
-    let reserved = store.list(RESTORES)?.into_iter().filter_map(|(name, _)| name.parse().ok());
-    let highest = catalogs(store)?.iter().flat_map(revisions).chain(reserved).max().unwrap_or(0);
+    let mut highest = catalogs(store)?.iter().flat_map(revisions).max().unwrap_or(0);
+    store.list(&Query::all(RESTORES), &mut |name, _| {
+        highest = highest.max(name.parse().unwrap_or(0));
+        Ok(())
+    })?;
     let revision = highest.saturating_add_unsigned(REVISION_BUMP);
     store.create(&format!("{RESTORES}/{revision}"))?.finish()?;
     Ok(revision)

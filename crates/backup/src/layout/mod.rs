@@ -6,6 +6,7 @@ mod head;
 mod ledger;
 mod log;
 mod name;
+mod scan;
 mod time;
 
 pub use self::choice::Choice;
@@ -15,6 +16,7 @@ pub use self::head::Head;
 pub(crate) use self::ledger::{Ages, Ledger, NeededFull, Reason, Sighting, Stamp};
 pub use self::log::{LogHeader, LogReader, Mark, write_entry};
 pub use self::name::{Link, Object, Point, Timeline};
+pub(crate) use self::scan::Scan;
 pub use self::time::{format_time, parse_time};
 
 use std::io;

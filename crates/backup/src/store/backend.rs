@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 
 use super::retry::{Result, TIMEOUT};
+use super::{DELETE_OBJECTS_MAX, Query};
 
 /// A page of 1,000 objects has about 400 kB.
 const OBJECTS_PAGE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -21,18 +22,27 @@ pub trait Backend: Send + Sync {
     /// Starts an object, without a request.
     fn create<'a>(&'a self, path: &str) -> Box<dyn Parts + 'a>;
 
-    /// One page of a folder's objects, or of its direct subfolders.
-    fn list<'a>(&'a self, folder: &'a str, of: Listing, token: Option<String>) -> Call<'a, Page>;
+    /// Starts a listing of a folder's objects or of its subfolders, without a request.
+    fn list<'a>(&'a self, query: &'a Query, of: Listing) -> Box<dyn Pages + 'a>;
 
-    /// The limit for one such page.
+    /// The limit for one page of a listing.
     fn page_timeout(&self, of: Listing) -> Duration {
         if of == Listing::Objects { OBJECTS_PAGE_TIMEOUT } else { TIMEOUT }
     }
 
-    /// Removes at most 1,000 objects.
+    /// How many objects one call of [`delete`](Self::delete) may remove.
+    fn delete_objects_max(&self) -> usize {
+        DELETE_OBJECTS_MAX
+    }
+
     fn delete<'a>(&'a self, paths: &'a [String]) -> Call<'a, ()>;
 
     fn check_exists(&self) -> Call<'_, ()>;
+}
+
+/// A listing in progress. A failed call may be repeated.
+pub trait Pages: Send + Sync {
+    fn next_page(&self) -> Call<'_, Page>;
 }
 
 /// An object that is being written. A failed call may be repeated.
@@ -74,6 +84,5 @@ pub enum Listing {
 /// Paths within the listed folder, with their sizes in bytes.
 pub struct Page {
     pub entries: Vec<(String, u64)>,
-    /// The token of the next page.
-    pub next: Option<String>,
+    pub is_last: bool,
 }

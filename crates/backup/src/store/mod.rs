@@ -22,8 +22,42 @@ pub use self::remote::{Guard, PART_BYTES, Remote, buffered_bytes};
 
 use std::io::{self, Read, Write};
 
+/// The most objects that S3 removes in one request.
+pub(crate) const DELETE_OBJECTS_MAX: usize = 1000;
+
 /// Runs several times a second during an upload. It may use the store, and its error fails the upload.
 pub type Tick<'a> = &'a dyn Fn() -> io::Result<()>;
+
+/// Receives a listed object's name and its size in bytes, or 0 if that is unknown. It may use the
+/// store, and its error fails the listing.
+pub type Visit<'a> = &'a mut dyn FnMut(&str, u64) -> io::Result<()>;
+
+/// The objects that a listing must include.
+#[derive(Clone, Debug)]
+pub struct Query {
+    /// The folder that holds them directly.
+    pub folder: String,
+    /// Their names sort after this text.
+    pub after: Option<String>,
+    /// Their names sort before this text.
+    pub before: Option<String>,
+    /// In a directory, each size costs a call.
+    pub needs_sizes: bool,
+}
+
+impl Query {
+    /// All names in a folder.
+    pub fn all(folder: impl Into<String>) -> Self {
+        Self { folder: folder.into(), after: None, before: None, needs_sizes: false }
+    }
+
+    /// Whether a name is within the bounds.
+    #[must_use]
+    pub fn includes(&self, name: &str) -> bool {
+        self.after.as_deref().is_none_or(|after| name > after)
+            && self.before.as_deref().is_none_or(|before| name < before)
+    }
+}
 
 /// Named objects. A path is relative to the backup's URL, with `/` between its parts.
 ///
@@ -51,8 +85,9 @@ pub trait Store {
     /// Starts reading an object.
     fn open(&self, path: &str) -> io::Result<Box<dyn Read + '_>>;
 
-    /// All objects below a folder, with their paths within it and their sizes in bytes.
-    fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>>;
+    /// Visits the objects of a query in any order, without collecting them. It may also visit other
+    /// names in the folder, and may repeat names after a retry.
+    fn list(&self, query: &Query, visit: Visit) -> io::Result<()>;
 
     /// The names of the folders directly in a folder. A timeline's folder must not appear before
     /// its head, or other members would take it for that of another history.

@@ -1,9 +1,10 @@
 //! [`Store`] on a directory or a bucket, driven by a runtime of its own.
 //!
-//! Invariants: an upload holds at most one part in memory; every wait has a timeout, and ends early
-//! when the guard fails.
+//! Invariants: an upload holds at most one part in memory, and a listing one page; every wait has a
+//! timeout, and ends early when the guard fails.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use super::download::{Ahead, Download};
 use super::retry::{COMPLETE_TIMEOUT, Policy, TIMEOUT, within};
 use super::s3::Bucket;
 use super::upload_time::UploadTime;
-use super::{Failure, Location, Store, Tick, Upload};
+use super::{Failure, Location, Query, Store, Tick, Upload, Visit};
 
 /// The smallest size of a part. An object up to this size is one request.
 pub const PART_BYTES: usize = 8 << 20;
@@ -28,7 +29,6 @@ pub const PART_BYTES: usize = 8 << 20;
 const PLANNED_PARTS: u64 = 9800;
 /// The least that a read buffers, which is more than a head.
 const READ_BYTES: usize = 128 << 10;
-const DELETE_OBJECTS_MAX: usize = 1000;
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 const GUARD_INTERVAL: Duration = Duration::from_millis(100);
 /// Limits the threads that a hung file system can hold.
@@ -151,16 +151,15 @@ impl Remote {
         self.ahead.borrow_mut().start(|path| self.download(path));
     }
 
-    fn list_pages(&self, folder: &str, of: Listing) -> io::Result<Vec<(String, u64)>> {
-        let mut all = Vec::new();
-        let mut token = None;
+    fn list_pages(&self, query: &Query, of: Listing, visit: Visit) -> io::Result<()> {
+        let pages = self.backend.list(query, of);
         loop {
-            let limit = self.backend.page_timeout(of);
-            let page = self.request(limit, &|| self.backend.list(folder, of, token.clone()))?;
-            all.extend(page.entries);
-            token = page.next.filter(|next| !next.is_empty());
-            if token.is_none() {
-                return Ok(all);
+            let page = self.request(self.backend.page_timeout(of), &|| pages.next_page())?;
+            for (name, bytes) in page.entries {
+                visit(&name, bytes)?;
+            }
+            if page.is_last {
+                return Ok(());
             }
         }
     }
@@ -210,16 +209,21 @@ impl Store for Remote {
         Ok(Box::new(Reader(self, download)))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
-        self.list_pages(folder, Listing::Objects)
+    fn list(&self, query: &Query, visit: Visit) -> io::Result<()> {
+        self.list_pages(query, Listing::Objects, visit)
     }
 
     fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
-        Ok(self.list_pages(folder, Listing::Folders)?.into_iter().map(|(name, _)| name).collect())
+        let mut names = BTreeSet::new();
+        self.list_pages(&Query::all(folder), Listing::Folders, &mut |name, _| {
+            names.insert(name.to_owned());
+            Ok(())
+        })?;
+        Ok(names.into_iter().collect())
     }
 
     fn delete(&self, paths: &[String]) -> io::Result<()> {
-        let mut batches = paths.chunks(DELETE_OBJECTS_MAX);
+        let mut batches = paths.chunks(self.backend.delete_objects_max());
         batches.try_for_each(|batch| self.request(COMPLETE_TIMEOUT, &|| self.backend.delete(batch)))
     }
 
@@ -374,7 +378,13 @@ mod tests {
         assert_eq!(store.open("v1/full").err().unwrap().kind(), io::ErrorKind::NotFound);
 
         upload.finish().unwrap();
-        assert_eq!(store.list("v1").unwrap(), [("full".to_owned(), content.len() as u64)]);
+        let mut listed = Vec::new();
+        let mut visit = |name: &str, bytes| {
+            listed.push((name.to_owned(), bytes));
+            Ok(())
+        };
+        store.list(&Query { needs_sizes: true, ..Query::all("v1") }, &mut visit).unwrap();
+        assert_eq!(listed, [("full".to_owned(), content.len() as u64)]);
     }
 
     #[test]

@@ -55,7 +55,10 @@ impl Forks {
             Ok(choice) => (choice, None),
         };
         let others_exist = timelines.len() > 1;
-        let heads = timelines.iter().filter(|_| others_exist).map(|it| outline(store, *it));
+        let heads = timelines
+            .iter()
+            .filter(|_| others_exist)
+            .map(|it| Catalog::load_for_choice(store, *it));
         let all = heads.collect::<io::Result<Vec<_>>>()?;
         let choice = choice.as_ref();
         let obstacle = match newest::choose(&all, choice) {
@@ -98,14 +101,6 @@ impl Fork {
         let evidence = format!("{text} {}", describe(other));
         Self { is_replacement, other: Some(other.timeline), evidence }
     }
-}
-
-/// Loads enough of a timeline to choose as a restore would. A head names no full snapshot if its
-/// member was killed right after uploading the first one, so the objects are listed in that case.
-fn outline(store: &dyn Store, timeline: Timeline) -> io::Result<Catalog> {
-    let catalog = Catalog::load_head(store, timeline)?;
-    let names_snapshot = catalog.head.as_ref().is_ok_and(|head| head.full.is_some());
-    if names_snapshot { Ok(catalog) } else { Catalog::load(store, timeline) }
 }
 
 /// The fork if `choice` has ended the member's timeline, or restored its cluster from one that went on.

@@ -24,7 +24,7 @@ pub enum Kind {
     Expire,
     /// Hashes the state, so that `snapshot verify` checks the logs too.
     Hash,
-    /// Lists the timeline, and plans a restore of its newest point.
+    /// Lists the end of the timeline, and plans a restore of its newest point.
     Check,
 }
 
@@ -135,12 +135,17 @@ impl Job {
     }
 
     fn check(&self, context: &Context, done: &mut Done) -> io::Result<()> {
-        let catalog = Catalog::load(&*context.store, self.timeline)?;
         // A listing during uploads may hold a log without its predecessor, so a plan for the job's
         // own head suffices. Another member's retention may have removed that older point.
         let target = Target::Index(self.head.link.index);
-        let is_broken = catalog.plan(target).is_none() && catalog.plan(Target::Newest).is_none();
-        let objects = catalog.objects().count() as u32;
+        let mut catalog = Catalog::load_recent(&*context.store, self.timeline, target)?;
+        let mut is_broken = catalog.plan(target).is_none();
+        if is_broken {
+            catalog.add_logs_for(&*context.store, Target::Newest)?;
+            is_broken = catalog.plan(Target::Newest).is_none();
+        }
+
+        let objects = u32::try_from(catalog.listed_names).unwrap_or(u32::MAX);
         done.checked = Some(Checked { objects, broken: self.head.full.filter(|_| is_broken) });
         if !is_broken {
             return Ok(());

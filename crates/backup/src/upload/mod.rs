@@ -17,6 +17,7 @@ mod heartbeat;
 mod job;
 mod log;
 mod marks;
+mod removal;
 mod retention;
 mod schedule;
 mod source;

@@ -9,10 +9,10 @@ use std::time::Duration;
 use env::Monotonic;
 
 use super::Source;
+use super::removal::{remove_before, retire};
 use super::schedule::{Backoff, RETRY_MAX};
-use crate::layout::{Ages, Head, Object, Sighting, Timeline};
+use crate::layout::{Ages, Head, Sighting, Timeline};
 use crate::store::{Failure, Store};
-use crate::{Catalog, Target};
 
 /// The most full snapshots, and the most earlier timelines, whose ages a head holds.
 const SIGHTINGS_MAX: usize = 64;
@@ -129,8 +129,7 @@ impl Expiry {
     /// Blocks on the store.
     pub fn run(mut self, store: &dyn Store, own: Timeline) -> io::Result<Self> {
         if let Some(Sighting { of: (index, time_ms), .. }) = self.base {
-            let expired = Catalog::load(store, own)?.expired(index, time_ms);
-            remove(store, own, &expired, "no point within the retention needs them")?;
+            remove_before(store, own, index, time_ms, "no point within the retention needs them")?;
         }
         let mut later = own;
         let mut next = self.continues;
@@ -152,21 +151,4 @@ impl Expiry {
         }
         Ok(self)
     }
-}
-
-/// Removes what a timeline's last point does not need, unless that point is lost.
-fn retire(store: &dyn Store, timeline: Timeline, head: &Head) -> io::Result<()> {
-    let catalog = Catalog::load(store, timeline)?;
-    let base = catalog.plan(Target::Newest).map(|plan| plan.base).min(head.full);
-    let expired = base.map(|base| catalog.expired(base.link.index, base.time_ms));
-    let reason = "a later timeline continues this one, which has not changed for the retention";
-    remove(store, timeline, &expired.unwrap_or_default(), reason)
-}
-
-fn remove(store: &dyn Store, timeline: Timeline, all: &[Object], reason: &str) -> io::Result<()> {
-    if !all.is_empty() {
-        store.delete(&all.iter().map(|object| timeline.path(object)).collect::<Vec<_>>())?;
-        tracing::info!(%timeline, objects = all.len(), reason, "removed expired backup objects");
-    }
-    Ok(())
 }

@@ -17,13 +17,13 @@ pub const RETRY_MAX: Duration = Duration::from_mins(10);
 /// The time between checks, in log intervals and at most.
 const CHECK_INTERVALS: u32 = 60;
 const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(5);
-/// A large timeline is checked less often: on average, 1,000 names are listed in 5 seconds.
+/// A long listing is repeated less often: on average, 1,000 names are listed in 5 seconds.
 const CHECK_WAIT_PER_OBJECT: Duration = Duration::from_millis(5);
 
 /// The result of a check that could list the timeline.
 #[derive(Clone, Copy)]
 pub struct Checked {
-    /// How many objects the timeline has.
+    /// How many objects the store has listed.
     pub objects: u32,
     /// The head's full snapshot, if the newest point is not restorable.
     pub broken: Option<Object>,

@@ -9,8 +9,7 @@ use std::io;
 use super::Context;
 use super::forks::{Forks, Own};
 use super::marks::Sample;
-use crate::Catalog;
-use crate::layout::{Ages, Head, Ledger, Link, Timeline};
+use crate::layout::{Ages, Head, Ledger, Link, Scan, Timeline};
 use crate::store::Failure;
 
 /// The rounds between two searches for a newer timeline of the same history.
@@ -260,7 +259,7 @@ fn reached(context: &Context, newest: Timeline) -> Option<i64> {
 
 /// Whether a timeline has a full snapshot. Its uploader may have stopped before the head named it.
 fn has_full(context: &Context, timeline: Timeline, head: &Head) -> io::Result<bool> {
-    Ok(head.full.is_some() || !context.store.list(&timeline.path("full"))?.is_empty())
+    Ok(head.full.is_some() || Scan::fulls(timeline).last(&*context.store)?.is_some())
 }
 
 /// The newest backup whose head was written by a member of the restored database.
@@ -299,9 +298,8 @@ fn origin(context: &mut Context, generation: u32) -> io::Result<Option<Timeline>
             continue;
         }
         // The head may be ahead of a survivor even with its full snapshot.
-        let catalog = Catalog::load(&*context.store, timeline)?;
-        for object in [head.log, head.full, catalog.objects().next().copied()].into_iter().flatten()
-        {
+        let first = timeline.first_object(&*context.store)?;
+        for object in [head.log, head.full, first].into_iter().flatten() {
             let is_shared = has_link(context, &Head { link: object.link, ..head })?;
             if is_shared.unwrap_or(is_newest && object.revision <= revision) {
                 return Ok(Some(timeline));

@@ -97,9 +97,19 @@ pub fn source(url: &[u8], arguments: &Arguments) -> Result<Source> {
     Ok(source.with_keys(Identities::read(&path).context("read --identity-file", &path)?))
 }
 
-/// All timelines, or the one of `--timeline`.
+/// The outlines of all timelines, or of the one of `--timeline`.
 pub fn catalogs(source: &Source, arguments: &Arguments) -> Result<Vec<Catalog>> {
-    source.catalogs(arguments.changed(TIMELINE).then(|| arguments.get(TIMELINE)).as_deref())
+    source.catalogs(timeline(arguments).as_deref())
+}
+
+/// The same timelines with all their objects, which show old gaps too.
+pub fn complete_catalogs(source: &Source, arguments: &Arguments) -> Result<Vec<Catalog>> {
+    let load = |timeline| source.list(|store| Catalog::load(store, timeline));
+    source.timelines(timeline(arguments).as_deref())?.into_iter().map(load).collect()
+}
+
+fn timeline(arguments: &Arguments) -> Option<String> {
+    if arguments.changed(TIMELINE) { Some(arguments.get(TIMELINE)) } else { None }
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     report::print(arguments, || {
         let source = arguments::source_at(url)?;
         let mut rows = Vec::new();
-        for catalog in arguments::catalogs(&source, arguments)? {
+        for catalog in arguments::complete_catalogs(&source, arguments)? {
             warn_of_losses(&source, &catalog);
             rows.extend(catalog.ranges().into_iter().map(|range| row(&catalog, range)));
         }

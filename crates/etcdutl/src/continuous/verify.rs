@@ -45,7 +45,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     report::print(arguments, || {
         let source = arguments::source(url, arguments)?;
         catch_interrupts()?;
-        verify_all(&source, arguments::catalogs(&source, arguments)?)
+        verify_all(&source, arguments::complete_catalogs(&source, arguments)?)
     })
 }
 
@@ -142,6 +142,7 @@ fn check_objects(source: &Source, catalog: &mut Catalog) -> Result<Vec<String>> 
     let oldest = objects.iter().find(|it| it.after.is_none()).map_or(u64::MAX, |it| it.link.index);
     let mut meter = source.meter(catalog, objects.iter());
     let mut problems = Vec::new();
+    let mut discarded = Vec::new();
     for object in objects {
         match read(source, catalog, object, &mut meter) {
             Ok(root) => {
@@ -155,7 +156,7 @@ fn check_objects(source: &Source, catalog: &mut Catalog) -> Result<Vec<String>> 
                 let Some(unusable) = error.cause::<Unusable>() else { return Err(error) };
                 // Retention may have removed the object since it was listed.
                 problems.extend((!unusable.is_missing).then(|| error.message().to_owned()));
-                catalog.discard(&object);
+                discarded.push(object);
             }
         }
         if problems.len() == PROBLEMS_MAX {
@@ -163,6 +164,7 @@ fn check_objects(source: &Source, catalog: &mut Catalog) -> Result<Vec<String>> 
             break;
         }
     }
+    catalog.discard(&discarded);
     Ok(problems)
 }
 

@@ -1,6 +1,6 @@
 //! Builds the database of one point, from whichever objects are usable.
 
-use backup::layout::{Point, format_time};
+use backup::layout::{Object, Point, format_time};
 use backup::{Catalog, Target};
 use data_dir::MemberDir;
 use env::RealDisk;
@@ -27,9 +27,23 @@ pub struct Restore {
 }
 
 impl Restore {
-    /// Finds the timeline of `target` among `catalogs`, which is not empty.
-    pub fn new(source: Source, catalogs: Vec<Catalog>, target: Target) -> Result<Self> {
-        let catalog = point::timeline(&source, catalogs, target)?;
+    /// Finds the timeline of `target` among some of [`Source::catalogs`], and lists the target's logs.
+    pub fn new(source: Source, mut catalogs: Vec<Catalog>, target: Target) -> Result<Self> {
+        // An outline has all that the newest point needs.
+        let is_earlier = target != Target::Newest;
+        if is_earlier {
+            for catalog in &mut catalogs {
+                source.list(|store| catalog.add_first_object(store))?;
+            }
+        }
+
+        let mut catalog = point::timeline(&source, catalogs, target)?;
+        if is_earlier {
+            source.list(|store| catalog.add_logs_for(store, target))?;
+        }
+        if catalog.plan(target).is_none() {
+            source.list(|store| catalog.add_all_logs(store, target))?;
+        }
         Ok(Self { source, catalog, target, members: Vec::new() })
     }
 
@@ -44,6 +58,7 @@ impl Restore {
         let Self { source, catalog, target, members } = self;
         let mut first_problem = None;
         while let Some(plan) = catalog.plan(*target) {
+            source.list(|store| catalog.add_sizes(store, &plan))?;
             let error = match replay::run(source, catalog, &plan, database) {
                 Ok(replayed) => {
                     *members = replayed.members.values().cloned().collect();
@@ -52,7 +67,14 @@ impl Restore {
                 Err(error) => error,
             };
             let Some(unusable) = error.cause::<Unusable>() else { return Err(error) };
-            catalog.discard(&unusable.object);
+            if first_problem.is_none() {
+                // A wrong key fails every snapshot. No log is needed to find that out.
+                if unusable.object == plan.base {
+                    catalog.discard(&unusable_fulls(source, catalog));
+                }
+                source.list(|store| catalog.add_all_logs(store, *target))?;
+            }
+            catalog.discard(&[unusable.object]);
             if catalog.plan(*target).is_some() {
                 tracing::warn!(error = error.message(), "trying other objects of the backup");
             }
@@ -88,6 +110,13 @@ impl Restore {
     pub fn flags_for(&self, point: Point) -> String {
         point::flags_for(&self.catalog, point)
     }
+}
+
+/// The full snapshots that do not open.
+fn unusable_fulls(source: &Source, catalog: &Catalog) -> Vec<Object> {
+    let fulls = catalog.objects().filter(|object| object.after.is_none());
+    let errors = fulls.filter_map(|full| source.open(catalog.timeline, *full).err());
+    errors.filter_map(|error| Some(error.cause::<Unusable>()?.object)).collect()
 }
 
 /// Closes the database, and warns of what the replay left out.

@@ -2,7 +2,7 @@
 
 use backup::Catalog;
 use backup::layout::{self, Choice, Identities, Object, Timeline};
-use backup::store::{Failure as StoreFailure, Location, Store, Upload};
+use backup::store::{Failure as StoreFailure, Location, Query, Store, Upload, Visit};
 use cli::failure::Failure;
 use std::cell::Cell;
 use std::fmt::Display;
@@ -51,8 +51,14 @@ impl Source {
         Self { identities, ..self }
     }
 
-    /// Lists all timelines, oldest first, or only `wanted`. The result is not empty.
+    /// The [outlines](Catalog::load_outline) of the [`timelines`](Self::timelines).
     pub fn catalogs(&self, wanted: Option<&str>) -> Result<Vec<Catalog>> {
+        let load = |timeline| self.list(|store| Catalog::load_outline(store, timeline));
+        self.timelines(wanted)?.into_iter().map(load).collect()
+    }
+
+    /// All timelines, oldest first, or only `wanted`. The result is not empty.
+    pub fn timelines(&self, wanted: Option<&str>) -> Result<Vec<Timeline>> {
         let mut timelines = match Timeline::list(&self.store) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             listed => listed.map_err(|error| self.unreadable(&self.location, &error))?,
@@ -70,8 +76,12 @@ impl Source {
                 return Err(failure(format!("{url} has no timeline {wanted:?}; it has {all}")));
             }
         }
-        let loaded = timelines.into_iter().map(|timeline| Catalog::load(&self.store, timeline));
-        loaded.collect::<io::Result<_>>().map_err(|error| self.unreadable(&self.location, &error))
+        Ok(timelines)
+    }
+
+    /// Runs a listing, and names the store in its error.
+    pub fn list<T>(&self, listing: impl FnOnce(&dyn Store) -> io::Result<T>) -> Result<T> {
+        listing(&self.store).map_err(|error| self.unreadable(&self.location, &error))
     }
 
     /// The last decision among the timelines.
@@ -152,8 +162,8 @@ impl Store for Metered {
         Ok(Box::new(Counting(self.inner.open(path)?, &self.bytes)))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
-        self.inner.list(folder)
+    fn list(&self, query: &Query, visit: Visit) -> io::Result<()> {
+        self.inner.list(query, visit)
     }
 
     fn folders(&self, folder: &str) -> io::Result<Vec<String>> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Cursor, Read, Write};
 use std::rc::Rc;
 
-use backup::store::{Failure, Store, Upload};
+use backup::store::{Failure, Query, Store, Upload, Visit};
 
 /// The objects, which outlive members and clusters.
 #[derive(Default)]
@@ -39,6 +39,14 @@ impl Client {
         }
     }
 
+    fn objects_below(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
+        let prefix = format!("{folder}/");
+        let describe = |(path, content): (&String, &Vec<u8>)| {
+            Some((path.strip_prefix(&prefix)?.to_owned(), content.len() as u64))
+        };
+        self.request(|objects| objects.iter().filter_map(describe).collect())
+    }
+
     fn request<T>(&self, work: impl FnOnce(&mut BTreeMap<String, Vec<u8>>) -> T) -> io::Result<T> {
         self.travel()?;
         let result = work(&mut self.bucket.objects.borrow_mut());
@@ -63,17 +71,17 @@ impl Store for Client {
         Ok(Box::new(Cursor::new(content.ok_or(io::ErrorKind::NotFound)?)))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
-        let prefix = format!("{folder}/");
-        let describe = |(path, content): (&String, &Vec<u8>)| {
-            Some((path.strip_prefix(&prefix)?.to_owned(), content.len() as u64))
-        };
-        self.request(|objects| objects.iter().filter_map(describe).collect())
+    fn list(&self, query: &Query, visit: Visit) -> io::Result<()> {
+        for (name, bytes) in self.objects_below(&query.folder)? {
+            visit(&name, bytes)?;
+        }
+        Ok(())
     }
 
     fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
         let first = |(path, _): (String, u64)| Some(path.split_once('/')?.0.to_owned());
-        let names: BTreeSet<_> = self.list(folder)?.into_iter().filter_map(first).collect();
+        let names: BTreeSet<_> =
+            self.objects_below(folder)?.into_iter().filter_map(first).collect();
         Ok(names.into_iter().collect())
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use backup::Catalog;
 use backup::layout::Timeline;
-use backup::store::{Failure, Store, Tick, Upload};
+use backup::store::{Failure, Query, Store, Tick, Upload, Visit};
 use bytes::Bytes;
 use env::{Clock as _, Monotonic, Rng as _, SeededRng};
 use simenv::Clocks;
@@ -160,6 +160,13 @@ impl Client {
         }
     }
 
+    fn objects_below(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
+        let describe = |(path, content): (&String, &Bytes)| {
+            Some((path.strip_prefix(folder)?.strip_prefix('/')?.to_owned(), content.len() as u64))
+        };
+        self.request(|bucket| bucket.state().objects.iter().filter_map(describe).collect())
+    }
+
     fn request<T>(&self, effect: impl FnOnce(&Arc<Bucket>) -> T) -> io::Result<T> {
         self.travel()?;
         let result = effect(&self.bucket);
@@ -188,15 +195,15 @@ impl Store for Client {
         Ok(Box::new(Cursor::new(content.ok_or(io::ErrorKind::NotFound)?)))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
-        let describe = |(path, content): (&String, &Bytes)| {
-            Some((path.strip_prefix(folder)?.strip_prefix('/')?.to_owned(), content.len() as u64))
-        };
-        self.request(|bucket| bucket.state().objects.iter().filter_map(describe).collect())
+    fn list(&self, query: &Query, visit: Visit) -> io::Result<()> {
+        for (name, bytes) in self.objects_below(&query.folder)? {
+            visit(&name, bytes)?;
+        }
+        Ok(())
     }
 
     fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
-        let listed = self.list(folder)?;
+        let listed = self.objects_below(folder)?;
         let names = listed.iter().filter_map(|(path, _)| Some(path.split_once('/')?.0));
         Ok(BTreeSet::from_iter(names).into_iter().map(str::to_owned).collect())
     }

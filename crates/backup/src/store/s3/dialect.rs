@@ -21,6 +21,7 @@ pub struct Dialect {
     pub is_virtual_hosted: bool,
     pub lacks_bulk_delete: bool,
     pub lacks_ranges: bool,
+    pub lacks_start_after: bool,
 }
 
 /// The requests that have more than one form.
@@ -29,6 +30,7 @@ pub enum Request {
     Upload,
     Delete,
     Range,
+    StartAfter,
     Other,
 }
 
@@ -64,6 +66,8 @@ impl Dialect {
             };
         } else if request == Request::Delete {
             next.lacks_bulk_delete |= matches!(status, Some(400..=405 | 501));
+        } else if request == Request::StartAfter {
+            next.lacks_start_after |= matches!(status, Some(400 | 501));
         } else if request == Request::Range {
             next.lacks_ranges |=
                 matches!(status, Some(416 | 501)) || says(&["non-partial", "content-range"]);

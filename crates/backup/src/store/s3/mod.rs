@@ -4,6 +4,7 @@ mod client;
 mod connections;
 mod dialect;
 mod error;
+mod listing;
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -11,7 +12,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, ObjectStore as _, ObjectStoreExt as _};
@@ -21,7 +21,9 @@ use types::locked;
 use self::client::Client;
 use self::dialect::{Dialect, Request};
 use self::error::{Refusal, convert};
-use super::backend::{Backend, Body, Call, Listing, Page, Parts};
+use self::listing::Reader;
+use super::Query;
+use super::backend::{Backend, Body, Call, Listing, Pages, Parts};
 use super::retry::{Error, Kind, Result};
 
 /// R2 and Google Cloud Storage allow one write to a key in this time.
@@ -128,31 +130,8 @@ impl Backend for Bucket {
         })
     }
 
-    fn list<'a>(
-        &'a self,
-        folder: &'a str,
-        of: Listing,
-        page_token: Option<String>,
-    ) -> Call<'a, Page> {
-        Box::pin(async move {
-            let client = self.client()?;
-            let prefix = format!("{}/", self.key(folder)?);
-            let delimiter = (of == Listing::Folders).then(|| "/".into());
-            let options = PaginatedListOptions { delimiter, page_token, ..Default::default() };
-            let page = client.s3.list_paginated(Some(&prefix), options).await;
-            let page = page.map_err(|error| self.failed(&client, Request::Other, error))?;
-            let entry =
-                |key: &Path, size| Some((key.as_ref().strip_prefix(&prefix)?.to_owned(), size));
-            let objects = page.result.objects;
-            let folders = page.result.common_prefixes;
-            let entries = match of {
-                Listing::Objects => {
-                    objects.iter().filter_map(|it| entry(&it.location, it.size)).collect()
-                }
-                Listing::Folders => folders.iter().filter_map(|it| entry(it, 0)).collect(),
-            };
-            Ok(Page { entries, next: page.page_token })
-        })
+    fn list<'a>(&'a self, query: &'a Query, of: Listing) -> Box<dyn Pages + 'a> {
+        Box::new(Reader { bucket: self, query, of, token: Mutex::default() })
     }
 
     fn delete<'a>(&'a self, paths: &'a [String]) -> Call<'a, ()> {
@@ -177,7 +156,9 @@ impl Backend for Bucket {
 
     fn check_exists(&self) -> Call<'_, ()> {
         // `HeadBucket` would need a permission for the whole bucket.
-        Box::pin(async { self.list("v1", Listing::Folders, None).await.map(drop) })
+        Box::pin(async {
+            self.list(&Query::all("v1"), Listing::Folders).next_page().await.map(drop)
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use crate::layout::{Ages, Head, Timeline};
 use crate::store::Store as _;
 use crate::upload::Settings;
 use crate::upload::job::Kind;
+use crate::upload::removal::remove_before;
 use crate::upload::retention::Retention;
 use crate::{Catalog, Target};
 
@@ -140,7 +141,13 @@ fn base_is_old_by_index_and_time_and_the_heads_snapshot_stays() {
     let second = store.extend(FIRST, 200, None);
     // Dated by a clock that was set back.
     store.extend(FIRST, 50, None);
-    let expired = |index, time_ms| Catalog::load(&store, FIRST).unwrap().expired(index, time_ms);
+    let expired = |index, time_ms| {
+        let before = store.objects.borrow().clone();
+        remove_before(&store, FIRST, index, time_ms, "test").unwrap();
+        let after = store.objects.replace(before);
+        let all = Catalog::load(&store, FIRST).unwrap();
+        Vec::from_iter(all.objects().copied().filter(|it| !after.contains_key(&FIRST.path(it))))
+    };
     assert_eq!(expired(20, 199), [first.log.unwrap()]);
     assert_eq!(expired(20, 200), [first.full, first.log, second.log].map(Option::unwrap));
 

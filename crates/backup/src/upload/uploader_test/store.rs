@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::rc::Rc;
 
 use crate::layout::{Head, Link, Object, Timeline};
-use crate::store::{Failure, Store, Tick, Upload};
+use crate::store::{Failure, Query, Store, Tick, Upload, Visit};
 
 type Delay = Box<dyn FnOnce(Tick) -> io::Result<()>>;
 
@@ -50,6 +50,17 @@ impl Memory {
             }
             _ => Ok(()),
         }
+    }
+
+    fn objects_below(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
+        self.admit(Call::List, folder)?;
+        let mut listed = Vec::new();
+        for (path, content) in self.objects.borrow().iter() {
+            if let Some(name) = path.strip_prefix(&format!("{folder}/")) {
+                listed.push((name.to_owned(), content.len() as u64));
+            }
+        }
+        Ok(listed)
     }
 
     pub fn insert(&self, path: String, content: &[u8]) {
@@ -112,20 +123,16 @@ impl Store for Memory {
         Ok(Box::new(io::Cursor::new(content)))
     }
 
-    fn list(&self, folder: &str) -> io::Result<Vec<(String, u64)>> {
-        self.admit(Call::List, folder)?;
-        let mut listed = Vec::new();
-        for (path, content) in self.objects.borrow().iter() {
-            if let Some(name) = path.strip_prefix(&format!("{folder}/")) {
-                listed.push((name.to_owned(), content.len() as u64));
-            }
+    fn list(&self, query: &Query, visit: Visit) -> io::Result<()> {
+        for (name, bytes) in self.objects_below(&query.folder)? {
+            visit(&name, bytes)?;
         }
-        Ok(listed)
+        Ok(())
     }
 
     fn folders(&self, folder: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for (path, _) in self.list(folder)? {
+        for (path, _) in self.objects_below(folder)? {
             if let Some((name, _)) = path.split_once('/') {
                 names.push(name.to_owned());
             }

@@ -59,6 +59,7 @@ pub enum Fault {
     Moved(&'static str),
     /// Closes the connection after this many bytes of the body.
     Cut(usize),
+    /// Ignores `Range` and `start-after`.
     IgnoreRange,
     /// Keeps the connection open without a response.
     Silence,
@@ -124,6 +125,11 @@ impl MockS3 {
         self.state.lock().unwrap().hook = Some(Arc::new(hook));
     }
 
+    /// Adds an empty object.
+    pub fn insert(&self, key: String) {
+        self.state.lock().unwrap().objects.insert(key, Vec::new());
+    }
+
     /// The keys that contain `part`.
     pub fn keys(&self, part: &str) -> Vec<String> {
         self.state.lock().unwrap().objects.keys().filter(|it| it.contains(part)).cloned().collect()
@@ -168,9 +174,10 @@ fn serve(state: &Mutex<State>, stream: impl Read + Write) -> io::Result<()> {
     while let Some(mut request) = Request::read(&mut stream) {
         let hook = state.lock().unwrap().hook.clone();
         let fault = hook.and_then(|hook| hook(&request));
-        request
-            .fields
-            .retain(|name, _| name != "range" || !matches!(fault, Some(Fault::IgnoreRange)));
+        if matches!(fault, Some(Fault::IgnoreRange)) {
+            request.fields.remove("range");
+            request.fields.remove("start-after");
+        }
         let (status, headers, body) = match fault {
             Some(Fault::Silence) => continue,
             Some(Fault::Refuse(status, code, message)) => refusal(status, code, message),
@@ -245,7 +252,9 @@ impl State {
 
     fn list(&self, request: &Request) -> String {
         let prefix = request.field("prefix").unwrap_or_default();
-        let from = request.field("continuation-token").unwrap_or(prefix).to_owned();
+        let first =
+            request.field("start-after").map_or(prefix.to_owned(), |key| format!("{key}\0"));
+        let from = request.field("continuation-token").map_or(first, str::to_owned);
         let mut objects = self.objects.range(from..).take_while(|it| it.0.starts_with(prefix));
         if request.field("delimiter").is_some() {
             let names: BTreeSet<_> =

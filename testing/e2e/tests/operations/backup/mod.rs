@@ -2,6 +2,7 @@
 
 mod credentials;
 mod downloads;
+mod listings;
 mod machine;
 pub mod mock;
 mod protection;

@@ -3,6 +3,8 @@
 //! It needs only sequential writes, `rename` and `unlink`: no `chmod`, link or lock, and a sync only
 //! where the file system has one. Every operation runs on a blocking thread, since a mount can hang.
 
+mod listing;
+
 use std::fs::{self, DirBuilder, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
@@ -17,7 +19,9 @@ use futures_util::{StreamExt as _, stream};
 use rustix::io::Errno;
 use types::locked;
 
-use super::backend::{Backend, Body, Call, Listing, Page, Parts};
+use self::listing::Reader;
+use super::Query;
+use super::backend::{Backend, Body, Call, Listing, Pages, Parts};
 use super::retry::{COMPLETE_TIMEOUT, Kind, TIMEOUT};
 use crate::layout::Object;
 
@@ -25,8 +29,6 @@ use crate::layout::Object;
 const ABANDONED_AFTER: Duration = Duration::from_hours(1);
 /// The size of one read, which must finish within [`TIMEOUT`] also on a slow mount.
 const CHUNK_BYTES: u64 = 128 << 10;
-/// Ends a listing in a cycle of symbolic links.
-const DEPTH_MAX: usize = 4;
 /// What a network file system returns while its server is away, or after a file was replaced.
 const TRANSIENT: [Errno; 8] = [
     Errno::STALE,
@@ -119,16 +121,18 @@ impl Backend for Directory {
         }))
     }
 
-    fn list<'a>(&'a self, folder: &'a str, of: Listing, _: Option<String>) -> Call<'a, Page> {
-        blocking(self.0.join(folder), move |folder| {
-            let mut entries = Vec::new();
-            walk(folder, "", of, &mut entries)?;
-            Ok(Page { entries, next: None })
-        })
+    fn list<'a>(&'a self, query: &'a Query, of: Listing) -> Box<dyn Pages + 'a> {
+        Box::new(Reader::new(&self.0, query, of))
     }
 
+    /// Some mounts fetch all names before they return the first.
     fn page_timeout(&self, of: Listing) -> Duration {
         if of == Listing::Objects { COMPLETE_TIMEOUT } else { TIMEOUT }
+    }
+
+    /// Each file gets its own timeout.
+    fn delete_objects_max(&self) -> usize {
+        1
     }
 
     fn delete<'a>(&'a self, paths: &'a [String]) -> Call<'a, ()> {
@@ -146,35 +150,6 @@ impl Backend for Directory {
             None => Err(io::Error::other(format!("the directory {NOT_MOUNTED}"))),
         })
     }
-}
-
-fn walk(dir: &Path, prefix: &str, of: Listing, all: &mut Vec<(String, u64)>) -> io::Result<()> {
-    for entry in if_present(fs::read_dir(dir))?.into_iter().flatten() {
-        let entry = entry?;
-        let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
-        if is_temporary(&entry) {
-            continue;
-        }
-        let Some(metadata) = if_present(fs::metadata(entry.path()))? else { continue };
-        if of == Listing::Folders && is_empty(&entry.path()) {
-            continue;
-        }
-        if metadata.is_dir() == (of == Listing::Folders) {
-            all.push((name, metadata.len()));
-        } else if metadata.is_dir() && name.split('/').count() < DEPTH_MAX {
-            walk(&entry.path(), &format!("{name}/"), of, all)?;
-        }
-    }
-    Ok(())
-}
-
-fn is_temporary(entry: &fs::DirEntry) -> bool {
-    entry.file_name().to_string_lossy().contains('#')
-}
-
-/// Whether a directory holds at most temporary files. An unreadable one is not empty.
-fn is_empty(dir: &Path) -> bool {
-    fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|it| it.as_ref().is_ok_and(is_temporary)))
 }
 
 /// An object that is written under a temporary name.

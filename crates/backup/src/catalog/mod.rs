@@ -4,11 +4,12 @@
 //! dead branches. A plan therefore goes backwards, from the log that holds the target to the newest
 //! full snapshot on the way.
 
+mod load;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 
 use crate::layout::{Head, Link, Object, Point, Timeline};
-use crate::store::{Failure, Store};
+use crate::store::Store;
 
 /// How many overlapping logs a plan tries as its last one.
 const ENDS_MAX: usize = 8;
@@ -37,6 +38,13 @@ impl Target {
             Self::Time(time_ms) => i128::from(point.time_ms) - i128::from(time_ms),
         }
     }
+
+    /// Whether a full snapshot is early enough for a replay to the target.
+    fn can_start_from(self, full: &Object) -> bool {
+        // A snapshot at the target's revision may hold later requests that created no revision.
+        let offset_max = if matches!(self, Self::Revision(_)) { -1 } else { 0 };
+        self.offset(full.point()) <= offset_max
+    }
 }
 
 /// The objects that restore a target.
@@ -59,13 +67,13 @@ pub struct Range {
     pub last: Point,
 }
 
-/// The objects of one timeline.
+/// The objects of one timeline, as far as they were listed. Logs that were not listed look like a gap.
 pub struct Catalog {
     /// The timeline.
     pub timeline: Timeline,
     /// The head, or why it is unusable.
     pub head: Result<Head, String>,
-    /// The objects in index order, with their sizes in bytes.
+    /// The objects in index order, with their sizes in bytes, or 0 where those are unknown.
     objects: BTreeMap<Object, u64>,
     /// The full snapshots, in index order.
     fulls: Vec<Object>,
@@ -73,39 +81,31 @@ pub struct Catalog {
     reached: BTreeMap<Link, (Object, Point)>,
     /// The highest index in the listing. It stays when an object is discarded.
     newest: u64,
+    has_all_logs: bool,
+    /// How many names the store has listed for this catalog, also those that it does not hold.
+    pub(crate) listed_names: usize,
 }
 
 impl Catalog {
-    /// Lists a timeline.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub fn load(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
-        // The head comes first, so that the listing holds all objects that it names.
-        let head = Self::load_head(store, timeline)?.head;
-        let listed = store.list(&timeline.folder())?.into_iter();
-        let objects = listed.filter_map(|(name, bytes)| Some((Object::parse(&name)?, bytes)));
-        Ok(Self::new(timeline, head, objects.collect()))
-    }
-
-    /// A timeline without its objects, which take many requests to list.
-    pub(crate) fn load_head(store: &dyn Store, timeline: Timeline) -> io::Result<Self> {
-        match Head::read(store, timeline) {
-            Err(error) if Failure::is(&error) => Err(error),
-            head => Ok(Self::new(timeline, head.map_err(|it| it.to_string()), BTreeMap::new())),
-        }
-    }
-
     fn new(timeline: Timeline, head: Result<Head, String>, objects: BTreeMap<Object, u64>) -> Self {
-        let newest = objects.keys().next_back().map_or(0, |object| object.link.index);
-        let fulls = Vec::new();
-        let reached = BTreeMap::new();
-        let mut catalog = Self { timeline, head, objects, fulls, reached, newest };
+        let mut catalog = Self {
+            timeline,
+            head,
+            objects,
+            fulls: Vec::new(),
+            reached: BTreeMap::new(),
+            newest: 0,
+            has_all_logs: false,
+            listed_names: 0,
+        };
         catalog.connect();
         catalog
     }
 
     fn connect(&mut self) {
+        if let Some(last) = self.objects.keys().next_back() {
+            self.newest = self.newest.max(last.link.index);
+        }
         self.fulls = self.objects.keys().filter(|it| it.after.is_none()).copied().collect();
         self.reached.clear();
         for log in self.objects.keys() {
@@ -119,9 +119,11 @@ impl Catalog {
         }
     }
 
-    /// Leaves out an object that turned out to be unusable.
-    pub fn discard(&mut self, object: &Object) {
-        self.objects.remove(object);
+    /// Leaves out objects that turned out to be unusable. Each call goes through all other objects.
+    pub fn discard(&mut self, unusable: &[Object]) {
+        for object in unusable {
+            self.objects.remove(object);
+        }
         self.connect();
     }
 
@@ -130,7 +132,7 @@ impl Catalog {
         self.objects.keys()
     }
 
-    /// The stored size of an object in bytes.
+    /// The stored size of an object in bytes; 0 if it was not loaded.
     #[must_use]
     pub fn bytes(&self, object: &Object) -> u64 {
         self.objects.get(object).copied().unwrap_or(0)
@@ -226,9 +228,7 @@ impl Catalog {
     }
 
     fn replay_to(&self, target: Target) -> Option<Plan> {
-        // A snapshot at the target's revision may hold later requests that created no revision.
-        let offset_max = if matches!(target, Target::Revision(_)) { -1 } else { 0 };
-        let is_base = |it: &Object| target.offset(it.point()) <= offset_max;
+        let is_base = |full: &Object| target.can_start_from(full);
         // After a clock was set back, earlier logs have later times.
         let before = self
             .restorable()
@@ -283,20 +283,6 @@ impl Catalog {
             self.objects().filter_map(|it| it.after.map(|_| it.link)).collect();
         let starts = self.objects().filter_map(|object| object.after);
         starts.filter(|link| link.index > restorable.index && !ends.contains(link)).min()
-    }
-
-    /// The objects that no point from this index and time on needs: those before the newest full
-    /// snapshot that is later in neither. Snapshots come first, so no listing shows a broken range.
-    #[must_use]
-    pub fn expired(&self, index: u64, time_ms: u64) -> Vec<Object> {
-        let is_old = |object: &&Object| object.link.index <= index && object.time_ms <= time_ms;
-        let Some(base) = self.fulls.iter().rfind(is_old) else { return Vec::new() };
-        env::planted!("backup-expires-base", base = self.fulls.last().unwrap_or(base));
-        let named = self.head.as_ref().ok().and_then(|head| head.full);
-        let fulls = self.fulls.iter().filter(|full| *full < base && Some(**full) != named);
-        let logs =
-            self.objects().filter(|it| it.after.is_some() && it.link.index <= base.link.index);
-        fulls.chain(logs).copied().collect()
     }
 }
 
@@ -393,25 +379,7 @@ mod tests {
     fn discarding_a_log_after_the_head_does_not_move_the_newest_point() {
         let mut catalog = catalog(&[1], &[(10, 20), (1, 10)]);
         assert_eq!(planned(&catalog, Target::Newest).unwrap(), [1, 10, 20]);
-        catalog.discard(&object(Some(10), 20));
+        catalog.discard(&[object(Some(10), 20)]);
         assert_eq!(planned(&catalog, Target::Newest), None);
-    }
-
-    #[test]
-    fn the_expired_last_log_of_an_idle_cluster_is_not_missing() {
-        let mut catalog = catalog(&[1, 10], &[(1, 10)]);
-        catalog.expired(10, 100).iter().for_each(|object| catalog.discard(object));
-        assert_eq!((catalog.objects().count(), catalog.missing(Target::Newest)), (1, None));
-    }
-
-    #[test]
-    fn retention_keeps_every_point_from_the_cutoff_on() {
-        for cutoff_ms in (10..=600).step_by(5) {
-            let mut catalog = catalog(&[1, 15, 30], &[(1, 10), (10, 20), (20, 30), (30, 40)]);
-            catalog.expired(u64::MAX, cutoff_ms).iter().for_each(|object| catalog.discard(object));
-            let oldest = [30, 15, 1].into_iter().find(|index| index * 10 <= cutoff_ms).unwrap();
-            assert_eq!(ranges(&catalog), [(oldest, 40)]);
-            assert!((cutoff_ms..=500).all(|time| catalog.plan(Target::Time(time)).is_some()));
-        }
     }
 }
