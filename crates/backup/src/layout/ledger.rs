@@ -22,6 +22,8 @@ pub(crate) struct Ledger {
     /// data directories.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<Timeline>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offer: Option<Offer>,
 }
 
 impl Ledger {
@@ -30,6 +32,20 @@ impl Ledger {
         let by_name = head.log.max(head.full).is_some_and(|newest| newest.encrypted);
         self.keys.as_ref().map_or(by_name, |keys| !keys.is_empty())
     }
+}
+
+/// A slow uploader's offer to hand the backup over to a faster member.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Offer {
+    /// That uploader.
+    pub member: u64,
+    /// The size of the entries in its last log, and the time of that upload.
+    pub bytes: u64,
+    pub took_ms: u64,
+    /// Whether it has a job in progress, which a new uploader would repeat.
+    pub has_job: bool,
+    /// The members that have tried, and were not faster.
+    pub declined: Vec<u64>,
 }
 
 /// The writer's clock. Times are milliseconds since 1970.

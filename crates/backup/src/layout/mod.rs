@@ -13,7 +13,7 @@ pub use self::choice::Choice;
 pub(crate) use self::envelope::write_to;
 pub use self::envelope::{Identities, Recipients, open, write};
 pub use self::head::Head;
-pub(crate) use self::ledger::{Ages, Ledger, NeededFull, Reason, Sighting, Stamp};
+pub(crate) use self::ledger::{Ages, Ledger, NeededFull, Offer, Reason, Sighting, Stamp};
 pub use self::log::{LogHeader, LogReader, Mark, write_entry};
 pub use self::name::{Link, Object, Point, Timeline};
 pub(crate) use self::scan::Scan;

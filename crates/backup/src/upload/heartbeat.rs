@@ -11,6 +11,7 @@ use std::time::Duration;
 use env::Monotonic;
 
 use super::Source;
+use super::handover::Trial;
 use crate::layout::{Head, Ledger, Timeline};
 use crate::store::Store;
 
@@ -33,11 +34,15 @@ pub struct Heartbeat {
     /// False after a failed log, so that another member gets its turn.
     pub may_write: bool,
     pub has_yielded: Cell<bool>,
+    pub trial: Option<Trial>,
+    pub has_trial_expired: Cell<bool>,
+    /// The size of the log's entries, once the log is stored.
+    pub stored_bytes: Cell<u64>,
 }
 
 impl Heartbeat {
-    /// Rewrites the head if that is due. Fails only if another member has taken over: a failure of
-    /// the store is no reason to discard what the log has sent.
+    /// Rewrites the head if that is due. Fails only if another member has taken over or a trial has
+    /// expired: a failure of the store is no reason to discard what the log has sent.
     pub fn tick(&self, source: &Source, store: &dyn Store) -> io::Result<()> {
         let now = source.clock.now();
         if now < self.due.get() {
@@ -50,6 +55,11 @@ impl Heartbeat {
         if self.may_yield && stored != self.found && stored.member != own.member {
             self.has_yielded.set(true);
             return Err(io::Error::other("another member uploads the backup"));
+        }
+
+        if self.trial.is_some_and(|trial| now >= trial.deadline) {
+            self.has_trial_expired.set(true);
+            return Err(io::Error::other("another member uploads faster"));
         }
 
         // A heartbeat must not undo what another member has added.

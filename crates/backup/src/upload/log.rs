@@ -15,7 +15,7 @@ use super::marks::Sample;
 use crate::layout::{self, Head, Link, LogHeader, Mark, Object, Timeline};
 
 /// A backlog is cut at the first sample after this many bytes, so that a failure repeats little.
-const LOG_BYTES: usize = 32 << 20;
+const LOG_BYTES: u64 = 32 << 20;
 
 /// Where the next log ends.
 struct Cut {
@@ -23,6 +23,8 @@ struct Cut {
     sample: Sample,
     /// The last request up to that sample, if there is one.
     request: Option<Entry>,
+    /// The size of the entries up to that sample.
+    bytes: u64,
 }
 
 /// Logs that are stored, but whose head the store has refused. They are not uploaded again.
@@ -62,7 +64,9 @@ pub fn extend(
     if samples.is_empty() {
         return Ok(Some(*head));
     }
-    let Some(Cut { sample, request }) = find_cut(context, head.link, &samples)? else {
+    let bytes_max = heartbeat.and_then(|it| it.trial).map_or(LOG_BYTES, |trial| trial.bytes);
+    let Some(Cut { sample, request, bytes }) = find_cut(context, head.link, &samples, bytes_max)?
+    else {
         return Ok(None);
     };
     let Some(link) = request.as_ref().map(Link::of) else {
@@ -94,23 +98,31 @@ pub fn extend(
         let read = wal.read(Index(head.link.index + 1), sample.entry(), &mut visit);
         read.map_err(io::Error::other).and(written)
     })?;
+    if let Some(heartbeat) = heartbeat {
+        heartbeat.stored_bytes.set(bytes);
+    }
     Ok(Some(Head { link, applied: sample.index, revision, time_ms, log: Some(log), ..*head }))
 }
 
-fn find_cut(context: &mut Context, after: Link, samples: &[Sample]) -> io::Result<Option<Cut>> {
+fn find_cut(
+    context: &mut Context,
+    after: Link,
+    samples: &[Sample],
+    bytes_max: u64,
+) -> io::Result<Option<Cut>> {
     let Some(last) = samples.last() else { return Ok(None) };
     let mut samples = samples.iter().peekable();
     let mut cut = None;
     let mut request = None;
     let mut bytes = 0;
     let mut visit = |entry: Entry| {
-        bytes += entry.data.len();
+        bytes += entry.data.len() as u64;
         let sample = samples.next_if(|sample| sample.index == entry.index);
         request = Link::is_request(&entry).then_some(entry).or(request.take());
         if let Some(&sample) = sample {
-            cut = Some(Cut { sample, request: request.clone() });
+            cut = Some(Cut { sample, request: request.clone(), bytes });
         }
-        stop_if(sample.is_some() && request.is_some() && bytes >= LOG_BYTES)
+        stop_if(sample.is_some() && request.is_some() && bytes >= bytes_max)
     };
     match context.wal.read(Index(after.index + 1), last.entry(), &mut visit) {
         Ok(()) => Ok(cut),

@@ -13,6 +13,7 @@
 mod clock;
 mod encryption;
 mod forks;
+mod handover;
 mod heartbeat;
 mod job;
 mod log;

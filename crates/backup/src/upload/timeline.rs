@@ -226,7 +226,8 @@ impl Finder {
         let clock = Some(context.source.stamp(last.and(self.ledger.clock)));
         let keys = Some(context.source.settings.recipients.fingerprint());
         let restored = self.ledger.restored.clone().max(context.source.settings.restored.clone());
-        let ledger = Ledger { clock, keys, needed_full: None, ages, restored, rolled_back };
+        let ledger =
+            Ledger { clock, keys, needed_full: None, ages, restored, rolled_back, offer: None };
         let written = head.write_with_ledger(&*context.store, timeline, &ledger);
         written.inspect_err(|_| self.refused = Some(root))?;
         if let Some(reached) = reached.filter(|reached| *reached > head.revision) {

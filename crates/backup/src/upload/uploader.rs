@@ -1,8 +1,8 @@
 //! The uploader's rounds, and when a member stands by, takes over or starts a job.
 //!
 //! Members coordinate through the head alone. Its writer rewrites it every log interval, also while
-//! the cluster is idle or a log is slow, and the others take over when it stops changing. There is no
-//! lock: two uploaders at once only repeat each other's work.
+//! the cluster is idle or a log is slow, and the others take over when it stops changing, or on its
+//! offer (`handover`). There is no lock: two uploaders at once only repeat each other's work.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 
 use super::clock::BEHIND_MS_MAX;
 use super::encryption::{Consent, Declaration, JoinWait, consent_to_plaintext};
+use super::handover::{Handover, Transfer};
 use super::heartbeat::{Heartbeat, slow_after};
 use super::job::Kind;
 use super::log::Unrecorded;
@@ -80,6 +81,7 @@ pub struct Uploader {
     unrecorded: Option<Unrecorded>,
     /// Whether this member's last log failed, and no other member has uploaded since.
     has_log_failed: bool,
+    handover: Handover,
     round_started: Monotonic,
     retention: Retention,
     /// The head that this round tries to extend. Its objects expire even if that fails.
@@ -111,6 +113,7 @@ impl Uploader {
             hash: None,
             unrecorded: None,
             has_log_failed: false,
+            handover: Handover::default(),
             round_started: Monotonic(0),
             retention: Retention::default(),
             attempted: None,
@@ -342,28 +345,16 @@ impl Uploader {
     /// Uploads the next log and then the head, unless another member is doing that.
     fn upload_or_stand_by(&mut self, timeline: Timeline, head: Head) -> io::Result<Next> {
         let interval = self.interval();
-        let stagger = self.stagger();
         let me = self.context.source.node.ids().1.get();
-        let is_urgent = self.full.is_some() || (!self.requested.is_empty() && !self.is_job_running);
+        let had_offer = self.finder.ledger.offer.is_some();
+        // A finished snapshot interrupts another member's trial only if a caller waits for it.
+        let has_result = self.full.is_some() && (!had_offer || !self.started.is_empty());
+        let is_urgent = has_result || (!self.requested.is_empty() && !self.is_job_running);
         let objection = self.objection(timeline, &head);
 
-        // Stand by while another member keeps changing the head.
         let may_yield = !is_urgent && objection.is_none();
-        if head.member != me && may_yield {
-            if self.seen.is_some_and(|seen| seen.head != Some(head)) {
-                self.has_log_failed = false;
-            }
-            // Less than two intervals after the last upload. An old head that has just changed
-            // belongs to a member with a backlog.
-            let wait = |age| match head.heartbeats {
-                0 => (interval * 3 / 2).saturating_sub(age).max(interval / 2) + stagger,
-                _ => interval * HEARTBEAT_INTERVALS + stagger,
-            };
-            if let Some(wait) = self.wait_for_change(Some(head), wait) {
-                // The other member does the jobs now.
-                self.errors.retain(|kind, _| kind.is_none());
-                return Ok(after(wait));
-            }
+        if may_yield && let Some(wait) = self.stand_by(head) {
+            return Ok(after(wait));
         }
 
         // The time precedes the read index, and the sample follows it. So on a current member, `end`
@@ -374,6 +365,7 @@ impl Uploader {
 
         // Upload the log first: the head must name only objects that are stored.
         let heartbeat = self.heartbeat(timeline, head, may_yield);
+        let upload_started = self.now();
         let uploaded = self.upload_log(&heartbeat, end);
         if heartbeat.has_yielded.get() {
             tracing::info!(%timeline, "left the backup to another member that uploads it");
@@ -387,6 +379,9 @@ impl Uploader {
             return Ok(after(interval));
         }
 
+        let took = self.now().since(upload_started);
+        self.update_offer(Transfer { bytes: heartbeat.stored_bytes.get(), took });
+
         // Write the head. A backlog takes several logs, and only the head after the last one may
         // claim `start_ms` and take the jobs' results.
         let is_complete = next.applied >= end.index;
@@ -399,8 +394,10 @@ impl Uploader {
             self.add_results(timeline, &mut next);
         }
         self.write_head(timeline, &next)?;
-        if head.member != me {
-            let reason = objection.unwrap_or("its uploads stopped");
+        let has_declined = heartbeat.trial.is_some() && self.finder.ledger.offer.is_some();
+        if head.member != me && !has_declined {
+            let reason = if had_offer { "its uploads are slow" } else { "its uploads stopped" };
+            let reason = objection.unwrap_or(reason);
             tracing::info!(%timeline, "previous-member-id" = %types::MemberId(head.member),
                 reason = if is_urgent { "a full backup was requested" } else { reason },
                 "took over the backup");
@@ -429,18 +426,65 @@ impl Uploader {
         Ok(Next { wait, job: self.next_job(timeline, next) })
     }
 
+    /// The time for which this member still leaves the head to the others.
+    fn stand_by(&mut self, head: Head) -> Option<Duration> {
+        let interval = self.interval();
+        let stagger = self.stagger();
+        let is_own = head.member == self.context.source.node.ids().1.get();
+        if !is_own && self.seen.is_some_and(|seen| seen.head != Some(head)) {
+            self.has_log_failed = false;
+        }
+        if let Some(offer) = &self.finder.ledger.offer {
+            let wait = offer.wait(&self.context.source, &head) + stagger;
+            return self.wait_for_change(Some(head), |_| wait);
+        }
+        if is_own {
+            return None;
+        }
+
+        // Less than two intervals after the last upload. An old head that has just changed
+        // belongs to a member with a backlog.
+        let wait = |age| match head.heartbeats {
+            0 => (interval * 3 / 2).saturating_sub(age).max(interval / 2) + stagger,
+            _ => interval * HEARTBEAT_INTERVALS + stagger,
+        };
+        let left = self.wait_for_change(Some(head), wait)?;
+        // The other member does the jobs now.
+        self.errors.retain(|kind, _| kind.is_none());
+        Some(left)
+    }
+
+    fn update_offer(&mut self, log: Transfer) {
+        // A requested snapshot starts in this round, even during an offer.
+        let has_job = self.is_job_running || self.full.is_some() || !self.requested.is_empty();
+        let tried = self.finder.ledger.offer.take();
+        self.finder.ledger.offer = self.handover.finish(&self.context.source, tried, log, has_job);
+    }
+
     fn heartbeat(&mut self, timeline: Timeline, found: Head, may_yield: bool) -> Heartbeat {
         let mut own = self.prepare(timeline, self.with_unrecorded(timeline, found));
         own.member = self.context.source.node.ids().1.get();
+
+        let offer = &mut self.finder.ledger.offer;
+        // Other members may be about to take the offer, so they must see this log at once.
+        let delay = if offer.is_some() {
+            Duration::ZERO
+        } else {
+            slow_after(self.context.source.settings.log_interval)
+        };
+        let trial = self.handover.start(&self.context.source, offer, may_yield);
         Heartbeat {
             timeline,
             found,
             own: Cell::new(own),
             ledger: self.ledger_for(&own),
-            due: Cell::new(self.round_started + slow_after(self.interval())),
+            due: Cell::new(self.round_started + delay),
             may_yield,
             may_write: !self.has_log_failed,
             has_yielded: Cell::new(false),
+            trial,
+            has_trial_expired: Cell::new(false),
+            stored_bytes: Cell::new(0),
         }
     }
 
@@ -455,6 +499,9 @@ impl Uploader {
         }
 
         let uploaded = log::extend(&mut self.context, timeline, &last, end, Some(heartbeat));
+        if heartbeat.has_trial_expired.get() {
+            return Ok(Some(last));
+        }
         self.has_log_failed = uploaded.is_err() && !heartbeat.has_yielded.get();
         if let Ok(Some(end)) = uploaded
             && end.link != found.link
@@ -568,6 +615,9 @@ impl Uploader {
     }
 
     fn next_job(&mut self, timeline: Timeline, head: Head) -> Option<Job> {
+        if self.finder.ledger.offer.is_some() && self.requested.is_empty() {
+            return None;
+        }
         if let Some(job) = self.expiry_job(timeline, head) {
             return Some(job);
         }

@@ -5,6 +5,7 @@
 mod encryption;
 mod fixture;
 mod forks;
+mod handover;
 mod jobs;
 mod listings;
 mod member;
