@@ -10,7 +10,7 @@ use types::RecordKey;
 
 use crate::error::{IoContext as _, Result, failure};
 use crate::progress::Progress;
-use crate::{digest, lock};
+use crate::{archive, digest, lock};
 
 /// The size of a row's header in a leaf page.
 const ROW_HEADER_BYTES: usize = 16;
@@ -49,6 +49,10 @@ impl Database {
         // Opening a FIFO would block.
         if !fs::metadata(path).context("stat", path)?.is_file() {
             return Err(failure(format!("{} is not a regular file", path.display())));
+        }
+        if let Some(format) = archive::format_of(path) {
+            let path = path.display();
+            return Err(failure(format!("{path} is in the {format} format; unpack it first")));
         }
         let state = lock::open_when_free(path, timeout, || match checksums {
             Some(checksums) => backend::open_verified(&RealDisk, path, checksums),

@@ -8,6 +8,7 @@
 //! partial, and removes only what it created.
 
 pub mod access;
+mod archive;
 pub mod continuous;
 pub mod database;
 pub mod digest;

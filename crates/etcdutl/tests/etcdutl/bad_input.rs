@@ -4,6 +4,7 @@ use env::{RealDisk, Rng as _, SeededRng};
 use harness::{Finished, Folder};
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use crate::fixture::{
     Etcd, assert_failed, etcdutl, go_etcdutl, json, on_both_servers, succeeded, text, tree,
@@ -63,7 +64,13 @@ fn foreign_and_truncated_files_are_refused(etcd: Etcd) {
     let (mut writer, _) = bolt::open(&RealDisk, &other, &bolt::Options::default()).unwrap();
     writer.create_bucket(b"other").unwrap();
     let size = writer.commit().unwrap().size_bytes() as usize;
-    let cases: [(&[u8], &str); 5] = [
+    let packed = |program: &str, flags: &[&str]| {
+        Command::new(program).args(flags).arg(&directory.database).output().unwrap().stdout
+    };
+    let cases: [(&[u8], &str); 8] = [
+        (&packed("gzip", &["-c"]), "is in the gzip format; unpack it first"),
+        (&packed("tar", &["-cf", "-"]), "is in the tar format"),
+        (b"PK\x03\x04\x14\0", "is in the zip format"),
         (b"", "expected a meta page"),
         (&[0; 2 * PAGE_BYTES], "is corrupted at offset"),
         (&b"some text\n".repeat(1000), "is corrupted at offset"),
