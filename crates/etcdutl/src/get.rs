@@ -127,7 +127,7 @@ fn database_path(path: PathBuf) -> Result<PathBuf> {
 fn open_file(path: &Path, timeout: Duration) -> Result<Database> {
     let source = open_with_checksums(path, timeout)?;
     let Some(member) = MemberDir::of_database(path) else { return Ok(source) };
-    match wal_tail::entries_after(&member, source.state.position().index) {
+    match wal_tail::usable_entries(&member, &source.state) {
         Ok(entries) if entries.iter().all(|entry| entry.data.is_empty()) => Ok(source),
         Ok(entries) => build(|copy| {
             copy_verified(&source, copy, true)?;

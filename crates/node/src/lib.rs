@@ -83,7 +83,8 @@ pub use pipeline::ApplyResult;
 pub use pipeline::THREAD_STACK_BYTES;
 pub use pipeline::watch::{WatchRequests, WatchStream};
 pub use startup::{
-    Remedy, check_first_start, check_join_version, has_stale_takeover_flags, is_first_start,
+    Remedy, WalFit, check_first_start, check_join_version, has_stale_takeover_flags,
+    is_first_start, wal_fit,
 };
 pub use state::{Leadership, Outages, RaftStatus, Reservation};
 pub use tokens::TokenService;

@@ -1,8 +1,11 @@
 //! Reads a member's newest raft snapshot and the entries after it, without changing any file.
 
 use apply::{Replayed, snapshot_data};
-use env::{Clock as _, RealClock, RealDisk};
+use backend::Committed;
+use data_dir::{MemberDir, Paths};
+use env::{Clock as _, Disk, RealClock, RealDisk};
 use membership::LegacyRequest;
+use node::WalFit;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType, Snapshot, SnapshotMetadata};
 use proto::walpb;
@@ -11,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use types::{Index, Term};
 use v2store::Store;
+use wal::EntryId;
 
 use crate::error::{IoContext as _, Result, failure};
 
@@ -36,6 +40,36 @@ impl RaftLog {
         let valid = wal.entries.iter().take_while(|entry| entry.term >= base.term).count();
         wal.entries.truncate(valid);
         Ok(Self { base, store, wal })
+    }
+
+    /// Checks by the server's rules that the WAL, which was read from `wal_dir`, continues the
+    /// database of `member`. The database may still be older than `base`.
+    pub fn check_continues(
+        &self,
+        member: &MemberDir,
+        wal_dir: &Path,
+        state: &Committed,
+    ) -> Result<()> {
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let data = member.0.parent().unwrap_or(&member.0).to_owned();
+        let paths = Paths { data, wal: wal_dir.to_owned(), snap: member.snap() };
+        let snapshots = Snapshots::new(Arc::clone(&disk), Arc::new(RealClock::new()), &paths.snap);
+        let base = EntryId { index: Index(self.base.index), term: Term(self.base.term) };
+
+        match node::wal_fit(&disk, &paths, &snapshots, state, base)? {
+            WalFit::Continues | WalFit::NeedsReplay => Ok(()),
+            WalFit::Installing => Err(failure(
+                "the member was installing a snapshot; start and stop it once to finish",
+            )),
+            WalFit::BeforeRestore => Err(failure(
+                "the database is a restored one, and the WAL is from before the restore",
+            )),
+            WalFit::Gap => Err(failure(format!(
+                "the database is at index {}, the snapshot at {}, and the WAL does not connect them",
+                state.position().index,
+                base.index
+            ))),
+        }
     }
 
     /// Applies the entries up to `index` to the store, and moves `base` past them. Its conf state

@@ -89,9 +89,7 @@ impl Survivor {
         }
         let log = has_wal.then(|| RaftLog::read(&member.snap(), &member.wal())).transpose()?;
         let Some(log) = log.filter(|log| log.last().0.get() > 0) else { return Ok(None) };
-        if applied < log.base.index {
-            return Err(failure("it was installing a snapshot; start and stop it once to finish"));
-        }
+        log.check_continues(&member, &member.wal(), &database.state)?;
         let summary = database.verify(Progress::new(database.state.size()), |_, _| {})?;
         let metadata: Metadata = proto::decode(log.wal.metadata.clone())?;
         let commit = log.wal.hard_state.commit.max(applied);

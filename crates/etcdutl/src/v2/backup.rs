@@ -62,7 +62,11 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let mut log = RaftLog::read(&source.snap(), &source_wal)?;
     let placeholder = placeholder(&log)?;
     let applied = match &database {
-        Some(database) => backup_database::applied_index(database, &log)?,
+        Some(database) => {
+            let applied = backup_database::applied_index(database, &log)?;
+            log.check_continues(&source, &source_wal, &database.state)?;
+            applied
+        }
         None => log.last().0,
     };
     // Membership changes take indexes of the v2 store. If they were emptied before they are

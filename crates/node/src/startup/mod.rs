@@ -38,5 +38,6 @@ mod repair;
 
 pub(crate) use self::assemble::{Assembled, assemble};
 pub use self::bootstrap::{Remedy, check_join_version, has_stale_takeover_flags, is_first_start};
+pub use self::bootstrap::{WalFit, wal_fit};
 pub(crate) use self::bootstrap::{copied, log_remedy};
 pub use self::first_start_check::check_first_start;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use env::Disk as _;
 use node::peer_api::Alone;
-use node::{Error, MaxClusterVersion, Options};
+use node::{Error, MaxClusterVersion, Options, WalFit};
 use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest};
 use proto::raftpb::{Entry, HardState};
 use proto::version;
@@ -157,4 +157,27 @@ async fn log_that_ends_with_another_voter_is_not_replayed() {
     wal.close().unwrap();
 
     assert_not_replayed(disk).await;
+}
+
+#[tokio::test]
+async fn tools_tell_a_replay_from_a_gap_and_an_installation() {
+    let disk = with_old_database(&options(), &options()).await;
+    let shared: Arc<dyn env::Disk> = Arc::new(disk.clone());
+    let paths = options().paths;
+    let clock = Arc::new(simenv::SimClock::new());
+    let snapshots = snap::Snapshots::new(Arc::clone(&shared), clock, &paths.snap);
+    let record = wal::valid_snapshot_entries(&disk, &paths.wal).unwrap().pop().unwrap();
+    let newest = wal::EntryId { index: Index(record.index), term: Term(record.term) };
+    let fit = |snapshot| {
+        let state = backend::open_read_only(&disk, &paths.database()).unwrap();
+        node::wal_fit(&shared, &paths, &snapshots, &state, snapshot).unwrap()
+    };
+    assert_eq!(fit(wal::EntryId::default()), WalFit::Continues);
+    assert_eq!(fit(newest), WalFit::NeedsReplay);
+
+    change_position(&disk, |position| position.term = Term(9));
+    assert_eq!(fit(newest), WalFit::Gap);
+
+    snapshots.receive(newest.index).unwrap().finish().unwrap();
+    assert_eq!(fit(newest), WalFit::Installing);
 }

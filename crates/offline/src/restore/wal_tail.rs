@@ -4,7 +4,7 @@
 //! Invariant: the members of a new cluster start with equal data. The others may be restored from
 //! copies of the database alone, so the WAL is applied only for a cluster of one member.
 
-use backend::Position;
+use backend::{Committed, Position};
 use data_dir::MemberDir;
 use env::RealDisk;
 use proto::raftpb::Entry;
@@ -31,21 +31,7 @@ pub fn recover(
     cluster: &NewCluster,
 ) -> Result<Option<Summary>> {
     let index = source.state.position().index;
-    let entries = entries_after(member, index).unwrap_or_else(|problem| {
-        let mut intact = intact_entries_after(member, source.state.position());
-        if let Some(last) = intact.last() {
-            // The committed entries may have brought an old database past the newest snapshot.
-            if let Ok(rest) = entries_after(member, Index(last.index)) {
-                intact.extend(rest);
-                return intact;
-            }
-            tracing::warn!(
-                error = problem.message(),
-                "first-missing-index" = last.index + 1,
-                "only a part of the WAL is usable; any later writes are missing"
-            );
-            return intact;
-        }
+    let entries = usable_entries(member, &source.state).unwrap_or_else(|problem| {
         tracing::warn!(
             error = problem.message(),
             "first-missing-index" = index.next().get(),
@@ -87,7 +73,7 @@ pub fn recover(
 pub fn warn_if_ahead(database: &Database) {
     let Some(member) = MemberDir::of_database(&database.path) else { return };
     let index = database.state.position().index;
-    match entries_after(&member, index) {
+    match usable_entries(&member, &database.state) {
         Ok(entries) if entries.iter().all(|entry| entry.data.is_empty()) => {}
         Ok(entries) => tracing::warn!(
             "first-missing-index" = index.next().get(),
@@ -102,26 +88,46 @@ pub fn warn_if_ahead(database: &Database) {
     }
 }
 
-/// The entries after `applied`, with those about the old members or the v2 store emptied.
-pub fn entries_after(member: &MemberDir, applied: Index) -> Result<Vec<Entry>> {
-    let log = RaftLog::read(&member.snap(), &member.wal())?;
-    if applied.get() < log.base.index {
-        let first = log.base.index;
-        return Err(failure(format!(
-            "the database is at index {applied}, the snapshot at {first}"
-        )));
-    }
-    if predates_restore(&log, member) {
-        return Err(failure(
-            "the database is a restored one, and the WAL is from before the restore",
-        ));
-    }
-    let tail = log.wal.entries.into_iter().filter(|entry| entry.index > applied.get());
-    tail.map(|entry| Subject::of(&entry).map(|subject| without_foreign(entry, subject))).collect()
+/// The entries that continue the database, with those about the old members or the v2 store emptied.
+/// Warns if only a part of the WAL is usable, and fails if none of it is.
+pub fn usable_entries(member: &MemberDir, state: &Committed) -> Result<Vec<Entry>> {
+    all_entries_after(member, state).or_else(|problem| {
+        let intact = intact_entries_after(member, state.position());
+        let Some(last) = intact.last() else { return Err(problem) };
+        tracing::warn!(
+            error = problem.message(),
+            "first-missing-index" = last.index + 1,
+            "only a part of the WAL is usable; any later writes are missing"
+        );
+        Ok(intact)
+    })
 }
 
-/// Like [`entries_after`], for files that a member would refuse: the committed entries up to the first
-/// corrupt or missing one. Empty unless the WAL has the database's last entry.
+/// The entries from the database's index to the end of the raft log.
+fn all_entries_after(member: &MemberDir, state: &Committed) -> Result<Vec<Entry>> {
+    let log = RaftLog::read(&member.snap(), &member.wal())?;
+    log.check_continues(member, &member.wal(), state)?;
+
+    // `log` has only the entries after the snapshot.
+    let applied = state.position();
+    let mut entries = Vec::new();
+    if applied.index.get() < log.base.index {
+        entries = intact_entries_after(member, applied);
+    }
+    let reached = entries.last().map_or(applied.index.get(), |entry| entry.index);
+    if reached < log.base.index {
+        return Err(failure(format!("failed to read the WAL entry after index {reached}")));
+    }
+
+    for entry in log.wal.entries.into_iter().filter(|entry| entry.index > reached) {
+        let subject = Subject::of(&entry)?;
+        entries.push(without_foreign(entry, subject));
+    }
+    Ok(entries)
+}
+
+/// The committed entries after `applied`, up to the first corrupt or missing one.
+/// Empty unless the WAL has the database's last entry.
 fn intact_entries_after(member: &MemberDir, applied: &Position) -> Vec<Entry> {
     let mut entries = Vec::new();
     // Every restored database is in the first term, whichever log it belongs to.
@@ -146,16 +152,7 @@ fn intact_entries_after(member: &MemberDir, applied: &Position) -> Vec<Entry> {
     entries
 }
 
-/// Whether the database has keys in the first term, although no restore has begun the log.
-fn predates_restore(log: &RaftLog, member: &MemberDir) -> bool {
-    log.base.index == 0
-        && log.wal.first_vote != Some(TERM)
-        && backend::open_read_only(&RealDisk, &member.database()).is_ok_and(|state| {
-            state.position().term == TERM && state.last_record().is_ok_and(|it| it.is_some())
-        })
-}
-
-/// Applies the result of [`entries_after`] to a copy of the database.
+/// Applies the result of [`usable_entries`] to a copy of the database.
 pub fn apply_all(copy: &MemberDir, entries: &[Entry]) -> Result<()> {
     let mut options = backend::Options::new(copy.database());
     options.checksums = Some(copy.checksums());

@@ -1,5 +1,6 @@
 //! A sole member on every combination of a database, a WAL and snapshot files. It runs in this
-//! process, and the commands that it names run in a shell.
+//! process, and the commands that it names run in a shell. `etcdutl` must find the same keys in
+//! those files as the member serves in the end.
 //!
 //! No start can detect the following, because a legitimate directory has the same files:
 //!
@@ -8,7 +9,8 @@
 //! | older or missing | older | a deliberate return to an earlier copy | the older state |
 //! | missing | missing | a member that was wiped | an empty store |
 //! | restored, and no old `db.sums` or second WAL is left | from an earlier restore with the same IDs, with no snapshot since | a crash before the first commit | both mixed |
-//! | restored without any key, and no second WAL is left | current, with no snapshot | the same | the WAL's state |
+//! | restored from one of the member's last three commits | the same | a copy of a running member, if the meta pages happen to be equal | both mixed |
+//! | restored without any key, and no second WAL is left | current, with no snapshot | a crash before the first commit | the WAL's state |
 //!
 //! Newer snapshot files do not help in the first two rows: they hold no keys, and a copy over the
 //! directory leaves them behind too. As in raft, a position is only an index and a term, so the
@@ -169,11 +171,12 @@ fn options(data: &Path, wal: Option<PathBuf>) -> Options {
     options
 }
 
-fn shell(dir: &Path, line: &str) -> Result<(), String> {
+/// Returns the standard output.
+fn shell(dir: &Path, line: &str) -> Result<String, String> {
     let line = format!("PATH={:?}:$PATH; {line}", harness::oxetcd().unwrap());
     let output = Command::new("sh").current_dir(dir).args(["-c", &line]).output().unwrap();
     if output.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     Err(format!("{line}: {}", String::from_utf8_lossy(&output.stderr)))
 }
@@ -217,7 +220,13 @@ impl History {
         history.images.insert(Restored, Image::read(&options(&dir.join("new"), None)));
 
         let member = history.start(&original).unwrap();
-        history.put(&member, SAVED..ALL);
+        // The restore's commit can have the same meta page as this member's next one. After three
+        // further commits, `db.sums` no longer lists that state, however many more the timer adds.
+        for number in SAVED..SAVED + 3 {
+            history.put(&member, number..number + 1);
+            history.runtime.block_on(member.node().maintenance().committed_snapshot()).unwrap();
+        }
+        history.put(&member, SAVED + 3..ALL);
         history.key_values = key_values(&member);
         member.stop();
         history.images.insert(Current, Image::read(&original));
@@ -281,6 +290,14 @@ impl History {
         let expected = case.expected();
         let options = self.arrange(case);
         let before = Image::read(&options);
+        // The tools read only `member/wal`.
+        if !case.has_wal_dir {
+            check_tools(case, &options.paths.data)?;
+            if Image::read(&options) != before {
+                return Err("etcdutl has changed files".to_owned());
+            }
+        }
+
         let member = match self.start(&options) {
             Ok(member) if case.starts_without_command() => member,
             Ok(member) => return Err(format!("starts with {} keys", key_values(&member).len())),
@@ -314,6 +331,36 @@ impl History {
         }
         assert!(failures.is_empty(), "{} cases fail:\n{}", failures.len(), failures.join("\n"));
     }
+}
+
+/// Runs `get`, `snapshot restore` and `recover plan` on a data directory.
+fn check_tools(case: Case, data: &Path) -> Result<(), String> {
+    let get = |dir| format!("etcdutl get {dir} key --prefix --keys-only");
+    let restore = "etcdutl snapshot restore --skip-hash-check member/snap/db --data-dir=../new";
+    let has_database = !matches!(case.database, Corrupt | Missing);
+    for line in [get("."), format!("{restore} && {}", get("../new"))] {
+        let output = match shell(data, &line) {
+            Ok(output) => output,
+            Err(error) if has_database => return Err(error),
+            Err(_) => continue,
+        };
+        let keys = Vec::from_iter(output.lines().filter(|line| !line.is_empty()));
+        let is_prefix = keys.iter().enumerate().all(|(number, found)| key(number) == *found);
+        if !is_prefix || !case.expected().is_some_and(|counts| counts.contains(&keys.len())) {
+            return Err(format!("{line}: finds {} keys", keys.len()));
+        }
+    }
+
+    let plan = shell(data, "etcdutl recover plan .");
+    let is_expected = match (case.database, case.wal) {
+        (Corrupt | Missing, _) | (_, Corrupt | Missing) => plan.is_err(),
+        // The plan takes the members from the snapshot file.
+        (_, Current | Older) if case.snapshots == Corrupt => plan.is_err(),
+        (_, Restored) => plan.as_ref().is_err_and(|it| it.contains("never became ready")),
+        (Restored, _) => plan.as_ref().is_err_and(|it| it.contains("from before the restore")),
+        (Current | Older, Current | Older) => plan.is_ok(),
+    };
+    if is_expected { Ok(()) } else { Err(format!("recover plan: {plan:?}")) }
 }
 
 fn all_cases() -> Vec<Case> {
@@ -350,18 +397,6 @@ fn restored_database_is_kept_from_a_short_or_a_once_restored_wal() {
     // This leaves out the third row of the table above.
     let is_detectable = |case: Case| case.has_wal_dir || !case.is_new_directory();
     History::record(WITHOUT_SNAPSHOTS, true).check_all(|it| has_old_wal(it) && is_detectable(it));
-}
-
-#[test]
-fn etcdutl_does_not_apply_an_old_wal_to_a_restored_database() {
-    let history = History::record(WITHOUT_SNAPSHOTS, false);
-    let case = Case { database: Restored, wal: Current, snapshots: Current, has_wal_dir: false };
-    let data = history.arrange(case).paths.data;
-    shell(&data, "etcdutl snapshot restore --skip-hash-check member/snap/db --data-dir=new")
-        .unwrap();
-
-    let member = history.start(&options(&data.join("new"), None)).unwrap();
-    assert_eq!(key_values(&member), history.key_values[..SAVED]);
 }
 
 #[test]

@@ -14,15 +14,13 @@ use apply::{V2, Waiter};
 use data_dir::state_file::StateFile;
 use membership::Store as Members;
 use proto::raftpb::Entry;
-use types::MemberId;
 use wal::{CommittedReader, EntryId};
 
 use super::restart::of_members;
 use super::takeover::commit;
-use super::{BootContext, stored_members};
+use super::{BootContext, stored_members, wal_fit};
 use crate::database;
 use crate::error::Error;
-use crate::pipeline::raft::BOOTSTRAP_TERM;
 use crate::store_loader::StoreLoader;
 
 impl BootContext<'_> {
@@ -35,12 +33,11 @@ impl BootContext<'_> {
             snapshot: snapshot.index,
             can_replay,
         };
-        // Every restored database is in the first term, whichever log it belongs to.
-        if applied.term.get() <= BOOTSTRAP_TERM {
+        let Some(me) = stored_members::sole_voter_at_end_of_log(self.env, self.options).await
+        else {
             return Err(refusal(false));
-        }
-        let Some(me) = self.sole_voter().await else { return Err(refusal(false)) };
-        if !self.has_all_entries(applied, snapshot)? {
+        };
+        if !wal_fit::can_replay(&self.env.disk, &self.options.paths, applied, snapshot)? {
             return Err(refusal(false));
         }
         if !self.options.paths.state_files(&*self.env.disk).has(StateFile::ReplayWal)? {
@@ -67,38 +64,12 @@ impl BootContext<'_> {
             if applier.is_full() { commit(&mut applier, &mut committer) } else { Ok(()) }
         };
         let mut outcome = Ok(());
-        self.wal_reader().read(applied.index.next(), snapshot, &mut |entry| {
+        let mut reader = CommittedReader::new(Arc::clone(&self.env.disk), self.wal_dir());
+        reader.read(applied.index.next(), snapshot, &mut |entry| {
             outcome = apply(&entry);
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
         outcome?;
         commit(&mut applier, &mut committer)
-    }
-
-    /// This member's ID, if it is the only voter at the end of the raft log or is forced to be.
-    async fn sole_voter(&self) -> Option<MemberId> {
-        let stored = stored_members::read(self.env, self.options).await?;
-        let me = stored.cluster.member(stored.member_id)?.id;
-        let is_sole = of_members(&stored.cluster).voters == [me.get()];
-        (is_sole || self.options.force_new_cluster).then_some(me)
-    }
-
-    /// Whether the WAL has both entries and all between them. Requiring `applied` itself also rules
-    /// out a database from before a takeover, whose revision bump is in no entry.
-    fn has_all_entries(&self, applied: EntryId, snapshot: EntryId) -> Result<bool, Error> {
-        let mut first_term = None;
-        let read = self.wal_reader().read(applied.index, snapshot, &mut |entry| {
-            first_term.get_or_insert(entry.term);
-            ControlFlow::Continue(())
-        });
-        match read {
-            Ok(()) => Ok(first_term == Some(applied.term.get())),
-            Err(wal::Error::Compacted { .. }) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    fn wal_reader(&self) -> CommittedReader {
-        CommittedReader::new(Arc::clone(&self.env.disk), self.wal_dir())
     }
 }

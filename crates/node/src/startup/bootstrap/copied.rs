@@ -6,12 +6,11 @@
 
 use std::path::PathBuf;
 
-use backend::Bucket;
 use data_dir::Paths;
 use env::Disk;
-use membership::Member;
 use types::Index;
 
+use super::stored_members::is_sole_voter_in_database;
 use crate::error::Error;
 use crate::options::Options;
 
@@ -31,7 +30,7 @@ pub(crate) fn stamp(disk: &dyn Disk, paths: &Paths) {
 pub(super) fn is_sole_voters_copy(disk: &dyn Disk, options: &Options) -> bool {
     let paths = &options.paths;
     wal::copies::is_copy(disk, &paths.wal, &reference(paths))
-        && is_sole_voter(disk, options) == Some(true)
+        && is_sole_voter_in_database(disk, options) == Some(true)
 }
 
 /// Removes the newer side files of a sole voter's copy. Returns whether there were any.
@@ -65,21 +64,4 @@ pub(super) fn newer_files(disk: &dyn Disk, paths: &Paths) -> Vec<PathBuf> {
         newer.push(paths.wal.join(wal::DURABLE_OFFSETS_FILE));
     }
     newer
-}
-
-/// `None` if the database is unreadable, in use or empty.
-pub(super) fn is_sole_voter(disk: &dyn Disk, options: &Options) -> Option<bool> {
-    let state = backend::open_read_only(disk, &options.paths.database()).ok()?;
-    let rows = state.rows(Bucket::Members).ok()?;
-    let members = rows.iter().map(|(_, row)| Member::from_json(row).ok());
-    let members = members.collect::<Option<Vec<_>>>()?;
-    let voters = Vec::from_iter(members.iter().filter(|it| !it.is_learner).map(|it| it.id));
-
-    let metadata = wal::find_metadata(disk, &options.paths.wal).ok().flatten();
-    let me = match metadata.and_then(|metadata| super::decode_metadata(&metadata).ok()) {
-        Some((_, me)) => me,
-        None => members.iter().find(|it| it.attributes.name == options.name.trim())?.id,
-    };
-    let is_sole = voters == [me] || options.force_new_cluster;
-    (is_sole || !voters.is_empty()).then_some(is_sole)
 }

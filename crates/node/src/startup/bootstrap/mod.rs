@@ -11,7 +11,7 @@
 //!
 //! A blank WAL is first opened by `restart`. The forced path branches off in its `recover`.
 //! `restored` refuses a WAL from before a restore, `catch_up` completes a sole voter's old database,
-//! and `remedy` names the command for files that are refused.
+//! and `remedy` names the command for files that are refused. `wal_fit` has the rules of the first two.
 //!
 //! Then `checks` rejects a cluster that this member cannot run in, and `takeover` bumps the
 //! revision of a forced start. Before all of this, `running_quorum` refuses a takeover from voters
@@ -38,6 +38,7 @@ mod running_quorum;
 mod stored_members;
 mod taken_over;
 mod takeover;
+mod wal_fit;
 mod wal_summary;
 
 pub(crate) use self::checks::{check_cluster, check_not_lost};
@@ -51,6 +52,7 @@ pub(crate) use self::restart::BaseSnapshot;
 pub(crate) use self::restored::check_restored_wal;
 pub(crate) use self::running_quorum::check_no_running_quorum;
 pub use self::taken_over::has_stale_takeover_flags;
+pub use self::wal_fit::{WalFit, wal_fit};
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -9,7 +9,8 @@ use data_dir::{MemberDir, Paths};
 use display::shell_word;
 use env::Disk;
 
-use super::copied::{is_sole_voter, newer_files};
+use super::copied::newer_files;
+use super::stored_members::{is_sole_voter_in_database, is_sole_voter_in_whole_log};
 use super::wal_summary::WalSummary;
 use crate::error::{CorruptFile, Error};
 use crate::options::Options;
@@ -34,7 +35,7 @@ impl Remedy {
     #[must_use]
     pub fn of(disk: &dyn Disk, options: &Options, error: &Error) -> Option<Self> {
         let paths = &options.paths;
-        let is_sole = || is_sole_voter(disk, options) == Some(true);
+        let is_sole = || is_sole_voter_in_database(disk, options) == Some(true);
         match error {
             Error::RestoredWalElsewhere { .. } => Some(move_wal(disk, paths)),
             Error::WalBeforeRestore { .. } => is_sole().then(|| repeat_restore(options)),
@@ -66,7 +67,7 @@ fn for_corruption(disk: &dyn Disk, options: &Options, error: &Error) -> Option<R
     let is_mismatch =
         matches!(error, Error::Wal(wal::Error::Short { .. }) | Error::DatabaseMissing { .. });
 
-    let is_sole = is_sole_voter(disk, options);
+    let is_sole = is_sole_voter_in_database(disk, options);
     if is_sole == Some(false) {
         return (is_mismatch || !newer.is_empty()).then(|| Remedy {
             message: "the directory lacks synced writes, like a copy of a running member; start it \
@@ -77,7 +78,7 @@ fn for_corruption(disk: &dyn Disk, options: &Options, error: &Error) -> Option<R
     }
     if file == CorruptFile::Database
         && newer.is_empty()
-        && WalSummary::read(disk, &paths.wal).is_some_and(|wal| wal.has_sole_voters_whole_log())
+        && is_sole_voter_in_whole_log(disk, options)
     {
         return Some(rebuild_database(disk, paths));
     }

@@ -1,6 +1,15 @@
-//! Reads the membership at the end of the raft log, without changing a file.
+//! Reads the stored membership, without changing a file.
 //!
 //! The result is a best effort, for checks that precede recovery. Recovery reports a corrupt file.
+//!
+//! Three functions decide whether the member is the sole voter, because their callers can trust
+//! different files:
+//!
+//! | function | evidence | because |
+//! |---|---|---|
+//! | [`is_sole_voter_in_database`] | the database | the WAL may be short, corrupt, missing or from before a restore |
+//! | [`sole_voter_at_end_of_log`] | the database and the later entries | the database is outdated |
+//! | [`is_sole_voter_in_whole_log`] | the entries | the database is unusable |
 
 use backend::{Bucket, Committed};
 use env::Disk;
@@ -8,6 +17,7 @@ use membership::{Change, Cluster, Contents, Member};
 use proto::raftpb::Entry;
 use types::{ClusterId, Index, MemberId};
 
+use super::wal_summary::WalSummary;
 use super::{decode_metadata, replay};
 use crate::database;
 use crate::environment::Env;
@@ -34,6 +44,42 @@ pub(super) fn is_known_to_be_alone(disk: &dyn Disk, options: &Options) -> bool {
     };
     let Some(stored) = read_with(disk, options, Some(&database)) else { return false };
     stored.cluster.members().map(|member| member.id).eq([stored.member_id])
+}
+
+/// Whether this member is the only voter in the database, or is forced to be.
+/// `None` if the database is unreadable, in use or empty.
+pub(super) fn is_sole_voter_in_database(disk: &dyn Disk, options: &Options) -> Option<bool> {
+    let state = backend::open_read_only(disk, &options.paths.database()).ok()?;
+    let rows = state.rows(Bucket::Members).ok()?;
+    let members = rows.iter().map(|(_, row)| Member::from_json(row).ok());
+    let members = members.collect::<Option<Vec<_>>>()?;
+    let voters = Vec::from_iter(members.iter().filter(|it| !it.is_learner).map(|it| it.id));
+
+    let metadata = wal::find_metadata(disk, &options.paths.wal).ok().flatten();
+    let me = match metadata.and_then(|metadata| decode_metadata(&metadata).ok()) {
+        Some((_, me)) => me,
+        None => members.iter().find(|it| it.attributes.name == options.name.trim())?.id,
+    };
+    let is_sole = voters == [me] || options.force_new_cluster;
+    (is_sole || !voters.is_empty()).then_some(is_sole)
+}
+
+/// This member's ID, if it is the only voter at the end of the raft log or is forced to be.
+pub(super) async fn sole_voter_at_end_of_log(env: &Env, options: &Options) -> Option<MemberId> {
+    let stored = read(env, options).await?;
+    let me = stored.cluster.member(stored.member_id)?.id;
+    let is_sole = voter_ids(&stored.cluster).eq([me]) || options.force_new_cluster;
+    if is_sole { Some(me) } else { None }
+}
+
+/// Whether the entries alone yield the whole state, in which this member is the only voter.
+pub(super) fn is_sole_voter_in_whole_log(disk: &dyn Disk, options: &Options) -> bool {
+    let Some(wal) = WalSummary::read(disk, &options.paths.wal) else { return false };
+    wal.members_of_whole_log().is_some_and(|cluster| voter_ids(cluster).eq(wal.member))
+}
+
+fn voter_ids(cluster: &Cluster) -> impl Iterator<Item = MemberId> {
+    cluster.members().filter(|member| !member.is_learner).map(|member| member.id)
 }
 
 fn read_with(

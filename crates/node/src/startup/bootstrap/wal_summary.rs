@@ -61,10 +61,10 @@ impl WalSummary {
         self.last_initial > Index(0) && !self.has_initial_vote && !self.has_initial_snapshot
     }
 
-    /// Whether the entries alone yield the whole state, in which this member is the only voter.
-    pub(super) fn has_sole_voters_whole_log(&self) -> bool {
-        let voters = self.cluster.members().filter(|it| !it.is_learner).map(|it| it.id);
-        self.began_empty() && !self.is_corrupt && !self.has_gap && voters.eq(self.member)
+    /// The members at the end, if the entries alone yield the whole state.
+    pub(super) fn members_of_whole_log(&self) -> Option<&Cluster> {
+        let is_whole = self.began_empty() && !self.is_corrupt && !self.has_gap;
+        if is_whole { Some(&self.cluster) } else { None }
     }
 
     fn add_all(&mut self, disk: &dyn Disk, dir: &Path) -> wal::Result<()> {
