@@ -1,4 +1,7 @@
 //! [`Disk`] implemented on the operating system's file system.
+//!
+//! Invariant: an interrupted call is repeated. Network and FUSE file systems return `EINTR` despite
+//! `SA_RESTART`, and the standard library repeats only opens, syncs, truncations and whole writes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -45,34 +48,28 @@ impl Disk for RealDisk {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         // `DirBuilder` fails on a missing directory that is spelled with a trailing `/.`.
-        DirBuilder::new().recursive(true).mode(0o700).create(path.components().collect::<PathBuf>())
+        let path: PathBuf = path.components().collect();
+        retry_on_interrupt(|| DirBuilder::new().recursive(true).mode(0o700).create(&path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        retry_on_interrupt(|| fs::rename(from, to))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        retry_on_interrupt(|| fs::remove_file(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        retry_on_interrupt(|| fs::remove_dir_all(path))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
-        let mut entries = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            let Ok(name) = entry.file_name().into_string() else { continue };
-            entries.push(DirEntry { name, is_dir: entry.file_type()?.is_dir() });
-        }
-        entries.sort();
-        Ok(entries)
+        retry_on_interrupt(|| list_sorted(dir))
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
-        let stat = fs::metadata(path)?;
+        let stat = retry_on_interrupt(|| fs::metadata(path))?;
         Ok(Metadata { len: stat.len(), is_dir: stat.is_dir(), mode: stat.mode() & 0o777 })
     }
 
@@ -82,11 +79,11 @@ impl Disk for RealDisk {
     }
 
     fn read_link(&self, path: &Path) -> io::Result<PathBuf> {
-        fs::read_link(path)
+        retry_on_interrupt(|| fs::read_link(path))
     }
 
     fn inode(&self, path: &Path) -> io::Result<Inode> {
-        let stat = fs::metadata(path)?;
+        let stat = retry_on_interrupt(|| fs::metadata(path))?;
         let wall = |time: io::Result<SystemTime>| {
             let since = time.ok()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;
             since.as_nanos().try_into().ok().map(WallTime)
@@ -101,7 +98,7 @@ impl Disk for RealDisk {
     fn read_pipe(&self, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
         /// By path and inode, because a path such as `/dev/fd/63` can be reused.
         static CONTENTS: Mutex<BTreeMap<(PathBuf, u64), Vec<u8>>> = Mutex::new(BTreeMap::new());
-        let key = match fs::metadata(path) {
+        let key = match retry_on_interrupt(|| fs::metadata(path)) {
             Ok(stat) if stat.file_type().is_fifo() => (path.to_owned(), stat.ino()),
             _ => return Ok(None),
         };
@@ -119,7 +116,7 @@ impl Disk for RealDisk {
     }
 
     fn available(&self, path: &Path) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(path)?;
+        let stat = retry_on_interrupt(|| rustix::fs::statvfs(path))?;
         // File systems without a size limit report zero blocks.
         if stat.f_blocks == 0 {
             return Ok(u64::MAX);
@@ -128,9 +125,9 @@ impl Disk for RealDisk {
     }
 
     fn available_inodes(&self, path: &Path) -> io::Result<u64> {
-        let stat = rustix::fs::statvfs(path)?;
+        let stat = retry_on_interrupt(|| rustix::fs::statvfs(path))?;
         // File systems without a limit report no inodes.
-        let is_known = stat.f_files > 0 && os::counts_inodes(path)?;
+        let is_known = stat.f_files > 0 && retry_on_interrupt(|| os::counts_inodes(path))?;
         Ok(if is_known { stat.f_favail } else { u64::MAX })
     }
 
@@ -139,9 +136,12 @@ impl Disk for RealDisk {
     }
 
     fn volume(&self, path: &Path) -> io::Result<Volume> {
-        let stat = rustix::fs::statvfs(path)?;
+        let stat = retry_on_interrupt(|| rustix::fs::statvfs(path))?;
         let size = Some(stat.f_blocks.saturating_mul(stat.f_frsize)).filter(|size| *size > 0);
-        Ok(Volume { id: fs::metadata(path)?.dev(), size: size.unwrap_or(u64::MAX) })
+        Ok(Volume {
+            id: retry_on_interrupt(|| fs::metadata(path))?.dev(),
+            size: size.unwrap_or(u64::MAX),
+        })
     }
 }
 
@@ -156,11 +156,10 @@ impl File for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match self.file.read_at(&mut buffer[filled..], offset + filled as u64) {
-                Ok(0) => break,
-                Ok(count) => filled += count,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+            let at = offset + filled as u64;
+            match retry_on_interrupt(|| self.file.read_at(&mut buffer[filled..], at))? {
+                0 => break,
+                count => filled += count,
             }
         }
         Ok(filled)
@@ -182,7 +181,7 @@ impl File for RealFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
+        Ok(retry_on_interrupt(|| self.file.metadata())?.len())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -199,14 +198,14 @@ impl File for RealFile {
     }
 
     fn try_lock(&self, lock: Lock) -> io::Result<bool> {
-        match lock {
+        retry_on_interrupt(|| match lock {
             Lock::FlockExclusive => {
                 self.gradual_free.watch(&self.file, self.len()?);
                 os::try_flock(&self.file, FlockOperation::NonBlockingLockExclusive)
             }
             Lock::FlockShared => os::try_flock(&self.file, FlockOperation::NonBlockingLockShared),
             Lock::OfdExclusive => os::try_lock_segment(&self.file),
-        }
+        })
     }
 
     fn is_ofd_locked(&self) -> io::Result<bool> {
@@ -224,7 +223,7 @@ impl File for RealFile {
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        match os::read_cached(&self.file, buffer, offset) {
+        match retry_on_interrupt(|| os::read_cached(&self.file, buffer, offset)) {
             Ok(count) if count == buffer.len() || offset + count as u64 >= self.len()? => Ok(count),
             Ok(_) => Err(io::ErrorKind::WouldBlock.into()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
@@ -253,11 +252,33 @@ impl File for RealFile {
     }
 }
 
+fn retry_on_interrupt<T, E: Into<io::Error>>(
+    mut call: impl FnMut() -> Result<T, E>,
+) -> io::Result<T> {
+    loop {
+        match call().map_err(E::into) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
+}
+
+fn list_sorted(dir: &Path) -> io::Result<Vec<DirEntry>> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let Ok(name) = entry.file_name().into_string() else { continue };
+        entries.push(DirEntry { name, is_dir: entry.file_type()?.is_dir() });
+    }
+    entries.sort();
+    Ok(entries)
+}
+
 /// Writes as many buffers as fit in one system call; returns the offset after them.
 fn write_group(file: &fs::File, group: &[IoSlice<'_>], mut offset: u64) -> io::Result<u64> {
     let total: usize = group.iter().map(|buffer| buffer.len()).sum();
     let end = offset + total as u64;
-    let mut written = rustix::io::pwritev(file, group, offset)?;
+    let mut written = retry_on_interrupt(|| rustix::io::pwritev(file, group, offset))?;
     offset += written as u64;
     // A short write is rare, so the remainder is written one buffer at a time.
     for buffer in group {

@@ -6,6 +6,7 @@ mod disk_faults;
 mod foreign_directories;
 mod golden;
 mod index_file;
+mod interrupted_calls;
 mod kill_rounds;
 mod mixed_files;
 mod no_ofd_locks;

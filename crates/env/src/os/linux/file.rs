@@ -35,7 +35,7 @@ pub(crate) fn counts_inodes(path: &Path) -> io::Result<bool> {
 }
 
 pub(crate) fn has_cheap_overwrites(path: &Path) -> bool {
-    rustix::fs::statfs(path).is_ok_and(|stat| matches!(stat.f_type, EXT4 | XFS))
+    retry_on_intr(|| rustix::fs::statfs(path)).is_ok_and(|stat| matches!(stat.f_type, EXT4 | XFS))
 }
 
 pub(crate) fn allocate(file: &File, len: u64) -> io::Result<()> {
