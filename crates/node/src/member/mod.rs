@@ -28,6 +28,7 @@ pub struct Member {
     threads: Option<Threads>,
     peers: Arc<KnownPeers>,
     context: Arc<Context>,
+    disk: Arc<PinnedDisk>,
 }
 
 impl Member {
@@ -35,6 +36,12 @@ impl Member {
     #[must_use]
     pub fn node(&self) -> &Node {
         &self.node
+    }
+
+    /// Whether a directory of the member has been replaced or removed since the start. Blocks.
+    #[must_use]
+    pub fn has_lost_directory(&self) -> bool {
+        self.disk.has_lost_directory()
     }
 
     /// Shuts down gracefully: commits what was applied to the database, then closes the WAL.
@@ -103,6 +110,6 @@ pub async fn open(
     })?;
     start_background_tasks(&node, &owners, options);
     background::start_sampling(&node);
-    disk.start_checks(&node, Arc::clone(&owners.context));
-    Ok(Member { node, threads: Some(threads), peers: owners.peers, context: owners.context })
+    Arc::clone(&disk).start_checks(&node, Arc::clone(&owners.context));
+    Ok(Member { node, threads: Some(threads), peers: owners.peers, context: owners.context, disk })
 }

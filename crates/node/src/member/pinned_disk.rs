@@ -2,7 +2,7 @@
 //!
 //! Its open files would go on accepting writes that the next start does not find. Only another
 //! directory at the same path counts. A missing path or a failed lookup does not, so that a snapshot
-//! of such a member can still be saved.
+//! of such a member can still be saved until the next purge fails it.
 //!
 //! Invariant: the check precedes every change by path, so the new directory stays as it is.
 
@@ -89,6 +89,18 @@ impl PinnedDisk {
             }
         }
         Ok(())
+    }
+
+    /// Whether a pinned directory has been replaced or removed.
+    pub(super) fn has_lost_directory(&self) -> bool {
+        let is_lost = |dir: &PinnedDir| match self.id(&dir.path) {
+            Some(id) => id != dir.id,
+            // A copy by another user may be inaccessible until it is finished.
+            None => self.disk.inode(&dir.path).is_err_and(|error| {
+                matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied)
+            }),
+        };
+        self.dirs.get().into_iter().flatten().any(is_lost)
     }
 
     fn id(&self, path: &Path) -> Option<DirId> {

@@ -28,6 +28,7 @@ use crate::{Error, StartCause, StartError, go_error_text};
 pub const START_GRACE: Duration = Duration::from_secs(1);
 
 /// A bound socket.
+#[derive(Clone)]
 pub struct Bound {
     /// Two if a client address is listed with and without TLS.
     pub urls: Vec<Url>,
@@ -36,6 +37,7 @@ pub struct Bound {
 }
 
 /// The sockets of one `--listen-*-urls` flag.
+#[derive(Clone)]
 pub struct Listeners(pub Vec<Bound>);
 
 impl Listeners {
@@ -193,6 +195,7 @@ impl Listeners {
 }
 
 /// The sockets for clients, which share one limit on connections.
+#[derive(Clone)]
 pub struct ClientListeners {
     grpc: Listeners,
     /// `--listen-client-http-urls`. Without any, `grpc` serves HTTP too.

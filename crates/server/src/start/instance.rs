@@ -11,6 +11,7 @@ use tokio::task::block_in_place;
 use super::features::Features;
 use super::steps::{Sockets, Started, Startup, Tasks};
 use super::unopened;
+use crate::listen::listeners::{ClientListeners, Listeners};
 use crate::{Environment, Error, StartError};
 
 /// The reason that a running instance has to exit.
@@ -21,6 +22,14 @@ pub enum ExitReason {
     Removed,
     /// The member has stopped by itself.
     Failed(Failure),
+    /// The member has stopped by itself, and one of its directories is replaced or missing.
+    LostDirectory(Failure),
+}
+
+/// Second handles of the sockets on which probes arrive. A socket stays open while they exist.
+struct ProbeSockets {
+    clients: ClientListeners,
+    metrics: Listeners,
 }
 
 /// A running member with its listeners.
@@ -34,6 +43,8 @@ pub struct Instance {
     clients: Tasks,
     /// The peer and metrics listeners.
     others: Tasks,
+    /// `None` once the listeners are closing.
+    probe_sockets: Option<ProbeSockets>,
 }
 
 impl Instance {
@@ -52,12 +63,14 @@ impl Instance {
 
         let (started, peers) = startup.start_member(peers, &clients, &metrics).await?;
 
+        let probe_sockets =
+            Some(ProbeSockets { clients: clients.clone(), metrics: metrics.clone() });
         let mut others = started.serve_peers(peers);
         let clients = started.serve_clients(clients);
         started.serve_metrics(metrics, &mut others);
 
         let Started { member, ready, api, features, .. } = started;
-        Ok(Self { member, ready, api, features, clients, others })
+        Ok(Self { member, ready, api, features, clients, others, probe_sockets })
     }
 
     /// Serves until there is a reason to exit. Calls `on_ready` when clients are served.
@@ -74,7 +87,14 @@ impl Instance {
         };
         tokio::select! {
             biased;
-            failure = node.failed() => ExitReason::Failed(failure),
+            failure = node.failed() => {
+                // Any file operation may fail on such a directory before the periodic check does.
+                if self.member.has_lost_directory() {
+                    ExitReason::LostDirectory(failure)
+                } else {
+                    ExitReason::Failed(failure)
+                }
+            }
             () = node.removed() => ExitReason::Removed,
             () = stop_requested => ExitReason::Requested,
             never = report_ready => never,
@@ -101,6 +121,7 @@ impl Instance {
             node.begin_stop();
         }
 
+        self.probe_sockets = None;
         self.clients.close.send_replace(true);
         self.api.drain();
         self.clients.finished().await;
@@ -123,12 +144,25 @@ impl Instance {
     /// refusal, which its client can repeat, and not a broken connection.
     pub async fn leave_for_repair(&mut self) {
         self.member.node().outages().set(Outage::Repairing, true);
+        self.probe_sockets = None;
         self.clients.close.send_replace(true);
         let _ = tokio::time::timeout(unopened::DRAIN_TIMEOUT, self.clients.finished()).await;
     }
 
+    /// Like [`abort`](Self::abort), but passes liveness probes until `wait` has finished.
+    pub async fn abort_and_wait<T>(mut self, wait: impl Future<Output = T>) -> T {
+        let sockets = self.probe_sockets.take().expect("the listeners are open");
+        let work = Box::pin(async {
+            self.abort().await;
+            wait.await
+        });
+        // Released clients and tools know this reason, and count such a member as absent.
+        unopened::serve(work, Outage::Repairing, None, &sockets.clients, &sockets.metrics).await
+    }
+
     /// Aborts all connections and joins the threads of the member.
     pub async fn abort(mut self) {
+        self.probe_sockets = None;
         self.clients.running.shutdown().await;
         self.others.running.shutdown().await;
 

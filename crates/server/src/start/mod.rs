@@ -2,7 +2,8 @@
 //!
 //! `supervisor` runs one `instance` after another. `Instance::start` lists the `steps` of a start, and
 //! the optional `features` hang off those steps. `member` opens the member, after `joining` if it has
-//! `--join` or restores itself. `unopened` serves the listeners during a join or a repair.
+//! `--join` or restores itself. `unopened` serves the listeners during a join or a repair, and
+//! while `replaced_directory` delays an exit.
 
 pub mod error;
 pub mod features;
@@ -10,6 +11,7 @@ pub mod instance;
 pub mod joining;
 pub mod member;
 pub mod memory;
+mod replaced_directory;
 pub mod root_password;
 pub mod runtimes;
 pub mod start_error;

@@ -19,7 +19,7 @@ use crate::proxy::{self, Role};
 use crate::start::instance::{ExitReason, Instance};
 use crate::start::runtimes::Runtimes;
 use crate::start::startup_log::log_identity;
-use crate::start::takeover_flags;
+use crate::start::{replaced_directory, takeover_flags};
 use crate::{Environment, Error, Handle, StartError};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
@@ -189,6 +189,9 @@ impl Supervisor {
                 }
                 return next;
             }
+            ExitReason::LostDirectory(failure) => {
+                return instance.abort_and_wait(self.exit_after_replacement(failure)).await;
+            }
             ExitReason::Failed(Failure::Repair(reason)) if may_restart(&self.config) => {
                 tracing::error!(error = %reason,
                     "the data is corrupt; restarting to repair it from another member");
@@ -210,6 +213,20 @@ impl Supervisor {
         instance.leave_for_repair().await;
         let _ = self.repair_began.set(());
         Next::Restart
+    }
+
+    async fn exit_after_replacement(&self, failure: Failure) -> Next {
+        tracing::error!(error = %failure,
+            "the member has stopped, because its directory was replaced or removed; the process \
+             exits on a signal, or once the new directory is complete");
+        let paths = self.config.paths();
+        tokio::select! {
+            biased;
+            () = self.stop_requested() => Next::Exit,
+            () = replaced_directory::wait_until_complete(&*self.environment.disk, &paths) => {
+                self.fail(Error::Fatal(failure.to_string()))
+            }
+        }
     }
 
     async fn rejoin(&self, removed: types::MemberId) -> Next {

@@ -1,4 +1,5 @@
-//! The client and metrics listeners while a start waits to join, or repairs the member's data.
+//! The client and metrics listeners while no member is open: a start waits to join or repairs the
+//! data, or an exit waits for a replaced directory.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -28,7 +29,23 @@ pub async fn serve_during<T>(
     clients: &ClientListeners,
     metrics: &Listeners,
 ) -> T {
-    let outage = if is_joining { Outage::Joining } else { Outage::Repairing };
+    let start = Box::pin(start);
+    if is_joining {
+        // Joining members query each other, so no connection may stay in their backlog.
+        serve(start, Outage::Joining, None, clients, metrics).await
+    } else {
+        serve(start, Outage::Repairing, Some(repair_began), clients, metrics).await
+    }
+}
+
+/// Serves the listeners until `work` finishes. With `repair_began`, waits for that first.
+pub async fn serve<T>(
+    work: impl Future<Output = T>,
+    outage: Outage,
+    repair_began: Option<&Arc<SetOnce<()>>>,
+    clients: &ClientListeners,
+    metrics: &Listeners,
+) -> T {
     let (finish, finished) = watch::channel(false);
     let for_clients = clients.descriptors();
     let for_metrics = metrics.descriptors(ListenerKind::Metrics);
@@ -41,12 +58,11 @@ pub async fn serve_during<T>(
             Limits { availability, descriptors, drain_timeout: DRAIN_TIMEOUT, ..Limits::default() };
         let listener = Arc::clone(&bound.listener);
         let security = bound.security.clone();
-        let repair_began = Arc::clone(repair_began);
+        let repair_began = repair_began.cloned();
         let finished = finished.clone();
         tasks.spawn(async move {
             let is_due = async {
-                // Joining members query each other, so no connection may stay in their backlog.
-                if !is_joining {
+                if let Some(repair_began) = repair_began {
                     repair_began.wait().await;
                     tokio::time::sleep(START_GRACE).await;
                 }
@@ -60,8 +76,8 @@ pub async fn serve_during<T>(
             }
         });
     }
-    let started = start.await;
+    let output = work.await;
     finish.send_replace(true);
     while tasks.join_next().await.is_some() {}
-    started
+    output
 }

@@ -13,5 +13,6 @@ mod no_ofd_locks;
 mod operator_directories;
 mod readers;
 mod recovery;
+mod replaced_directory;
 mod rollback;
 mod stored_format;
