@@ -1442,6 +1442,13 @@ pub struct SelfCheckResponse {
     /// `--initial-cluster`, if it lists more members than this cluster has ever had; otherwise empty.
     #[prost(string, tag = "9")]
     pub ignored_initial_cluster: crate::runtime::alloc::string::String,
+    /// `--join` or the discovery flag, if the data directory holds a cluster of one that the flag
+    /// cannot have led to. Otherwise empty, as in older releases.
+    #[prost(string, tag = "85")]
+    pub ignored_join_flag: crate::runtime::alloc::string::String,
+    /// Why the last purge left obsolete WAL segments or snapshot files. Empty in older releases.
+    #[prost(string, repeated, tag = "86")]
+    pub purge_errors: crate::runtime::alloc::vec::Vec<crate::runtime::alloc::string::String>,
     /// The timelines that held a backup when this cluster started empty, without --restore-from-backup.
     #[prost(string, repeated, tag = "25")]
     pub unrestored_timelines:

@@ -175,6 +175,12 @@ impl Snapshots {
         Ok(removed)
     }
 
+    /// The directory of the files.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
     /// The file names that satisfy `accept`, sorted.
     pub(crate) fn names(&self, accept: impl Fn(&str) -> bool) -> Result<Vec<String>> {
         let mut entries = self.disk.list(&self.dir).context("list", &self.dir)?;

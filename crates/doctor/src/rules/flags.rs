@@ -46,6 +46,29 @@ pub fn initial_cluster_ignored(facts: &Facts) -> Finding {
     }
 }
 
+pub fn join_ignored(facts: &Facts) -> Finding {
+    let evidence = facts.evidence(|observation| {
+        let flag = &observation.check.ignored_join_flag;
+        if flag.is_empty() {
+            return None;
+        }
+        Some(format!("has {}, but its cluster has never had another member", display::name(flag)))
+    });
+    Finding {
+        name: "join-ignored",
+        severity: Severity::Critical,
+        summary: "A member that should join a cluster takes writes as a cluster of its own."
+            .to_owned(),
+        evidence,
+        advice: "The flag has no effect once the data directory exists, for example from an \
+                 earlier start with default settings. To join, stop the member, move its data and \
+                 WAL directories aside, and start it again. Its present keys are not carried over. \
+                 If the other members are to join this one, start them instead.",
+        command: facts.etcdctl("member list -w table"),
+        last_resort: None,
+    }
+}
+
 pub fn setting_ignored(facts: &Facts) -> Finding {
     let evidence = facts.observed().flat_map(|(member, observation)| {
         let lines = observation.check.ignored_settings.iter();

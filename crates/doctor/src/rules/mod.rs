@@ -19,6 +19,7 @@ mod latency;
 mod leases;
 mod links;
 mod member_lists;
+mod purge;
 mod quotas;
 mod restart;
 mod revocation;
@@ -56,6 +57,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     revocation::revocation_list_outdated,
     rotation::ca_rotation_incomplete,
     host::disk_failing,
+    purge::purge_failing,
     host::disk_nearly_full,
     host::limit_lowered,
     host::open_files_nearly_used,
@@ -68,6 +70,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     availability::no_leader,
     flags::force_new_cluster_set,
     flags::initial_cluster_ignored,
+    flags::join_ignored,
     backup::backup_not_restored,
     backup::history_replaced,
     consistency::alarm_corrupt,

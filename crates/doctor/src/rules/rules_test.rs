@@ -105,6 +105,18 @@ fn other_member_list_is_critical_once_all_entries_are_applied() {
 }
 
 #[test]
+fn failed_purge_is_a_warning_and_ignored_join_is_critical() {
+    let mut check = SelfCheckResponse::default();
+    check.purge_errors.push("open /data/0.wal: permission denied".to_owned());
+    let facts = Facts::of_member(&healthy(), Ok(check.clone()));
+    assert_eq!(names(&facts), "purge-failing");
+    assert!(examine(&facts).findings[0].evidence[0].contains("/data/0.wal"));
+
+    check.ignored_join_flag.push_str("--join");
+    assert_eq!(names(&Facts::of_member(&healthy(), Ok(check))), "join-ignored! purge-failing");
+}
+
+#[test]
 fn a_member_that_has_just_restarted_is_not_distant() {
     let with_uptime = |seconds| {
         let mut facts = with_distances(2, 60_000, 1000, &[1, 1, 1]);

@@ -179,7 +179,7 @@ impl DiskGuard {
     }
 
     /// Returns the first indexes of the oldest needed segment and of the tail; `None` while the
-    /// member is stopping.
+    /// member is stopping, or if a segment cannot be removed.
     async fn shrink(&self, how: Shrink) -> Option<(Index, Index)> {
         let (sender, receiver) = oneshot::channel();
         let keep_from = locked(&self.shared.backup).first();

@@ -106,8 +106,6 @@ impl InspectionService {
         if let Some(start) = *locked(self.context.wal_write_start()) {
             check.wal_write_ms = self.context.now().since(start).as_millis() as u64;
         }
-        let listed = self.initial_cluster.parse::<InitialCluster>().ok();
-        let listed = listed.and_then(|it| it.members("").ok()).unwrap_or_default();
         let view = self.state.view();
         check.watch_lag_revisions = self.context.metrics().watches.lag(view.read.revision());
         let name = |id| match view.cluster.member(id).filter(|member| member.is_started()) {
@@ -124,12 +122,29 @@ impl InspectionService {
             let subject = Subject::Job.name().to_owned();
             check.reasons.push(proto::oxetcd::v1::Reason { subject, text });
         }
-        // A member that is joining has not applied the whole membership yet.
-        let has_joined = view.cluster.members().any(|it| it.id == self.context.member_id());
-        if has_joined && listed.len() > view.cluster.members_ever() {
+        check.purge_errors.clone_from(&locked(self.context.purge_errors()));
+        if self.is_initial_cluster_ignored() {
             check.ignored_initial_cluster = self.initial_cluster.to_string();
         }
         check
+    }
+
+    /// Whether `--initial-cluster` lists more members than the cluster has ever had.
+    #[must_use]
+    pub fn is_initial_cluster_ignored(&self) -> bool {
+        let listed = self.initial_cluster.parse::<InitialCluster>().ok();
+        let listed = listed.and_then(|it| it.members("").ok()).unwrap_or_default();
+        let view = self.state.view();
+        // A member that is joining has not applied the whole membership yet.
+        let has_joined = view.cluster.members().any(|it| it.id == self.context.member_id());
+        has_joined && listed.len() > view.cluster.members_ever()
+    }
+
+    /// Whether the cluster is known to have begun with a restore.
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        let fence = self.context.fence();
+        fence.own().directory != 0 || !fence.own().restore.is_empty()
     }
 
     /// The IDs of the other members to which there is no raft connection.

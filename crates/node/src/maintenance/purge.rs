@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jobs::Job;
+use types::locked;
 
 use super::MaintenanceService;
 use crate::pipeline::wal::WalTask;
@@ -15,7 +16,9 @@ impl MaintenanceService {
     pub(crate) async fn purge(self, job: Job) {
         loop {
             self.queues.wal().push(WalTask::Purge { applied: self.state.view().index });
-            job.succeeded();
+            if locked(self.context.purge_errors()).is_empty() {
+                job.succeeded();
+            }
             self.context.sleep(PURGE_INTERVAL).await;
         }
     }

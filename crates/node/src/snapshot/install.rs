@@ -100,8 +100,7 @@ impl Installer {
         if found != index {
             return Err(wrong(format!("the snapshot's database has entries up to {found}")));
         }
-        let released = self.snapshots.release_databases(index);
-        released.map_err(|error| wrong(format!("remove databases of before: {error}")))?;
+        release_databases(&self.snapshots, index);
         env::fail_point!("applyAfterOpenSnapshot");
         let store_loader = StoreLoader::start(&backend, &self.disk, &self.options.paths);
         let mut members = Members::open(&backend)?;
@@ -116,6 +115,13 @@ impl Installer {
         let loaded = database::load(&self.options, self.member, store, (members, v2), at)?;
         tracing::info!(index = index.get(), "installed the database of a snapshot");
         Ok((loaded, committer))
+    }
+}
+
+/// Removes the databases received before `index`. After a failure, the next snapshot tries again.
+pub(crate) fn release_databases(snapshots: &Snapshots, index: Index) {
+    if let Err(error) = snapshots.release_databases(index) {
+        tracing::warn!(%error, "failed to remove an obsolete received database");
     }
 }
 

@@ -44,6 +44,7 @@ pub(crate) struct Context {
     activity: Arc<Activity>,
     audit: OnceLock<Arc<audit::Log>>,
     wal_write_start: Mutex<Option<Monotonic>>,
+    purge_errors: Mutex<Vec<String>>,
     write_gate: WriteGate,
     memory: Arc<MemoryPlan>,
     controller: Controller,
@@ -73,6 +74,7 @@ impl Context {
             activity: Arc::new(Activity::new(Arc::clone(&env.clock))),
             audit: OnceLock::new(),
             wal_write_start: Mutex::default(),
+            purge_errors: Mutex::default(),
             write_gate: WriteGate::default(),
             controller: Controller::new(&memory, options.limits.window_bytes),
             memory,
@@ -118,6 +120,11 @@ impl Context {
     /// When the WAL thread began its current batch. The metrics count only finished syncs.
     pub(crate) const fn wal_write_start(&self) -> &Mutex<Option<Monotonic>> {
         &self.wal_write_start
+    }
+
+    /// Why the last purge left obsolete files.
+    pub(crate) const fn purge_errors(&self) -> &Mutex<Vec<String>> {
+        &self.purge_errors
     }
 
     /// Guards the state files and the spare WAL segment, which blocking threads write.

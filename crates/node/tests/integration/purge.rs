@@ -1,11 +1,13 @@
-//! How the space of purged WAL segments is freed.
+//! How the space of purged WAL segments is freed, and what follows a failed purge.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Disk, OpenMode};
 use node::stepped::Worker;
 use node::{Keep, Options};
+use simenv::{Fault, Operation};
 
 use crate::support::follower::{Follower, options};
 use crate::support::metered::MeteredDisk;
@@ -63,4 +65,30 @@ async fn power_cut_brings_back_no_truncated_segment() {
     follower.member.run(30, &Worker::ALL).await;
 
     assert!(!follower.member.after_power_cut().files().contains(&oldest));
+}
+
+async fn purge_errors(follower: &mut Follower) -> Vec<String> {
+    follower.member.run(30, &Worker::ALL).await;
+    let node = follower.member.node();
+    assert_eq!(node.failure(), None);
+    let check = tokio::spawn(async move { node.inspection().self_check().await });
+    follower.member.done(check).await.purge_errors
+}
+
+#[tokio::test]
+async fn segment_that_cannot_be_opened_is_reported_until_a_purge_removes_it() {
+    let (mut follower, disk) = about_to_purge(1 << 30).await;
+    let oldest = disk.segments().remove(0);
+    let name = oldest.display().to_string();
+    follower.member.disk.set_fault(move |operation, path| {
+        let is_denied = operation == Operation::Open && path == oldest;
+        is_denied.then_some(Fault::Error(ErrorKind::PermissionDenied))
+    });
+    assert!(purge_errors(&mut follower).await.concat().contains(&name));
+    assert_eq!(disk.segments().len(), 2);
+
+    follower.member.disk.clear_fault();
+    follower.member.skip(Duration::from_secs(30));
+    assert!(purge_errors(&mut follower).await.is_empty());
+    assert_eq!(disk.segments().len(), 1);
 }

@@ -109,6 +109,9 @@ impl WalDriver {
         for done in round.done {
             self.deliver_one(done);
         }
+        if let Some(errors) = round.purge_errors {
+            *locked(self.context.purge_errors()) = errors;
+        }
         if !round.purged.is_empty() {
             let purged = Purged::new(self.writer.directory(), round.purged);
             let previous = std::mem::replace(&mut self.purged, Arc::downgrade(&purged)).upgrade();

@@ -5,7 +5,7 @@
 //!
 //! Invariants: a task completes only after a sync that covers it; tasks take effect in order,
 //! except that flushes, snapshot records and purges follow the other tasks of their batch; nothing
-//! completes after an error.
+//! completes after an error. A failure to remove an obsolete file is only reported.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use wal::{CheckJob, PrepareJob, Prepared, ReadJob, SegmentName, Sync, Wal};
 
 use crate::error::WalWriterError;
 use crate::options::Keep;
+use crate::snapshot::install::release_databases;
 
 /// Input to the WAL thread.
 pub enum WalTask {
@@ -44,6 +45,7 @@ pub enum WalTask {
         applied: Index,
     },
     /// Free disk space but keep the entries from an index on, and report [`Wal::segment_starts`].
+    /// The sender is dropped if a segment cannot be removed.
     Shrink(Shrink, Option<Index>, oneshot::Sender<(Index, Index)>),
     /// Create jobs that check the segments for corruption.
     Check,
@@ -128,6 +130,8 @@ pub struct WalRound {
     pub new_segment: bool,
     /// Purged segments, to be freed on another thread.
     pub purged: Vec<Arc<dyn env::File>>,
+    /// Why a [`WalTask::Purge`] left obsolete files; `None` if the batch had no such task.
+    pub purge_errors: Option<Vec<String>>,
 }
 
 impl WalRound {
@@ -159,6 +163,26 @@ struct ShrinkRequest {
     how: Shrink,
     keep_from: Option<Index>,
     caller: oneshot::Sender<(Index, Index)>,
+}
+
+/// The results of removing obsolete files.
+#[derive(Default)]
+struct Removals {
+    removed: Vec<PathBuf>,
+    errors: Vec<WalWriterError>,
+}
+
+impl Removals {
+    fn add(&mut self, result: Result<Vec<PathBuf>, impl Into<WalWriterError>>) {
+        match result {
+            Ok(removed) => self.removed.extend(removed),
+            Err(error) => {
+                let error: WalWriterError = error.into();
+                tracing::warn!(%error, "failed to purge an obsolete file; the next purge tries again");
+                self.errors.push(error);
+            }
+        }
+    }
 }
 
 impl WalWriter {
@@ -259,7 +283,7 @@ impl WalWriter {
         }
 
         for applied in deferred.purges {
-            round.done.push(WalDone::Purged(self.purge(applied, &mut round.purged)?));
+            self.purge(applied, round)?;
         }
         for request in deferred.shrinks {
             self.shrink(request, round)?;
@@ -316,7 +340,7 @@ impl WalWriter {
         // Everything up to `index` is applied. A received snapshot cannot release databases like
         // this, because an earlier one may still be waiting to be installed; the installer releases
         // those.
-        self.snapshots.release_databases(index)?;
+        release_databases(&self.snapshots, index);
         Ok(())
     }
 
@@ -357,22 +381,30 @@ impl WalWriter {
         true
     }
 
-    fn purge(
-        &self,
-        applied: Index,
-        open: &mut Vec<Arc<dyn env::File>>,
-    ) -> Result<Vec<PathBuf>, WalWriterError> {
-        let mut removed = Vec::new();
+    /// The purge of each kind of file ends at its first error, so the WAL gets no gap.
+    fn purge(&self, applied: Index, round: &mut WalRound) -> Result<(), WalWriterError> {
+        let mut removals = Removals::default();
         if let Some(keep) = self.keep.wals {
-            removed = wal::purge_with(&*self.disk, self.wal.dir(), keep, &mut |it| open.push(it))?;
+            let mut close = |segment| round.purged.push(segment);
+            removals.add(wal::purge_with(&*self.disk, self.wal.dir(), keep, &mut close));
         }
         if let Some(keep) = self.keep.snapshots {
             // A restart cannot use a snapshot file newer than the newest record. Until the first
             // record of this run, it is unknown which existing files have one.
-            removed.extend(self.snapshots.purge(Purge::Snapshots(self.recorded), keep)?);
-            removed.extend(self.snapshots.purge(Purge::Databases(applied), keep)?);
+            removals.add(self.snapshots.purge(Purge::Snapshots(self.recorded), keep));
+            removals.add(self.snapshots.purge(Purge::Databases(applied), keep));
         }
-        Ok(removed)
+
+        // A directory that is gone also held needed files, so further writes would be lost. It may
+        // have been replaced by one that the member cannot access.
+        let Removals { removed, mut errors } = removals;
+        let is_missing = |dir: &Path| !self.disk.exists(dir).unwrap_or(false);
+        if !errors.is_empty() && (is_missing(self.wal.dir()) || is_missing(self.snapshots.dir())) {
+            return Err(errors.remove(0));
+        }
+        round.done.push(WalDone::Purged(removed));
+        round.purge_errors = Some(errors.iter().map(ToString::to_string).collect());
+        Ok(())
     }
 
     fn shrink(
@@ -381,14 +413,22 @@ impl WalWriter {
         round: &mut WalRound,
     ) -> Result<(), WalWriterError> {
         let ShrinkRequest { how, keep_from, caller } = request;
-        self.wal.discard_prepared()?;
         let keep_from = keep_from.unwrap_or(Index(u64::MAX));
-        let mut removed = wal::purge_before(&*self.disk, self.wal.dir(), keep_from)?;
+        let mut removals = Removals::default();
+        removals.add(self.wal.discard_prepared().map(|()| Vec::new()));
+        removals.add(wal::purge_before(&*self.disk, self.wal.dir(), keep_from));
+        let has_shrunk = removals.errors.is_empty();
         if self.keep.snapshots.is_some() {
             // Each holds the whole v2 store.
-            removed.extend(self.snapshots.purge(Purge::Snapshots(self.recorded), 1)?);
+            removals.add(self.snapshots.purge(Purge::Snapshots(self.recorded), 1));
         }
-        round.done.push(WalDone::Purged(removed));
+        round.done.push(WalDone::Purged(removals.removed));
+        if !has_shrunk {
+            // Without a response the trim fails, and the WAL's size no longer counts as free space.
+            round.new_segment = false;
+            return Ok(());
+        }
+
         if how == Shrink::CutAndPurge {
             round.add(self.wal.cut_early()?);
         }

@@ -292,3 +292,34 @@ fn only_segments_that_are_no_longer_needed_are_set_aside_or_trimmed() {
     assert_eq!(shrink(&mut log, Shrink::Purge, Some(Index(2))), 3);
     assert_eq!(shrink(&mut log, Shrink::Purge, None), 2);
 }
+
+#[test]
+fn files_that_cannot_be_removed_fail_a_trim_but_not_the_writer() {
+    let (mut log, disk) = simulated_log(Path::new("/member"));
+    log.keep.wals = Some(1);
+    log.snapshots.receive(Index(10)).unwrap().finish().unwrap();
+    log.run(&mut vec![received(10)]).unwrap();
+    log.wal.cut_early().unwrap();
+    log.run(&mut vec![received(12)]).unwrap();
+    disk.set_fault(|operation, _| {
+        let denied = simenv::Fault::Error(std::io::ErrorKind::PermissionDenied);
+        (operation == simenv::Operation::Remove).then_some(denied)
+    });
+
+    let (caller, mut response) = oneshot::channel();
+    let mut tasks = vec![
+        WalTask::Snapshot(snapshot_at(13)),
+        WalTask::Purge { applied: Index(13) },
+        WalTask::Shrink(Shrink::Purge, None, caller),
+    ];
+    let errors = log.run(&mut tasks).unwrap().purge_errors.unwrap();
+    assert!(errors[0].contains(".wal") && errors[1].contains(".snap"), "{errors:?}");
+    assert_eq!(response.try_recv(), Err(oneshot::error::TryRecvError::Closed));
+}
+
+#[test]
+fn purge_of_a_missing_directory_fails_the_writer() {
+    let (mut log, disk) = simulated_log(Path::new("/member"));
+    disk.remove_dir_all(Path::new("/member")).unwrap();
+    assert!(log.run(&mut vec![WalTask::Purge { applied: Index(0) }]).is_err());
+}

@@ -7,6 +7,7 @@
 //! it dials only registered peer URLs; its result holds no secret.
 
 mod authorities;
+mod bootstrap_flags;
 mod dials;
 mod host_limits;
 mod join_list;
@@ -39,7 +40,7 @@ pub struct Trials {
 }
 
 impl Trials {
-    /// Also logs a warning, in the background, if the member has moved.
+    /// Also logs a warning, in the background, if the member has moved or ignores a bootstrap flag.
     pub fn start(
         config: &Config,
         disk: &Arc<dyn Disk>,
@@ -47,6 +48,7 @@ impl Trials {
         node: &Node,
     ) -> Self {
         tokio::spawn(moved::warn_if_moved(config.clone(), node.clone()));
+        tokio::spawn(bootstrap_flags::warn_if_ignored(config.clone(), node.clone()));
         let connector = Arc::new(security.peer_connector(config));
         Self {
             config: config.clone(),
@@ -65,6 +67,10 @@ impl Trials {
 
     /// Adds everything but the dials. Blocks on the file system.
     pub fn check(&self, check: &mut SelfCheckResponse) {
+        if let Some(flag) = bootstrap_flags::ignored_join_flag(&self.config, &self.node) {
+            flag.clone_into(&mut check.ignored_join_flag);
+        }
+
         let trial = check.trial.get_or_insert_default();
         trial.token_keys = self.node.tokens().reload_keys();
         let tokens = self.node.tokens().describe();

@@ -9,16 +9,23 @@ use membership::Url;
 use node::Node;
 
 /// The default of `--initial-advertise-peer-urls`, which a member may omit once it has data.
-const DEFAULT_URL: &str = "http://localhost:2380";
+pub const DEFAULT_URL: &str = "http://localhost:2380";
 /// The wait for the current membership. If all members have moved, none gets ready.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Logs the command that registers a moved member's URLs.
-pub async fn warn_if_moved(config: Config, node: Node) {
+/// Gives a starting member time to catch up. Returns `false` if it stops meanwhile.
+pub async fn wait_for_membership(node: &Node) -> bool {
     tokio::select! {
         biased;
-        () = node.stopped() => return,
-        _ = tokio::time::timeout(CATCH_UP_TIMEOUT, node.ready()) => {}
+        () = node.stopped() => false,
+        _ = tokio::time::timeout(CATCH_UP_TIMEOUT, node.ready()) => true,
+    }
+}
+
+/// Logs the command that registers a moved member's URLs.
+pub async fn warn_if_moved(config: Config, node: Node) {
+    if !wait_for_membership(&node).await {
+        return;
     }
     let urls = new_urls(&config, &node);
     if urls.is_empty() {

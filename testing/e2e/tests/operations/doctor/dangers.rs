@@ -4,6 +4,7 @@ use e2e::clusters::started;
 use e2e::http_client::HttpClient;
 use e2e::{Member, SmallDisk, runtime};
 use harness::Port;
+use harness::poll::until;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use serde_json::Value;
@@ -39,9 +40,40 @@ fn endpoints_of_separate_clusters_are_critical() {
     members[0].options.arguments.push(format!("--initial-cluster={}", all.join(",")));
     members[0].start();
     both_find(&endpoints[0], "initial-cluster-ignored", "critical");
+    wait_for_warning(&members[0], "--initial-cluster");
 
     members[2].kill();
     diagnose(&endpoints[1..].join(","), "", &["endpoint-unusable"]);
+}
+
+fn wait_for_warning(member: &Member, flag: &str) {
+    until(flag, || member.server().log().contains(&format!(r#""flag":"{flag}""#)));
+}
+
+#[test]
+fn join_flag_on_a_cluster_of_one_is_critical_unless_it_was_restored() {
+    let other = Port::take().unwrap();
+    let mut member = Member::started("alone", oxetcd(), &FLAGS);
+    member.terminate();
+    member.options.arguments.push(format!("--join={}", other.url()));
+    member.options.arguments.push("--initial-cluster-state=existing".to_owned());
+    member.start();
+    both_find(&member.endpoint(), "join-ignored", "critical");
+    wait_for_warning(&member, "--join");
+    member.terminate();
+
+    let database = member.options.data_dir.join("member/snap/db");
+    member.options.data_dir = member.folder().join("restored");
+    let mut restore = std::process::Command::new(oxetcd().with_file_name("etcdutl"));
+    restore.args(["snapshot", "restore", "--skip-hash-check"]).arg(database);
+    restore.arg("--data-dir").arg(&member.options.data_dir);
+    assert!(restore.output().unwrap().status.success());
+    for start in ["first", "second"] {
+        member.start();
+        let text = etcdctl(&member.endpoint(), "doctor").out();
+        assert!(text.contains("indings") && !text.contains("join-ignored"), "{start}: {text}");
+        member.terminate();
+    }
 }
 
 #[test]
