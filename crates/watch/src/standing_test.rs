@@ -8,7 +8,18 @@ const fn at(millis: u64) -> Monotonic {
     Monotonic(millis * 1_000_000)
 }
 
+/// The watch of an API server.
+fn pods(start_revision: i64) -> Create {
+    Create { prev_kv: true, ..super::pods(start_revision) }
+}
+
 impl Fixture {
+    fn with_peers(creates: impl IntoIterator<Item = Create>) -> Self {
+        let mut fixture = Self::new(creates);
+        fixture.hub.set_has_peers(true);
+        fixture
+    }
+
     fn request_progress(&mut self, millis: u64) {
         self.handle(Event::Progress(STREAM));
         assert_eq!(self.round(millis), []);
@@ -28,17 +39,26 @@ impl Fixture {
 }
 
 #[test]
-fn only_watchers_of_a_prefix_with_progress_notify_are_notified() {
+fn only_watchers_of_a_prefix_with_progress_notify_and_prev_kv_are_notified() {
     let silent = Create { progress_notify: false, ..pods(0) };
-    let of_key = create(KeyRange::Key("pods".into()), 0, 0);
-    let mut fixture = Fixture::new([silent, of_key, pods(0)]);
+    let of_key = Create { range: KeyRange::Key("pods".into()), ..pods(0) };
+    let without_prev_kv = Create { prev_kv: false, ..pods(0) };
+    let mut fixture = Fixture::with_peers([silent, of_key, pods(0), without_prev_kv]);
     fixture.request_progress(0);
     assert_eq!(fixture.round_after_write(10), [(2, 2)]);
 }
 
 #[test]
+fn no_request_stays_in_force_on_a_sole_member() {
+    let mut fixture = Fixture::with_peers([pods(0)]);
+    fixture.hub.set_has_peers(false);
+    fixture.request_progress(0);
+    assert_eq!(fixture.round_after_write(10), []);
+}
+
+#[test]
 fn notifications_stop_110_ms_after_the_last_request() {
-    let mut fixture = Fixture::new([pods(0)]);
+    let mut fixture = Fixture::with_peers([pods(0)]);
     assert_eq!(fixture.round_after_write(0), []);
     fixture.request_progress(0);
     fixture.request_progress(100);
@@ -50,7 +70,7 @@ fn notifications_stop_110_ms_after_the_last_request() {
 
 #[test]
 fn revisions_within_an_interval_share_a_round() {
-    let mut fixture = Fixture::new([pods(0)]);
+    let mut fixture = Fixture::with_peers([pods(0)]);
     fixture.request_progress(0);
     assert_eq!(fixture.round_after_write(10), [(0, 2)]);
     assert_eq!(fixture.round_after_write(10), []);
@@ -62,7 +82,7 @@ fn revisions_within_an_interval_share_a_round() {
 
 #[test]
 fn interval_grows_with_the_watchers() {
-    let mut fixture = Fixture::new((0..200).map(|_| pods(0)));
+    let mut fixture = Fixture::with_peers((0..200).map(|_| pods(0)));
     fixture.request_progress(0);
     fixture.put(&["other"]);
     assert_eq!(fixture.hub.standing_requests_due(), Some(at(10)));
@@ -70,7 +90,7 @@ fn interval_grows_with_the_watchers() {
 
 #[test]
 fn notification_is_above_the_last_event_and_not_below_the_start() {
-    let mut fixture = Fixture::new([pods(0), pods(4)]);
+    let mut fixture = Fixture::with_peers([pods(0), pods(4)]);
     fixture.request_progress(0);
     fixture.put(&["pods/a"]);
     assert_eq!(fixture.round(10), []);
@@ -80,7 +100,7 @@ fn notification_is_above_the_last_event_and_not_below_the_start() {
 
 #[test]
 fn paused_or_lagging_watcher_is_notified_only_after_its_events() {
-    let mut fixture = Fixture::new([pods(0)]);
+    let mut fixture = Fixture::with_peers([pods(0)]);
     fixture.request_progress(0);
     fixture.handle(Event::Permissions(Arc::new(Uniform(Some(Denial::NotGranted)))));
     fixture.put(&["pods/a"]);
@@ -94,7 +114,7 @@ fn paused_or_lagging_watcher_is_notified_only_after_its_events() {
 #[test]
 fn removed_watcher_leaves_no_request_behind() {
     for removal in [Event::Cancel(STREAM, 0), Event::Close(STREAM)] {
-        let mut fixture = Fixture::new([pods(0)]);
+        let mut fixture = Fixture::with_peers([pods(0)]);
         fixture.request_progress(0);
         fixture.handle(Event::Progress(STREAM));
         fixture.handle(removal);

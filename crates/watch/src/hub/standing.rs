@@ -4,6 +4,11 @@
 //! and requests progress at most every 100 ms. So for a little longer than that after a request,
 //! the stream's watchers that qualify for probes are notified of new revisions, in rounds.
 //!
+//! Other clients do not expect that. etcd's `cache` package ignores a notification that is one
+//! revision ahead of the last, and then waits in vain. So the watcher must also have `prev_kv`,
+//! which Kubernetes always sets. And no request stands on a sole member, which gets all probes:
+//! Kubernetes' own tests require there that a cache advances only on request.
+//!
 //! Invariants: a notification follows all events up to its revision, and is above every revision
 //! that its watcher had reached; a round is due only after both a request and a new revision.
 
@@ -26,6 +31,8 @@ const INTERVAL_PER_WATCHER: Duration = Duration::from_micros(50);
 
 #[derive(Debug, Default)]
 pub(super) struct StandingRequests {
+    /// Whether the cluster has other members.
+    has_peers: bool,
     /// The streams whose latest request is not in `expiries` yet.
     received: BTreeSet<StreamId>,
     /// By watcher. Each round drops the expired ones.
@@ -38,7 +45,9 @@ pub(super) struct StandingRequests {
 
 impl StandingRequests {
     pub(super) fn record(&mut self, stream: StreamId) {
-        self.received.insert(stream);
+        if self.has_peers {
+            self.received.insert(stream);
+        }
     }
 
     pub(super) fn remove(&mut self, watcher: u64) {
@@ -47,6 +56,11 @@ impl StandingRequests {
 }
 
 impl<H: History> Hub<H> {
+    /// Sets whether the cluster has other members. Only then do new progress requests stay in force.
+    pub const fn set_has_peers(&mut self, has_peers: bool) {
+        self.standing.has_peers = has_peers;
+    }
+
     /// When [`respond_to_standing_requests`](Self::respond_to_standing_requests) has work to do, if
     /// no further event arrives.
     #[must_use]
@@ -83,7 +97,8 @@ impl<H: History> Hub<H> {
         while let Some(stream) = self.standing.received.pop_first() {
             let Some(stream) = self.streams.get(&stream) else { continue };
             for id in stream.watchers.values() {
-                if target_of(stream.connection, &self.watchers[id]).is_some() {
+                let watcher = &self.watchers[id];
+                if watcher.prev_kv && target_of(stream.connection, watcher).is_some() {
                     self.standing.expiries.insert(*id, now + LIFETIME);
                 }
             }

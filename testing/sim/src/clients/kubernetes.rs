@@ -40,8 +40,14 @@ pub(super) async fn run(mut session: Session) {
 
 /// The watch that fills a cache of the objects.
 pub(super) fn cache_watch(start_revision: i64, progress_notify: bool) -> WatchCreateRequest {
-    let (key, range_end) = ("registry/pods/".into(), "registry/pods0".into());
-    WatchCreateRequest { key, range_end, start_revision, progress_notify, ..Default::default() }
+    WatchCreateRequest {
+        key: "registry/pods/".into(),
+        range_end: "registry/pods0".into(),
+        start_revision,
+        progress_notify,
+        prev_kv: true,
+        ..Default::default()
+    }
 }
 
 /// Reads the revision that a cache must reach for a consistent list, each time at a random member.

@@ -15,7 +15,7 @@ use watch::{Action, Event, Hub, Limits};
 
 use super::stream::{WatchStreams, permits_of};
 use crate::pipeline::{Owners, Queues};
-use crate::state::{Context, needs_held_pages};
+use crate::state::{Context, PublishedState, needs_held_pages};
 use crate::sync::WakeOn;
 
 /// The delay before the gauges of lagging watchers are updated. Counting visits every stream.
@@ -54,6 +54,7 @@ pub(crate) struct WatchDriver {
     sizes: Sizes,
     queued_bytes: Arc<AtomicUsize>,
     context: Arc<Context>,
+    state: Arc<PublishedState>,
     queues: Arc<Queues>,
     streams: Arc<WatchStreams>,
 }
@@ -84,6 +85,7 @@ impl WatchDriver {
             sizes: owners.state.sizes().clone(),
             queued_bytes: owners.context.memory().gauge(flow::Budget::WatchEvents),
             context: Arc::clone(&owners.context),
+            state: Arc::clone(&owners.state),
             queues: Arc::clone(&owners.queues),
             streams: Arc::clone(&owners.streams),
         }
@@ -127,6 +129,9 @@ impl WatchDriver {
         let mut responses = 0;
         let mut events = std::mem::take(&mut self.events);
         for event in events.drain(..) {
+            if matches!(event, Event::Progress(_)) {
+                self.hub.set_has_peers(self.state.view().cluster.members().count() > 1);
+            }
             let permits = permits_of(&event);
             let is_view = matches!(event, Event::View(_));
             let actions = self.hub.handle(event)?;
