@@ -42,6 +42,8 @@ pub struct Facts {
     /// Whether remedies set `ETCDCTL_ENDPOINTS` instead of that flag, for a shell whose variables
     /// are unknown. The flag would conflict with an exported variable.
     pub endpoint_as_variable: bool,
+    /// Whether the shell sets `ETCDCTL_DISCOVERY_SRV`, which overrides any endpoints.
+    pub has_discovery_variable: bool,
     /// The other flags that `etcdctl` needs, quoted.
     pub connection_flags: String,
     /// The step of a CA rotation that should be complete.
@@ -174,6 +176,7 @@ impl Facts {
             failed_endpoints: Vec::new(),
             endpoint: None,
             endpoint_as_variable: false,
+            has_discovery_variable: false,
             connection_flags: String::new(),
             rotation_step: None,
             revocation_list: None,

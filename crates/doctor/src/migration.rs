@@ -59,8 +59,8 @@ pub fn advise(facts: &Facts, pages: &[Pages], report: &mut Report) -> Vec<Note> 
     let blocker = too_old(facts).or_else(|| too_new(facts));
     let is_blocked = blocker.is_some();
     report.findings.splice(..0, blocker);
-    let save = facts.etcdctl("snapshot save before-migration.db");
-    let mut steps = vec![Note { command: Some(save), ..Note::new("backup", "Take a backup.") }];
+    let mut steps = vec![backup(facts)];
+    steps.extend(patch_release(facts, &go));
     steps.extend(version_steps(facts, &go));
     if pages.iter().any(|it| it.serves_v2) {
         let text = "The v2 API is served. Keep --enable-v2; it holds the cluster version at 3.5. \
@@ -116,37 +116,71 @@ fn too_new(facts: &Facts) -> Option<Finding> {
     })
 }
 
+/// `snapshot save` takes one endpoint, and a learner refuses it. The leader has the newest data.
+fn backup(facts: &Facts) -> Note {
+    let words = "snapshot save before-migration.db";
+    let voters = facts.observed().filter(|(member, _)| !member.info.is_learner);
+    let source = voters.max_by_key(|(member, it)| it.status.leader == member.info.id);
+    let command = match source.and_then(|(_, it)| it.endpoint.as_deref()) {
+        Some(endpoint) => facts.etcdctl_only_at(endpoint, words),
+        None => facts.etcdctl(words),
+    };
+    Note { command: Some(command), ..Note::new("backup", "Take a backup.") }
+}
+
+/// The differences of Go's patch releases, which matter only while the cluster is mixed.
+fn patch_release(facts: &Facts, go: &[(&Member, &Observation)]) -> Option<Note> {
+    let mut outdated = Vec::new();
+    let mut has_3_5 = false;
+    for (member, observation) in go {
+        let Some(version) = version(observation) else { continue };
+        has_3_5 |= version.without_patch() == V3_5;
+        if matches!((version.minor, version.patch), (5, ..33) | (6, ..14) | (7, 0)) {
+            outdated.push(format!("{} ({version})", member.label()));
+        }
+    }
+
+    let mut sentences = Vec::new();
+    if !outdated.is_empty() {
+        sentences.push(format!(
+            "If you can, first update {} to the newest patch release. Older ones lack fixes, and \
+             some apply a few transactions and promotions differently, which can make a mixed \
+             cluster diverge.",
+            outdated.join(", ")
+        ));
+    }
+    if has_3_5 {
+        let nested_put = "Go 3.5.33 and later differ from oxetcd in one case: members diverge if a \
+                          put in a nested transaction reaches such a member under the NOSPACE \
+                          alarm, between defrag and alarm disarm.";
+        sentences.push(nested_put.to_owned());
+    }
+    if sentences.is_empty() || facts.members.len() == 1 {
+        return None;
+    }
+    let text = format!("{} Requests sent to oxetcd members are safe.", sentences.join(" "));
+    Some(Note::new("patch-release", text))
+}
+
 fn version_steps(facts: &Facts, go: &[(&Member, &Observation)]) -> Vec<Note> {
     let mut steps = Vec::new();
     let mut add = |name, text: &str| steps.push(Note::new(name, text));
-    let unlike = Vec::from_iter(go.iter().filter_map(|(member, observation)| {
-        let version = version(observation).filter(|_| facts.members.len() > 1)?;
-        let advised = match (version.minor, version.patch) {
-            (5, ..31 | 33..) => "3.5.32",
-            (6, ..14) => "3.6.14",
-            (7, 0) => "3.7.1",
-            _ => return None,
-        };
-        Some(format!("{} from {version} to {advised}", member.label()))
-    }));
-    if !unlike.is_empty() {
-        let why = "Go's patch releases apply a few transactions and promotions differently, which \
-                   can make a mixed cluster diverge. Requests sent to oxetcd members are safe.";
-        add("patch-release", &format!("If you can, first change {}. {why}", unlike.join(", ")));
-    }
     let lowest = go.iter().filter_map(|(_, it)| version(it)).min().map(Version::without_patch);
     if lowest == Some(V3_6) {
         add(
             "cluster-version",
-            "Give oxetcd --max-cluster-version=3.6. Otherwise the cluster moves \
-             to 3.7 with the last swap, and going back needs a downgrade.",
+            "Give oxetcd --max-cluster-version=3.6, or ETCD_MAX_CLUSTER_VERSION=3.6. With a \
+             configuration file, both are ignored, so add max-cluster-version: \"3.6\" to the file. \
+             Otherwise the cluster moves to 3.7 with the last swap, and going back needs a \
+             downgrade.",
         );
     } else if lowest == Some(V3_5) {
         add(
             "cluster-version",
             "The cluster version stays at 3.5, so Go 3.5 can open the data \
-             until you raise --max-cluster-version. Clients see version 3.7.1, and etcdctl prints \
-             more columns for endpoint status and endpoint hashkv.",
+             until you raise --max-cluster-version (ETCD_MAX_CLUSTER_VERSION, or \
+             max-cluster-version in a configuration file). Clients see version 3.7.1, and etcdctl \
+             prints more columns for endpoint status and endpoint hashkv.",
         );
     }
     let mut peer_urls = go.iter().flat_map(|(member, _)| &member.info.peer_urls);
@@ -278,7 +312,10 @@ mod tests {
     fn only_the_steps_that_apply_are_given() {
         assert_eq!(advised("3.7.1", false, "--auth-token-ttl=5"), "");
         assert_eq!(advised("3.4.23", false, ""), "migration-blocked");
-        assert_eq!(advised("3.5.32", true, ""), "cluster-version auth-clients auth-proxies");
+        assert_eq!(
+            advised("3.5.37", true, ""),
+            "patch-release cluster-version auth-clients auth-proxies"
+        );
         assert_eq!(advised("3.6.1", false, ""), "patch-release cluster-version");
         assert_eq!(advised("3.7.1", false, "-peer-crl-file"), "setting-changed");
     }
@@ -300,6 +337,11 @@ mod tests {
         (report.findings, steps)
     }
 
+    fn step_text(versions: &[&str], name: &str) -> String {
+        let (_, steps) = without_root(versions, None);
+        steps.into_iter().find(|it| it.name == name).unwrap().text
+    }
+
     #[test]
     fn swap_is_advised_only_at_a_supported_cluster_version() {
         for (versions, downgrade, is_supported) in [
@@ -313,6 +355,44 @@ mod tests {
             assert_eq!(findings.is_empty(), is_supported, "{versions:?}");
             assert_eq!(steps.iter().any(|it| it.name == "swap"), is_supported, "{versions:?}");
         }
+    }
+
+    #[test]
+    fn only_outdated_members_are_sent_to_the_newest_patch() {
+        let text = step_text(&["3.5.32", "3.5.33"], "patch-release");
+        assert!(text.contains("(3.5.32) to the newest patch"), "{text}");
+
+        let text = step_text(&["3.5.33", "3.5.37"], "patch-release");
+        assert!(text.contains("between defrag and alarm disarm"), "{text}");
+        assert!(!text.contains("update"), "{text}");
+    }
+
+    #[test]
+    fn version_limit_is_given_as_flag_variable_and_key() {
+        let text = step_text(&["3.6.18"], "cluster-version");
+        assert!(text.contains("--max-cluster-version=3.6"), "{text}");
+        assert!(text.contains("ETCD_MAX_CLUSTER_VERSION=3.6"), "{text}");
+        assert!(text.contains("max-cluster-version: \"3.6\""), "{text}");
+    }
+
+    #[test]
+    fn backup_names_one_voter_whatever_selects_the_endpoints() {
+        let member = |id| {
+            let endpoint = Some(format!("m{id}:2379"));
+            let state = State::Observed(Box::new(Observation { endpoint, ..Default::default() }));
+            Member { info: pb::Member { id, is_learner: id != 2, ..Default::default() }, state }
+        };
+        let mut facts = Facts::new((1..=3).map(member).collect());
+        let command = "ETCDCTL_ENDPOINTS=m2:2379 etcdctl snapshot save before-migration.db";
+        assert_eq!(backup(&facts).command.unwrap(), command);
+
+        facts.has_discovery_variable = true;
+        assert_eq!(backup(&facts).command.unwrap(), format!("ETCDCTL_DISCOVERY_SRV= {command}"));
+
+        facts.has_discovery_variable = false;
+        facts.endpoint = Some("m1:2379".to_owned());
+        let command = "etcdctl snapshot save before-migration.db --endpoints=m2:2379";
+        assert_eq!(backup(&facts).command.unwrap(), command);
     }
 
     #[test]

@@ -31,6 +31,15 @@ impl Facts {
         self.etcdctl_at(endpoints.as_deref(), words)
     }
 
+    /// An `etcdctl` command for `endpoint` alone, even if the shell's variables select others.
+    pub(crate) fn etcdctl_only_at(&self, endpoint: &str, words: &str) -> String {
+        if self.endpoint.is_some() {
+            return self.etcdctl_at(Some(endpoint), words);
+        }
+        let no_discovery = if self.has_discovery_variable { "ETCDCTL_DISCOVERY_SRV= " } else { "" };
+        format!("{no_discovery}ETCDCTL_ENDPOINTS={} {}", shell_word(endpoint), self.etcdctl(words))
+    }
+
     /// The argument for the member `id` in a command: its name if that is unambiguous, or else its ID.
     pub(crate) fn argument(&self, id: u64) -> String {
         let name = &self.label_of(id);

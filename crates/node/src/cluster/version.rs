@@ -197,7 +197,7 @@ fn warn_of_old_patches(servers: &BTreeMap<MemberId, Option<Version>>, logged: &m
         logged.old_patch = true;
         tracing::warn!("remote-member-id" = %id, "remote-member-version" = %version,
             "a member checks transaction permissions and updates learner URLs differently from \
-             this one, so their data may diverge: update it to 3.5.31, 3.6.12 or later");
+             this one, so their data may diverge: update it to the newest patch release");
     }
 }
 

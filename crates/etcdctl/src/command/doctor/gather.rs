@@ -40,7 +40,8 @@ pub async fn facts(
     if hashes == Hashes::Compare {
         collect::compare_hashes(&probes, &mut facts).await;
     }
-    let may_name_endpoint = !["endpoints", "discovery-srv"].into_iter().any(is_in_environment);
+    facts.has_discovery_variable = is_in_environment("discovery-srv");
+    let may_name_endpoint = !facts.has_discovery_variable && !is_in_environment("endpoints");
     let endpoint = facts.endpoint.take().unwrap_or_else(|| dialer.config.endpoints.join(","));
     facts.endpoint = may_name_endpoint.then_some(endpoint);
     facts.connection_flags = connection_flags(context, dialer);

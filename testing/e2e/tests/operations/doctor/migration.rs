@@ -2,6 +2,7 @@
 
 use e2e::Member;
 use e2e::clusters::stopped;
+use e2e::operator::Shell;
 
 use super::{diagnose, etcdctl, follow, go, oxetcd, succeed};
 
@@ -28,12 +29,25 @@ fn steps_follow_from_the_clusters_versions_flags_and_auth() {
     assert!(steps[5].to_string().contains("freelist-type, set on m2,"), "{report}");
     assert!(steps[6].to_string().contains("OXETCD_PLAIN_VERSION=1"), "{report}");
     follow(&steps[7]);
+    save_snapshot_as_advised(&cluster.endpoints().join(","));
+    save_snapshot_as_advised(endpoint);
+    assert!(steps[1].to_string().contains("(3.5.16) to the newest patch"), "{report}");
 
     for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
         succeed(endpoint, line);
     }
     let text = etcdctl(endpoint, "doctor --before-migration --user=root:secret").out();
     assert!(text.contains("MIGRATION auth-proxies:") && !text.contains("secret"), "{text}");
+}
+
+/// Runs the backup step in a shell that has `endpoints` in its variable.
+fn save_snapshot_as_advised(endpoints: &str) {
+    let setup = format!("export ETCDCTL_ENDPOINTS={endpoints}");
+    let shell = Shell { setup, ..Shell::default() };
+    let report = shell.run("etcdctl doctor --before-migration -w json").out();
+    let report: serde_json::Value = serde_json::from_str(&report).unwrap();
+    shell.ok(report["migration"][0]["command"].as_str().unwrap());
+    assert!(shell.folder.path().join("before-migration.db").is_file());
 }
 
 #[test]
