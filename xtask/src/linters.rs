@@ -2,6 +2,7 @@
 //! the linters and type checkers for test code in other languages.
 
 use crate::process::succeed;
+use crate::tier::Tier;
 use anyhow::{Result, ensure};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -62,15 +63,19 @@ pub fn clients() -> Result<()> {
     Ok(())
 }
 
-/// Checks the modules that build Go etcd: gofmt and go vet.
-pub fn go_modules() -> Result<()> {
-    for module in harness::GoRelease::BUILT.map(harness::GoRelease::module) {
-        // A difference makes `gofmt -d` fail.
-        for (name, argument) in [("gofmt", "-d"), ("go", "vet")] {
-            let mut command = harness::go_tool(name)?;
-            command.args([argument, "."]).current_dir(&module);
-            succeed(command)?;
-        }
+/// Checks all Go modules with gofmt. go vet compiles a module's dependencies, so it checks only the
+/// releases of Go etcd that `tier` builds.
+pub fn go_modules(tier: Tier) -> Result<()> {
+    // A difference makes `gofmt -d` fail.
+    let mut gofmt = harness::go_tool("gofmt")?;
+    gofmt.arg("-d").arg(harness::Kubernetes::module());
+    gofmt.args(harness::GoRelease::BUILT.map(harness::GoRelease::module));
+    succeed(gofmt)?;
+
+    for release in tier.go_releases() {
+        let mut vet = harness::go_tool("go")?;
+        vet.args(["vet", "."]).current_dir(release.module());
+        succeed(vet)?;
     }
     Ok(())
 }

@@ -124,7 +124,7 @@ fn workspace_jobs(tier: Tier, filter: &str) -> Result<Vec<Job>> {
 
 /// Builds the optimized programs, if the run includes end-to-end tests of the full tier.
 fn binaries(tier: Tier, filter: &str, build: &programs::Build) -> Result<Binaries> {
-    let has_end_to_end = filter.starts_with("e2e") || "e2e".starts_with(filter);
+    let has_end_to_end = selects_any(filter, "e2e");
     if tier == Tier::Landing || !has_end_to_end || std::env::var_os("OXETCD_BIN").is_some() {
         return Ok(Binaries::Built);
     }
@@ -132,6 +132,11 @@ fn binaries(tier: Tier, filter: &str, build: &programs::Build) -> Result<Binarie
     release.args(["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"]);
     ensure!(release.status()?.success(), "cargo build --release failed");
     Ok(Binaries::Optimized(build.binaries.with_file_name("release")))
+}
+
+/// Whether `filter` can select a test whose name starts with `prefix`.
+fn selects_any(filter: &str, prefix: &str) -> bool {
+    filter.starts_with(prefix) || prefix.starts_with(filter)
 }
 
 /// Starts a stopwatch, which returns the elapsed time and the CPU time as text.
@@ -174,18 +179,25 @@ impl Run<'_> {
             self.check("lint::test-clients", linters::clients);
             self.step("reference", harness::reference);
             if !filter.starts_with("lint::") {
-                for release in harness::GoRelease::BUILT {
+                for release in tier.go_releases() {
                     self.step(&format!("Go etcd {}", release.version()), || release.etcd());
                 }
             }
-            self.check("lint::go", linters::go_modules);
+            self.check("lint::go", || linters::go_modules(tier));
+            if tier != Tier::Landing {
+                // Within a test, this build could exceed the time limit.
+                if selects_any(filter, "e2e::third_party::") {
+                    self.step("Kubernetes", harness::Kubernetes::built);
+                }
+                self.check("lint::go-kubernetes", || harness::Kubernetes::built()?.vet());
+            }
             jobs.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         });
         self.report("build", jobs, &took())
     }
 
     /// Runs a linter, which counts as one test.
-    fn check(&mut self, name: &str, check: fn() -> Result<()>) {
+    fn check(&mut self, name: &str, check: impl FnOnce() -> Result<()>) {
         if name.starts_with(self.filter) {
             match self.step(name, check) {
                 Some(()) => self.counts.passed += 1,

@@ -7,6 +7,7 @@
 //! hold prefixes of such names.
 
 use crate::schedule::Queue;
+use harness::GoRelease;
 
 /// A level of testing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +30,7 @@ const QUICK_COUNTS: &[(&str, u64)] = &[
 /// The same for the landing tier and the full tier. A smaller stride tests more.
 const COUNTS: &[(&str, u64, u64)] = &[
     ("OXETCD_BACKUP_KILLS", 2, 2),
+    ("OXETCD_BUILD_KUBERNETES", 0, 1),
     ("OXETCD_CATCHUP_MIB", 64, 64),
     ("OXETCD_CHECK_STRIDE", 47, 3),
     ("OXETCD_CONCURRENT_RUNS", 2, 4),
@@ -55,6 +57,7 @@ const COUNTS: &[(&str, u64, u64)] = &[
 /// third-party programs of features that keep another end-to-end test.
 const FULL_ONLY: &[&str] = &[
     "e2e::cluster::mixed::beside_",
+    "e2e::cluster::swap_releases::newest_go_3_5",
     "e2e::cluster::two_sites::larger_layout",
     "e2e::cluster::network_faults::whole_table",
     "e2e::cluster::unhealthy::catching_up_",
@@ -64,6 +67,7 @@ const FULL_ONLY: &[&str] = &[
     "e2e::third_party::etcd3gw::etcd3gw_passes_its_tests",
     "e2e::third_party::kubernetes::flood_of_events",
     "e2e::third_party::kubernetes::no_object_or_event_is_lost",
+    "e2e::third_party::kubernetes_storage::",
     "e2e::third_party::moved_resource::",
     "e2e::third_party::patroni::older_patroni_fails_over",
     "e2e::third_party::patroni::patroni_fails_over_on_the_v2_api",
@@ -83,6 +87,7 @@ const EXCLUSIVE: &[&str] = &[
     "e2e::cluster::network_faults::whole_table",
     "e2e::operations::console::browser::",
     "e2e::startup::process_limits::",
+    "e2e::third_party::kubernetes_storage::",
     "e2e::third_party::outages::",
     "etcdctl::check::",
 ];
@@ -148,6 +153,15 @@ impl Tier {
         }
     }
 
+    /// The releases of Go etcd that this tier builds from source.
+    pub const fn go_releases(self) -> &'static [GoRelease] {
+        match self {
+            Self::Quick => &[],
+            Self::Landing => &[GoRelease::V3_6, GoRelease::V3_7],
+            Self::Full { .. } => &GoRelease::BUILT,
+        }
+    }
+
     /// The queue of a job.
     pub fn queue(self, job: &str) -> Queue {
         match self {
@@ -187,5 +201,16 @@ mod tests {
         let has_seed =
             tiers.map(|tier| tier.variables("raft::seeds::x").contains(&("OXETCD_SEED", 7)));
         assert_eq!(has_seed, [false, false, true]);
+    }
+
+    #[test]
+    fn only_the_full_tier_builds_kubernetes_and_the_newest_go_3_5() {
+        for (tier, builds) in [(Tier::Landing, false), (Tier::Full { seed: 7 }, true)] {
+            let variables = tier.variables("e2e::third_party::kubernetes::x");
+            assert_eq!(variables.contains(&("OXETCD_BUILD_KUBERNETES", 1)), builds);
+            assert_eq!(tier.runs_ignored("e2e::third_party::kubernetes_storage::"), builds);
+            assert_eq!(tier.runs_ignored("e2e::cluster::swap_releases::newest_go_3_5"), builds);
+            assert_eq!(tier.go_releases().contains(&GoRelease::V3_5Newest), builds);
+        }
     }
 }

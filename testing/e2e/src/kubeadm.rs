@@ -17,7 +17,7 @@ pub struct Etcd {
     /// kubeadm's `apiserver-etcd-client`.
     pub client: Issued,
     scheme: &'static str,
-    _metrics_ports: Vec<Port>,
+    metrics_ports: Vec<Port>,
 }
 
 impl Etcd {
@@ -29,7 +29,7 @@ impl Etcd {
         let ca = Ca::with(&cluster.folder().join("pki"), "ca", &profile).unwrap();
         let profile = Profile::client("kube-apiserver-etcd-client").key(KeyType::Rsa2048);
         let client = ca.issue("apiserver-etcd-client", &profile).unwrap();
-        Self { cluster, ca, client, scheme: "http", _metrics_ports: Vec::new() }
+        Self { cluster, ca, client, scheme: "http", metrics_ports: Vec::new() }
     }
 
     /// Members with the flags of kubeadm's static pod, apart from those that depend on the version.
@@ -63,12 +63,17 @@ impl Etcd {
                 format!("--trusted-ca-file={}", ca.cert_file.display()),
             ];
         }
-        Self { cluster, ca, client, scheme: "https", _metrics_ports: metrics_ports }
+        Self { cluster, ca, client, scheme: "https", metrics_ports }
     }
 
     /// A member's client URL, with `https` if the cluster uses TLS.
     pub fn client_url(&self, index: usize) -> String {
         format!("{}://{}", self.scheme, self.cluster.members()[index].endpoint())
+    }
+
+    /// A member's `/metrics` page. Only members with kubeadm's flags have that listener.
+    pub fn metrics(&self, index: usize) -> String {
+        harness::http_get(self.metrics_ports[index].number(), "/metrics").unwrap().body
     }
 
     /// Runs Go's `etcdctl` against one member.

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The oldest Go 1.x that builds the modules in `go-etcd`.
+/// The oldest Go 1.x that builds the modules in `go-etcd` and `kubernetes`.
 const GO_MINOR: u32 = 26;
 
 const MIRROR: &str = "http://deb.debian.org/debian";

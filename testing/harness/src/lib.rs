@@ -1,7 +1,7 @@
 //! Runs real server processes for tests: Go etcd (the reference) and oxetcd.
 //!
 //! [`reference()`] finds or installs Go etcd 3.5.16, and [`oxetcd()`] builds oxetcd's executables.
-//! [`GoRelease`] installs other releases of Go etcd.
+//! [`GoRelease`] installs other releases of Go etcd, and [`Kubernetes`] builds its API server.
 //! [`Server`] runs any of them on reserved loopback ports ([`Port`]) in a temporary [`Folder`].
 //! [`Cluster`] runs several, on loopback or in [`Namespaces`] with partitions and delays between
 //! them. [`run`] runs a command to completion. [`Masks`] makes the output of two servers
@@ -19,6 +19,7 @@ mod folder;
 mod http;
 pub mod image;
 mod install;
+mod kubernetes;
 mod log_line;
 mod mask;
 mod network;
@@ -42,6 +43,7 @@ pub use cluster::{Cluster, ClusterOptions, Member, Network};
 pub use folder::{Folder, target_folder, workspace_folder};
 pub use http::{HttpReply, http_get, http_get_at};
 pub use install::{Wheel, conda_package, conda_program, go_tool, maven};
+pub use kubernetes::Kubernetes;
 pub use log_line::{LogLine, read_log};
 pub use mask::{Mask, Masks};
 pub use network::{Cuts, LinkDelay, Namespaces, Proxies, Proxy, Route, Tool};

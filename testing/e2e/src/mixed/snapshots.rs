@@ -15,7 +15,9 @@ pub const fn flags(release: GoRelease) -> &'static [&'static str] {
     const COUNT: &str = "--snapshot-count=100";
     match release {
         GoRelease::V3_4 | GoRelease::V3_5_1 => &[COUNT],
-        GoRelease::V3_5 => &[COUNT, "--experimental-snapshot-catchup-entries=50"],
+        GoRelease::V3_5 | GoRelease::V3_5Newest => {
+            &[COUNT, "--experimental-snapshot-catchup-entries=50"]
+        }
         GoRelease::V3_6 | GoRelease::V3_7 => &[COUNT, "--snapshot-catchup-entries=50"],
     }
 }
@@ -24,7 +26,7 @@ pub const fn flags(release: GoRelease) -> &'static [&'static str] {
 pub const fn lag(release: GoRelease) -> i64 {
     match release {
         GoRelease::V3_4 | GoRelease::V3_5_1 => 5_200,
-        GoRelease::V3_5 | GoRelease::V3_6 | GoRelease::V3_7 => 150,
+        GoRelease::V3_5 | GoRelease::V3_5Newest | GoRelease::V3_6 | GoRelease::V3_7 => 150,
     }
 }
 

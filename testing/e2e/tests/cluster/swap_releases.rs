@@ -33,6 +33,12 @@ fn go_3_5_is_swapped_and_put_back() {
 
 #[test]
 #[ignore = "third-party programs"]
+fn newest_go_3_5_is_swapped_and_put_back() {
+    swap_and_put_back(GoRelease::V3_5Newest, &[]);
+}
+
+#[test]
+#[ignore = "third-party programs"]
 fn go_3_6_is_swapped_and_put_back() {
     swap_and_put_back(GoRelease::V3_6, &["--max-cluster-version=3.6"]);
 }
