@@ -6,6 +6,7 @@ use apply::Response;
 use env::RealRng;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::{self as pb, InternalRaftRequest};
+use proto::oxetcd::v1;
 
 use crate::Server;
 use crate::authorize::Principal;
@@ -214,6 +215,20 @@ pub(crate) async fn authenticate(
         tracing::info!("revision when password checked became stale; retrying");
     }
     Err(EtcdError::AuthOldRevision.into())
+}
+
+/// `Inspect.CheckRootPassword`. It reveals nothing new: its callers can also download a snapshot.
+pub(crate) async fn check_root_password(
+    server: &Server,
+    principal: &Principal<'_>,
+    request: v1::CheckRootPasswordRequest,
+) -> Result<v1::CheckRootPasswordResponse, Error> {
+    server.node.linearize().await?;
+    let check = server.node.view().auth.stored_password_check("root", server.settings.bcrypt_cost);
+    let checked =
+        server.node.passwords().run(principal.caller, move || check.run(&request.password));
+    checked.await?.map_err(EtcdError::from)?;
+    Ok(v1::CheckRootPasswordResponse { header: server.header_now() })
 }
 
 impl Server {

@@ -149,7 +149,7 @@ fn changes_cluster(method: Method) -> bool {
 /// Whether `method` needs only the member's own state, however old.
 fn is_report(method: Method) -> bool {
     matches!(method, Method::Status | Method::MemberList | Method::HashKv)
-        || is_extension(method) && method != Method::BackupNow
+        || is_extension(method) && !matches!(method, Method::BackupNow | Method::CheckRootPassword)
 }
 
 fn is_extension(method: Method) -> bool {

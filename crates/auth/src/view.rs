@@ -191,6 +191,12 @@ impl View {
         if !self.is_enabled() {
             return Err(Error::AuthNotEnabled);
         }
+        Ok(self.stored_password_check(user, cost))
+    }
+
+    /// As [`password_check`](Self::password_check), but also while authentication is off.
+    #[must_use]
+    pub fn stored_password_check(&self, user: &str, cost: Cost) -> password::Check {
         let (stored, refusal) = match self.state.user(user) {
             None => (Bytes::new(), Some(Error::AuthFailed)),
             Some(account) if is_without_password(&account.user) => {
@@ -198,7 +204,7 @@ impl View {
             }
             Some(account) => (account.user.password.clone(), None),
         };
-        Ok(password::Check::new(stored, refusal, self.revision(), cost))
+        password::Check::new(stored, refusal, self.revision(), cost)
     }
 }
 

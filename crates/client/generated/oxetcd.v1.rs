@@ -35,6 +35,10 @@ impl crate::UnaryRequest for ::proto::oxetcd::v1::AuthorsRequest {
     const PATH: &'static str = "/oxetcd.v1.Inspect/Authors";
     type Response = ::proto::oxetcd::v1::AuthorsResponse;
 }
+impl crate::UnaryRequest for ::proto::oxetcd::v1::CheckRootPasswordRequest {
+    const PATH: &'static str = "/oxetcd.v1.Inspect/CheckRootPassword";
+    type Response = ::proto::oxetcd::v1::CheckRootPasswordResponse;
+}
 /// Generated client implementations.
 pub mod inspect_client {
     #![allow(
@@ -255,6 +259,24 @@ pub mod inspect_client {
             let path = http::uri::PathAndQuery::from_static("/oxetcd.v1.Inspect/Authors");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("oxetcd.v1.Inspect", "Authors"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Fails as a login of root with this password would, but also works while auth is off. Unlike the
+        /// other methods, it needs a leader and a voter.
+        pub async fn check_root_password(
+            &mut self,
+            request: impl tonic::IntoRequest<::proto::oxetcd::v1::CheckRootPasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::proto::oxetcd::v1::CheckRootPasswordResponse>,
+            tonic::Status,
+        > {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/oxetcd.v1.Inspect/CheckRootPassword");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("oxetcd.v1.Inspect", "CheckRootPassword"));
             self.inner.unary(req, path, codec).await
         }
     }

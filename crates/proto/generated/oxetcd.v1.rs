@@ -991,6 +991,41 @@ impl crate::runtime::Name for Dial {
         "/oxetcd.v1.Dial".into()
     }
 }
+/// Requests a check of root's password.
+#[derive(Clone, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+#[prost(skip_debug)]
+pub struct CheckRootPasswordRequest {
+    #[prost(string, tag = "1")]
+    pub password: crate::runtime::alloc::string::String,
+}
+impl crate::runtime::Name for CheckRootPasswordRequest {
+    const NAME: &'static str = "CheckRootPasswordRequest";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.CheckRootPasswordRequest".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.CheckRootPasswordRequest".into()
+    }
+}
+/// Confirms root's password.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
+#[prost(prost_path = "crate::runtime")]
+pub struct CheckRootPasswordResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::etcdserverpb::ResponseHeader>,
+}
+impl crate::runtime::Name for CheckRootPasswordResponse {
+    const NAME: &'static str = "CheckRootPasswordResponse";
+    const PACKAGE: &'static str = "oxetcd.v1";
+    fn full_name() -> crate::runtime::alloc::string::String {
+        "oxetcd.v1.CheckRootPasswordResponse".into()
+    }
+    fn type_url() -> crate::runtime::alloc::string::String {
+        "/oxetcd.v1.CheckRootPasswordResponse".into()
+    }
+}
 /// Requests a member's report.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, crate::runtime::Message)]
 #[prost(prost_path = "crate::runtime")]

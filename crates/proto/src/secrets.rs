@@ -8,15 +8,16 @@ use crate::etcdserverpb::{
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthenticateRequest, AuthenticateResponse,
     InternalAuthenticateRequest,
 };
+use crate::oxetcd::v1::CheckRootPasswordRequest;
 
 /// Implements `Debug` with only the listed fields.
 macro_rules! debug_only {
-    ($message:ident: $($field:ident),+) => {
+    ($message:ident: $($field:ident),*) => {
         impl fmt::Debug for $message {
             fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
                 formatter
                     .debug_struct(stringify!($message))
-                    $(.field(stringify!($field), &self.$field))+
+                    $(.field(stringify!($field), &self.$field))*
                     .finish_non_exhaustive()
             }
         }
@@ -29,3 +30,4 @@ debug_only!(AuthenticateResponse: header);
 debug_only!(AuthUserAddRequest: name, options);
 debug_only!(AuthUserChangePasswordRequest: name);
 debug_only!(InternalAuthenticateRequest: name);
+debug_only!(CheckRootPasswordRequest:);

@@ -211,5 +211,8 @@ macro_rules! with_rpc_table { ($expand:ident) => { $expand! {
             => backup_now(v1::BackupNowRequest) -> v1::BackupResponse, inspect::backup_now, forward;
         Authors("Authors", Unary, LearnerRoot, Repeatable, [])
             => authors(v1::AuthorsRequest) -> v1::AuthorsResponse, inspect::authors, forward;
+        CheckRootPassword("CheckRootPassword", Unary, Root, Repeatable, [])
+            => check_root_password(v1::CheckRootPasswordRequest) -> v1::CheckRootPasswordResponse,
+                auth::check_root_password, forward;
     }
 }}}

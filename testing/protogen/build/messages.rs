@@ -9,13 +9,14 @@ use protox::prost_reflect::prost_types::FileDescriptorSet;
 use crate::{PROTO_DIR, Result, field_table};
 
 /// `proto/src/secrets.rs` implements `Debug` for these messages.
-const WITH_SECRETS: [&str; 6] = [
+const WITH_SECRETS: [&str; 7] = [
     ".authpb.User",
     ".etcdserverpb.AuthenticateRequest",
     ".etcdserverpb.AuthenticateResponse",
     ".etcdserverpb.AuthUserAddRequest",
     ".etcdserverpb.AuthUserChangePasswordRequest",
     ".etcdserverpb.InternalAuthenticateRequest",
+    ".oxetcd.v1.CheckRootPasswordRequest",
 ];
 
 pub fn generate(out_dir: &Path) -> Result {

@@ -239,6 +239,7 @@ fn forms<'a>(method: Method, server: &'a dyn Service, caller: &'a Caller) -> Vec
         Method::BackupStatus => row(Local, Root, Report, unary!(backup_status)),
         Method::BackupNow => row(Local, Root, Maintenance, unary!(backup_now)),
         Method::Authors => row(Local, Root, Report, unary!(authors)),
+        Method::CheckRootPassword => row(Quorum, Root, Maintenance, unary!(check_root_password)),
     }
     calls
 }

@@ -1,8 +1,11 @@
 //! `auth enable --root-password-file`.
 //!
-//! An existing root keeps its password, and members check a password only while authentication is
-//! on. A temporary administrator with the file's password therefore exists until root has logged
-//! in. If that login is refused, this user disables authentication again.
+//! An existing root keeps its password. That is checked first, because even a moment of
+//! authentication fails other clients' requests and ends their watches.
+//!
+//! Go etcd and older releases check a password only while authentication is on. A temporary
+//! administrator with the file's password therefore exists until root has logged in. If that login
+//! is refused, this user disables authentication again.
 //!
 //! Invariants: a run disables only the authentication that it has enabled itself; each step accepts
 //! the result of an interrupted run.
@@ -12,6 +15,7 @@ use client::{Client, Error, Safety, User};
 use go_format::quote;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb::AuthenticateRequest;
+use proto::oxetcd::v1::CheckRootPasswordRequest;
 
 use super::auth_root::{ROOT, RUN_AGAIN, add_root, grant_and_enable, is_worth_repeating};
 use crate::command::password::warn_of_hidden_character;
@@ -48,6 +52,9 @@ pub async fn enable(context: &Context, client: &Client, password: &str) -> Resul
     let mut has_enabled = false;
     if is_error(&login, EtcdError::AuthNotEnabled) {
         let result = run.enable().await;
+        if let Some(problem) = result.as_ref().err().and_then(password_problem) {
+            return Err(stays_off(problem));
+        }
         has_enabled = result.is_ok();
         // These show that a concurrent run has enabled authentication.
         if !is_error(&result, EtcdError::UserEmpty)
@@ -63,17 +70,10 @@ pub async fn enable(context: &Context, client: &Client, password: &str) -> Resul
         // Until its temporary user was deleted, a concurrent run could disable authentication.
         return run.check_login(ROOT).await.map_err(request_failure);
     };
-    let problem = match error.known() {
-        Some(EtcdError::AuthFailed) => "has another password than the one in --root-password-file",
-        Some(EtcdError::NoPasswordUser) => "was added without a password",
-        _ => return Err(request_failure(error)),
-    };
+    let Some(problem) = password_problem(&error) else { return Err(request_failure(error)) };
     if has_enabled {
         run.undo().await.map_err(request_failure)?;
-        let hint = "To give root the file's password, run `etcdctl user delete root`, and then \
-                    this command again.";
-        let message = format!("authentication stays off, because root {problem}");
-        return Err(Failure::new(ERROR, message).with_hint(Some(hint)));
+        return Err(stays_off(problem));
     }
 
     let mut message = format!("authentication is on, but root {problem}");
@@ -87,6 +87,22 @@ pub async fn enable(context: &Context, client: &Client, password: &str) -> Resul
                 --user=root`.";
     let has_password = error.known() == Some(EtcdError::AuthFailed);
     Err(Failure::new(ERROR, message).with_hint(has_password.then_some(hint)))
+}
+
+/// What a refused login shows about root.
+fn password_problem(error: &Error) -> Option<&'static str> {
+    match error.known()? {
+        EtcdError::AuthFailed => Some("has another password than the one in --root-password-file"),
+        EtcdError::NoPasswordUser => Some("was added without a password"),
+        _ => None,
+    }
+}
+
+fn stays_off(problem: &str) -> Failure {
+    let hint = "To give root the file's password, run `etcdctl user delete root`, and then this \
+                command again.";
+    let message = format!("authentication stays off, because root {problem}");
+    Failure::new(ERROR, message).with_hint(Some(hint))
 }
 
 fn is_error<T>(result: &Result<T, Error>, expected: EtcdError) -> bool {
@@ -127,6 +143,13 @@ impl Run<'_> {
         let Self { context, client, password, .. } = *self;
         let is_root_new = add_root(context, client, password).await?;
         if !is_root_new {
+            let check = CheckRootPasswordRequest { password: password.to_owned() };
+            if let Err(error) = context.timed(client.send(Safety::Read, &check)).await
+                && !error.is_unimplemented()
+            {
+                return Err(error);
+            }
+
             let added = context.timed(client.user_add(TEMPORARY_USER, password)).await;
             if is_error(&added, EtcdError::UserAlreadyExist) {
                 context.timed(client.user_change_password(TEMPORARY_USER, password)).await?;

@@ -94,6 +94,37 @@ fn enabling_with_a_password_file_can_be_repeated_and_keeps_the_password() {
 }
 
 #[test]
+fn wrong_password_file_leaves_watches_running() {
+    let (mut shell, _ports) = set_up();
+    shell.ok("cd pki; etcdutl cert user alice");
+    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let _member = start(&shell, "");
+    shell.ok("etcdctl user add root:hunter2");
+    let _watcher = shell.watch("exec etcdctl watch key", "key", "events");
+    let status = shell.run("etcdctl auth status").out();
+
+    fails(&shell, &format!("{WITH_FILE}=wrong"), "stays off");
+
+    assert_eq!(shell.run("etcdctl auth status").out(), status);
+    shell.ok("etcdctl put key later");
+    shell.wait_for("cat events", |events| events.contains("later"));
+}
+
+#[test]
+fn wrong_password_file_is_undone_on_go_etcd() {
+    let go = harness::reference().unwrap().program("etcd");
+    let cluster = e2e::clusters::started(vec![go], &["--bcrypt-cost=4"]);
+    let (mut shell, _ports) = set_up();
+    shell.setup = format!("export ETCDCTL_ENDPOINTS={}", cluster.endpoints()[0]);
+    shell.ok("etcdctl user add root:hunter2");
+
+    fails(&shell, &format!("{WITH_FILE}=wrong"), "stays off, because root has another");
+    assert_eq!(shell.run("etcdctl user list").out(), "root\n");
+    shell.ok(&format!("{WITH_FILE}=right"));
+    assert_eq!(shell.run("etcdctl user list --user=root:hunter2").out(), "root\n");
+}
+
+#[test]
 fn root_without_a_password_causes_no_lockout() {
     let (mut shell, _ports) = set_up();
     shell.ok("cd pki; etcdutl cert user alice");

@@ -154,6 +154,8 @@ pub const RPCS: &[Row] = &[
     read("Inspect/BackupStatus", Root, "{}"),
     read("Inspect/BackupNow", Root, "{}").failing("the member runs without --backup-url"),
     read("Inspect/Authors", Root, r#"{"revisions":[2]}"#),
+    read("Inspect/CheckRootPassword", Root, r#"{"password":"canary-wrong"}"#)
+        .failing("authentication failed"),
     read("Health/Check", Open, "{}"),
     read("Health/List", Open, "{}"),
     read("Health/Watch", Open, "{}"),
