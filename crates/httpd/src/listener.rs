@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
@@ -106,13 +106,17 @@ impl Drop for Listener {
 }
 
 /// Binds a TCP address. As with Go's `net.Listen`, either wildcard address listens on both IPv4 and
-/// IPv6, and `SO_REUSEADDR` is always set.
+/// IPv6, or on IPv4 alone if the machine has no IPv6. `SO_REUSEADDR` is always set.
 fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
-    let is_wildcard = address.ip().to_canonical().is_unspecified();
+    let address = unmap_ipv4(address);
+    let is_wildcard = address.ip().is_unspecified();
     let (socket, address) = match is_wildcard.then(dual_stack_socket) {
         Some(Ok(socket)) => (socket, SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()))),
-        _ if address.is_ipv4() => (TcpSocket::new_v4()?, address),
-        _ => (TcpSocket::new_v6()?, address),
+        Some(Err(_)) => {
+            (TcpSocket::new_v4()?, SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port())))
+        }
+        None if address.is_ipv4() => (TcpSocket::new_v4()?, address),
+        None => (TcpSocket::new_v6()?, address),
     };
     socket.set_reuseaddr(true)?;
     if reuse_port {
@@ -251,8 +255,6 @@ impl AsyncWrite for Stream {
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use super::*;
 
     async fn bind(ip: impl Into<IpAddr>, port: u16) -> io::Result<Listener> {

@@ -27,8 +27,9 @@ impl Ports {
 
     /// Binds the wildcard address, so that the port is free on whichever address the URL has.
     fn reserve(&mut self, is_ipv6: bool) -> io::Result<u16> {
-        let (socket, wildcard) = if is_ipv6 {
-            (TcpSocket::new_v6()?, IpAddr::from(Ipv6Addr::UNSPECIFIED))
+        // Without IPv6, a listener on `[::]` uses IPv4.
+        let (socket, wildcard) = if is_ipv6 && let Ok(socket) = TcpSocket::new_v6() {
+            (socket, IpAddr::from(Ipv6Addr::UNSPECIFIED))
         } else {
             (TcpSocket::new_v4()?, IpAddr::from(Ipv4Addr::UNSPECIFIED))
         };

@@ -16,4 +16,5 @@ mod reference;
 mod secrets;
 mod startup_log;
 mod system_flags;
+mod without_ipv6;
 mod zero_flags;
