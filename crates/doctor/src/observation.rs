@@ -37,6 +37,8 @@ pub struct Observation {
     pub(crate) leader_changes: (u64, Duration),
     pub(crate) wal_fsync: Latency,
     pub(crate) history: Option<History>,
+    /// Its own member list. That of a Go member is read after all reports.
+    pub(crate) members: Vec<pb::Member>,
     pub(crate) peers: Vec<Peer>,
     pub(crate) listeners: Vec<Listener>,
     /// False if `listeners` are the advertised URLs, whose client authentication is unknown.
@@ -143,6 +145,7 @@ impl Observation {
                 idle: compaction.map_or(uptime, age),
                 retention: Retention::of_report(report),
             }),
+            members: report.members.clone(),
             peers: report.peers.clone(),
             listeners: report.listeners.clone(),
             has_report: true,

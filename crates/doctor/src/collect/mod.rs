@@ -163,8 +163,11 @@ async fn without_report<P: Probe>(
         (Err(refusal), _) => return unreachable(probe, refusal).await,
     };
     let read = read(probe, &status, timeouts).await;
+    let is_go_voter = refusal.kind == RefusalKind::Unimplemented && !status.is_learner;
+    let members = if is_go_voter { probe.member_list().await } else { None };
     let responses = Responses { status: Ok(status.clone()), report: None };
     let observation = Observation {
+        members: members.unwrap_or_default(),
         refused: Some(refusal.kind),
         ..Observation::of_status(probe.info(), status, metrics, refusal.reason, now_unix)
     };

@@ -119,6 +119,11 @@ pub trait Probe: Sync {
     /// `Inspect.Report`.
     fn report(&self) -> impl Future<Output = Result<ReportResponse, Refusal>> + Send;
 
+    /// The member's own member list; `None` if the request fails, or the caller cannot send it.
+    fn member_list(&self) -> impl Future<Output = Option<Vec<pb::Member>>> + Send {
+        std::future::ready(None)
+    }
+
     /// Tries a linearizable read, and waits for at least `timeout`. A denied read has succeeded.
     fn read(&self, timeout: Duration) -> impl Future<Output = Result<(), Refusal>> + Send;
 

@@ -1,12 +1,71 @@
-//! The members' own comparison of their member lists.
+//! Members with different member lists. oxetcd members compare theirs; those of Go members are
+//! compared here.
 
+use std::collections::BTreeSet;
+
+use proto::etcdserverpb as pb;
 use proto::oxetcd::v1::Agreement;
 
 use super::agreement::labels;
 use crate::shell::lines;
-use crate::{Facts, Finding, Member, Severity};
+use crate::{Facts, Finding, Member, Observation, Severity};
 
 pub fn membership_mismatch(facts: &Facts) -> Finding {
+    let among_oxetcd = mismatch_among_oxetcd(facts);
+    let mut has_voter = false;
+    let (evidence, command) = facts.cases(|member, observation| {
+        let Some((other, theirs)) = differing_go_member(facts, observation) else {
+            return Vec::new();
+        };
+        has_voter |= !member.info.is_learner;
+        let line = format!(
+            "lists {} members, and differs from the Go member {}, which lists {}",
+            observation.members.len(),
+            other.label(),
+            theirs.members.len()
+        );
+        let removal = format!("member remove {}", facts.argument(member.info.id));
+        let words = if member.info.is_learner { &removal } else { "member list -w table" };
+        vec![(line, facts.etcdctl(words))]
+    });
+    if !among_oxetcd.evidence.is_empty() {
+        return among_oxetcd;
+    }
+    Finding {
+        severity: Severity::critical_if(has_voter),
+        evidence,
+        advice: "The usual cause is an unequal --max-learners. Give the oxetcd members the Go members' \
+                 value. Then replace those that differ, one at a time: remove the member, empty its \
+                 data directory, and let it join again.",
+        command,
+        ..among_oxetcd
+    }
+}
+
+/// A Go member whose list differs from that of the oxetcd member `own`, unless lag or a change during
+/// the examination can explain that.
+fn differing_go_member<'a>(
+    facts: &'a Facts,
+    own: &Observation,
+) -> Option<(&'a Member, &'a Observation)> {
+    let applied = |it: &Observation| it.status.raft_applied_index;
+    let is_current = |it: &Observation| !it.members.is_empty() && applied(it) >= facts.commit_index;
+    if !own.has_report || !is_current(own) {
+        return None;
+    }
+    let at_start = ids(facts.members.iter().map(|member| &member.info));
+    facts.observed().filter(|(_, it)| !it.has_report && is_current(it)).find(|(_, other)| {
+        let listed = ids(&other.members);
+        let is_comparable = listed == at_start || applied(other) == applied(own);
+        is_comparable && listed != ids(&own.members)
+    })
+}
+
+fn ids<'a>(members: impl IntoIterator<Item = &'a pb::Member>) -> BTreeSet<u64> {
+    members.into_iter().map(|member| member.id).collect()
+}
+
+fn mismatch_among_oxetcd(facts: &Facts) -> Finding {
     // A member that is catching up may yet apply an entry that ends the difference.
     let is_lasting = mismatches(facts).any(|(_, agreement)| agreement.index >= facts.commit_index);
     let (advice, command) = match source(facts) {

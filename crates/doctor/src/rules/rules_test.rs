@@ -117,6 +117,29 @@ fn failed_purge_is_a_warning_and_ignored_join_is_critical() {
 }
 
 #[test]
+fn go_members_list_counts_unless_lag_or_a_change_explains_it() {
+    // Each member is given by the length of its list and its applied index.
+    let is_reported = |oxetcd: (usize, u64), go: (usize, u64)| {
+        let mut facts = facts_of(&healthy());
+        for (member, (length, applied)) in facts.members.iter_mut().zip([oxetcd, go]) {
+            let mut observation = Observation::of_report(&healthy(), Ok(Default::default()));
+            observation.has_report = member.info.id == 1;
+            observation.members.truncate(length);
+            observation.status.raft_applied_index = applied;
+            member.state = State::Observed(Box::new(observation));
+        }
+        names(&facts).contains("membership-mismatch!")
+    };
+    assert!(is_reported((2, 5001), (3, 5002)));
+    assert!(is_reported((3, 5000), (2, 5000)));
+    assert!(!is_reported((3, 5000), (3, 5000)));
+    assert!(!is_reported((2, 4999), (3, 5000)), "oxetcd lags");
+    assert!(!is_reported((2, 5000), (3, 4999)), "Go lags");
+    assert!(!is_reported((3, 5000), (2, 5001)), "a member was just removed");
+    assert!(!is_reported((3, 5000), (0, 5000)), "the list is unknown");
+}
+
+#[test]
 fn a_member_that_has_just_restarted_is_not_distant() {
     let with_uptime = |seconds| {
         let mut facts = with_distances(2, 60_000, 1000, &[1, 1, 1]);

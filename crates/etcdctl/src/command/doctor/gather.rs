@@ -12,7 +12,9 @@ use proto::oxetcd::v1::{ReportResponse, SelfCheckResponse};
 
 use super::endpoints::{connection_flags, contact, is_in_environment, now_unix, presented};
 use crate::context::{Context, Dialer};
-use crate::members::{Link, Member, advertises, describe, metrics, page, refusal};
+use crate::members::{
+    Link, Member, advertises, describe, first_member_list, metrics, page, refusal,
+};
 
 /// Whether each member reads its whole database for a hash.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +33,12 @@ pub async fn facts(
 ) -> Facts {
     let probes = Vec::from_iter(members.iter().map(|member| {
         let mut headers = views.iter().flatten().filter_map(|view| view.status.header);
-        Remote { context, member, served_view: headers.any(|it| it.member_id == member.info.id) }
+        Remote {
+            context,
+            dialer,
+            member,
+            served_view: headers.any(|it| it.member_id == member.info.id),
+        }
     }));
     let (mut facts, _) = collect::collect(&probes, now_unix()).await;
     if facts.auth_enabled.is_err() {
@@ -89,6 +96,7 @@ async fn auth_status(members: &[Member]) -> Result<bool, String> {
 
 struct Remote<'a> {
     context: &'a Context,
+    dialer: &'a Dialer,
     member: &'a Member,
     /// It responded at one of `--endpoints`.
     served_view: bool,
@@ -123,6 +131,13 @@ impl Probe for Remote<'_> {
     async fn report(&self) -> Result<ReportResponse, Refusal> {
         let Link { client, endpoint, .. } = self.link()?;
         client.report(endpoint).await.map_err(refusal)
+    }
+
+    async fn member_list(&self) -> Option<Vec<pb::Member>> {
+        let dialer = self.dialer.only(&self.link().ok()?.endpoint);
+        let (_, list) = Box::pin(first_member_list(self.context, &dialer)).await.ok()?;
+        // The endpoint may be a load balancer.
+        (list.header?.member_id == self.member.info.id).then_some(list.members)
     }
 
     async fn read(&self, timeout: Duration) -> Result<(), Refusal> {

@@ -2,7 +2,7 @@
 
 use e2e::clusters::{Membership, started, wait_for_any_version};
 use e2e::runtime;
-use harness::{Port, poll};
+use harness::{GoRelease, Port, poll};
 
 use super::{diagnose_texts, etcdctl, follow, go, named, oxetcd, succeed};
 
@@ -80,4 +80,27 @@ fn mismatch_is_critical_and_its_printed_cure_works() {
         assert_eq!(member_count(endpoint), 4);
     }
     succeed(&endpoints[2], "put k v");
+}
+
+#[test]
+#[ignore = "third-party programs"]
+fn learner_with_another_list_than_its_go_voter_is_reported() {
+    let unstarted = Port::take().unwrap();
+    let mut cluster = started(vec![GoRelease::V3_7.etcd().unwrap()], &["--max-learners=2"]);
+    let voter = cluster.member(0).endpoint();
+    let membership = Membership::through(&voter);
+    cluster.add(oxetcd()).unwrap();
+    let learner = cluster.member(1);
+    learner.options.arguments.push("--max-learners=1".to_owned());
+    runtime().block_on(membership.add_learner(&learner.peer_url()));
+    learner.start().unwrap();
+    let endpoints = cluster.endpoints().join(",");
+    let name = "membership-mismatch";
+    assert!(!etcdctl(&endpoints, "doctor").out().contains(name));
+
+    runtime().block_on(membership.add_learner(&unstarted.url()));
+
+    let (_, report) = diagnose_texts(&endpoints, "", &[(name, "--max-learners")]);
+    follow(named(&report, name));
+    assert_eq!(member_count(&voter), 2);
 }
