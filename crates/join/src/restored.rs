@@ -33,7 +33,7 @@ pub fn check(disk: &dyn Disk, paths: &Paths, local: &Identity, join: &[Url]) -> 
     }
     Err(Error(format!(
         "the data directory was restored for member {:?} at {}, but this is {:?} at {}: remove \
-         {restored}, and restore each member on its own host, with its own --name and \
+         {restored}, and run the restore command with this member's --name and \
          --initial-advertise-peer-urls",
         owner.attributes.name,
         owner.peer_urls.join(","),
