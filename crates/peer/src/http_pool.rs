@@ -26,6 +26,11 @@ pub(crate) struct CachedConnection {
 }
 
 impl CachedConnection {
+    /// Whether the next request to `url` needs no dial.
+    pub(crate) fn is_open_to(&self, url: &PeerUrl) -> bool {
+        self.idle.as_ref().is_some_and(|(to, connection)| to == url && connection.is_usable())
+    }
+
     /// Sends a request and waits for the whole response. `make` may be called twice, for a retry.
     pub(crate) async fn exchange(
         &mut self,
@@ -35,9 +40,10 @@ impl CachedConnection {
         make: impl Fn() -> Result<Request<RequestBody>, http::Error>,
     ) -> Result<BufferedResponse, Error> {
         let exchange = async {
-            let idle =
-                self.idle.take().filter(|(to, connection)| to == url && connection.is_usable());
-            if let Some((_, mut connection)) = idle {
+            if !self.is_open_to(url) {
+                self.idle = None;
+            }
+            if let Some((_, mut connection)) = self.idle.take() {
                 let request = make()?;
                 let may_repeat = request.method() == Method::GET;
                 match connection.send(request).await {

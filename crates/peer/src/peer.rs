@@ -10,7 +10,7 @@ use tokio::task::AbortHandle;
 
 use crate::address::PeerUrl;
 use crate::inbound::{Credits, SnapshotOutcome};
-use crate::peer_status::PeerStatus;
+use crate::peer_status::{LastProbe, PeerStatus};
 use crate::pipeline::{self, Pipeline};
 use crate::probe::{self, Route};
 use crate::queue::Offer;
@@ -123,7 +123,16 @@ impl Peer {
     }
 
     pub(crate) fn round_trip(&self) -> Option<Duration> {
-        self.peer_status.round_trips().iter().flatten().min().copied()
+        let probes = *self.peer_status.probes();
+        let times = probes.into_iter().filter_map(|probe| match probe {
+            LastProbe::Took(time) => Some(time),
+            LastProbe::Pending | LastProbe::Failed => None,
+        });
+        times.min()
+    }
+
+    pub(crate) fn has_failed_probe(&self) -> bool {
+        self.peer_status.probes().contains(&LastProbe::Failed)
     }
 
     pub(crate) fn credits(&self) -> &Credits {

@@ -23,8 +23,8 @@ pub(crate) struct PeerStatus {
     pub(crate) id: MemberId,
     urls: Mutex<Urls>,
     activity: Mutex<Activity>,
-    /// The time that the last probe of each route took; `None` if it failed.
-    round_trips: Mutex<[Option<Duration>; 2]>,
+    /// One for each route.
+    probes: Mutex<[LastProbe; 2]>,
     /// The number of open streams that the member has dialed.
     pub(crate) outgoing_streams: AtomicUsize,
     /// Notified when the member dials a stream, which shows that it can be dialed too.
@@ -34,6 +34,15 @@ pub(crate) struct PeerStatus {
     pub(crate) received_bytes: Counter,
     pub(crate) sending_full: LogLimiter,
     pub(crate) receiving_full: LogLimiter,
+}
+
+/// The result of a route's last probe.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum LastProbe {
+    #[default]
+    Pending,
+    Failed,
+    Took(Duration),
 }
 
 /// Whether the member is reachable and, if so, since when.
@@ -72,7 +81,7 @@ impl PeerStatus {
             id,
             urls: Mutex::new(Urls { list: urls, picked: 0 }),
             activity: Mutex::new(Activity::Inactive),
-            round_trips: Mutex::default(),
+            probes: Mutex::default(),
             outgoing_streams: AtomicUsize::new(0),
             dialed: Notify::new(),
             credits: Credits::new(),
@@ -113,8 +122,8 @@ impl PeerStatus {
         }
     }
 
-    pub(crate) fn round_trips(&self) -> MutexGuard<'_, [Option<Duration>; 2]> {
-        locked(&self.round_trips)
+    pub(crate) fn probes(&self) -> MutexGuard<'_, [LastProbe; 2]> {
+        locked(&self.probes)
     }
 
     pub(crate) fn has_outgoing_stream(&self) -> bool {

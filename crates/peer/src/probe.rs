@@ -14,7 +14,7 @@ use tokio::time::MissedTickBehavior;
 
 use crate::http_pool::CachedConnection;
 use crate::limits::PROBE_INTERVAL;
-use crate::peer_status::PeerStatus;
+use crate::peer_status::{LastProbe, PeerStatus};
 
 const PATH: &str = "/raft/probing";
 
@@ -22,6 +22,9 @@ const PATH: &str = "/raft/probing";
 const REPORT_INTERVAL_UNHEALTHY: Duration = Duration::from_secs(5);
 /// The reporting interval while the peer is healthy.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// After this many probes, the snapshot route dials again. An open connection hides a fault of DNS,
+/// a firewall or a certificate.
+const PROBES_PER_CONNECTION: u32 = 15;
 /// The clock drift above which a warning is logged.
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(1);
 /// The weight of one sample in the smoothed round-trip time.
@@ -65,12 +68,20 @@ pub(crate) async fn run(peer_status: Arc<PeerStatus>, route: Route) {
     let mut state = State::default();
     let mut cached = CachedConnection::default();
     let mut picked = 0;
+    let mut count = 0;
     loop {
         tokio::select! {
             _ = probes.tick() => {
                 probe(&peer_status, &mut state, &mut cached, &mut picked).await;
-                let last = state.is_healthy.then_some(state.last_round_trip);
-                peer_status.round_trips()[route as usize] = last;
+                peer_status.probes()[route as usize] = match state.is_healthy {
+                    true => LastProbe::Took(state.last_round_trip),
+                    false => LastProbe::Failed,
+                };
+
+                count = (count + 1) % PROBES_PER_CONNECTION;
+                if count == 0 && matches!(route, Route::Snapshots) {
+                    cached = CachedConnection::default();
+                }
             }
             () = &mut next_report => {
                 let interval = report(&peer_status, route, &state);
@@ -90,8 +101,15 @@ async fn probe(
     let urls = peer_status.all_urls();
     let Some(url) = urls.get(*picked % urls.len().max(1)) else { return };
     let make = || shared.request(Method::GET, url, PATH).body(http1::full_body(Bytes::new()));
-    let before = shared.now();
-    let outcome = cached.exchange(shared, url, shared.scaled(PROBE_INTERVAL), make).await;
+    let timeout = shared.scaled(PROBE_INTERVAL);
+    let was_open = cached.is_open_to(url);
+    let mut before = shared.now();
+    let mut outcome = cached.exchange(shared, url, timeout, make).await;
+    if !was_open && outcome.is_ok() {
+        // That request's time includes the dial and the TLS handshake.
+        before = shared.now();
+        outcome = cached.exchange(shared, url, timeout, make).await;
+    }
     let round_trip = shared.now().since(before);
     let error = match outcome {
         Ok(response) if response.status == StatusCode::OK => match time_in(&response.body) {

@@ -97,6 +97,12 @@ impl Transport {
         self.members.peer(id)?.round_trip()
     }
 
+    /// Whether either of a peer's last two probes failed. One of them dials again every minute.
+    #[must_use]
+    pub fn has_failed_probe(&self, id: MemberId) -> bool {
+        self.members.peer(id).is_some_and(|peer| peer.has_failed_probe())
+    }
+
     /// Changes the server version advertised to peers.
     pub fn set_advertised_version(&self, version: Version) {
         self.shared.set_advertised_version(version);

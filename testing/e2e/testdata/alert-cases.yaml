@@ -32,6 +32,17 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="EtcdMemberMissing",severity="warning"}', value: 1}
+  - name: a follower cannot dial the leader
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd",instance="a"}', values: 1x15}
+      - {series: 'oxetcd_leader_unreachable{job="etcd",instance="lasting"}', values: 1x15}
+      - {series: 'oxetcd_leader_unreachable{job="etcd",instance="brief"}', values: 0x13 1 1}
+    promql_expr_test:
+      - expr: count by (alertname, severity, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EtcdLeaderUnreachable",severity="critical",instance="lasting"}', value: 1}
   - name: a member is removed
     interval: 1m
     input_series:

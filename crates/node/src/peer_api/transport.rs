@@ -135,6 +135,11 @@ pub trait Peers: Send + Sync {
         None
     }
 
+    /// Whether a latest probe failed, which shows that the peer cannot be dialed.
+    fn has_failed_probe(&self, _: MemberId) -> bool {
+        false
+    }
+
     /// Changes the server version reported to peers.
     fn set_advertised_version(&self, advertised_version: Version);
 

@@ -116,7 +116,7 @@ async fn assemble_once(
     let deadlines = LeaseDeadlines::new(options);
     let saver = IndexSaver::new(env, options, applier.sizes());
     let owners = Owners::new(context, state, peers, deadlines, TokenTable::new(tokens), saver);
-    register_gauges(registry, &owners.state);
+    register_gauges(registry, &owners.state, &owners.peers);
     if let Some(index) = learner_entry {
         owners.queues.replace_with_snapshot(index);
     }

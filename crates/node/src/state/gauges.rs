@@ -7,11 +7,17 @@ use proto::etcdserverpb::AlarmType;
 use proto::version;
 use telemetry::{Kind, Registry, Samples};
 
+use super::peers::KnownPeers;
 use super::published::PublishedState;
 
 /// Registers the gauges. They hold the state weakly, and report nothing once the member is dropped.
-pub(crate) fn register_gauges(registry: &Registry, state: &Arc<PublishedState>) {
+pub(crate) fn register_gauges(
+    registry: &Registry,
+    state: &Arc<PublishedState>,
+    peers: &Arc<KnownPeers>,
+) {
     numbers(registry, state);
+    leader_unreachable(registry, state, peers);
     sizes(registry, state);
     labelled(registry, state);
     let memory = state.context().memory();
@@ -88,6 +94,18 @@ fn numbers(registry: &Registry, state: &Arc<PublishedState>) {
             f64::from(u8::from(me.is_some_and(|member| member.is_learner)))
         },
     );
+}
+
+fn leader_unreachable(registry: &Registry, state: &Arc<PublishedState>, peers: &Arc<KnownPeers>) {
+    let state = Arc::downgrade(state);
+    let peers = Arc::downgrade(peers);
+    let help = "1 while this member has a leader, but cannot dial it.";
+    registry.collect("oxetcd_leader_unreachable", help, Kind::Gauge, move |samples| {
+        if let (Some(state), Some(peers)) = (state.upgrade(), peers.upgrade()) {
+            let is_unreachable = peers.transport().has_failed_probe(state.raft_status().leader);
+            samples.add("", &[], f64::from(u8::from(is_unreachable)));
+        }
+    });
 }
 
 fn sizes(registry: &Registry, state: &Arc<PublishedState>) {

@@ -4,6 +4,7 @@
 mod abandoned_requests;
 mod endpoints;
 mod golden;
+mod probes;
 mod snapshot;
 mod support;
 mod transport;

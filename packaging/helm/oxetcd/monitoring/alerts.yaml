@@ -39,6 +39,13 @@ groups:
         annotations:
           summary: "The member has no leader."
           runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdnoleader"
+      - alert: EtcdLeaderUnreachable
+        expr: oxetcd_leader_unreachable{job="etcd"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The member cannot dial its leader, so lease renewals through it can time out."
+          runbook_url: "file:///usr/share/doc/oxetcd/docs/alerts.md#etcdleaderunreachable"
       # `without` lists the labels that differ between members. Any other label tells clusters apart.
       - alert: EtcdSeparateClusters
         expr: sum without (instance, pod) (etcd_server_is_leader{job="etcd"}) > 1

@@ -150,3 +150,25 @@ fn gateway_call_starts_after_the_upload() {
     socket.write_all(br#"{"key":"aw=="}"#).unwrap();
     wait_for(endpoint, "grpc_server_handling_seconds_count Put", 1.0);
 }
+
+#[test]
+fn follower_reports_a_leader_that_it_cannot_dial() {
+    let closed = [(); 2].map(|()| harness::Port::take().unwrap());
+    let cluster = started(vec![oxetcd(); 2], &[]);
+    let endpoints = cluster.endpoints();
+    let shell = e2e::operator::Shell::default();
+    let register = |urls: [String; 2], expected: f64| {
+        for (name, url) in ["m1", "m2"].into_iter().zip(urls) {
+            let update = format!("etcdctl --endpoints={} member update {name}", endpoints[0]);
+            shell.wait_for(&format!("{update} --peer-urls={url}"), |it| it.contains("updated"));
+        }
+        poll::until(&format!("{expected} members report it"), || {
+            let gauges = endpoints.iter().map(|it| metric(it, "oxetcd_leader_unreachable"));
+            gauges.sum::<f64>() == expected
+        });
+    };
+
+    // Raft's streams stay open.
+    register(closed.each_ref().map(harness::Port::url), 1.0);
+    register([0, 1].map(|it| cluster.members()[it].peer_url()), 0.0);
+}

@@ -261,6 +261,10 @@ impl Peers for Links {
         self.0.round_trip(id)
     }
 
+    fn has_failed_probe(&self, id: MemberId) -> bool {
+        self.0.has_failed_probe(id)
+    }
+
     fn set_advertised_version(&self, level: Version) {
         self.0.set_advertised_version(level);
     }
