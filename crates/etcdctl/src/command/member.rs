@@ -103,6 +103,14 @@ async fn add(context: &Context) -> Result<(), Failure> {
         let urls = arguments.get(PEER_URLS);
         write_out(instructions(&response, &name, &urls).as_bytes())?;
     }
+
+    let voters = response.members.iter().filter(|member| !member.is_learner).count();
+    if voters == 2 && !request.is_learner {
+        cli::errln!(
+            "Warning: the quorum now needs the new member, so writes stop until it runs. A member \
+             that is added with --learner and promoted later avoids this."
+        );
+    }
     Ok(())
 }
 

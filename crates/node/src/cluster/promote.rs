@@ -10,8 +10,11 @@ use types::MemberId;
 use super::ClusterService;
 use crate::peer_api::{Promotion, routes};
 
-/// The delay before the request is forwarded to the leader again.
+/// The delay before the request is forwarded to the leader again, or the connection is checked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a promotion checks again for a connection to the learner. One failed dial marks a running
+/// learner as disconnected until the next dial.
+const CONNECTION_CHECKS: usize = 10;
 
 impl ClusterService {
     /// Promotes a learner to a voter, on the leader. `token` is the client's; the leader checks its
@@ -95,6 +98,24 @@ impl ClusterService {
             );
             return Err(EtcdError::LearnerNotReady.into());
         }
+
+        // On a quiet cluster, a dead learner's match index stays high enough.
+        let is_learner = self.state.view().cluster.member(id).is_some_and(|it| it.is_learner);
+        env::planted!("learner-promoted-unready", is_learner = false);
+        if is_learner && !self.is_reachable(id).await {
+            tracing::error!("learner-id" = %id, "rejecting promote learner: learner is unreachable");
+            return Err(EtcdError::LearnerNotReady.into());
+        }
         self.change_members(Change::Promote(id)).await
+    }
+
+    async fn is_reachable(&self, id: MemberId) -> bool {
+        for _ in 0..CONNECTION_CHECKS {
+            if self.peers.transport().active_since(id).is_some() {
+                return true;
+            }
+            self.context.sleep(RETRY_INTERVAL).await;
+        }
+        false
     }
 }
