@@ -21,7 +21,8 @@ pub async fn connect(host: &str, port: u16) -> io::Result<Stream> {
     race(resolve(host, port).await?, None).await
 }
 
-/// Connects to the first address that accepts. Those in the family of `source` are dialed from it.
+/// Connects to the first address that accepts. Those in the family of `source` are dialed from it,
+/// if this host has that address.
 ///
 /// # Errors
 /// Once all addresses have failed: a refusal if there was one, and otherwise the last failure. Only
@@ -60,7 +61,8 @@ async fn first_connection(
 async fn connect_from(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     if let Some(source) = source.filter(|source| source.is_ipv4() == address.is_ipv4()) {
-        socket.bind(SocketAddr::new(source, 0))?;
+        // Behind NAT, the address belongs to another host. The kernel then chooses the source.
+        let _ = socket.bind(SocketAddr::new(source, 0));
     }
     socket.connect(address).await
 }
@@ -119,6 +121,15 @@ mod tests {
             let error = first_connection(addresses.to_vec(), None).await.unwrap_err();
             assert_eq!(error.kind(), expected, "{addresses:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn source_that_cannot_be_bound_is_left_to_the_kernel() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let open = listener.local_addr().unwrap();
+        let foreign = IpAddr::from([203, 0, 113, 77]);
+        let stream = race(vec![open], Some(foreign)).await.unwrap();
+        assert_eq!(stream.source(), Some(open.ip()));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! does not fit: it also closes a connection whose receiver is alive, but does not read.
 
 use std::io::{self, IoSlice};
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -42,6 +43,12 @@ impl Stream {
         socket.set_nodelay(true)?;
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
         Ok(Self { socket, next_check: None })
+    }
+
+    /// The local address of the connection.
+    #[must_use]
+    pub fn source(&self) -> Option<IpAddr> {
+        self.socket.local_addr().ok().map(|address| address.ip())
     }
 
     /// Checks the send queue if that is due, and has the task woken for the next check.

@@ -11,6 +11,7 @@ use http1::{Connection, Io};
 use tokio::net::UnixStream;
 
 use crate::address::{Address, PeerUrl};
+use crate::unlisted_source::UnlistedSource;
 
 /// A connection that is being opened.
 pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Box<dyn Io>>> + Send + 'a>>;
@@ -32,7 +33,7 @@ impl Connector for Plain {
                 let reason = format!("{url}: no TLS is configured");
                 return Err(io::Error::new(io::ErrorKind::Unsupported, reason));
             }
-            open(url.address(), None).await
+            Ok(open(url.address(), None).await?.io)
         })
     }
 }
@@ -71,7 +72,7 @@ impl Connector for Secure {
     fn connect<'a>(&'a self, url: &'a PeerUrl) -> Connecting<'a> {
         Box::pin(async move {
             let opening = open(url.address(), self.source);
-            let io = match self.dial_timeout {
+            let Opened { io, source } = match self.dial_timeout {
                 Some(timeout) => tokio::time::timeout(timeout, opening).await??,
                 None => opening.await?,
             };
@@ -80,17 +81,29 @@ impl Connector for Secure {
             }
             let handshake = Box::pin(self.tls.connect(url.server_name(), io));
             let io: Box<dyn Io> = Box::new(handshake.await?);
+            if let Some(source) = source.filter(|it| self.tls.may_fail_address_check(*it)) {
+                return Ok(Box::new(UnlistedSource::new(io, source)));
+            }
             Ok(io)
         })
     }
 }
 
-async fn open(address: &Address, source: Option<IpAddr>) -> io::Result<Box<dyn Io>> {
+struct Opened {
+    io: Box<dyn Io>,
+    /// `None` for a unix socket.
+    source: Option<IpAddr>,
+}
+
+async fn open(address: &Address, source: Option<IpAddr>) -> io::Result<Opened> {
     Ok(match address {
         Address::Tcp { host, port } => {
-            Box::new(dial::race(dial::resolve(host, *port).await?, source).await?)
+            let stream = dial::race(dial::resolve(host, *port).await?, source).await?;
+            Opened { source: stream.source(), io: Box::new(stream) }
         }
-        Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
+        Address::Unix(path) => {
+            Opened { io: Box::new(UnixStream::connect(path).await?), source: None }
+        }
     })
 }
 

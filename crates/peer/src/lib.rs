@@ -43,6 +43,7 @@ mod statistics;
 mod stream_kind;
 mod stream_writer;
 mod transport;
+mod unlisted_source;
 
 pub use address::{Address, PeerUrl};
 pub use chunks::Chunks;

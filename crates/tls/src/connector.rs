@@ -71,6 +71,21 @@ impl Connector {
         (expiries.collect(), verifier.refusal().is_some())
     }
 
+    /// Whether a peer listener's address check can fail for a dial from `source`. It still passes if
+    /// one of the certificate's DNS names leads to that address.
+    #[must_use]
+    pub fn may_fail_address_check(&self, source: IpAddr) -> bool {
+        let context = &self.context;
+        let Some(identity) = context.client_identity.as_ref().or(context.identity.as_ref()) else {
+            return false;
+        };
+        let (identity, _) = identity.cached();
+        identity.certificates.first().is_some_and(|leaf| {
+            let has_names = !leaf.dns_names().is_empty() || !leaf.ip_addresses().is_empty();
+            has_names && leaf.check_host(&source.to_canonical().to_string()).is_err()
+        })
+    }
+
     fn prepare(&self, host: &str) -> (Arc<Verifier>, TlsConnector, ServerName<'static>) {
         let host = self.context.options.server_name.as_deref().unwrap_or(host);
         let verifier = Verifier::for_dial(&self.context, host);

@@ -21,7 +21,7 @@ enum Down {
     Waits,
 }
 
-fn has_leader(facts: &Facts) -> bool {
+pub fn has_leader(facts: &Facts) -> bool {
     facts.observed().any(|(_, observation)| observation.status.leader != 0)
 }
 
@@ -202,17 +202,21 @@ pub fn no_leader(facts: &Facts) -> Finding {
 }
 
 /// Only the survivors' logs show which is the best, so the choice is left to `recover plan`.
-fn recover(facts: &Facts) -> Remedy {
+pub fn recovery_plans(facts: &Facts) -> String {
     let plans = facts.observed().map(|(member, observation)| {
         let known = Some(&*observation.check.data_dir).filter(|dir| !dir.is_empty());
         member.on_host(&format!("etcdutl recover plan {}", shell_word(known.unwrap_or("DATA_DIR"))))
     });
+    shell::lines(plans)
+}
+
+fn recover(facts: &Facts) -> Remedy {
     Remedy {
         advice: "Only if those voters are lost for good, and not just cut off: stop all members, and \
                  make a plan from each directory that is left. Follow the one with the highest last \
                  term, and then the highest last index; it says which writes may be lost. To keep \
                  the cluster ID or v2 data, start that survivor once with --force-new-cluster instead.",
-        command: shell::lines(plans),
+        command: recovery_plans(facts),
     }
 }
 

@@ -5,9 +5,9 @@ use display::shell_word;
 use proto::oxetcd::v1::Dial;
 use proto::oxetcd::v1::listener::Kind;
 
-use super::availability::is_absent;
+use super::availability::{has_leader, is_absent, recovery_plans};
 use super::tolerance::can_dial;
-use crate::{Facts, Finding, Member, Severity, shell};
+use crate::{Facts, Finding, Member, Remedy, Severity, shell};
 
 const ERROR_CHARS_MAX: usize = 300;
 
@@ -54,7 +54,9 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
         evidence,
         advice: "Restart no member: only the connections that are already open work. After a TLS \
                  error, give every member a CA file with the CAs of all peer certificates, and a \
-                 certificate for its peer URL; members reload these files. Otherwise check DNS, \
+                 certificate for its peer URL; members reload these files. For a rejected source \
+                 address, set --feature-gates=SetMemberLocalAddr=true and restart only the member \
+                 that dials. Otherwise check DNS, \
                  firewalls and the listener, or correct the URL with etcdctl member update.",
         command: shell::lines(commands),
         last_resort: None,
@@ -82,6 +84,12 @@ pub fn member_moved(facts: &Facts) -> Finding {
         let line = format!("advertises {}, but is registered at {registered}", name(&urls));
         vec![(line, facts.etcdctl(&words))]
     });
+    let rebuild = Remedy {
+        advice: "Only if the old addresses are gone for good: stop all members, and make a plan from \
+                 each directory. Follow the one with the highest last term, and then the highest \
+                 last index, but put the new addresses in its commands.",
+        command: recovery_plans(facts),
+    };
     Finding {
         name: "member-moved",
         severity: Severity::Warning,
@@ -90,6 +98,6 @@ pub fn member_moved(facts: &Facts) -> Finding {
         advice: "Register the new URL. This needs a leader: without one, first start the members \
                  at their registered URLs, and then move one at a time.",
         command,
-        last_resort: None,
+        last_resort: if has_leader(facts) { None } else { Some(rebuild) },
     }
 }

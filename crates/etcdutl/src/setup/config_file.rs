@@ -2,12 +2,15 @@
 //!
 //! Invariant: an edit is returned only if the server's parser reads exactly the intended change.
 
+use std::net::IpAddr;
+
 use config::file_values;
+
+use super::member::Member;
 
 pub const NAME: &str = "etcd.yaml";
 
-/// The settings of a new cluster that all members share.
-pub const DEFAULTS: &str = "\
+const DEFAULTS: &str = "\
 client-transport-security:
   cert-file: tls/server.crt
   key-file: tls/server.key
@@ -26,9 +29,26 @@ auto-compaction-mode: periodic
 auto-compaction-retention: 1h
 ";
 
+const SOURCE_ADDRESS: &str = "
+# Dials peers from the advertised address, which the certificate lists.
+feature-gates: SetMemberLocalAddr=true
+";
+
 pub const CRL_FILE: &str = "tls/revoked.crl";
 pub const OLD_JWT_OPTION: &str = "priv-key=jwt.key";
 pub const JWT_OPTIONS: &str = "priv-key=tls/jwt.key,trusted-keys=tls/jwt.pub";
+
+/// The settings of a new cluster that all `members` share.
+pub fn defaults(members: &[Member]) -> String {
+    // With a DNS name or a loopback address, the feature gate only logs a warning.
+    let has_address =
+        |member: &Member| member.host.parse::<IpAddr>().is_ok() && !member.is_loopback();
+    let mut text = DEFAULTS.to_owned();
+    if members.iter().any(has_address) {
+        text += SOURCE_ADDRESS;
+    }
+    text
+}
 
 /// A top-level key.
 pub struct Setting {

@@ -90,7 +90,7 @@ fn create(folders: &mut Folders) -> Result<()> {
         folders.create_member(
             member,
             Role::Initial { bootstrap: &bootstrap },
-            config_file::DEFAULTS,
+            &config_file::defaults(members),
         )?;
     }
     folders.update_users(true)?;

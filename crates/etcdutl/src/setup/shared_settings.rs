@@ -53,10 +53,11 @@ pub struct SharedSettings {
 pub fn carry_over(dir: &Path, others: &[Member], new: &Member) -> Result<SharedSettings> {
     let mut shared = SharedSettings::default();
     let all = read_all(dir, others, new, &mut shared.notes);
+    let defaults = config_file::defaults(std::slice::from_ref(new));
     if all.is_empty() {
-        return Ok(SharedSettings { text: config_file::DEFAULTS.to_owned(), ..shared });
+        return Ok(SharedSettings { text: defaults, ..shared });
     }
-    let defaults = config_file::settings(config_file::DEFAULTS).unwrap_or_default();
+    let defaults = config_file::settings(&defaults).unwrap_or_default();
     let shares_host = others.iter().any(|other| other.host == new.host);
     let mut seen = GENERATED.to_vec();
     for (_, Setting { key, .. }) in &all {

@@ -1,5 +1,6 @@
 //! Clusters of real servers, also mixed with Go etcd and under network faults.
 
+mod addresses;
 mod basic;
 mod catchup;
 mod compaction;
@@ -18,6 +19,7 @@ mod member_names;
 mod mixed;
 mod network_faults;
 mod peer_wire;
+mod second_voter;
 mod swap;
 mod swap_releases;
 mod takeover;
