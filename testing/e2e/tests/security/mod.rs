@@ -1,6 +1,7 @@
 //! TLS, authorization and access to the repair routes.
 
 mod authorization;
+mod lost_secrets;
 mod repair;
 mod revocation;
 mod root_user;
