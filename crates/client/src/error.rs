@@ -201,15 +201,20 @@ impl Error {
             .any(|cause| cause.is::<ConnectError>() || cause.downcast_ref().is_some_and(is_refused))
     }
 
-    /// Whether the request missed a closing connection: hyper still had it queued, or the server's
-    /// GOAWAY excludes its stream.
+    /// Whether the request missed a closing connection: hyper still had it queued, the server's
+    /// GOAWAY excludes its stream, or the connection has used up its stream IDs.
     pub(crate) fn missed_connection(&self) -> bool {
         let is_excluded = |error: &h2::Error| {
             error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
         };
+        // h2 exposes this error only as text. The request that got the last ID may have sent its
+        // headers, but hyper drops its message.
+        let is_out_of_ids =
+            |error: &h2::Error| error.to_string() == "user error: stream ID overflowed";
         self.causes().any(|cause| {
             cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
                 || cause.downcast_ref().is_some_and(is_excluded)
+                || cause.downcast_ref().is_some_and(is_out_of_ids)
         })
     }
 

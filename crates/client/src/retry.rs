@@ -53,7 +53,7 @@ impl RetryRules {
         self.skips_member(error)
             || error.outage() == Some(Outage::Joining)
             || self.is_balanced && error.is_unsent()
-            || self.endpoints > 1 && error.missed_connection()
+            || error.missed_connection()
     }
 }
 

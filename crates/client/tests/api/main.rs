@@ -38,6 +38,7 @@ mod released_locks;
 mod renewals;
 mod resume;
 mod retries;
+mod stream_ids;
 mod streams;
 mod support;
 mod waits;
