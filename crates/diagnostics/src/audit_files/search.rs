@@ -19,8 +19,6 @@ use telemetry::Rotation;
 use crate::rotation::Backups;
 
 const BLOCK_BYTES: u64 = 256 << 10;
-/// The index is dropped when it has this many files, which also forgets the removed ones.
-const FILES_MAX: usize = 1024;
 /// The part of the first line that identifies a file. It starts with the time in microseconds,
 /// and has the member's name.
 const IDENTITY_BYTES: usize = 1024;
@@ -66,9 +64,6 @@ impl AuditSearch {
     /// # Errors
     /// If a file cannot be read.
     pub fn authors(&mut self, mut wanted: BTreeSet<i64>) -> io::Result<Vec<Author>> {
-        if self.index.len() >= FILES_MAX {
-            self.index.clear();
-        }
         // Opened before the listing, so that a rotation between the two hides no file.
         let current = Lines::open(&self.backups.log, Form::Current).transpose()?;
         let mut rotated = self.rotated_files()?;
@@ -76,6 +71,11 @@ impl AuditSearch {
             // A copy, as `copytruncate` makes it, has the same first line.
             rotated.remove(&current.identity);
         }
+        // Forgets the removed files.
+        self.index.retain(|identity, _| {
+            rotated.contains_key(identity)
+                || current.as_ref().is_some_and(|it| it.identity == *identity)
+        });
         let backups = rotated.values().rev().filter_map(|path| Lines::open_rotated(path));
         let mut authors = Vec::new();
         for lines in current.map(Ok).into_iter().chain(backups) {
@@ -261,4 +261,39 @@ fn author(revision: i64, line: &[u8]) -> Option<Author> {
     author.certificate = text("certificate");
     author.address = text("address");
     Some(author)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn index_keeps_any_number_of_files_until_they_are_removed() {
+        const FILES: usize = 1100;
+        let folder = harness::Folder::new("audit-search").unwrap();
+        let backup = |number: usize| {
+            folder.path().join(format!("audit-{}-01-01T00-00-00.000.log", 2000 + number))
+        };
+        for number in 0..FILES {
+            std::fs::write(backup(number), format!("line {number}\n")).unwrap();
+        }
+        let log = Log::new(Arc::new(env::RealClock::new()), "m1", &[]);
+        let path = folder.path().join("audit.log");
+        let rotation = Rotation {
+            bytes_max: 100 << 20,
+            age_max: None,
+            backups_max: None,
+            local_time: false,
+            compress: false,
+        };
+        let mut search = AuditSearch::new(&log, &path, rotation);
+
+        // No file has this revision, so all are read.
+        search.authors(BTreeSet::from([7])).unwrap();
+        assert_eq!(search.index.len(), FILES);
+
+        std::fs::remove_file(backup(0)).unwrap();
+        search.authors(BTreeSet::new()).unwrap();
+        assert_eq!(search.index.len(), FILES - 1);
+    }
 }
