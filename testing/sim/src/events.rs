@@ -34,5 +34,6 @@ pub(crate) const EVENTS: &[&str] = &[
     "join: wipe among other faults",
     "past: a removed member exits",
     "past: an old majority's leader learns of its removal",
+    "past: revision, index and term cross 2^32",
     "settings: changed at a restart",
 ];

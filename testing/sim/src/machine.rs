@@ -63,6 +63,8 @@ pub struct Machine {
     pub(crate) stage: Stage,
     /// The process's metrics.
     pub(crate) registry: Registry,
+    /// The monotonic time at which each process starts.
+    pub(crate) initial_uptime: Duration,
     pub(crate) clocks: Clocks,
     pub(crate) clock: SimClock,
     /// The time at which each thread finishes its current step.
@@ -105,6 +107,7 @@ impl Machine {
             process: 0,
             stage: Stage::Down,
             registry: Registry::new(),
+            initial_uptime: Duration::ZERO,
             clocks: Clocks::true_time(),
             clock: SimClock::new(),
             free_at: Default::default(),
@@ -190,7 +193,7 @@ impl Machine {
     ) -> (Local, StartResult) {
         let now = kernel.now();
         self.process += 1;
-        self.clocks = Clocks::new(now, drift);
+        self.clocks = Clocks::new(now, drift).with_uptime(self.initial_uptime);
         self.clock = self.clocks.clock(now, wall_off);
         self.errors_before = self.errors();
         self.disk_until = now;

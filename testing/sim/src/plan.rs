@@ -61,7 +61,7 @@ pub struct Plan {
     pub past: Option<Past>,
 }
 
-/// The recovery that precedes a run.
+/// The history that precedes a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Past {
     /// All members were restored, and have not started since.
@@ -70,6 +70,8 @@ pub enum Past {
     Forced,
     /// The same, after those three were restored.
     RestoredAndForced,
+    /// The revision, index and term are just below 2^32, and the monotonic clocks show 500 days.
+    Aged,
 }
 
 /// The flags of a cluster's members, unless [`Plan::varies_settings`].
@@ -153,7 +155,13 @@ impl Plan {
         let (time, backup) = (Duration::from_secs(120), BackupFlags::of(rng));
         // Four seeds in a row, so that each past meets the choices above.
         let pasts = [Past::Forced, Past::RestoredAndForced, Past::Restored];
-        let past = (seed % 8 >= 4).then_some(pasts[(seed / 8 % 3) as usize]);
+        let past = if seed % 8 >= 4 {
+            Some(pasts[(seed / 8 % 3) as usize])
+        } else if seed / 8 % 4 == 2 {
+            Some(Past::Aged)
+        } else {
+            None
+        };
         // Every seventh seed has equal flags, and so reaches the default `--max-learners`.
         let varies_settings = seed % 7 != 3;
         Self {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use checker::{Operation, Time, Watch};
+use checker::{Base, Operation, Time, Watch};
 use env::{Monotonic, Task, Tasks};
 
 use crate::clients::{DisarmRequests, Tally};
@@ -38,6 +38,8 @@ pub struct Record {
 /// The clients' observations and counters.
 #[derive(Default)]
 pub struct Seen {
+    /// The state before the first call.
+    pub base: Base,
     /// All finished calls.
     pub operations: Vec<Operation>,
     /// The watches of all finished watchers.
@@ -76,6 +78,12 @@ impl Record {
     /// Locks and returns the observations so far.
     pub fn seen(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The revision of the history's first write.
+    #[must_use]
+    pub fn first_revision(&self) -> i64 {
+        self.seen().base.revision + 1
     }
 
     /// Locks and returns the state of the requests to disarm the NOSPACE alarm.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use checker::{Base, Counts as Checked, Final, History, Member, Time, Watch};
+use checker::{Counts as Checked, Final, History, Member, Time, Watch};
 use env::marks::Reached;
 use env::{Monotonic, SeededRng};
 use node::Node;
@@ -220,6 +220,7 @@ fn run_phases(
     let (finals, converged_at) = (wait_for_convergence(sim)?, record.now());
     let settled = finals.iter().map(|found| found.revision).max().unwrap_or_default();
     wait_for_watches(sim, record, settled)?;
+    past::count_crossing(sim);
     let restored = backups::restore::points(sim, plan, settled, &mut rng)?;
     quotas::wait_for_counts(sim)?;
     compaction::interrupt(sim, &mut rng)?;
@@ -260,7 +261,7 @@ fn begin(sim: &mut Sim, record: &Arc<Record>, plan: &Plan, rng: &mut SeededRng) 
     for machine in &mut sim.machines[plan.members..] {
         machine.role = Role::Spare;
     }
-    past::inherit(sim, plan)?;
+    record.seen().base = past::inherit(sim, plan)?;
     settings::begin(sim, plan);
     for number in 0..plan.members {
         nemesis::start(sim, number, plan.faults, rng);
@@ -481,7 +482,7 @@ fn history(sim: &Sim, record: &Record, finals: Vec<Final>, settled: i64) -> Hist
     let started =
         |(number, at): &(usize, Monotonic)| (Member(*number as u32), Time(at.since(Monotonic(0))));
     History {
-        base: Base::default(),
+        base: seen.base.clone(),
         operations: std::mem::take(&mut seen.operations),
         watches: std::mem::take(&mut seen.watches),
         starts: sim.starts.iter().map(started).collect(),

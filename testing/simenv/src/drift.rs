@@ -8,25 +8,33 @@ use crate::clock::{SimClock, WALL_START};
 
 const MILLION: u128 = 1_000_000;
 
-/// The clocks of one process. Its monotonic clock is at zero when it starts.
+/// The clocks of one process. By default, its monotonic clock is at zero when it starts.
 #[derive(Clone, Copy, Debug)]
 pub struct Clocks {
     start: Monotonic,
     /// Drift in parts per million. Positive is faster than true time.
     drift: i64,
+    /// The local time at `start`.
+    uptime: Duration,
 }
 
 impl Clocks {
     /// Clocks without offset or drift.
     #[must_use]
     pub const fn true_time() -> Self {
-        Self { start: Monotonic(0), drift: 0 }
+        Self::new(Monotonic(0), 0)
     }
 
     /// The clocks of a process that starts at true time `start` and drifts by `drift` ppm.
     #[must_use]
     pub const fn new(start: Monotonic, drift: i64) -> Self {
-        Self { start, drift }
+        Self { start, drift, uptime: Duration::ZERO }
+    }
+
+    /// Makes the monotonic clock start at `uptime`.
+    #[must_use]
+    pub const fn with_uptime(self, uptime: Duration) -> Self {
+        Self { uptime, ..self }
     }
 
     fn rate(self) -> u128 {
@@ -43,18 +51,19 @@ impl Clocks {
     pub fn local(self, now: Monotonic) -> Monotonic {
         let passed = now.0.saturating_sub(self.start.0);
         if self.has_no_drift() {
-            return Monotonic(passed);
+            return Monotonic(passed) + self.uptime;
         }
-        Monotonic((u128::from(passed) * self.rate() / MILLION) as u64)
+        Monotonic((u128::from(passed) * self.rate() / MILLION) as u64) + self.uptime
     }
 
     /// The true time at which the process's clock reaches `local`.
     #[must_use]
     pub fn to_true_time(self, local: Monotonic) -> Monotonic {
+        let local_passed = local.0.saturating_sub(self.uptime.as_nanos() as u64);
         let passed = if self.has_no_drift() {
-            local.0
+            local_passed
         } else {
-            let passed = (u128::from(local.0) * MILLION).div_ceil(self.rate());
+            let passed = (u128::from(local_passed) * MILLION).div_ceil(self.rate());
             u64::try_from(passed).unwrap_or(u64::MAX)
         };
         Monotonic(self.start.0.saturating_add(passed))
@@ -84,6 +93,18 @@ impl Clocks {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn uptime_shifts_the_local_time_but_no_timer() {
+        let start = Monotonic(7);
+        let wait = Duration::from_secs(1);
+        for drift in [0, 100_000] {
+            let new = Clocks::new(start, drift);
+            let old = new.with_uptime(Duration::from_nanos(500));
+            assert_eq!(old.local(start), Monotonic(500));
+            assert_eq!(old.after(start, wait), new.after(start, wait));
+        }
+    }
 
     #[test]
     fn to_true_time_is_the_first_instant_that_reaches_the_local_time() {

@@ -123,7 +123,11 @@ pub fn begin(sim: &mut Sim, record: &Arc<Record>, clients: ClientMix) {
         let session = session(&mut rng).for_user(login::ROOT);
         run(sim, record, compactor::anywhere(session, clients.compaction));
     }
-    sim.spawn(Box::pin(watcher::run(session(&mut rng), WatchTarget::Any, watcher::everything())));
+    sim.spawn(Box::pin(watcher::run(
+        session(&mut rng),
+        WatchTarget::Any,
+        watcher::everything(record.first_revision()),
+    )));
     for _ in 0..clients.watchers {
         let session = session(&mut rng);
         watch(sim, session, &mut rng);
@@ -157,7 +161,7 @@ pub fn begin_watch_caches(sim: &mut Sim, record: &Arc<Record>, clients: ClientMi
     run(sim, record, write(session(), writer, false));
     run(sim, record, compactor::in_rounds(session(), 5 * PAUSE));
     let mut watches = vec![
-        (WatchTarget::Any, watcher::everything()),
+        (WatchTarget::Any, watcher::everything(record.first_revision())),
         (WatchTarget::Any, kubernetes::cache_watch(0, false)),
         (WatchTarget::Any, kubernetes::cache_watch(FUTURE_REVISION, true)),
     ];
@@ -183,7 +187,7 @@ fn watch(sim: &mut Sim, session: Session, rng: &mut SeededRng) {
         0 => WatchTarget::Any,
         _ => WatchTarget::Member(rng.below(members) as usize),
     };
-    let request = watcher::random_request(rng);
+    let request = watcher::random_request(session.record.first_revision(), rng);
     sim.spawn(Box::pin(watcher::run(session, watch_target, request)));
 }
 

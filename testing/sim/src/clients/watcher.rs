@@ -80,17 +80,17 @@ fn trial(rng: &mut SeededRng) -> Option<Trial> {
 }
 
 /// A request to watch every change.
-pub(super) fn everything() -> WatchCreateRequest {
+pub(super) fn everything(first_revision: i64) -> WatchCreateRequest {
     WatchCreateRequest {
         key: Bytes::from_static(b"\0"),
         range_end: Bytes::from_static(b"\0"),
-        start_revision: 2,
+        start_revision: first_revision,
         ..WatchCreateRequest::default()
     }
 }
 
 /// A random watch request.
-pub(super) fn random_request(rng: &mut SeededRng) -> WatchCreateRequest {
+pub(super) fn random_request(first_revision: i64, rng: &mut SeededRng) -> WatchCreateRequest {
     let (key, range_end) = match rng.below(4) {
         0 => ("\0", "\0"),
         1 => ("registry/", "registry0"),
@@ -108,8 +108,8 @@ pub(super) fn random_request(rng: &mut SeededRng) -> WatchCreateRequest {
         start_revision: match rng.below(6) {
             0 | 1 => 0,
             // The cluster may reach this revision late or never.
-            2 => 2 + rng.below(FUTURE_MAX) as i64,
-            _ => 2,
+            2 => first_revision + rng.below(FUTURE_MAX) as i64,
+            _ => first_revision,
         },
         filters,
         prev_kv: rng.below(3) == 0,
@@ -469,7 +469,9 @@ impl Watcher {
             let is_of_all = watch_id < 0 && has_twin;
             self.twin_next = self.twin_next.map(|raw| if is_of_all { raw.max(next) } else { raw });
         }
-        if self.watch_target == WatchTarget::Any && self.request == everything() {
+        if self.watch_target == WatchTarget::Any
+            && self.request == everything(record.first_revision())
+        {
             record.recorded.store(self.next - 1, Ordering::Relaxed);
         }
         let end = match (observed.canceled, observed.compact_revision) {

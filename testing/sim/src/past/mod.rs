@@ -1,12 +1,16 @@
-//! The past of a run's cluster: it was restored, or forced and grown again, or both.
+//! The past of a run's cluster: it was restored, or forced and grown again, or both, or it is old.
 //!
 //! A simulation of its own plays that past without faults, and the run begins on its disks. The past
-//! writes no key, so the clients' history starts at revision 1. `returning` starts the removed members.
+//! writes no key, so the clients' history starts on an empty store. `returning` starts the removed members.
 
+mod aged;
 mod returning;
+
+pub(crate) use aged::count_crossing;
 
 use std::time::Duration;
 
+use checker::Base;
 use env::{Monotonic, WallTime};
 use membership::{Change, Member};
 use node::{ClusterState, Options};
@@ -31,10 +35,12 @@ const LONG_AGO: i64 = -30 * 86_400_000_000_000;
 const LEASE: LeaseGrantRequest = LeaseGrantRequest { id: i64::MAX - 8, ttl: 3 };
 
 /// Gives the members the disks of the plan's past, and adds the machines of the stranded members.
-pub(crate) fn inherit(sim: &mut Sim, plan: &Plan) -> Option<()> {
-    let Some(past) = plan.past else { return Some(()) };
+/// Returns the state on which the clients' history starts.
+pub(crate) fn inherit(sim: &mut Sim, plan: &Plan) -> Option<Base> {
+    let Some(past) = plan.past else { return Some(Base::default()) };
     let hosts = sim.machines.len();
-    let stranded = hosts..hosts + if past == Past::Restored { 0 } else { STRANDED };
+    let is_forced = matches!(past, Past::Forced | Past::RestoredAndForced);
+    let stranded = hosts..hosts + if is_forced { STRANDED } else { 0 };
     let options = Plan { spares: plan.spares + stranded.len(), ..plan.clone() }.options();
     let lines = if sim.kernel.lines() == Lines::Printed { Lines::Printed } else { Lines::Last(0) };
     let old = &mut Sim::new(plan.seed, options.clone(), lines);
@@ -60,7 +66,15 @@ pub(crate) fn inherit(sim: &mut Sim, plan: &Plan) -> Option<()> {
         sim.machines.push(machine);
     }
     returning::begin(sim);
-    Some(())
+    if past != Past::Aged {
+        return Some(Base::default());
+    }
+
+    for machine in &mut sim.machines {
+        machine.initial_uptime = aged::UPTIME;
+    }
+    let revision = old.node(0).expect("all members serve").view().read.revision();
+    Some(Base { revision, compact_revision: revision, kvs: Vec::new() })
 }
 
 fn play(
@@ -69,12 +83,17 @@ fn play(
     members: usize,
     stranded: impl Iterator<Item = usize>,
 ) -> Result<(), String> {
+    let all = Vec::from_iter(0..members);
     if past == Past::Restored {
-        return restore(sim, &Vec::from_iter(0..members));
+        return restore(sim, past, &all);
+    }
+    if past == Past::Aged {
+        restore(sim, past, &all)?;
+        return start(sim, &all);
     }
     let first = Vec::from_iter([0].into_iter().chain(stranded));
     if past == Past::RestoredAndForced {
-        restore(sim, &first)?;
+        restore(sim, past, &first)?;
     }
     start(sim, &first)?;
     first.iter().for_each(|number| sim.terminate(*number, Exit::PowerCut));
@@ -89,7 +108,7 @@ fn play(
 }
 
 /// Restores `members` from the directory of a sole member.
-fn restore(sim: &mut Sim, members: &[usize]) -> Result<(), String> {
+fn restore(sim: &mut Sim, past: Past, members: &[usize]) -> Result<(), String> {
     start(sim, &[0])?;
     let node = sim.node(0).ok_or("the first member has exited")?;
     call(sim, async move {
@@ -108,7 +127,18 @@ fn restore(sim: &mut Sim, members: &[usize]) -> Result<(), String> {
         let Options { name, peer_urls, initial_cluster_token: token, paths, .. } = options;
         let restored = directory::build(disk, paths, |to| {
             let cluster = NewCluster::new(name, peer_urls, &initial, token)?;
-            directory::from_survivor(&source, &source_paths, &cluster, 0, to)
+            if past == Past::Aged {
+                directory::from_survivor(
+                    &source,
+                    &source_paths,
+                    &cluster,
+                    aged::REVISION_BUMP,
+                    to,
+                )?;
+                aged::advance_raft_state(&cluster, to)
+            } else {
+                directory::from_survivor(&source, &source_paths, &cluster, 0, to)
+            }
         });
         restored.map_err(|error| error.message().to_owned())?;
     }
