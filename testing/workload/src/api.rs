@@ -6,7 +6,7 @@ use client::grpc::etcdserverpb::kv_client::KvClient;
 use client::grpc::etcdserverpb::lease_client::LeaseClient;
 use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::grpc::etcdserverpb::watch_client::WatchClient;
-use client::{Channel, Options, connect};
+use client::{Channel, Options, Tls, connect, connect_tls};
 use proto::etcdserverpb::{
     HashKvRequest, HashKvResponse, RangeRequest, RangeResponse, StatusRequest, StatusResponse,
 };
@@ -30,8 +30,22 @@ impl Api {
     /// # Errors
     /// If the connection fails or times out.
     pub async fn connect(endpoint: &str, dial_timeout: Duration) -> Result<Self> {
+        Self::connect_with(endpoint, dial_timeout, None).await
+    }
+
+    pub(crate) async fn connect_with(
+        endpoint: &str,
+        dial_timeout: Duration,
+        tls: Option<&Tls>,
+    ) -> Result<Self> {
         let options = Options { dial_timeout, ..Options::default() };
-        let channel = tokio::time::timeout(dial_timeout, connect(endpoint, &options)).await;
+        let dial = Box::pin(async {
+            match tls {
+                Some(tls) => connect_tls(endpoint, &options, tls).await,
+                None => connect(endpoint, &options).await,
+            }
+        });
+        let channel = tokio::time::timeout(dial_timeout, dial).await;
         let channel = channel.with_context(|| format!("timed out connecting to {endpoint}"))??;
         let max = usize::MAX;
         Ok(Self {

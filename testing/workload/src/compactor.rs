@@ -77,7 +77,7 @@ async fn collect_hashes(session: &mut Session, compacted: i64) {
     let members = session.shared.members();
     let mut hashes = Vec::new();
     for (member, endpoint) in &members {
-        let Ok(api) = Api::connect(endpoint, DIAL_TIMEOUT).await else { continue };
+        let Ok(api) = session.shared.connect(endpoint, DIAL_TIMEOUT).await else { continue };
         if let Some(hash) = hash(*member, &api, revision, compacted, COMPACT_TIMEOUT).await {
             hashes.push(hash);
         }

@@ -1,11 +1,10 @@
 //! Finishes a workload: waits until every write has reached every member and watch.
 
-use crate::api::Api;
 use crate::load::{Load, Recording};
 use crate::send::send;
 use crate::shared::{Record, Shared};
 use anyhow::{Context, Result, bail, ensure};
-use checker::{Base, Call, Final, Hash, History, Member, Operation, Outcome};
+use checker::{Call, Final, Hash, History, Member, Operation, Outcome};
 use proto::etcdserverpb::PutRequest;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -47,7 +46,7 @@ pub async fn finish(mut load: Load) -> Result<Recording> {
     });
     ensure!(record.errors.is_empty(), "not recorded: {:?}", record.errors);
     let history = History {
-        base: Base::default(),
+        base: load.plan.base,
         operations: record.operations,
         watches: record.watches,
         starts: record.starts,
@@ -66,7 +65,7 @@ async fn last_write(shared: &Shared, seed: u64) -> Result<i64> {
     let start = Instant::now();
     for number in 0_u32.. {
         for (member, endpoint) in shared.members() {
-            let Ok(api) = Api::connect(&endpoint, REQUEST_TIMEOUT).await else { continue };
+            let Ok(api) = shared.connect(&endpoint, REQUEST_TIMEOUT).await else { continue };
             let value = format!("end of {seed}, {number}");
             let put =
                 PutRequest { key: "end".into(), value: value.into(), ..PutRequest::default() };
@@ -106,7 +105,7 @@ async fn wait_for_expiry(shared: &Shared, ttl_max: i64) -> Result<()> {
     loop {
         let mut left = BTreeSet::new();
         for (member, endpoint) in shared.members() {
-            let Ok(found) = state(member, &endpoint).await else { continue };
+            let Ok(found) = state(shared, member, &endpoint).await else { continue };
             left.extend(found.kvs.iter().map(|kv| kv.lease).filter(|id| short.contains(id)));
         }
         if left.is_empty() {
@@ -124,7 +123,7 @@ async fn wait_for_convergence(shared: &Shared, at_least: i64) -> Result<Vec<Fina
         let mut finals = Vec::new();
         let mut unreachable = None;
         for (member, endpoint) in shared.members() {
-            match state(member, &endpoint).await {
+            match state(shared, member, &endpoint).await {
                 Ok(found) => finals.push(found),
                 Err(error) => unreachable = Some(error.context(format!("{member} at {endpoint}"))),
             }
@@ -141,8 +140,8 @@ async fn wait_for_convergence(shared: &Shared, at_least: i64) -> Result<Vec<Fina
     }
 }
 
-async fn state(member: Member, endpoint: &str) -> Result<Final> {
-    let api = Api::connect(endpoint, REQUEST_TIMEOUT).await?;
+async fn state(shared: &Shared, member: Member, endpoint: &str) -> Result<Final> {
+    let api = shared.connect(endpoint, REQUEST_TIMEOUT).await?;
     let range =
         tokio::time::timeout(REQUEST_TIMEOUT, api.all()).await.context("the range timed out")??;
     let revision = range.header.context("response without a header")?.revision;
@@ -152,7 +151,7 @@ async fn state(member: Member, endpoint: &str) -> Result<Final> {
 async fn final_hashes(shared: &Shared, revision: i64) -> Result<Vec<Hash>> {
     let mut hashes = Vec::new();
     for (member, endpoint) in shared.members() {
-        let api = Api::connect(&endpoint, REQUEST_TIMEOUT).await?;
+        let api = shared.connect(&endpoint, REQUEST_TIMEOUT).await?;
         let hash = crate::compactor::hash(member, &api, revision, 0, REQUEST_TIMEOUT).await;
         hashes.push(hash.with_context(|| format!("{member} returned no hash at {revision}"))?);
     }

@@ -1,6 +1,5 @@
 //! A workload's configuration, its handle while it runs, and its result.
 
-use crate::api::Api;
 use crate::compactor::CompactionPoint;
 use crate::lease_client::{LeaseHolder, LeasePolicy};
 use crate::send::Failure;
@@ -10,7 +9,8 @@ use crate::watcher::{WatchTarget, Watcher};
 use crate::{compactor, finish, kv};
 use anyhow::Result;
 use bytes::Bytes;
-use checker::{Call, Calls, History, Member, Outcome, Time};
+use checker::{Base, Call, Calls, History, Member, Outcome, Time};
+use client::Tls;
 use env::{Rng as _, SeededRng};
 use proto::etcdserverpb::WatchCreateRequest;
 use proto::etcdserverpb::watch_create_request::FilterType;
@@ -26,6 +26,10 @@ pub struct Plan {
     pub seed: u64,
     /// The members' `host:port` addresses. The index is the member's number.
     pub endpoints: Vec<String>,
+    /// The clients' TLS settings; `None` for plain text.
+    pub tls: Option<Tls>,
+    /// The state of every member at the start.
+    pub base: Base,
     /// The number of key-value clients.
     pub clients: u32,
     /// The number of lease clients.
@@ -51,10 +55,12 @@ pub struct Plan {
 impl Plan {
     /// A moderate workload.
     #[must_use]
-    pub const fn new(seed: u64, endpoints: Vec<String>) -> Self {
+    pub fn new(seed: u64, endpoints: Vec<String>) -> Self {
         Self {
             seed,
             endpoints,
+            tls: None,
+            base: Base::default(),
             clients: 12,
             lease_clients: 6,
             lease_ttl: 3,
@@ -98,7 +104,7 @@ impl Load {
     /// Starts the clients on the current tokio runtime. The cluster must be empty.
     #[must_use]
     pub fn start(plan: Plan) -> Self {
-        let shared = Arc::new(Shared::new(plan.endpoints.clone()));
+        let shared = Arc::new(Shared::new(plan.endpoints.clone(), plan.tls.clone()));
         let rng = SeededRng::new(plan.seed);
         let (clients, watchers) = (JoinSet::new(), JoinSet::new());
         let mut load = Self { shared, clients, watchers, plan, rng, numbered: 0 };
@@ -139,7 +145,8 @@ impl Load {
 
     /// Starts the watch from which the checker reconstructs the history.
     fn watch_everything(&mut self) {
-        let request = WatchCreateRequest { start_revision: 2, ..everything() };
+        let request =
+            WatchCreateRequest { start_revision: self.plan.base.revision + 1, ..everything() };
         self.watch(WatchTarget::Any, request, None);
     }
 
@@ -147,7 +154,7 @@ impl Load {
     fn watch_on(&mut self, member: Member) {
         let watch_target = WatchTarget::Member(member);
         let now = self.shared.newest.load(Ordering::Relaxed) + 1;
-        let start_revision = now.max(2);
+        let start_revision = now.max(self.plan.base.revision + 1);
         let everything = WatchCreateRequest {
             start_revision,
             prev_kv: true,
@@ -216,7 +223,7 @@ impl Load {
     /// if the member is unreachable.
     pub async fn call(&self, member: Member, call: Call, limit: Duration) -> Option<Outcome> {
         let endpoint = self.shared.endpoint(member);
-        let api = Api::connect(&endpoint, limit.min(DIAL_TIMEOUT)).await.ok()?;
+        let api = self.shared.connect(&endpoint, limit.min(DIAL_TIMEOUT)).await.ok()?;
         let caller = Caller { shared: &self.shared, client: 0, member };
         Some(caller.call(&api, call, limit).await.0)
     }

@@ -70,7 +70,7 @@ impl Session {
             }
             let members = self.shared.members();
             let (member, endpoint) = members[self.cursor % members.len()].clone();
-            match Api::connect(&endpoint, DIAL_TIMEOUT).await {
+            match self.shared.connect(&endpoint, DIAL_TIMEOUT).await {
                 Ok(api) => self.open = Some((member, api)),
                 Err(_) => {
                     self.cursor += 1;

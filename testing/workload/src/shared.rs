@@ -1,7 +1,10 @@
 //! State shared by all clients of a workload.
 
+use crate::api::Api;
 use crate::send::Failure;
+use anyhow::Result;
 use checker::{Hash, Member, Operation, Time, Watch};
+use client::Tls;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -10,6 +13,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub struct Shared {
     start: Instant,
+    tls: Option<Tls>,
     stopped: AtomicBool,
     endpoints: RwLock<Vec<String>>,
     /// Members that were removed permanently.
@@ -43,9 +47,10 @@ pub struct Record {
 }
 
 impl Shared {
-    pub fn new(endpoints: Vec<String>) -> Self {
+    pub fn new(endpoints: Vec<String>, tls: Option<Tls>) -> Self {
         Self {
             start: Instant::now(),
+            tls,
             stopped: AtomicBool::new(false),
             endpoints: RwLock::new(endpoints),
             removed: RwLock::default(),
@@ -55,6 +60,11 @@ impl Shared {
             target: AtomicI64::new(0),
             record: Mutex::default(),
         }
+    }
+
+    /// Connects to a member, with TLS if the plan has it.
+    pub async fn connect(&self, endpoint: &str, dial_timeout: Duration) -> Result<Api> {
+        Api::connect_with(endpoint, dial_timeout, self.tls.as_ref()).await
     }
 
     /// The time since the workload started.

@@ -137,7 +137,7 @@ impl Watcher {
                 members[self.cursor % members.len()].clone()
             }
         };
-        Api::connect(&endpoint, DIAL_TIMEOUT).await.ok().map(|api| (member, api))
+        self.shared.connect(&endpoint, DIAL_TIMEOUT).await.ok().map(|api| (member, api))
     }
 
     /// Opens one stream and reads it until it stops.
