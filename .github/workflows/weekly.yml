@@ -21,6 +21,12 @@ jobs:
       command: cargo xtask hunt
       timeout-minutes: 300
 
+  soak:
+    uses: ./.github/workflows/debian.yml
+    with:
+      command: cargo xtask soak --minutes 240 --seed "$GITHUB_RUN_NUMBER"
+      timeout-minutes: 330
+
   fuzz:
     runs-on: ubuntu-24.04
     timeout-minutes: 240

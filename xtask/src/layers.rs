@@ -72,6 +72,7 @@ const TEST_CRATES: &[&str] = &[
     "harness",
     "e2e",
     "smoke",
+    "soak",
     "fuzz",
     "xtask",
 ];

@@ -17,6 +17,7 @@ mod public_api;
 mod quick;
 mod release;
 mod schedule;
+mod soak;
 mod source;
 mod structure;
 mod test_command;
@@ -39,6 +40,8 @@ const USAGE: &str = "Usage: cargo xtask <command>
   api          compares the promised crates' API with the last release's
   lint-clients runs the linters and type checkers of the test clients in other languages
   seeds N M    runs M simulator seeds, starting at N, in an optimized build
+  soak --minutes N [--seed N]
+               runs three members under clients and faults, and checks their data and resources; needs root
   bench        compares costs with Go etcd 3.5.16 (see bench --help)
   dist         writes tarballs, Debian packages and images to target/dist; name amd64 or arm64 for one
   push IMAGE   pushes those images as IMAGE:VERSION, and the Helm chart to IMAGE/charts; needs micromamba
@@ -74,6 +77,7 @@ fn command(arguments: &[&str]) -> Result<()> {
             ensure!(status.success(), "the simulator failed");
             Ok(())
         }
+        ["soak", arguments @ ..] => soak::run(arguments),
         ["bench", arguments @ ..] => bench::run(arguments),
         ["dist", architectures @ ..] => dist::run(architectures),
         ["push", image] => dist::push::run(image),
