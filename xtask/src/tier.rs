@@ -53,7 +53,7 @@ const COUNTS: &[(&str, u64, u64)] = &[
     ("WAL_CRASH_SEEDS", 6, 6),
 ];
 
-/// Ignored tests that the landing tier skips: other projects' own suites, and variants with
+/// Ignored tests that the landing tier skips: other projects' own suites, long runs, and variants with
 /// third-party programs of features that keep another end-to-end test.
 const FULL_ONLY: &[&str] = &[
     "e2e::cluster::mixed::beside_",
@@ -73,6 +73,7 @@ const FULL_ONLY: &[&str] = &[
     "e2e::third_party::patroni::patroni_fails_over_on_the_v2_api",
     "e2e::third_party::python_etcd::python_etcd_passes_its_tests",
     "peer::probes::open_connections_do_not_hide_failing_dials",
+    "soak::live_bytes_stop_growing",
 ];
 
 /// Modules that load the whole machine, or need members that never stall. Each is one job.
