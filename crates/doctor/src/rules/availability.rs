@@ -215,7 +215,8 @@ fn recover(facts: &Facts) -> Remedy {
         advice: "Only if those voters are lost for good, and not just cut off: stop all members, and \
                  make a plan from each directory that is left. Follow the one with the highest last \
                  term, and then the highest last index; it says which writes may be lost. To keep \
-                 the cluster ID or v2 data, start that survivor once with --force-new-cluster instead.",
+                 the cluster ID or v2 data, start that survivor once with --force-new-cluster instead, \
+                 as in the plan's last command.",
         command: recovery_plans(facts),
     }
 }

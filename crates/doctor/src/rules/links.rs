@@ -55,8 +55,8 @@ pub fn peer_link_broken(facts: &Facts) -> Finding {
         advice: "Restart no member: only the connections that are already open work. After a TLS \
                  error, give every member a CA file with the CAs of all peer certificates, and a \
                  certificate for its peer URL; members reload these files. For a rejected source \
-                 address, set --feature-gates=SetMemberLocalAddr=true and restart only the member \
-                 that dials. Otherwise check DNS, \
+                 address, add SetMemberLocalAddr=true to feature-gates, in the configuration file if \
+                 there is one, and restart only the member that dials. Otherwise check DNS, \
                  firewalls and the listener, or correct the URL with etcdctl member update.",
         command: shell::lines(commands),
         last_resort: None,

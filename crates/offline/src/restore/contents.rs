@@ -21,8 +21,8 @@ use crate::error::{IoContext as _, Result, failure};
 use crate::member_dir::OfflineMember as _;
 use crate::progress::Progress;
 
-const SAME_IDS_WARNING: &str = "this restore reuses the old cluster's IDs with a lower raft term, \
-    which a running Patroni refuses; restart such clients, or restore all members with one new \
+const SAME_IDS_WARNING: &str = "this restore reuses an ID of the old cluster with a lower raft term, \
+    which a running Patroni may refuse; restart such clients, or restore all members with one new \
     --initial-cluster-token";
 
 /// The bytes to copy between updates of the progress bar.

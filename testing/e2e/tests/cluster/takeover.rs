@@ -1,5 +1,6 @@
 //! A forced start with a revision bump, while other members still run.
 
+use std::cmp::Ordering;
 use std::path::Path;
 use std::process::Command;
 
@@ -121,8 +122,9 @@ fn header(endpoint: &str) -> ResponseHeader {
     })
 }
 
-/// The survivor misses elections of an oxetcd member and a Go member, which later return.
-fn assert_term_exceeds_that_of_the_lost_members(flags: &[&str]) {
+/// The survivor misses elections of an oxetcd member and a Go member, which later return. Compares its
+/// term after a start with `flags` with theirs.
+fn compare_term_with_the_lost_members(flags: &[&str]) -> Ordering {
     let programs =
         vec![server_under_test(), server_under_test(), reference().unwrap().program("etcd")];
     let mut cluster = clusters::started(programs, &[]);
@@ -146,7 +148,6 @@ fn assert_term_exceeds_that_of_the_lost_members(flags: &[&str]) {
     cluster.member(0).start().unwrap();
     let forced = header(&endpoints[0]);
     assert_eq!(forced.cluster_id, lost.cluster_id);
-    assert!(forced.raft_term > lost.raft_term, "{forced:?} after {lost:?}");
 
     for position in [1, 2] {
         cluster.member(position).spawn().unwrap();
@@ -156,14 +157,15 @@ fn assert_term_exceeds_that_of_the_lost_members(flags: &[&str]) {
     }
     assert_eq!(header(&endpoints[0]), forced);
     assert_eq!(member_count(&endpoints[0]), 1);
+    forced.raft_term.cmp(&lost.raft_term)
 }
 
 #[test]
 fn takeover_exceeds_the_term_of_the_lost_members() {
-    assert_term_exceeds_that_of_the_lost_members(&TAKEOVER);
+    assert_eq!(compare_term_with_the_lost_members(&TAKEOVER), Ordering::Greater);
 }
 
 #[test]
-fn forced_start_without_a_bump_exceeds_the_term_of_the_lost_members() {
-    assert_term_exceeds_that_of_the_lost_members(&["--force-new-cluster"]);
+fn forced_start_without_a_bump_lets_clients_return_to_the_other_members() {
+    assert_eq!(compare_term_with_the_lost_members(&["--force-new-cluster"]), Ordering::Less);
 }

@@ -67,9 +67,9 @@ impl BootContext<'_> {
             appended.push(Entry { index, term: term.get(), ..Entry::default() });
         }
         let old = contents.hard_state;
-        // Only the hard state gets the margin. After a torn write, uncommitted entries of so high a
-        // term would win an election in the old cluster.
-        let next_term = if appended.is_empty() { term.get() } else { with_margin(term) };
+        // A start without a bump may be a mistake beside a running quorum. Clients that had seen its
+        // high term could not return to that quorum.
+        let next_term = if begins_takeover { with_margin(term) } else { term.get() };
         let hard_state = HardState {
             term: next_term,
             vote: if next_term == old.term { old.vote } else { 0 },

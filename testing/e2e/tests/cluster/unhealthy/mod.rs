@@ -96,8 +96,11 @@ fn compare(state: &str, flags: &[&str], enter: fn(&mut Unhealthy) -> ResponseHea
     let mut results = Vec::new();
     for (probe, expected) in &observed[0] {
         let case = format!("{state}: {probe}");
-        // Go's time to a failure varies, so a listed case is only compared with its pin.
-        let expected = if listed.contains(&case) { String::new() } else { expected.clone() };
+        // A Go member that is cut off or catching up fails a read after a varying time, or never.
+        // Such a case is only compared with its pin.
+        let varies = ["linearizable get", "/health", "/readyz"].contains(probe);
+        let expected =
+            if varies && listed.contains(&case) { String::new() } else { expected.clone() };
         results.push(Compared { case, expected, found: observed[1][probe].clone() });
     }
     e2e::assert_matches_go(&pins, "oxetcd", &results);
