@@ -12,6 +12,8 @@ const LINE_CHARS_MAX: usize = 2000;
 const VALID: &str = "The configuration is valid. Ports, peers and data were not checked.\n";
 const HARMFUL_RESTART: &str = "a member runs on this directory, and such a restart would do harm. \
     Correct the settings. If you intend them, stop the member first; this check then only warns";
+/// The manual's restart loop stops at this line, because the member may be down already.
+const HARMFUL_IF_RESTART: &str = "unless this is a first start or a recovery, it would do harm";
 
 /// Checks a parsed configuration, or reports why there is none. Returns the exit code of a start
 /// that fails for the same reason, or 1 if a restart would do harm.
@@ -40,10 +42,11 @@ pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Di
             if check.is_restart_harmful {
                 check.errors.extend(check.hazards);
                 check.errors.push(HARMFUL_RESTART.to_owned());
-            } else {
+            } else if !check.hazards.is_empty() {
                 for hazard in &check.hazards {
                     print("Warning", hazard);
                 }
+                print("Warning", HARMFUL_IF_RESTART);
             }
             check.errors
         }

@@ -216,7 +216,7 @@ impl Supervisor {
     }
 
     async fn exit_after_replacement(&self, failure: Failure) -> Next {
-        tracing::error!(error = %failure,
+        tracing::error!(error = %failure, hint = "If no copy is coming, restart the member.",
             "the member has stopped, because its directory was replaced or removed; the process \
              exits on a signal, or once the new directory is complete");
         let paths = self.config.paths();

@@ -32,7 +32,8 @@ fn run_loop(cluster: &mut Cluster, flags: &str) -> usize {
     command.args(["-c", &script()]).current_dir(cluster.folder());
     let path = format!("{}:/usr/bin:/bin", harness::oxetcd().unwrap().display());
     command.env("PATH", path).env("FLAGS", flags);
-    command.env("ETCDCTL_ENDPOINTS", cluster.member(0).endpoint());
+    let running = cluster.members().iter().find(|member| member.is_running());
+    command.env("ETCDCTL_ENDPOINTS", running.unwrap().endpoint());
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut shell = Background(command.spawn().unwrap());
 
@@ -85,6 +86,10 @@ fn the_loop_migrates_and_upgrades_a_cluster_under_writes() {
     ] {
         assert_eq!(run_loop(&mut cluster, flag), 0, "{flag}");
     }
+    cluster.member(0).terminate().unwrap();
+    assert_eq!(run_loop(&mut cluster, "--force-new-cluster"), 0, "a member that is down");
+    cluster.member(0).start().unwrap();
+
     assert_eq!(run_loop(&mut cluster, ""), 3, "the migration");
     assert_eq!(run_loop(&mut cluster, ""), 3, "the upgrade");
 
