@@ -53,7 +53,10 @@ pub fn clients() -> Result<()> {
         (Command::new("npm"), "ci --ignore-scripts --no-audit"),
         (Command::new("npm"), "run lint"),
         (tool("ruff", "0.16.9")?, "check client.py lock_holder.py watcher.py"),
-        (tool("mypy", "2.3.0")?, "--strict --ignore-missing-imports client.py lock_holder.py watcher.py"),
+        (
+            tool("mypy", "2.3.0")?,
+            "--strict --ignore-missing-imports client.py lock_holder.py watcher.py",
+        ),
         (harness::maven(), "dependency:copy-dependencies checkstyle:check"),
         (Command::new("javac"), "-Xlint:all -Werror -cp jars/* JetcdClient.java"),
     ] {
