@@ -117,6 +117,7 @@ impl Site {
     /// Starts a member from the backup, and compares it with the idle cluster. Returns the number of keys.
     pub async fn check_restore(&self) -> Result<usize> {
         let live = self.read_all(&self.members[0].endpoint()).await?;
+        ensure!(!live.kvs.is_empty(), "the clients have written no key");
         let revision = live.header.context("a response has no header")?.revision;
         let has_uploaded =
             |member| metric(member, "oxetcd_backup_revision").is_ok_and(|it| it >= revision as f64);

@@ -42,8 +42,8 @@ pub(crate) struct Offer {
     /// The size of the entries in its last log, and the time of that upload.
     pub bytes: u64,
     pub took_ms: u64,
-    /// Whether it has a job in progress, which a new uploader would repeat.
-    pub has_job: bool,
+    /// Whether it has a full snapshot in progress, which a new uploader would repeat.
+    pub has_full: bool,
     /// The members that have tried, and were not faster.
     pub declined: Vec<u64>,
 }

@@ -27,8 +27,8 @@ const DECLINED_INTERVALS: u32 = 4;
 const RETRY_INTERVALS: u32 = 60;
 /// How many times faster a trial must be.
 const SPEEDUP_MIN: f64 = 1.25;
-/// The same during a job, since a full snapshot takes half of the slow member's link.
-const SPEEDUP_MIN_DURING_JOB: f64 = 4.0;
+/// The same during a full snapshot, which takes half of the slow member's link.
+const SPEEDUP_MIN_DURING_FULL: f64 = 4.0;
 /// A trial is given up after this many times the duration of the slow log.
 const TRIAL_SLOWDOWN_MAX: u64 = 2;
 
@@ -73,7 +73,7 @@ impl Offer {
     }
 
     fn is_slower_than(&self, trial: Transfer) -> bool {
-        let speedup = if self.has_job { SPEEDUP_MIN_DURING_JOB } else { SPEEDUP_MIN };
+        let speedup = if self.has_full { SPEEDUP_MIN_DURING_FULL } else { SPEEDUP_MIN };
         let bytes_per_ms = self.bytes as f64 / self.took_ms as f64;
         trial.bytes as f64 > bytes_per_ms * speedup * trial.took.as_millis() as f64
     }
@@ -112,7 +112,7 @@ impl Handover {
         source: &Source,
         tried: Option<Offer>,
         log: Transfer,
-        has_job: bool,
+        has_full: bool,
     ) -> Option<Offer> {
         let me = source.node.ids().1.get();
         let took = go_format::GoDuration::from(log.took);
@@ -121,7 +121,7 @@ impl Handover {
                 return None;
             }
             tracing::info!(bytes = log.bytes, %took,
-                "declined to take over the backup; this member uploads no faster");
+                "declined to take over the backup; this member is not fast enough");
             offer.declined.push(me);
             return Some(offer);
         }
@@ -141,6 +141,6 @@ impl Handover {
         tracing::warn!(bytes = log.bytes, %took,
             "uploading a backup log was slow; offering the backup to a faster member");
         let took_ms = log.took.as_millis() as u64;
-        Some(Offer { member: me, bytes: log.bytes, took_ms, has_job, declined: Vec::new() })
+        Some(Offer { member: me, bytes: log.bytes, took_ms, has_full, declined: Vec::new() })
     }
 }

@@ -74,7 +74,7 @@ pub struct Uploader {
     seen: Option<Seen>,
     /// The causes of the last failures: of a round under `None`, and of each kind of job.
     errors: BTreeMap<Option<Kind>, String>,
-    is_job_running: bool,
+    running_job: Option<Kind>,
     /// The results of jobs that are not in the head yet.
     full: Option<(Timeline, Object)>,
     hash: Option<(Timeline, StateHash)>,
@@ -108,7 +108,7 @@ impl Uploader {
             finder: Finder::default(),
             seen: None,
             errors: BTreeMap::new(),
-            is_job_running: false,
+            running_job: None,
             full: None,
             hash: None,
             unrecorded: None,
@@ -138,7 +138,7 @@ impl Uploader {
     /// Takes the result of the job that a round returned.
     pub fn finish(&mut self, done: Done) {
         let Done { kind, timeline, full, hash, cause, checked, expired, error } = done;
-        self.is_job_running = false;
+        self.running_job = None;
         self.full = full.map(|full| (timeline, full)).or(self.full);
         self.hash = hash.map(|hash| (timeline, hash)).or(self.hash);
         let now = self.now();
@@ -176,7 +176,9 @@ impl Uploader {
             wait: ROUND_RETRY_MAX,
             job: attempted.and_then(|(timeline, head)| self.expiry_job(timeline, head)),
         });
-        self.is_job_running |= job.is_some();
+        if let Some(job) = &job {
+            self.running_job = Some(job.kind);
+        }
         Next { wait: wait.min((start + self.interval()).since(self.now())), job }
     }
 
@@ -188,7 +190,7 @@ impl Uploader {
 
         let outcome = Err(error);
         respond(&mut self.requested, &outcome);
-        if !self.is_job_running {
+        if self.running_job.is_none() {
             respond(&mut self.started, &outcome);
         }
     }
@@ -349,7 +351,7 @@ impl Uploader {
         let had_offer = self.finder.ledger.offer.is_some();
         // A finished snapshot interrupts another member's trial only if a caller waits for it.
         let has_result = self.full.is_some() && (!had_offer || !self.started.is_empty());
-        let is_urgent = has_result || (!self.requested.is_empty() && !self.is_job_running);
+        let is_urgent = has_result || (!self.requested.is_empty() && self.running_job.is_none());
         let objection = self.objection(timeline, &head);
 
         let may_yield = !is_urgent && objection.is_none();
@@ -396,7 +398,13 @@ impl Uploader {
         self.write_head(timeline, &next)?;
         let has_declined = heartbeat.trial.is_some() && self.finder.ledger.offer.is_some();
         if head.member != me && !has_declined {
-            let reason = if had_offer { "its uploads are slow" } else { "its uploads stopped" };
+            let reason = if heartbeat.trial.is_some() {
+                "the uploader is slow"
+            } else if had_offer {
+                "no member is faster"
+            } else {
+                "its uploads stopped"
+            };
             let reason = objection.unwrap_or(reason);
             tracing::info!(%timeline, "previous-member-id" = %types::MemberId(head.member),
                 reason = if is_urgent { "a full backup was requested" } else { reason },
@@ -456,9 +464,11 @@ impl Uploader {
 
     fn update_offer(&mut self, log: Transfer) {
         // A requested snapshot starts in this round, even during an offer.
-        let has_job = self.is_job_running || self.full.is_some() || !self.requested.is_empty();
+        let has_full = self.running_job == Some(Kind::Full)
+            || self.full.is_some()
+            || !self.requested.is_empty();
         let tried = self.finder.ledger.offer.take();
-        self.finder.ledger.offer = self.handover.finish(&self.context.source, tried, log, has_job);
+        self.finder.ledger.offer = self.handover.finish(&self.context.source, tried, log, has_full);
     }
 
     fn heartbeat(&mut self, timeline: Timeline, found: Head, may_yield: bool) -> Heartbeat {
@@ -609,7 +619,7 @@ impl Uploader {
     }
 
     fn expiry_job(&mut self, timeline: Timeline, head: Head) -> Option<Job> {
-        let is_free = !self.is_job_running && self.requested.is_empty();
+        let is_free = self.running_job.is_none() && self.requested.is_empty();
         let expiry = is_free.then(|| self.retention.due(&self.context.source, &head))??;
         Some(Job { kind: Kind::Expire, timeline, head, cause: None, expiry })
     }
@@ -627,7 +637,7 @@ impl Uploader {
         let due = self.schedule.full_due(&source.settings, &head, self.now(), age, needed);
         let cause = due.filter(|_| self.requested.is_empty());
         let is_hashed = head.hash.is_some_and(|hash| hash.index >= head.link.index);
-        let kind = if self.is_job_running {
+        let kind = if self.running_job.is_some() {
             return None;
         } else if !self.requested.is_empty() || cause.is_some() {
             self.started.append(&mut self.requested);

@@ -230,6 +230,7 @@ fn an_older_full_snapshot_replaces_an_unusable_one() {
         let (full, path) = sample.object("full", 3);
         fault(&path);
         assert_eq!(sample.restored(&[]).1["totalKey"], 4);
+        sample.assert_refused(&["--to-revision=6"], &["revision 6 is outside"], 5);
         assert_failed(&sample.etcdutl("verify", &[]), 1, &[&full.to_string()]);
     }
 }

@@ -95,7 +95,14 @@ pub fn with_nearest(
         let mut ends = [&plan.base].into_iter().chain(plan.logs.last());
         let opened = ends.try_for_each(|object| source.open(catalog.timeline, *object).map(drop));
         match opened.as_ref().err().and_then(Failure::cause::<Unusable>) {
-            Some(unusable) => catalog.discard(&[unusable.object]),
+            Some(unusable) => {
+                // Earlier logs may lead around that object.
+                if let Err(error) = source.list(|store| catalog.add_all_logs(store, Target::Newest))
+                {
+                    return failure(format!("{problem}\n{}", error.message()));
+                }
+                catalog.discard(&[unusable.object]);
+            }
             None => {
                 let flags = flags_for(catalog, point);
                 return failure(format!(

@@ -39,7 +39,7 @@ fn offer(backup: &Backup) -> Option<Offer> {
 }
 
 /// A member whose next round is a trial, while a full snapshot is due.
-fn before_trial(has_job: bool) -> Backup {
+fn before_trial(has_full: bool) -> Backup {
     let mut backup = with_peer();
     backup.clock.advance(HOUR);
     backup.edit_head(&|head, ledger| {
@@ -50,7 +50,7 @@ fn before_trial(has_job: bool) -> Backup {
             member: OTHER,
             bytes: BYTES as u64,
             took_ms,
-            has_job,
+            has_full,
             declined: Vec::new(),
         });
     });
@@ -96,13 +96,13 @@ fn declined_offer_lets_jobs_start_and_is_repeated_later() {
     assert_eq!(offer(&backup), None);
 
     upload(&mut backup, INTERVAL * 60);
-    assert!(offer(&backup).unwrap().has_job);
+    assert!(offer(&backup).unwrap().has_full);
 }
 
 #[test]
 fn faster_member_takes_the_backup_and_its_jobs() {
-    for (has_job, time) in [(false, SLOW / 2), (true, SLOW / 8)] {
-        let mut backup = before_trial(has_job);
+    for (has_full, time) in [(false, SLOW / 2), (true, SLOW / 8)] {
+        let mut backup = before_trial(has_full);
         assert_eq!(upload(&mut backup, time).unwrap().kind, Kind::Full);
         assert_eq!(offer(&backup), None);
         backup.assert_current();
@@ -111,8 +111,8 @@ fn faster_member_takes_the_backup_and_its_jobs() {
 
 #[test]
 fn equally_slow_member_keeps_its_log_and_starts_no_full_snapshot() {
-    for (has_job, time) in [(false, SLOW), (true, SLOW / 2)] {
-        let mut backup = before_trial(has_job);
+    for (has_full, time) in [(false, SLOW), (true, SLOW / 2)] {
+        let mut backup = before_trial(has_full);
         assert!(upload(&mut backup, time).is_none());
         assert_eq!(offer(&backup).unwrap().declined, [backup.head().member]);
         backup.assert_current();
@@ -167,4 +167,16 @@ fn only_a_requested_snapshot_interrupts_an_offer() {
     backup.settle();
     assert_eq!(outcome.try_recv(), Ok(Ok(())));
     assert_eq!(offer(&backup), None);
+}
+
+#[test]
+fn job_that_uploads_nothing_does_not_hinder_a_handover() {
+    let mut backup = with_peer();
+    backup.member.put_bytes(BYTES);
+    backup.clock.advance(HOUR / 2);
+    let job = backup.uploader.round().job.unwrap();
+    assert_ne!(job.kind, Kind::Full);
+
+    upload(&mut backup, SLOW);
+    assert!(!offer(&backup).unwrap().has_full);
 }
