@@ -7,9 +7,6 @@ use crate::tier::Tier;
 use crate::workspace::{self, Package, cargo};
 use anyhow::{Result, ensure};
 
-/// The one test program that this tier builds with fail points, which only its own dependencies get.
-pub const WITH_FAIL_POINTS: [&str; 2] = ["--test=backend", "--features=backend/failpoints"];
-
 /// Packages without a library that together depend on every crate. Selected beside one package,
 /// they give its dependencies the features of the whole build, so that cargo reuses that build.
 const TOP_PACKAGES: [&str; 5] = ["benchmark", "etcdctl", "etcdutl", "smoke", "xtask"];
@@ -22,12 +19,7 @@ pub fn jobs(filter: &str, features: &[&str]) -> Result<Vec<Job>> {
 
     let targets = package.map_or_else(|| vec!["--tests".to_owned()], targets_of);
     let targets: Vec<&str> = targets.iter().map(String::as_str).collect();
-    let mut build = build_tests(&targets, features)?;
-    if package.is_none_or(|package| package.name == "backend") {
-        let replacements = build_tests(&WITH_FAIL_POINTS, features)?.programs;
-        build.programs.retain(|old| replacements.iter().all(|new| new.name != old.name));
-        build.programs.extend(replacements);
-    }
+    let build = build_tests(&targets, features)?;
     if package.is_some() && features.is_empty() {
         return jobs::of(&build, &Binaries::OnDemand, Tier::Quick, filter);
     }

@@ -110,8 +110,6 @@ fn workspace_jobs(tier: Tier, filter: &str) -> Result<Vec<Job>> {
     jobs.retain(|job| job.name.starts_with(filter));
     if !filter.starts_with("lint::") {
         let build = programs::build(test_everything(&[])?, Warnings::Deny)?;
-        // Compiles nothing, but fails if this target of the quick tier is gone.
-        programs::build(test_everything(&quick::WITH_FAIL_POINTS)?, Warnings::Deny)?;
         jobs.extend(jobs::of(&build, &binaries(tier, filter, &build)?, tier, filter)?);
         if "doc-tests".starts_with(filter) {
             let mut doc_tests = test_everything(&["--doc", "--no-fail-fast"])?;
