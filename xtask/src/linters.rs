@@ -77,7 +77,7 @@ pub fn go_modules(tier: Tier) -> Result<()> {
 
     for release in tier.go_releases() {
         let mut vet = harness::go_tool("go")?;
-        vet.args(["vet", "."]).current_dir(release.module());
+        vet.args(["vet", harness::GO_WITHOUT_DEBUG_INFO, "."]).current_dir(release.module());
         succeed(vet)?;
     }
     Ok(())

@@ -9,6 +9,9 @@ use std::process::Command;
 /// The oldest Go 1.x that builds the modules in `go-etcd` and `kubernetes`.
 const GO_MINOR: u32 = 26;
 
+/// Shortens a Go build, and changes no machine code. `go vet` needs it too, to reuse that build.
+pub const GO_WITHOUT_DEBUG_INFO: &str = "-gcflags=all=-dwarf=false";
+
 const MIRROR: &str = "http://deb.debian.org/debian";
 const SECURITY_MIRROR: &str = "http://deb.debian.org/debian-security";
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
@@ -89,6 +92,7 @@ pub fn from_source(folder: &Path, module: &Path) -> Result<()> {
     let built = work.make("built")?;
     let mut go = go_tool("go")?;
     go.arg("-C").arg(module).args(["build", "-mod=readonly", "-buildvcs=false"]);
+    go.args([GO_WITHOUT_DEBUG_INFO, "-ldflags=-w"]);
     work.run(go.arg("-o").arg(built.join("etcd")))?;
     move_programs(&built, folder)
 }
@@ -105,6 +109,8 @@ pub fn go_tool(name: &str) -> Result<Command> {
     };
     // etcd's releases are built without cgo too.
     command.env("CGO_ENABLED", "0");
+    // By default, the compiler spends much of its time on garbage collection.
+    command.env("GOGC", "400");
     Ok(command)
 }
 

@@ -42,7 +42,7 @@ mod this_test;
 pub use cluster::{Cluster, ClusterOptions, Member, Network};
 pub use folder::{Folder, target_folder, workspace_folder};
 pub use http::{HttpReply, http_get, http_get_at};
-pub use install::{Wheel, conda_package, conda_program, go_tool, maven};
+pub use install::{GO_WITHOUT_DEBUG_INFO, Wheel, conda_package, conda_program, go_tool, maven};
 pub use kubernetes::Kubernetes;
 pub use log_line::{LogLine, read_log};
 pub use mask::{Mask, Masks};
