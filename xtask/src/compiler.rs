@@ -42,6 +42,10 @@ const OPTIMIZED: &[&str] = &[
 /// One unit takes the least CPU time. Optimization alone would switch the assertions off.
 const OPTIMIZE: [&str; 3] = ["-Copt-level=2", "-Ccodegen-units=1", "-Cdebug-assertions=on"];
 
+/// Measures line coverage, if `OXETCD_COVERAGE` is set. Tests kill their servers, so the second flag
+/// lets a program map its counters to a file.
+const COVERAGE: [&str; 2] = ["-Cinstrument-coverage", "-Cllvm-args=-runtime-counter-relocation"];
+
 /// Makes a cargo command compile the workspace's crates through this program.
 pub fn wrap(cargo: &mut Command) -> Result<()> {
     cargo.env("RUSTC_WORKSPACE_WRAPPER", std::env::current_exe().context("find xtask")?);
@@ -62,6 +66,9 @@ pub fn run(arguments: &[&str]) -> Result<()> {
         && arguments.windows(2).any(|it| it == ["--crate-type", "lib"])
     {
         clippy.args(OPTIMIZE);
+    }
+    if std::env::var_os("OXETCD_COVERAGE").is_some() {
+        clippy.args(COVERAGE);
     }
     Err(clippy.exec()).context("run clippy-driver")
 }
