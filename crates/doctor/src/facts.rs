@@ -4,7 +4,7 @@ use proto::etcdserverpb as pb;
 use proto::outage::Outage;
 use proto::oxetcd::v1::{Certificate, Peer, SelfCheckResponse, Trial, Validity};
 
-use crate::Observation;
+use crate::{Commands, Observation};
 
 /// A key of a [`Trial`]'s settings in which members may differ.
 ///
@@ -229,8 +229,8 @@ impl Facts {
     /// The evidence and the commands, for each member for which `describe` returns them.
     pub(crate) fn cases(
         &self,
-        mut describe: impl FnMut(&Member, &Observation) -> Vec<(String, String)>,
-    ) -> (Vec<String>, String) {
+        mut describe: impl FnMut(&Member, &Observation) -> Vec<(String, Commands)>,
+    ) -> (Vec<String>, Commands) {
         let mut evidence = Vec::new();
         let mut commands = Vec::new();
         for (member, observation) in self.observed() {

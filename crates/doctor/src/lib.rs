@@ -35,3 +35,4 @@ pub use rules::{
 pub use rules::{Downtime, StopSafety, StopVerdict, before_stop};
 pub use rules::{QUOTA_COLUMNS, RotationStep, is_safe_to_rotate, quota_cells, quota_notes};
 pub use rules::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
+pub use shell::Commands;

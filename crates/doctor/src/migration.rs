@@ -384,15 +384,18 @@ mod tests {
         };
         let mut facts = Facts::new((1..=3).map(member).collect());
         let command = "ETCDCTL_ENDPOINTS=m2:2379 etcdctl snapshot save before-migration.db";
-        assert_eq!(backup(&facts).command.unwrap(), command);
+        assert_eq!(backup(&facts).command.unwrap().text, command);
 
         facts.has_discovery_variable = true;
-        assert_eq!(backup(&facts).command.unwrap(), format!("ETCDCTL_DISCOVERY_SRV= {command}"));
+        assert_eq!(
+            backup(&facts).command.unwrap().text,
+            format!("ETCDCTL_DISCOVERY_SRV= {command}")
+        );
 
         facts.has_discovery_variable = false;
         facts.endpoint = Some("m1:2379".to_owned());
         let command = "etcdctl snapshot save before-migration.db --endpoints=m2:2379";
-        assert_eq!(backup(&facts).command.unwrap(), command);
+        assert_eq!(backup(&facts).command.unwrap().text, command);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The result of an examination.
 
+use crate::Commands;
+
 /// How urgent a finding is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Severity {
@@ -37,8 +39,8 @@ pub struct Finding {
     pub evidence: Vec<String>,
     /// What to do.
     pub advice: &'static str,
-    /// Shell commands, one on each line. `...` stands for a member's other flags.
-    pub command: String,
+    /// The commands that carry out the advice.
+    pub command: Commands,
     /// What to do if the advice cannot be followed. It may discard a member or data.
     pub last_resort: Option<Remedy>,
 }
@@ -48,8 +50,8 @@ pub struct Finding {
 pub struct Remedy {
     /// When and how to use the commands.
     pub advice: &'static str,
-    /// Shell commands, one on each line.
-    pub command: String,
+    /// The commands that carry out the advice.
+    pub command: Commands,
 }
 
 /// Something that the operator should know, and that does not affect the verdict.
@@ -60,7 +62,7 @@ pub struct Note {
     /// What applies, and what to do.
     pub text: String,
     /// A shell command, as in a [`Finding`].
-    pub command: Option<String>,
+    pub command: Option<Commands>,
 }
 
 /// Checks that lacked their facts.

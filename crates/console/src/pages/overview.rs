@@ -131,9 +131,9 @@ fn finding(finding: &Finding) -> Markup {
             }
             ul { @for line in &finding.evidence { li { (line) } } }
             p { (finding.advice) }
-            pre { (finding.command) }
+            pre { (finding.command.text) }
             @if let Some(it) = &finding.last_resort {
-                details { summary { "Last resort" } p { (it.advice) } pre { (it.command) } }
+                details { summary { "Last resort" } p { (it.advice) } pre { (it.command.text) } }
             }
         }
     }
@@ -144,7 +144,7 @@ fn note(note: &Note) -> Markup {
         section.card {
             header { span.badge { "Note" } code.end.muted { (note.name) } }
             div.body { p { (note.text) } }
-            @if let Some(command) = &note.command { pre { (command) } }
+            @if let Some(command) = &note.command { pre { (command.text) } }
         }
     }
 }

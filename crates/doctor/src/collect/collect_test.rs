@@ -145,7 +145,7 @@ fn resync_is_advised_only_if_the_peers_recognize_each_other() {
             members[0].agreement.get_or_insert_default().refusing_peers = refusing_peers;
         });
         facts.hashes.as_mut().unwrap()[0].response.as_mut().unwrap().hash = 1;
-        assert!(examine(&facts).findings[0].command.contains(command));
+        assert!(examine(&facts).findings[0].command.text.contains(command));
     }
 }
 
@@ -177,7 +177,7 @@ fn a_member_has_moved_only_if_its_peers_cannot_dial_it() {
     });
     assert_eq!(names(&both), "member-moved peer-link-broken no-failure-tolerated");
     let findings = examine(&both).findings;
-    assert_eq!(findings[0].command, "etcdctl member update m3 --peer-urls='http://[::1]:1'");
+    assert_eq!(findings[0].command.text, "etcdctl member update m3 --peer-urls='http://[::1]:1'");
     assert_eq!(findings[1].evidence[0], r"m1: cannot connect to m3 at u: refused\x1b");
 }
 

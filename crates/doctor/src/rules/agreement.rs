@@ -6,7 +6,7 @@ use proto::outage::Outage;
 use proto::oxetcd::v1::{Agreement, DataGroup};
 
 use crate::shell::lines;
-use crate::{Facts, Finding, Remedy, Severity, Unchecked};
+use crate::{Commands, Facts, Finding, Remedy, Severity, Unchecked};
 
 /// The comparison that shows a mismatch most completely.
 pub fn mismatch(facts: &Facts) -> Option<&Agreement> {
@@ -68,7 +68,7 @@ fn is_majority(facts: &Facts, group: &DataGroup) -> bool {
 }
 
 /// The commands that give every group the data of `kept`.
-fn resyncs(facts: &Facts, groups: &[&DataGroup], kept: &DataGroup) -> String {
+fn resyncs(facts: &Facts, groups: &[&DataGroup], kept: &DataGroup) -> Commands {
     let source = kept.members.first().filter(|_| !is_majority(facts, kept));
     let from = source.map(|id| format!(" --from={}", facts.argument(*id))).unwrap_or_default();
     let others = groups.iter().filter(|group| **group != kept).flat_map(|group| &group.members);

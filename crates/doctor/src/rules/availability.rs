@@ -6,7 +6,8 @@ use proto::self_check::Subject;
 
 use super::consistency::other_cluster_at;
 use super::{tolerance, waiting};
-use crate::{Cause, Facts, Finding, Member, Remedy, Severity, State, shell};
+use crate::shell::Flag;
+use crate::{Cause, Commands, Facts, Finding, Member, Remedy, Severity, State, shell};
 
 /// Over a slower link, a peer that works may need more than a second to respond. In microseconds.
 const PROMPT_ROUND_TRIP_MAX: u64 = 200_000;
@@ -113,16 +114,20 @@ fn down_members(facts: &Facts) -> Vec<(&Member, Down, String)> {
 }
 
 /// The first step towards bringing a member back.
-fn revive(member: &Member, down: Down) -> String {
+fn revive(member: &Member, down: Down) -> Commands {
     match (down, member.info.peer_urls.first()) {
         (Down::Hangs, _) => member.on_host("ps -C etcd -o pid,stat,wchan,args"),
         (Down::Waits, _) => waiting::show_reason(member),
-        (_, None) => member.on_host(&member.etcd("")),
-        (Down::CutOff, Some(url)) => format!("curl -m 5 {}", shell_word(format!("{url}/version"))),
+        (_, None) => member.etcd_on_host(),
+        (Down::CutOff, Some(url)) => {
+            Commands::plain(format!("curl -m 5 {}", shell_word(format!("{url}/version"))))
+        }
         (Down::Stopped, _) => {
-            let join =
-                if member.info.name.is_empty() { " --initial-cluster-state=existing" } else { "" };
-            member.etcd(&format!("--initial-advertise-peer-urls={}{join}", member.peer_urls()))
+            let mut flags = vec![Flag::new("initial-advertise-peer-urls", member.peer_urls())];
+            if member.info.name.is_empty() {
+                flags.push(Flag::new("initial-cluster-state", "existing"));
+            }
+            member.etcd(&flags)
         }
     }
 }
@@ -202,7 +207,7 @@ pub fn no_leader(facts: &Facts) -> Finding {
 }
 
 /// Only the survivors' logs show which is the best, so the choice is left to `recover plan`.
-pub fn recovery_plans(facts: &Facts) -> String {
+pub fn recovery_plans(facts: &Facts) -> Commands {
     let plans = facts.observed().map(|(member, observation)| {
         let known = Some(&*observation.check.data_dir).filter(|dir| !dir.is_empty());
         member.on_host(&format!("etcdutl recover plan {}", shell_word(known.unwrap_or("DATA_DIR"))))
@@ -301,7 +306,12 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
             evidence.push(format!("{}: {reason}", member.label()));
             if matches!(cause, Cause::Unresolved | Cause::DropsDials) {
                 is_network = true;
-                let check = |url| format!("curl -v -m 30 {}", shell_word(format!("{url}/version")));
+                let check = |url| {
+                    Commands::plain(format!(
+                        "curl -v -m 30 {}",
+                        shell_word(format!("{url}/version"))
+                    ))
+                };
                 commands.extend(member.info.client_urls.iter().map(check));
             } else {
                 commands.push(member.on_host("ss -ltnp"));

@@ -8,7 +8,8 @@ use data_dir::MemberDir;
 use display::shell_word;
 use proto::oxetcd::v1::Backup;
 
-use crate::{Facts, Finding, Member, Remedy, Severity, shell};
+use crate::shell::Flag;
+use crate::{Commands, Facts, Finding, Member, Remedy, Severity, shell};
 
 /// The length at which a URL or an error is cut, in characters.
 const TEXT_CHARS_MAX: usize = 1000;
@@ -142,12 +143,13 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
     let pairs =
         voters().flat_map(|it| it.peer_urls.iter().map(move |url| format!("{}={url}", it.name)));
     let initial = shell_word(pairs.collect::<Vec<_>>().join(","));
-    let mut flags = format!("--initial-cluster={initial} --initial-cluster-state=new");
+    let mut flags =
+        vec![Flag::new("initial-cluster", initial), Flag::new("initial-cluster-state", "new")];
     if voters().count() > 1 {
         let urls: Vec<_> = voters().flat_map(|it| it.client_urls.clone()).collect();
-        flags += &format!(" --join={}", shell_word(urls.join(",")));
+        flags.push(Flag::new("join", shell_word(urls.join(","))));
     }
-    flags += " --restore-from-backup=auto";
+    flags.push(Flag::new("restore-from-backup", "auto"));
     let restarts = facts.members.iter().filter(|it| !it.info.is_learner).map(|it| it.etcd(&flags));
     let backup = facts.observed().find_map(|(_, it)| it.check.backup.as_ref());
     Finding {
@@ -170,12 +172,12 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
 pub fn join_outdated(facts: &Facts) -> Finding {
     let voters = facts.members.iter().filter(|member| !member.info.is_learner);
     let urls: Vec<_> = voters.flat_map(|voter| voter.info.client_urls.clone()).collect();
-    let flag = format!("--join={}", shell_word(urls.join(",")));
+    let flags = [Flag::new("join", shell_word(urls.join(",")))];
     let (evidence, command) = facts.cases(|member, observation| {
         let trial = observation.check.trial.as_ref();
         let missing = trial.and_then(|trial| trial.settings.get(crate::MISSING_FROM_JOIN));
         let case =
-            missing.map(|names| (format!("--join lacks {}", line(names)), member.etcd(&flag)));
+            missing.map(|names| (format!("--join lacks {}", line(names)), member.etcd(&flags)));
         Vec::from_iter(case)
     });
     Finding {
@@ -191,8 +193,9 @@ pub fn join_outdated(facts: &Facts) -> Finding {
     }
 }
 
-fn keep_command(backup: &Backup, timeline: &str) -> String {
-    format!("etcdutl snapshot keep {} --timeline={}", shell_word(&backup.url), shell_word(timeline))
+fn keep_command(backup: &Backup, timeline: &str) -> Commands {
+    let url = shell_word(&backup.url);
+    Commands::plain(format!("etcdutl snapshot keep {url} --timeline={}", shell_word(timeline)))
 }
 
 pub fn backup_failing(facts: &Facts) -> Finding {
@@ -218,7 +221,8 @@ pub fn backup_not_restored(facts: &Facts) -> Finding {
         let timelines = line(&observation.check.unrestored_timelines.join(", "));
         let backup = observation.check.backup.as_ref().filter(|_| !timelines.is_empty());
         Vec::from_iter(backup.map(|Backup { url, .. }| {
-            let command = format!("etcdutl snapshot list {} -w table", shell_word(url));
+            let command =
+                Commands::plain(format!("etcdutl snapshot list {} -w table", shell_word(url)));
             (format!("{} has the older timelines {timelines}", line(url)), command)
         }))
     });

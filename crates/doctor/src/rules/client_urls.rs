@@ -4,7 +4,8 @@
 use display::name;
 use display::shell_word;
 
-use crate::{Facts, Finding, Member, Note, Severity, is_hidden, shell};
+use crate::shell::Flag;
+use crate::{Commands, Facts, Finding, Member, Note, Severity, is_hidden, shell};
 
 impl Facts {
     /// Whether `member` is a learner that is not meant to be promoted.
@@ -32,9 +33,9 @@ fn exposed(facts: &Facts) -> impl Iterator<Item = &Member> {
 }
 
 /// The command line with which `learner` advertises a voter's URL.
-fn hide(facts: &Facts, learner: &Member) -> String {
+fn hide(facts: &Facts, learner: &Member) -> Commands {
     let url = facts.voters().find_map(Member::working_url).unwrap_or("VOTER_URL");
-    learner.etcd(&format!("--advertise-client-urls={}", shell_word(url)))
+    learner.etcd(&[Flag::new("advertise-client-urls", shell_word(url))])
 }
 
 pub fn learner_discoverable(facts: &Facts) -> impl Iterator<Item = Note> {
@@ -76,7 +77,7 @@ pub fn client_url_wrong(facts: &Facts) -> Finding {
         let other = other.label();
         evidence
             .push(format!("{label}: is a voter, but {other} responds at its URL {}", name(url)));
-        commands.push(voter.etcd("--advertise-client-urls=OWN_URL"));
+        commands.push(voter.etcd(&[Flag::new("advertise-client-urls", "OWN_URL")]));
     }
     Finding {
         name: "client-url-wrong",

@@ -6,7 +6,8 @@ use display::{count, duration};
 
 use super::space::percent;
 use crate::observation::{History, Retention};
-use crate::{Facts, Finding, Observation, Severity};
+use crate::shell::Flag;
+use crate::{Facts, Finding, Observation, Severity, shell};
 
 /// The number of old revisions from which a history is long. `FEW` applies if they are the majority
 /// of the records and the records fill a quarter of the quota.
@@ -109,16 +110,17 @@ pub fn no_compaction(facts: &Facts) -> Finding {
         let retention = observation.history.and_then(|history| history.retention);
         retention.is_some() && observation.status.leader == member.info.id
     });
+    let retention = Flag::new("auto-compaction-retention", "1h");
     let (advice, command) = if is_configured {
         (
             "Restart the members with a retention whose history fits into the quota. etcdctl space \
              reclaim compacts once.",
-            "etcd --auto-compaction-mode=periodic --auto-compaction-retention=1h ...",
+            shell::etcd(&[Flag::new("auto-compaction-mode", "periodic"), retention]),
         )
     } else {
         (
             "Restart the members with auto-compaction. etcdctl space reclaim compacts once.",
-            "etcd --auto-compaction-retention=1h ...",
+            shell::etcd(&[retention]),
         )
     };
 
@@ -128,7 +130,7 @@ pub fn no_compaction(facts: &Facts) -> Finding {
         summary: "The history is not compacted, so the database keeps growing.".to_owned(),
         evidence,
         advice,
-        command: command.to_owned(),
+        command,
         last_resort: None,
     }
 }

@@ -18,14 +18,13 @@ pub fn config_file_in_use(facts: &Facts, findings: &[Finding], notes: &[Note]) -
     });
     let of_findings = findings.iter().map(|finding| &finding.command);
     let commands = of_findings.chain(notes.iter().flat_map(|note| &note.command));
-    let lines = commands.flat_map(|command| command.lines());
-    let starts = Vec::from_iter(lines.filter(|it| it.starts_with("etcd ") && it.contains(" ...")));
+    let starts = Vec::from_iter(commands.filter(|command| command.starts_member));
     if files.is_empty() || starts.is_empty() {
         return None;
     }
 
-    let words = starts.iter().flat_map(|line| line.split(' '));
-    let keys: BTreeSet<String> = words.filter_map(key_of).collect();
+    let flags = starts.iter().flat_map(|command| &command.flags);
+    let keys: BTreeSet<String> = flags.filter_map(|flag| key_of(flag)).collect();
     let edit = if keys.is_empty() {
         "make any change".to_owned()
     } else {
@@ -39,9 +38,8 @@ pub fn config_file_in_use(facts: &Facts, findings: &[Finding], notes: &[Note]) -
     Some(Note { name: "config-file-in-use", text, command: None })
 }
 
-/// The key in a configuration file, if `word` is a flag that a fix changes.
-fn key_of(word: &str) -> Option<String> {
-    let flag = word.strip_prefix("--")?.split('=').next()?;
+/// The key in a configuration file, unless the flag only identifies the member.
+fn key_of(flag: &str) -> Option<String> {
     let (side, key) = flag.strip_prefix("peer-").map_or(("client", flag), |key| ("peer", key));
     if TLS_FLAGS.contains(&key) {
         return Some(format!("{key} under {side}-transport-security"));
@@ -55,24 +53,37 @@ mod tests {
     use proto::oxetcd::v1::{ReportResponse, SelfCheckResponse};
 
     use super::*;
+    use crate::Commands;
+    use crate::shell::{self, Flag};
 
-    fn text(file: &str, command: &str) -> Option<String> {
+    fn text(file: &str, command: &Commands) -> Option<String> {
         let members = vec![Member { name: "a".to_owned(), ..Member::default() }];
         let report = ReportResponse { members, ..ReportResponse::default() };
         let mut check = SelfCheckResponse::default();
         file.clone_into(&mut check.config_file);
-        let fix = Note { name: "fix", text: String::new(), command: Some(command.to_owned()) };
+        let fix = Note { name: "fix", text: String::new(), command: Some(command.clone()) };
         Some(config_file_in_use(&Facts::of_member(&report, Ok(check)), &[], &[fix])?.text)
     }
 
     #[test]
     fn flags_of_a_fix_become_keys_of_the_file() {
-        let command = "etcd --name=a --join=u --peer-key-file=k ...";
+        let command = &shell::lines([
+            shell::etcd(&[Flag::new("name", "a"), Flag::new("join", "u")]),
+            shell::etcd(&[Flag::new("peer-key-file", "k")]),
+            Commands::plain("etcdctl doctor --cluster"),
+        ]);
         let note = text("/etc/etcd.yaml", command).unwrap();
         assert!(note.contains("(a: /etc/etcd.yaml)"), "{note}");
         assert!(note.contains("set join, key-file under peer-transport-security in"), "{note}");
 
         assert_eq!(text("", command), None);
-        assert_eq!(text("/etc/etcd.yaml", "etcd --version"), None);
+        assert_eq!(text("/etc/etcd.yaml", &Commands::plain("etcd --version")), None);
+    }
+
+    #[test]
+    fn words_in_a_value_are_not_keys() {
+        let command = shell::etcd(&[Flag::new("data-dir", "'/my --data'")]);
+        let note = text("/etc/etcd.yaml", &command).unwrap();
+        assert!(note.contains("make any change in that file"), "{note}");
     }
 }

@@ -9,7 +9,8 @@ use super::agreement;
 use crate::collect::RefusalKind;
 use crate::versions::{downgrade_target, is_go};
 use crate::{
-    Cause, Facts, Finding, Hash, Member, Observation, Severity, State, Unchecked, View, label,
+    Cause, Commands, Facts, Finding, Hash, Member, Observation, Severity, State, Unchecked, View,
+    label,
 };
 
 /// Whether two processes have one member ID. Members with equal flags, as in containers, derive
@@ -256,7 +257,7 @@ pub fn build_skew(facts: &Facts) -> Finding {
         evidence: facts.evidence(|it| build(it).filter(|_| is_mixed).map(display::name)),
         advice: "Install the same program for every member, and restart those that run another, \
                  one at a time. This shows the installed build.",
-        command: "etcd --version".to_owned(),
+        command: Commands::plain("etcd --version"),
         last_resort: None,
     }
 }

@@ -1,13 +1,13 @@
 //! Flags that endanger the data, or that do not have the effect that they suggest.
 
-use crate::{Facts, Finding, Note, Severity};
+use crate::{Commands, Facts, Finding, Note, Severity};
 
 /// The length at which a flag's value is cut, in characters.
 const VALUE_CHARS_MAX: usize = 1000;
 
 pub fn force_new_cluster_set(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
-        let case = || ("runs with --force-new-cluster".to_owned(), member.etcd(""));
+        let case = || ("runs with --force-new-cluster".to_owned(), member.etcd(&[]));
         Vec::from_iter(observation.check.force_new_cluster.then(case))
     });
     Finding {
@@ -92,7 +92,7 @@ pub fn fsync_off(facts: &Facts) -> Finding {
     let (evidence, command) = facts.cases(|member, observation| {
         // The flag is meant for tests, whose members only their own machine can reach.
         let is_shared = observation.listeners.iter().any(|listener| !listener.loopback);
-        let case = || ("runs with --unsafe-no-fsync".to_owned(), member.etcd(""));
+        let case = || ("runs with --unsafe-no-fsync".to_owned(), member.etcd(&[]));
         Vec::from_iter((observation.check.unsafe_no_fsync && is_shared).then(case))
     });
     Finding {
@@ -116,6 +116,6 @@ pub fn unoptimized_build(facts: &Facts) -> Option<Note> {
              measurements, use an optimized one.",
             labels.join(", ")
         ),
-        command: Some("cargo build --release --bin etcd".to_owned()),
+        command: Some(Commands::plain("cargo build --release --bin etcd")),
     })
 }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use proto::oxetcd::v1::History;
 
 use crate::shell::lines;
-use crate::{Facts, Finding, Remedy, Severity};
+use crate::{Commands, Facts, Finding, Remedy, Severity};
 
 /// The members of each history, the one to keep first. Empty if there is only one.
 fn sides(facts: &Facts) -> Vec<Vec<&History>> {
@@ -78,7 +78,7 @@ fn keep_second(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> Remedy
     Remedy {
         advice: "The history that is listed second has other members, so a resync cannot return to it. \
                  To keep it instead, stop all members, and follow the plan for its data directories.",
-        command: "etcdutl recover plan DATA_DIR".to_owned(),
+        command: Commands::plain("etcdutl recover plan DATA_DIR"),
     }
 }
 
@@ -86,7 +86,7 @@ fn lists(history: &History, peer: &History) -> bool {
     history.started.contains(&peer.member) || history.unstarted.contains(&peer.member)
 }
 
-fn resyncs(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> String {
+fn resyncs(facts: &Facts, sides: &[Vec<&History>], kept: &History) -> Commands {
     let from = (!kept.has_quorum).then(|| format!(" --from={}", facts.argument(kept.member)));
     let from = from.unwrap_or_default();
     let others = sides.iter().flatten().filter(|it| it.side != kept.side);

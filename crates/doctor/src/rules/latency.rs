@@ -3,7 +3,10 @@
 use display::{count, duration};
 use std::time::Duration;
 
-use crate::{Facts, Finding, LEADER_PRIORITY, Member, Observation, Severity, State};
+use crate::shell::Flag;
+use crate::{
+    Commands, Facts, Finding, LEADER_PRIORITY, Member, Observation, Severity, State, shell,
+};
 
 /// A rolling restart of three members causes up to three.
 const LEADER_CHANGES_PER_HOUR_MAX: u64 = 3;
@@ -32,10 +35,13 @@ fn micros(micros: u64) -> String {
 }
 
 /// The flags for a heartbeat interval, with etcd's default ratio of the two.
-fn timeout_flags(heartbeat: Duration) -> String {
+fn timeout_flags(heartbeat: Duration) -> Commands {
     // etcd accepts election timeouts of up to 50 s.
     let millis = heartbeat.as_millis().next_multiple_of(50).min(5000);
-    format!("etcd --heartbeat-interval={millis} --election-timeout={} ...", millis * 10)
+    shell::etcd(&[
+        Flag::new("heartbeat-interval", millis),
+        Flag::new("election-timeout", millis * 10),
+    ])
 }
 
 pub fn frequent_elections(facts: &Facts) -> Finding {
@@ -189,7 +195,7 @@ pub fn distant_leader(facts: &Facts) -> Finding {
             let far = duration(far);
             let near = duration(near);
             let line = format!("{verb} from {far} away; the others reach a quorum in {near}");
-            (line, member.etcd("--leader-priority=0"))
+            (line, member.etcd(&[Flag::new("leader-priority", 0)]))
         }))
     });
     Finding {

@@ -7,8 +7,8 @@ use proto::etcdserverpb as pb;
 use proto::oxetcd::v1::Agreement;
 
 use super::agreement::labels;
-use crate::shell::lines;
-use crate::{Facts, Finding, Member, Observation, Severity};
+use crate::shell::{Flag, lines};
+use crate::{Commands, Facts, Finding, Member, Observation, Severity};
 
 pub fn membership_mismatch(facts: &Facts) -> Finding {
     let among_oxetcd = mismatch_among_oxetcd(facts);
@@ -122,7 +122,7 @@ fn source(facts: &Facts) -> Option<(&Member, &Agreement)> {
 }
 
 /// The commands that give the members `differing` the list of `source`.
-fn cure(facts: &Facts, source: &Member, differing: &[u64]) -> String {
+fn cure(facts: &Facts, source: &Member, differing: &[u64]) -> Commands {
     let mut commands = Vec::new();
 
     // A member does not start with more learners than its limit.
@@ -130,7 +130,7 @@ fn cure(facts: &Facts, source: &Member, differing: &[u64]) -> String {
         if let (Some(own), Some(needed)) = (learners_max(member), learners_max(source))
             && own < needed
         {
-            commands.push(member.etcd(&format!("--max-learners={needed}")));
+            commands.push(member.etcd(&[Flag::new("max-learners", needed)]));
         }
     }
 

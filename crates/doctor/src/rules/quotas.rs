@@ -7,7 +7,8 @@ use proto::oxetcd::v1::{QuotaUse, Quotas};
 
 use super::space::{QUOTA_WARNING_PERCENT, percent};
 use crate::collect::RefusalKind;
-use crate::{Facts, Finding, Severity};
+use crate::shell::Flag;
+use crate::{Facts, Finding, Severity, shell};
 
 const ERROR_CHARS_MAX: usize = 1000;
 const PREFIXES_MAX: usize = 10;
@@ -89,7 +90,7 @@ pub fn quota_without_compaction(facts: &Facts) -> Finding {
         }),
         advice: "Restart the members with auto-compaction. Kubernetes needs none: it compacts \
                  within ten minutes of its start.",
-        command: "etcd --auto-compaction-retention=1h ...".to_owned(),
+        command: shell::etcd(&[Flag::new("auto-compaction-retention", "1h")]),
         last_resort: None,
     }
 }

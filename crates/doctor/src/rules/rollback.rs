@@ -4,6 +4,7 @@ use display::shell_word;
 use proto::outage::Outage;
 use proto::status_error::StatusError;
 
+use crate::shell::Flag;
 use crate::{Facts, Finding, Member, Observation, Remedy, Severity, shell};
 
 /// Whether an unready member has committed more than its leader.
@@ -42,7 +43,7 @@ pub fn quorum_rolled_back(facts: &Facts) -> Finding {
         }
         let serving = leader.filter(|_| observed.is_some_and(|it| it.outage().is_none()));
         let urls = serving.map(|leader| shell_word(leader.info.client_urls.join(",")));
-        joins.extend(urls.map(|urls| member.etcd(&format!("--join={urls}"))));
+        joins.extend(urls.map(|urls| member.etcd(&[Flag::new("join", urls)])));
     }
     Finding {
         name: "quorum-rolled-back",

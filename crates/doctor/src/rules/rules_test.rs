@@ -99,7 +99,8 @@ fn other_member_list_is_critical_once_all_entries_are_applied() {
     assert_eq!(names(&compared_at(4000, &[3])), "membership-mismatch");
     assert_eq!(names(&compared_at(5000, &[3])), "membership-mismatch!");
 
-    let command = |differing| examine(&compared_at(5000, differing)).findings.remove(0).command;
+    let command =
+        |differing| examine(&compared_at(5000, differing)).findings.remove(0).command.text;
     assert_eq!(command(&[3]), "etcdctl member resync m3 --from=m1");
     assert!(command(&[2, 3]).contains("member list"), "a minority is no source");
 }
@@ -157,7 +158,7 @@ fn a_voter_that_is_far_from_a_close_quorum_needs_a_lower_priority() {
         let facts = with_distances(leader, far, near, priorities);
         let findings = examine(&facts).findings;
         assert!(findings.iter().all(|it| it.name != "settings-differ"));
-        Some(findings.into_iter().find(|it| it.name == "distant-leader")?.command)
+        Some(findings.into_iter().find(|it| it.name == "distant-leader")?.command.text)
     };
     for (leader, priorities) in [(1, &[][..]), (1, &[2, 1, 1]), (2, &[1, 1, 1])] {
         let command = command(leader, 60_000, 1000, priorities);
@@ -387,9 +388,12 @@ fn hashes_are_compared_at_equal_compact_revisions_only() {
     };
     let compacting = hashed([(7, 1), (7, 1), (8, 5)]);
     assert_eq!((compacting.worst(), &*compacting.unchecked[1].what), (None, "hash of m3"));
-    assert_eq!(hashed([(7, 1), (8, 1), (7, 1)]).findings[0].command, "etcdctl member remove 2");
     assert_eq!(
-        hashed([(7, 1), (8, 1), (9, 1)]).findings[0].command,
+        hashed([(7, 1), (8, 1), (7, 1)]).findings[0].command.text,
+        "etcdctl member remove 2"
+    );
+    assert_eq!(
+        hashed([(7, 1), (8, 1), (9, 1)]).findings[0].command.text,
         "etcdctl endpoint hashkv --cluster"
     );
 }
@@ -522,7 +526,7 @@ fn history_is_discarded_only_if_nothing_else_makes_room() {
         status.db_size_in_use = in_use;
         status.errors = alarms.iter().map(|alarm| format!("alarm:{alarm}")).collect();
         let mut findings = examine(&facts_of(&report)).findings.into_iter();
-        findings.find(|finding| finding.name == "alarm-nospace").unwrap().command
+        findings.find(|finding| finding.name == "alarm-nospace").unwrap().command.text
     };
     assert_eq!(remedy(100, 100, &["NOSPACE"]), "etcdctl alarm disarm");
     assert_eq!(remedy(100, 100, &["NOSPACE", "CORRUPT"]), "etcdctl space reclaim --keep=20");
@@ -554,10 +558,10 @@ fn names_stay_one_word_in_commands() {
     report.members[1].name = r"a'; $(b)\".to_owned();
     report.members[1].peer_urls = vec!["http://[::1]:2".to_owned()];
     let command = r"etcd --name='a'\''; $(b)\' --initial-advertise-peer-urls='http://[::1]:2' ...";
-    assert_eq!(examine(&facts_of(&report)).findings[0].command, command);
+    assert_eq!(examine(&facts_of(&report)).findings[0].command.text, command);
 
     report.members[1].name = "a'\nb".to_owned();
-    let command = &examine(&facts_of(&report)).findings[0].command;
+    let command = &examine(&facts_of(&report)).findings[0].command.text;
     assert!(command.starts_with(r#"etcd --name="$(printf 'a\047\012b')" "#), "{command}");
 }
 

@@ -5,7 +5,10 @@ use display::{duration, name};
 use proto::oxetcd::v1::{Certificate, Listener, Validity, listener::Kind};
 use std::time::Duration;
 
-use crate::{Cause, Facts, Finding, Member, Note, Observation, Severity, State, Unchecked, shell};
+use crate::shell::Flag;
+use crate::{
+    Cause, Commands, Facts, Finding, Member, Note, Observation, Severity, State, Unchecked, shell,
+};
 
 const DAY_SECONDS: i64 = 24 * 3600;
 /// The time before an expiry from which a finding has this severity: at most these seconds, and
@@ -19,10 +22,11 @@ const REASON_CHARS_MAX: usize = 500;
 const SHOW_CERTIFICATE: &str = "openssl x509 -noout -subject -issuer -dates";
 
 /// The command that shows the certificate of the server at `url`.
-fn show_presented(url: &str) -> String {
+fn show_presented(url: &str) -> Commands {
     let (scheme, address) = url.split_once("://").unwrap_or(("", url));
     let flag = if scheme.starts_with("unix") { "-unix" } else { "-connect" };
-    format!("openssl s_client {flag} {} </dev/null | {SHOW_CERTIFICATE}", shell_word(address))
+    let address = shell_word(address);
+    Commands::plain(format!("openssl s_client {flag} {address} </dev/null | {SHOW_CERTIFICATE}"))
 }
 
 /// A bundle of CAs may keep one that no certificate depends on any more.
@@ -71,7 +75,7 @@ pub fn certificate_expiring(facts: &Facts) -> Finding {
                 "" => (format!("at {}", name(endpoint)), show_presented(endpoint)),
                 file => (
                     format!("in {}", name(file)),
-                    format!("{SHOW_CERTIFICATE} -in {}", shell_word(file)),
+                    Commands::plain(format!("{SHOW_CERTIFICATE} -in {}", shell_word(file))),
                 ),
             };
             evidence.push(format!("{owner}: {} {place} {when}", name(&certificate.subject)));
@@ -169,11 +173,13 @@ pub fn auth_off(facts: &Facts) -> Finding {
         let has_no_users = listener.kind() == Kind::Peer || facts.auth_enabled == Ok(false);
         has_no_users && is_open(observation, listener)
     });
-    let command = match open.iter().any(|(kind, _)| *kind == Kind::Client) {
-        true => ["user add root", "user grant-role root root", "auth enable"]
-            .map(|words| facts.etcdctl(words))
-            .join(" && "),
-        false => "etcd --peer-client-cert-auth --peer-trusted-ca-file=ca.crt ...".to_owned(),
+    let command = if open.iter().any(|(kind, _)| *kind == Kind::Client) {
+        facts.etcdctl_steps(&["user add root", "user grant-role root root", "auth enable"])
+    } else {
+        shell::etcd(&[
+            Flag::without_value("peer-client-cert-auth"),
+            Flag::new("peer-trusted-ca-file", "ca.crt"),
+        ])
     };
     Finding {
         name: "auth-off",
@@ -221,7 +227,7 @@ pub fn auth_not_enabled(facts: &Facts) -> Option<Note> {
         text: "The cluster has users, but authentication is off, so every client can read and \
                change all keys. Enable it once each client has its user."
             .to_owned(),
-        command: Some(Vec::from_iter(steps.iter().map(|it| facts.etcdctl(it))).join(" && ")),
+        command: Some(facts.etcdctl_steps(steps)),
     })
 }
 
@@ -246,26 +252,13 @@ pub fn unchecked_v2_auth(facts: &Facts) -> Option<Unchecked> {
 
 pub fn tls_off(facts: &Facts) -> Finding {
     let plain = exposed(facts, |_, listener| !listener.tls);
-    let commands = facts.observed().filter_map(|(member, observation)| {
-        let sides = [(Kind::Client, "client", ""), (Kind::Peer, "peer", "peer-")];
-        let flags = sides.into_iter().filter_map(|(kind, side, prefix)| {
-            let listeners = || observation.listeners.iter().filter(|it| it.kind() == kind);
-            listeners().find(|it| !it.tls && !it.loopback)?;
-            let urls: Vec<_> =
-                listeners().map(|it| it.url.replace("http://", "https://")).collect();
-            let urls = shell_word(urls.join(","));
-            let stem = shell_word(member.label());
-            let files = format!("--{prefix}cert-file={stem}.crt --{prefix}key-file={stem}.key");
-            // Without a report, only the advertised URLs are known.
-            Some(if observation.has_report {
-                format!("--listen-{side}-urls={urls} {files}")
-            } else {
-                files
-            })
-        });
-        let flags: Vec<_> = flags.collect();
-        (!flags.is_empty()).then(|| member.etcd(&flags.join(" ")))
-    });
+    let mut commands = Vec::new();
+    for (member, observation) in facts.observed() {
+        let flags = missing_tls_flags(member, observation);
+        if !flags.is_empty() {
+            commands.push(member.etcd(&flags));
+        }
+    }
     Finding {
         name: "tls-off",
         severity: Severity::Warning,
@@ -276,4 +269,25 @@ pub fn tls_off(facts: &Facts) -> Finding {
         command: shell::lines(commands),
         last_resort: None,
     }
+}
+
+/// The flags that add TLS to the plain listeners that other machines can reach.
+fn missing_tls_flags(member: &Member, observation: &Observation) -> Vec<Flag> {
+    let stem = shell_word(member.label());
+    let mut flags = Vec::new();
+    for (kind, side, prefix) in [(Kind::Client, "client", ""), (Kind::Peer, "peer", "peer-")] {
+        let listeners = || observation.listeners.iter().filter(|it| it.kind() == kind);
+        if listeners().all(|it| it.tls || it.loopback) {
+            continue;
+        }
+
+        // Without a report, only the advertised URLs are known.
+        if observation.has_report {
+            let urls = Vec::from_iter(listeners().map(|it| it.url.replace("http://", "https://")));
+            flags.push(Flag::new(&format!("listen-{side}-urls"), shell_word(urls.join(","))));
+        }
+        flags.push(Flag::new(&format!("{prefix}cert-file"), format!("{stem}.crt")));
+        flags.push(Flag::new(&format!("{prefix}key-file"), format!("{stem}.key")));
+    }
+    flags
 }

@@ -5,7 +5,7 @@ use proto::etcdserverpb::{AlarmType, StatusResponse};
 use proto::self_check::Subject;
 
 use super::consistency::alarm_evidence;
-use crate::{Facts, Finding, Observation, Severity, disk_shortage};
+use crate::{Commands, Facts, Finding, Observation, Severity, disk_shortage};
 
 /// The share of the quota from which a database is nearly full.
 pub const QUOTA_WARNING_PERCENT: u64 = 80;
@@ -37,7 +37,7 @@ fn all_fit(facts: &Facts, bytes: fn(&StatusResponse) -> i64) -> bool {
 }
 
 /// The command that only releases free pages, if that is enough.
-fn reclaim_keeping_history(facts: &Facts) -> Option<String> {
+fn reclaim_keeping_history(facts: &Facts) -> Option<Commands> {
     let revision = facts.observed().filter_map(|(_, it)| Some(it.status.header?.revision)).max()?;
     // Twice the revision covers the writes until the command runs.
     let command =

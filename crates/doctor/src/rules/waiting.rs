@@ -2,7 +2,7 @@
 
 use proto::outage::Outage;
 
-use crate::{Facts, Finding, Member, Severity, shell};
+use crate::{Commands, Facts, Finding, Member, Severity, shell};
 
 pub fn is_waiting(member: &Member) -> bool {
     member.outage() == Some(Outage::Joining)
@@ -10,7 +10,7 @@ pub fn is_waiting(member: &Member) -> bool {
 
 /// The command that shows why `member` waits. Only its log tells, since the reason can name the
 /// backup's store.
-pub fn show_reason(member: &Member) -> String {
+pub fn show_reason(member: &Member) -> Commands {
     member.on_host("journalctl -u etcd | grep 'waiting to join' | tail -1")
 }
 

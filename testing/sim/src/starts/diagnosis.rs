@@ -46,9 +46,12 @@ impl Diagnosis {
 
     /// All advice and commands, the last resorts last.
     pub fn advice(&self) -> String {
-        let first = self.0.iter().flat_map(|it| [it.advice, &it.command]);
-        let last =
-            self.0.iter().flat_map(|it| &it.last_resort).flat_map(|it| [it.advice, &it.command]);
+        let first = self.0.iter().flat_map(|it| [it.advice, &it.command.text]);
+        let last = self
+            .0
+            .iter()
+            .flat_map(|it| &it.last_resort)
+            .flat_map(|it| [it.advice, &it.command.text]);
         first.chain(last).collect::<Vec<_>>().join("\n")
     }
 }

@@ -162,7 +162,7 @@ fn text(report: &Report, steps: &[Note], without_findings: String) -> String {
         let last_resort = last_resort.iter().map(|it| (&it.advice, &it.command));
         for (advice, command) in [(advice, command)].into_iter().chain(last_resort) {
             lines.extend(wrap(advice, ADVICE_WIDTH).iter().map(|line| format!("  {line}")));
-            lines.extend(command.lines().map(|line| format!("  $ {line}")));
+            lines.extend(command.text.lines().map(|line| format!("  $ {line}")));
         }
         lines.push(String::new());
     }
@@ -172,7 +172,7 @@ fn text(report: &Report, steps: &[Note], without_findings: String) -> String {
     {
         lines.push(format!("{kind} {name}:"));
         lines.extend(wrap(text, ADVICE_WIDTH).iter().map(|line| format!("  {line}")));
-        lines.extend(command.iter().map(|line| format!("  $ {line}")));
+        lines.extend(command.iter().map(|command| format!("  $ {}", command.text)));
         lines.push(String::new());
     }
     if !report.unchecked.is_empty() {
@@ -196,18 +196,19 @@ fn unchecked_json(unchecked: &Unchecked) -> String {
 }
 
 fn json(report: &Report, steps: &[Note]) -> String {
-    let remedy =
-        |it: &Remedy| Object::new().text("advice", it.advice).text("command", &it.command).finish();
+    let remedy = |it: &Remedy| {
+        Object::new().text("advice", it.advice).text("command", &it.command.text).finish()
+    };
     let finding = |finding: &Finding| {
         let object = Object::new().text("name", finding.name);
         let object = object.text("severity", finding.severity.name());
         let object = object.text("summary", &finding.summary).texts("evidence", &finding.evidence);
-        let object = object.text("advice", finding.advice).text("command", &finding.command);
+        let object = object.text("advice", finding.advice).text("command", &finding.command.text);
         object.maybe("last_resort", finding.last_resort.as_ref().map(remedy)).finish()
     };
     let note = |it: &Note| {
         let object = Object::new().text("name", it.name).text("text", &it.text);
-        object.maybe("command", it.command.as_deref().map(string)).finish()
+        object.maybe("command", it.command.as_ref().map(|command| string(&command.text))).finish()
     };
     let without_findings = if report.is_incomplete { "incomplete" } else { "healthy" };
     let object = Object::new()
