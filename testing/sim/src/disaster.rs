@@ -96,7 +96,9 @@ fn restore<'a>(
     if churn.sim.kernel.below(4) > 0 {
         churn.sim.run_until(churn.sim.kernel.now() + DOWNTIME, |_| false);
     }
-    churn.start().then_some(())?;
+    if !churn.start() {
+        return None;
+    }
     for node in nodes(churn.sim) {
         let view = node.view();
         let problem = match Contents::of(&node, *revision) {

@@ -75,7 +75,9 @@ impl Scenario {
             "--strikes" => {
                 let all = Plan::of(self.seed).schedule().len();
                 self.schedule = names.map(str::parse).collect::<Result<_, _>>().ok()?;
-                self.schedule.iter().all(|number| *number < all).then_some(())?;
+                if self.schedule.iter().any(|number| *number >= all) {
+                    return None;
+                }
             }
             "--time" => self.time = Duration::try_from_secs_f64(value.parse().ok()?).ok()?,
             "--without" => {

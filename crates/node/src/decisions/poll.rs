@@ -52,7 +52,9 @@ impl Decisions {
     }
 
     async fn match_index(&self, id: MemberId) -> Option<Index> {
-        self.state.raft_status().is_leader.then_some(())?;
+        if !self.state.raft_status().is_leader {
+            return None;
+        }
         let progress = self.context.timeout(self.settings.election, self.raft.progress()).await;
         progress.ok()?.ok()??.into_iter().find_map(|(of, matched)| (of == id).then_some(matched))
     }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use auth::TokenProvider;
 use env::{Clock, Disk};
 use snap::Snapshots;
 
@@ -37,10 +36,6 @@ pub async fn check_first_start(
     if !is_first_start(&*disk, paths) {
         return Ok(());
     }
-
-    // A start would refuse this flag, but only after the member has been added to its cluster.
-    TokenProvider::new(&options.auth_token, options.auth_token_ttl, &*disk)
-        .map_err(|error| Error::AuthToken(error.to_string()))?;
 
     let env = Env::new(disk, clock, Arc::clone(network));
     let checked = check_database(&env, options).await;
