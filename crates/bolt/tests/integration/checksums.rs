@@ -97,15 +97,19 @@ fn bit_flip_is_never_returned_as_data() {
 fn reads_fail_after_a_checksum_mismatch() {
     let (disk, _) = filled(3);
     let mut writer = open(&disk).unwrap();
-    writer.find_free_pages().unwrap();
-    let view = writer.view().clone();
+    // Written once, so that no free page has a copy. Its leaf is far from that of the key `100`.
+    let marker = b"a value in a page that is in use";
+    writer.put(b"key", Bytes::from("999"), Bytes::from_static(marker)).unwrap();
+    let view = writer.commit().unwrap();
     assert!(view.get(b"key", b"100").is_ok());
+
     let content = disk.content(Path::new(PATH)).unwrap();
-    let value = content.windows(3).rposition(|bytes| bytes == b"299").unwrap_or(5000) as u64;
-    disk.damage(Path::new(PATH), value + 9, &[content[value as usize + 9] ^ 1]);
-    if read_image(&view).is_err() {
-        assert!(matches!(view.get(b"key", b"100"), Err(Error::Corrupted { .. })));
-    }
+    let at = content.windows(marker.len()).position(|bytes| bytes == marker).unwrap();
+    disk.damage(Path::new(PATH), at as u64, &[content[at] ^ 1]);
+    assert!(view.get(b"key", b"100").is_ok());
+
+    assert!(matches!(read_image(&view), Err(Error::Corrupted { .. })));
+    assert!(matches!(view.get(b"key", b"100"), Err(Error::Corrupted { .. })));
 }
 
 /// After any power loss, all pages verify and the file can be read and written again.
