@@ -6,8 +6,8 @@
 use http::header::{CONNECTION, CONTENT_TYPE, EXPECT, HOST, LOCATION, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Version};
+use percent_encoding::percent_decode_str;
 
-use crate::query::decode;
 use crate::reply::{self, Reply};
 
 const CLOSE: HeaderValue = HeaderValue::from_static("close");
@@ -27,7 +27,8 @@ pub fn path(request: &Parts) -> Result<String, Box<Reply>> {
     {
         return Err(Box::new(moved(request, &clean)));
     }
-    let segments: Vec<Vec<u8>> = path.split('/').map(decode).collect();
+    let segments: Vec<Vec<u8>> =
+        path.split('/').map(|segment| percent_decode_str(segment).collect()).collect();
     // An encoded slash is not a separator, and no endpoint has a slash inside a segment.
     if segments.iter().any(|segment| segment.contains(&b'/')) {
         return Err(Box::new(reply::not_found()));

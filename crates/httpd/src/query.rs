@@ -5,15 +5,9 @@
 pub(crate) struct Query(Vec<(String, String)>);
 
 impl Query {
-    /// Parses the text after the question mark.
+    /// Parses the text after the question mark. A malformed escape is kept as it is.
     pub(crate) fn parse(query: &str) -> Self {
-        let pairs = query.split('&').filter(|pair| !pair.is_empty());
-        Self(
-            pairs
-                .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
-                .map(|(name, value)| (text(name), text(value)))
-                .collect(),
-        )
+        Self(form_urlencoded::parse(query.as_bytes()).into_owned().collect())
     }
 
     /// The first value of a name.
@@ -25,33 +19,6 @@ impl Query {
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         self.0.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
     }
-}
-
-/// Decodes a name or value.
-fn text(encoded: &str) -> String {
-    let spaced = encoded.replace('+', " ");
-    String::from_utf8_lossy(&decode(&spaced)).into_owned()
-}
-
-/// Percent-decodes text. A percent sign that is not followed by two hexadecimal digits is kept.
-pub(crate) fn decode(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, tail @ ..] = rest {
-        let hex = tail.get(..2).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-        let hex = hex.and_then(|digits| std::str::from_utf8(digits).ok());
-        match (first, hex.and_then(|digits| u8::from_str_radix(digits, 16).ok())) {
-            (b'%', Some(byte)) => {
-                bytes.push(byte);
-                rest = &tail[2..];
-            }
-            (byte, _) => {
-                bytes.push(*byte);
-                rest = tail;
-            }
-        }
-    }
-    bytes
 }
 
 #[cfg(test)]
@@ -66,5 +33,14 @@ mod tests {
         assert_eq!(query.first("verbose"), Some(""));
         assert_eq!(query.first("x"), Some("%"));
         assert_eq!(query.first("none"), None);
+    }
+
+    #[test]
+    fn semicolons_and_invalid_utf8_stay_inside_their_value() {
+        let query = Query::parse("a=1;b=2&c=%ff&d=%2B%26%2541%+1");
+        assert_eq!(query.first("a"), Some("1;b=2"));
+        assert_eq!(query.first("b"), None);
+        assert_eq!(query.first("c"), Some("\u{fffd}"));
+        assert_eq!(query.first("d"), Some("+&%41% 1"));
     }
 }
