@@ -1,11 +1,9 @@
 //! Three members with kubeadm's etcd flags and certificates.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use harness::pki::{Ca, Issued, KeyType, Profile};
-use harness::poll::{self, DEADLINE};
-use harness::{Cluster, ClusterOptions, Finished, Network, Port, Run, reference, run};
+use harness::{Cluster, ClusterOptions, Finished, Network, Port, poll};
 use serde_json::Value;
 
 /// A cluster that is configured but not started.
@@ -78,7 +76,7 @@ impl Etcd {
 
     /// Runs Go's `etcdctl` against one member.
     pub fn etcdctl(&self, index: usize, arguments: &[&str]) -> Finished {
-        let mut command = Command::new(reference().unwrap().program("etcdctl"));
+        let mut command = harness::go_etcdctl();
         command.arg(format!("--endpoints={}", self.client_url(index)));
         if self.scheme == "https" {
             command.arg("--cacert").arg(&self.ca.cert_file);
@@ -86,7 +84,7 @@ impl Etcd {
             command.arg("--key").arg(&self.client.key_file);
         }
         command.args(arguments);
-        run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+        harness::finish(command)
     }
 
     /// Repeats an `etcdctl` command until it succeeds; returns its output.

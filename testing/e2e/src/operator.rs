@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::process::Command;
 
-use harness::{Background, Finished, Folder, Port, Run, poll};
+use harness::{Background, Finished, Folder, Port, poll};
 
 use crate::STABLE_LEADER;
 
@@ -34,7 +34,7 @@ impl Shell {
     /// Runs a command that may fail.
     pub fn run(&self, line: &str) -> Finished {
         let command = self.command(line);
-        harness::run(Run { command, stdin: Vec::new(), deadline: poll::DEADLINE }).unwrap()
+        harness::finish(command)
     }
 
     /// Runs a command that must succeed, and returns the commands that it prints.

@@ -1,6 +1,5 @@
 //! Wrapper scripts that start a program.
 
-use harness::poll::DEADLINE;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -10,9 +9,7 @@ pub fn script(path: &Path, text: &str) -> PathBuf {
     // any child that this process has forked but not yet exec'd would hold it open.
     let mut command = Command::new("sh");
     command.args(["-c", "cat > \"$0\" && chmod +x \"$0\""]).arg(path);
-    let (stdin, deadline) = (text.as_bytes().to_vec(), DEADLINE);
-    let done = harness::run(harness::Run { command, stdin, deadline });
-    assert_eq!(done.unwrap().code, 0);
+    assert_eq!(harness::finish_with_input(command, text).code, 0);
     path.to_owned()
 }
 
@@ -20,8 +17,7 @@ pub fn script(path: &Path, text: &str) -> PathBuf {
 pub fn preload_library(source: &str, library: &Path) -> (String, String) {
     let mut command = Command::new("cc");
     command.args(["-shared", "-fPIC", "-xc", "-", "-o"]).arg(library);
-    let run = harness::Run { command, stdin: source.into(), deadline: DEADLINE };
-    let built = harness::run(run).unwrap();
+    let built = harness::finish_with_input(command, source);
     assert_eq!(built.code, 0, "{}", built.err());
     ("LD_PRELOAD".to_owned(), library.display().to_string())
 }

@@ -3,12 +3,11 @@
 use client::{Client, Config, Options};
 use harness::poll::DEADLINE;
 
+pub use harness::ETCDCTL_TIMEOUTS;
+
 /// A flag for members that must keep their leader while they wait for a CPU or a disk. It also
 /// raises the server's request timeout to 15 s and the minimum lease TTL to 8 s.
 pub const STABLE_LEADER: &str = "--election-timeout=5000";
-
-/// Flags for an `etcdctl` command that must not time out.
-pub const ETCDCTL_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
 
 /// The default connection options, with [`DEADLINE`] for dials and keepalive pings.
 pub fn dial_options() -> Options {

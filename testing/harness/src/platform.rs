@@ -114,7 +114,7 @@ impl Platform {
         self.library(self.architecture.loader.rsplit('/').next().unwrap_or_default())
     }
 
-    /// The output of a program, which gets no variable but `PATH`.
+    /// The output of a program, which gets a cleared environment with `PATH`.
     ///
     /// # Errors
     /// If the program or its emulator is missing or fails.
@@ -125,7 +125,8 @@ impl Platform {
             command = Command::new(emulator);
             command.arg(&loader).arg("--library-path").args(loader.parent()).arg(program);
         }
-        command.args(arguments).env_clear().envs(std::env::var_os("PATH").map(|it| ("PATH", it)));
+        command.args(arguments);
+        crate::clear_env(&mut command).envs(std::env::var_os("PATH").map(|it| ("PATH", it)));
         run_checked(command, "")
     }
 

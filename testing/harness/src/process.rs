@@ -3,10 +3,14 @@
 use crate::poll;
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use std::borrow::BorrowMut;
 use std::io::{Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+/// Where a program that is built for coverage writes its counters.
+const PROFILE_VARIABLE: &str = "LLVM_PROFILE_FILE";
 
 /// A process that is killed on drop.
 #[derive(Debug)]
@@ -53,6 +57,61 @@ impl Finished {
     pub fn err(&self) -> String {
         String::from_utf8_lossy(&self.stderr).into_owned()
     }
+
+    /// Standard output as text, if the command succeeded.
+    ///
+    /// # Errors
+    /// Standard error as text, unless the exit code is 0.
+    pub fn into_result(self) -> Result<String, String> {
+        if self.code == 0 { Ok(self.out()) } else { Err(self.err()) }
+    }
+}
+
+/// Clears a command's environment, except for the variable that a coverage run needs.
+pub fn clear_env(command: &mut Command) -> &mut Command {
+    command.env_clear();
+    if let Some(pattern) = std::env::var_os(PROFILE_VARIABLE) {
+        command.env(PROFILE_VARIABLE, pattern);
+    }
+    command
+}
+
+/// Like [`finish`], for a command that must succeed.
+///
+/// # Panics
+/// Also unless the exit code is 0, with the command and its output.
+#[track_caller]
+pub fn succeed(mut command: impl BorrowMut<Command>) -> Finished {
+    let command: &mut Command = command.borrow_mut();
+    let finished = finish(&mut *command);
+    assert_eq!(finished.code, 0, "{command:?}: {}{}", finished.out(), finished.err());
+    finished
+}
+
+/// Runs a command without input. It may exit with any code.
+///
+/// # Panics
+/// If the command cannot be started or has not exited after [`poll::DEADLINE`].
+#[track_caller]
+pub fn finish(command: impl BorrowMut<Command>) -> Finished {
+    finish_with_input(command, "")
+}
+
+/// Like [`finish`], with bytes for standard input.
+#[track_caller]
+pub fn finish_with_input(
+    mut command: impl BorrowMut<Command>,
+    stdin: impl Into<Vec<u8>>,
+) -> Finished {
+    run_to_completion(command.borrow_mut(), stdin.into(), poll::DEADLINE).expect("run a command")
+}
+
+/// Runs a command without input.
+///
+/// # Errors
+/// If the command cannot be started or has not exited by the deadline.
+pub fn run_within(mut command: Command, deadline: Duration) -> Result<Finished> {
+    run_to_completion(&mut command, Vec::new(), deadline)
 }
 
 /// Runs a command to completion.
@@ -61,6 +120,14 @@ impl Finished {
 /// If the command cannot be started or has not exited by the deadline.
 pub fn run(run: Run) -> Result<Finished> {
     let Run { mut command, stdin, deadline } = run;
+    run_to_completion(&mut command, stdin, deadline)
+}
+
+fn run_to_completion(
+    command: &mut Command,
+    stdin: Vec<u8>,
+    deadline: Duration,
+) -> Result<Finished> {
     let shown = format!("{command:?}");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().with_context(|| format!("start {shown}"))?;
@@ -148,6 +215,22 @@ mod tests {
             assert!(stat.contains(") T "), "{stat}");
             signal(&child.0, Signal::CONT).unwrap();
         }
+    }
+
+    #[test]
+    #[should_panic(expected = "out\nerr\n")]
+    fn succeed_panics_with_the_output_of_a_failed_command() {
+        succeed(Command::new("sh").args(["-c", "echo out; echo err >&2; exit 3"]));
+    }
+
+    #[test]
+    fn cleared_environment_keeps_only_the_profile_variable() {
+        let Ok(pattern) = std::env::var(PROFILE_VARIABLE) else {
+            succeed(crate::this_test().env(PROFILE_VARIABLE, "/dev/null"));
+            return;
+        };
+        let variables = succeed(clear_env(&mut Command::new("env"))).out();
+        assert_eq!(variables, format!("{PROFILE_VARIABLE}={pattern}\n"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use client::messages::RangeResponse;
 use client::{Client, Keys, Tls, TlsOptions};
 use harness::pki::{Ca, Profile};
-use harness::{Address, Member, Namespaces, Run, ServerOptions, poll};
+use harness::{Address, Member, Namespaces, ServerOptions, poll};
 
 pub const MEMBERS: usize = 3;
 /// The last host runs the restored member.
@@ -132,7 +132,7 @@ impl Site {
         command.args(["--initial-cluster", &member.address.initial_cluster]);
         command.args(["--initial-advertise-peer-urls", &peer_url(&member.address)]);
         command.arg("--data-dir").arg(&member.options.data_dir);
-        let finished = harness::run(Run { command, stdin: Vec::new(), deadline: TIMEOUT })?;
+        let finished = harness::run_within(command, TIMEOUT)?;
         ensure!(finished.code == 0, "{}", finished.err());
 
         member.spawn()?;

@@ -1,25 +1,15 @@
 //! Files written by Go etcd and bbolt.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use bolt::{Options, View};
 use bytes::Bytes;
+use harness::golden;
 use simenv::SimDisk;
 
-use crate::support::{golden, read_all, scan_all};
+use crate::support::{read_all, scan_all};
 
 const PATH: &str = "/db";
-
-/// One file of a golden archive.
-fn unpack(archive: &str, name: &str) -> Vec<u8> {
-    let archive = golden().join(archive);
-    let mut tar = Command::new("tar");
-    tar.arg("-xzOf").arg(&archive).arg(name);
-    let output = tar.output().expect("run tar");
-    assert!(output.status.success(), "unpack {name} from {}", archive.display());
-    output.stdout
-}
 
 fn open(content: Vec<u8>) -> (SimDisk, View) {
     let disk = SimDisk::new();
@@ -56,11 +46,11 @@ fn number(json: &[u8], name: &str) -> u32 {
 #[test]
 fn hash_of_etcd_files_matches_etcd() {
     for version in ["", "v3.6.14", "v3.7.1"] {
-        let archive = PathBuf::from(version).join("single-sigterm.tar.gz");
+        let archive = PathBuf::from(version).join("single-sigterm");
         let archive = archive.to_str().unwrap();
-        let (_disk, view) = open(unpack(archive, "single-sigterm/data/member/snap/db"));
+        let (_disk, view) = open(golden::read(archive, "single-sigterm/data/member/snap/db"));
         assert_eq!(bolt::check(&view).unwrap(), [], "{archive}");
-        let expected = unpack(archive, "single-sigterm/expected/backend-hash.json");
+        let expected = golden::read(archive, "single-sigterm/expected/backend-hash.json");
         assert_eq!(hash(&view), number(&expected, "hash"), "{archive}");
         assert_eq!(read_all(&view).unwrap(), scan_all(&view).unwrap(), "{archive}");
     }
@@ -100,12 +90,11 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn keys_and_free_pages_match_an_independent_reader() {
     for name in ["single-sigterm", "single-sigkill", "single-sigkill-lagging"] {
-        let archive = format!("{name}.tar.gz");
         let disk = SimDisk::new();
-        disk.put_file(Path::new(PATH), &unpack(&archive, &format!("{name}/data/member/snap/db")));
+        disk.put_file(Path::new(PATH), &golden::read(name, &format!("{name}/data/member/snap/db")));
         let opened = bolt::open(&disk, Path::new(PATH), &Options::default());
         let (mut writer, view) = opened.expect("open");
-        let text = unpack(&archive, &format!("{name}/expected/bolt.txt"));
+        let text = golden::read(name, &format!("{name}/expected/bolt.txt"));
         let (buckets, free) = dumped(&String::from_utf8_lossy(&text));
         let shown = |bucket: &[u8], key: &[u8]| match bucket {
             b"key" | b"lease" => hex(key),
@@ -129,12 +118,11 @@ fn keys_and_free_pages_match_an_independent_reader() {
 #[test]
 fn a_saved_snapshot_opens_and_its_image_is_the_same_file() {
     for version in ["", "v3.7.1"] {
-        let path = golden().join(version).join("etcdctl-snapshot-save.db.gz");
-        let output = Command::new("gzip").arg("-dc").arg(&path).output().expect("run gzip");
+        let snapshot = golden::decompress(Path::new(version).join("etcdctl-snapshot-save.db.gz"));
         // A saved snapshot ends with the SHA-256 of its pages.
-        let (pages, sum) = output.stdout.split_at(output.stdout.len() - 32);
+        let (pages, sum) = snapshot.split_at(snapshot.len() - 32);
         assert_eq!(sum.len(), 32);
-        let (_disk, view) = open(output.stdout.clone());
+        let (_disk, view) = open(snapshot.clone());
         assert_eq!(bolt::check(&view).unwrap(), []);
         assert_eq!(view.size_bytes(), pages.len() as u64);
         let mut image = view.image();
@@ -147,7 +135,7 @@ fn a_saved_snapshot_opens_and_its_image_is_the_same_file() {
             }
             copy.extend_from_slice(&chunk[..count]);
         }
-        assert!(copy == pages, "{}", path.display());
+        assert!(copy == pages, "{version}");
     }
 }
 
@@ -180,7 +168,7 @@ fn file_with_a_persisted_freelist_is_readable_and_writable() {
 
 #[test]
 fn etcd_file_is_writable() {
-    let content = unpack("single-sigterm.tar.gz", "single-sigterm/data/member/snap/db");
+    let content = golden::read("single-sigterm", "single-sigterm/data/member/snap/db");
     let disk = SimDisk::new();
     disk.put_file(Path::new(PATH), &content);
     let (mut writer, view) = bolt::open(&disk, Path::new(PATH), &Options::default()).unwrap();

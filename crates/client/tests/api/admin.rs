@@ -12,7 +12,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 
 use crate::support::{assert_fails, connect, options, start, write};
 
-on_both_servers!(members_and_learners, database, alarms_and_downgrades);
+harness::on_both_servers!(async members_and_learners, async database, async alarms_and_downgrades);
 
 async fn members_and_learners(program: &Path) {
     let (mut cluster, first) = start(program, 1, &["--strict-reconfig-check=false"]).await;

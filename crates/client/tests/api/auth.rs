@@ -9,7 +9,11 @@ use harness::pki::{Ca, Profile};
 
 use crate::support::{assert_fails, cluster, connect, events, read, start, write};
 
-on_both_servers!(users_and_roles, invalid_tokens_are_renewed, client_certificates);
+harness::on_both_servers!(
+    async users_and_roles,
+    async invalid_tokens_are_renewed,
+    async client_certificates,
+);
 
 pub async fn enable(client: &Client) {
     client.user_add("root", "secret").await.unwrap();

@@ -10,7 +10,10 @@ use harness::poll::until_async;
 
 use crate::support::{connect, events, options, start, write};
 
-on_both_servers!(members_leave_and_rejoin_the_rotation, watches_resume_after_a_leader_failure);
+harness::on_both_servers!(
+    async members_leave_and_rejoin_the_rotation,
+    async watches_resume_after_a_leader_failure,
+);
 
 /// The number of reads that each member served, out of `reads`.
 async fn spread(client: &Client, reads: usize) -> Vec<usize> {

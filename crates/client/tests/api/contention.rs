@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -11,17 +10,17 @@ use std::time::Duration;
 use client::messages::{Bytes, EventType, KeyValue, ResponseHeader};
 use client::{Client, Compare, Error, Keys, LocalCopy, Put, Session, StreamExt};
 use env::{Rng, SeededRng};
+use harness::Cluster;
 use harness::poll::{DEADLINE, until_async, within_async};
-use harness::{Cluster, Run};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::support::start;
 use crate::waits::soon;
 
-on_both_servers!(
+harness::on_both_servers!(
     #[ignore = "needs Go's etcdctl"]
-    holders_exclude_each_other_under_faults
+    async holders_exclude_each_other_under_faults
 );
 
 const SESSIONS: usize = 5;
@@ -168,11 +167,11 @@ impl Contest {
 /// Stops when the contest is over, or has been dropped after a failure.
 fn contend_with_go(contest: &Weak<Contest>, endpoints: &str) {
     while let Some(contest) = contest.upgrade().filter(|it| !it.is_over.load(SeqCst)) {
-        let mut command = Command::new(harness::reference().unwrap().program("etcdctl"));
+        let mut command = harness::go_etcdctl();
         command.args(["--endpoints", endpoints, "lock", "--ttl=5", LOCK]);
         command.args(["printenv", "ETCD_LOCK_KEY", "ETCD_LOCK_REV"]);
         // Go's command fails on most faults, and its key then expires.
-        let finished = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE });
+        let finished = harness::run_within(command, DEADLINE);
         if let Some((key, revision)) =
             finished.map(|it| it.out()).unwrap_or_default().trim().split_once('\n')
         {

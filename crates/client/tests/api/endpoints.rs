@@ -11,12 +11,12 @@ use proto::etcdserverpb::PutRequest;
 
 use crate::support::{assert_fails, cluster, connect, events, options, read, start};
 
-on_both_servers!(
-    clients_move_to_new_endpoints,
-    required_leader_fails_calls_and_watches,
-    auto_sync_stays_with_its_cluster_while_that_responds,
-    auto_sync_recognizes_a_cluster_that_rejects_its_token,
-    auto_sync_fails_no_write_after_a_restart
+harness::on_both_servers!(
+    async clients_move_to_new_endpoints,
+    async required_leader_fails_calls_and_watches,
+    async auto_sync_stays_with_its_cluster_while_that_responds,
+    async auto_sync_recognizes_a_cluster_that_rejects_its_token,
+    async auto_sync_fails_no_write_after_a_restart
 );
 
 async fn clients_move_to_new_endpoints(program: &Path) {

@@ -6,8 +6,7 @@ use std::process::Command;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
-use harness::Run;
-use harness::poll::{DEADLINE, until};
+use harness::poll::until;
 
 use crate::support::{cluster, connect};
 
@@ -44,7 +43,6 @@ async fn auto_sync_dials_directly_after_a_broken_tunnel() {
     command.env(ENDPOINT, cluster.member(0).endpoint().replace("127.0.0.1", "127.1"));
     let (sender, tunnels) = sync_channel(1);
     std::thread::spawn(move || break_tunnels(&listener, &sender));
-    let finished = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
-    assert_eq!(finished.code, 0, "{}", finished.out());
+    harness::succeed(command);
     until("the client has tried the proxy", || tunnels.try_recv());
 }

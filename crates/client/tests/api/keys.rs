@@ -8,7 +8,7 @@ use client::{Compare, Delete, EtcdError, Get, Keys, OpResponse, Put, Txn};
 
 use crate::support::{assert_fails, pairs, read, start, write};
 
-on_both_servers!(reads_and_compaction, writes, transactions);
+harness::on_both_servers!(async reads_and_compaction, async writes, async transactions);
 
 async fn reads_and_compaction(program: &Path) {
     let (_cluster, client) = start(program, 1, &[]).await;

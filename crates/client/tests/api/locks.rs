@@ -11,12 +11,12 @@ use proto::v3electionpb::CampaignRequest;
 use crate::support::{read, start};
 use crate::waits::{pending_until, queued, session, soon};
 
-on_both_servers!(
-    early_return_releases_the_lock,
-    tasks_of_a_session_exclude_each_other,
-    former_holder_is_fenced,
-    guards_follow_their_session,
-    late_creation_leaves_no_key
+harness::on_both_servers!(
+    async early_return_releases_the_lock,
+    async tasks_of_a_session_exclude_each_other,
+    async former_holder_is_fenced,
+    async guards_follow_their_session,
+    async late_creation_leaves_no_key
 );
 
 async fn early_return_releases_the_lock(program: &Path) {

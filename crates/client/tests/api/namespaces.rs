@@ -11,7 +11,7 @@ use proto::etcdserverpb::WatchCreateRequest;
 
 use crate::support::{assert_fails, events, pairs, read, start, write};
 
-on_both_servers!(keys_and_transactions, watches_leases_and_locks);
+harness::on_both_servers!(async keys_and_transactions, async watches_leases_and_locks);
 
 /// The neighbours of the namespace `n/`, including the prefix itself.
 const OUTSIDE: &str = "a=out n=out n/=out n0=out z=out";

@@ -10,11 +10,11 @@ use harness::poll::until_async;
 use crate::support::{pairs, read, start, write};
 use crate::waits::{pending_until, soon};
 
-on_both_servers!(
-    local_copy_lists_again,
-    pages_have_one_revision,
-    registration_returns,
-    updates_lose_no_write
+harness::on_both_servers!(
+    async local_copy_lists_again,
+    async pages_have_one_revision,
+    async registration_returns,
+    async updates_lose_no_write
 );
 
 async fn local_copy_lists_again(program: &Path) {

@@ -11,13 +11,13 @@ use futures_util::FutureExt;
 use crate::support::start;
 use crate::waits::{pending_until, queued, session, soon};
 
-on_both_servers!(
-    failed_try_lock_leaves_the_queue,
-    abandoned_waits_leave_the_queue,
-    dropped_handles_keep_their_key,
-    holder_learns_of_a_revocation,
-    revoked_candidate_does_not_lead,
-    guards_and_mutexes_of_a_session_exclude_each_other
+harness::on_both_servers!(
+    async failed_try_lock_leaves_the_queue,
+    async abandoned_waits_leave_the_queue,
+    async dropped_handles_keep_their_key,
+    async holder_learns_of_a_revocation,
+    async revoked_candidate_does_not_lead,
+    async guards_and_mutexes_of_a_session_exclude_each_other
 );
 
 async fn failed_try_lock_leaves_the_queue(program: &Path) {

@@ -18,7 +18,10 @@ use crate::auth::enable;
 use crate::support::{assert_fails, connect, start};
 use crate::waits::sticky;
 
-on_both_servers!(slow_response_does_not_extend_the_deadline, canceled_calls_send_one_renewal);
+harness::on_both_servers!(
+    async slow_response_does_not_extend_the_deadline,
+    async canceled_calls_send_one_renewal,
+);
 
 const TTL: i64 = 12;
 

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use crate::support::{connect, options, pairs, read, start, write};
 
-on_both_servers!(only_reads_are_repeated, requests_wait_for_a_member);
+harness::on_both_servers!(async only_reads_are_repeated, async requests_wait_for_a_member);
 
 /// A TCP proxy that can lose responses.
 #[derive(Default)]

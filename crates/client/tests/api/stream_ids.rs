@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{connect, options, start};
 
-on_both_servers!(relay_repeats_unsent_writes, clients_repeat_unsent_writes);
+harness::on_both_servers!(async relay_repeats_unsent_writes, async clients_repeat_unsent_writes);
 
 const LAST_ID: u32 = (1 << 31) - 1;
 /// Each connection continues after this ID, which leaves it 100 streams.

@@ -9,12 +9,12 @@ use harness::poll::until_async;
 use crate::support::{assert_fails, connect, events, read, start, write};
 use crate::waits::{session, soon, sticky};
 
-on_both_servers!(
-    watches,
-    unread_watches_block_no_other_call,
-    streams_may_exceed_the_limit_of_a_connection,
-    quiet_watch_survives_a_compaction_and_an_election,
-    leases
+harness::on_both_servers!(
+    async watches,
+    async unread_watches_block_no_other_call,
+    async streams_may_exceed_the_limit_of_a_connection,
+    async quiet_watch_survives_a_compaction_and_an_election,
+    async leases
 );
 
 async fn watches(program: &Path) {

@@ -8,13 +8,6 @@ use client::messages::{EventType, KeyValue};
 use client::{Client, Connect, Error, EtcdError, Options, StreamExt, WatchStream};
 use harness::{Cluster, ClusterOptions, Network};
 
-/// A scenario that takes longer than this is considered hung.
-const TIMEOUT: Duration = Duration::from_secs(300);
-
-pub async fn bounded(scenario: impl Future<Output = ()>) {
-    tokio::time::timeout(TIMEOUT, scenario).await.expect("the scenario hangs");
-}
-
 /// A cluster that has not been started.
 pub fn cluster(program: &Path, size: usize, flags: &[&str]) -> Cluster {
     let flags = ["--bcrypt-cost=4"].iter().chain(flags);

@@ -5,9 +5,8 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
-use harness::{Folder, Port, Run, Server, ServerOptions, reference};
+use harness::{Folder, Port, Server, ServerOptions, reference};
 
 /// Command lines and their standard input. `$PORT` is replaced by the server's port.
 const LINES: &[(&[&str], &str)] = &[
@@ -42,8 +41,7 @@ fn outcome(program: &Path, port: &str, (line, input): (&[&str], &str)) -> (i32, 
     let mut command = Command::new(program);
     command.args(line.iter().map(|word| word.replace("$PORT", port)));
     command.env_remove("ETCDCTL_ENDPOINTS");
-    let deadline = Duration::from_secs(60);
-    let run = harness::run(Run { command, stdin: input.as_bytes().to_vec(), deadline }).unwrap();
+    let run = harness::finish_with_input(command, input);
     let last = run.err().lines().rfind(|line| !line.starts_with("Hint: ")).map(str::to_owned);
     (run.code, run.out(), last.unwrap_or_default())
 }

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use harness::poll::until;
-use harness::{Cluster, ClusterOptions, Folder, Network, Port, Run};
+use harness::{Cluster, ClusterOptions, Folder, Network, Port};
 
 use crate::fixture::{Member, command, go, run};
 use crate::running::program;
@@ -129,8 +129,7 @@ fn given_timeout_limits_the_requests_that_have_none_by_default() {
     for line in lines {
         let words = format!("--endpoints={} --command-timeout=50ms {line}", port.url());
         let command = command(&program("etcdctl"), &words);
-        let run = Run { command, stdin: b"\n\n\n".to_vec(), deadline: harness::poll::DEADLINE };
-        let finished = harness::run(run).unwrap();
+        let finished = harness::finish_with_input(command, "\n\n\n");
         assert_eq!(finished.code, 1, "{line}");
         assert!(finished.err().ends_with("Error: context deadline exceeded\n"), "{line}");
     }

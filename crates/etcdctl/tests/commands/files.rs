@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 
 use env::{Rng as _, SeededRng};
-use harness::{Finished, Run, poll};
+use harness::{Finished, poll};
 
 use crate::fixture::{
     Background, Etcd, Member, TIMEOUTS, command, etcdctl, on_both_servers, outcome, run,
@@ -18,17 +18,16 @@ use crate::undo_from_backup::{assert_fails, ok, path, save};
 const FIRST: &str = r#"{"oxetcd_export":1,"prefix":"a/"}"#;
 pub const END: &str = "{\"end\":true}\n";
 
-pub fn piped(command: std::process::Command, input: &str) -> Finished {
-    harness::run(Run { command, stdin: input.into(), deadline: poll::DEADLINE }).unwrap()
-}
-
 /// Runs `etcdctl` with `input` as its file.
 fn with_file(member: &Member, line: &str, input: &str) -> Finished {
-    piped(member.command(&etcdctl(), &format!("{line} -")), input)
+    harness::finish_with_input(member.command(&etcdctl(), &format!("{line} -")), input)
 }
 
 fn create(export: &str, snapshot: &str) -> Finished {
-    piped(command(&program("etcdutl"), &format!("snapshot create - {snapshot}")), export)
+    harness::finish_with_input(
+        command(&program("etcdutl"), &format!("snapshot create - {snapshot}")),
+        export,
+    )
 }
 
 pub fn typed(key: &str, value: &str) -> String {
@@ -138,7 +137,7 @@ fn base64_from_get_is_not_silently_stored_as_text(etcd: Etcd) {
     let import = |input: &str| {
         let mut import = member.command(&program("etcdctl"), "import --yes");
         import.args(["", "-"]);
-        piped(import, input)
+        harness::finish_with_input(import, input)
     };
     member.ok("put /app/color blue");
     let json = get(&member, "/app/color -w json");

@@ -9,6 +9,8 @@ use harness::pki::{Ca, Profile};
 use harness::{Finished, Folder, Port, Run, Server, ServerOptions, reference};
 use rustix::process::{Pid, Signal, kill_process};
 
+pub use harness::{Etcd, on_both_servers};
+
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Timeouts for `etcdctl` that suffice on a busy machine.
@@ -36,7 +38,7 @@ pub fn command(program: &Path, line: &str) -> Command {
 
 /// Runs a command without input.
 pub fn run(command: Command) -> Finished {
-    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+    harness::run_within(command, DEADLINE).unwrap()
 }
 
 /// The exit code, standard output, and standard error without log lines.
@@ -45,50 +47,6 @@ pub fn outcome(finished: &Finished) -> (i32, String, String) {
     let messages: Vec<&str> = stderr.lines().filter(|line| !line.starts_with('{')).collect();
     (finished.code, finished.out(), messages.join("\n"))
 }
-
-/// An implementation of the server.
-#[derive(Clone, Copy)]
-pub enum Etcd {
-    Go,
-    Oxetcd,
-}
-
-impl Etcd {
-    /// The path of its `etcd`.
-    pub fn program(self) -> PathBuf {
-        match self {
-            Self::Go => go("etcd"),
-            Self::Oxetcd => harness::oxetcd().unwrap().join("etcd"),
-        }
-    }
-
-    /// The servers to which a test moves this server's keys. Only a test of Go may start Go.
-    pub fn destinations(self) -> &'static [Self] {
-        match self {
-            Self::Go => &[Self::Oxetcd, Self::Go],
-            Self::Oxetcd => &[Self::Oxetcd],
-        }
-    }
-}
-
-/// Declares two tests that call the function `$test`: `$test::oxetcd`, and the ignored `$test::go`.
-macro_rules! on_both_servers {
-    ($test:ident) => {
-        mod $test {
-            #[test]
-            fn oxetcd() {
-                super::$test($crate::fixture::Etcd::Oxetcd);
-            }
-
-            #[test]
-            #[ignore = "needs Go etcd"]
-            fn go() {
-                super::$test($crate::fixture::Etcd::Go);
-            }
-        }
-    };
-}
-pub(crate) use on_both_servers;
 
 /// A single-member cluster.
 pub struct Member {

@@ -2,8 +2,6 @@
 
 use std::io::Read;
 
-use harness::Run;
-
 use crate::fixture::{Background, Etcd, Member, etcdctl, go, on_both_servers, outcome, run};
 
 /// More keys than the first page has, written in revisions 2 and 3, and a key on either side.
@@ -92,8 +90,7 @@ fn large_values_are_read_in_bounded_memory() {
     let member = Member::oxetcd();
     for number in 0..200 {
         let command = member.command(&go("etcdctl"), &format!("put k/{number:03}"));
-        let (stdin, deadline) = (vec![b'v'; 1_000_000], std::time::Duration::from_secs(60));
-        assert_eq!(harness::run(Run { command, stdin, deadline }).unwrap().code, 0);
+        assert_eq!(harness::finish_with_input(command, vec![b'v'; 1_000_000]).code, 0);
     }
     let line = "get --prefix k/ --command-timeout=60s";
     let mut get = Background::start(member.command(&etcdctl(), line));

@@ -1,9 +1,8 @@
 //! Message size limits, for which Go's 3.5 has no flags, and `snapshot save`.
 
 use std::process::Command;
-use std::time::Duration;
 
-use harness::{Finished, Folder, Port, Run, Server, ServerOptions, reference};
+use harness::{Finished, Folder, Port, Server, ServerOptions, reference};
 
 use crate::fixture::TIMEOUTS;
 
@@ -11,8 +10,7 @@ fn etcdctl(server: &Server, arguments: &[&str], stdin: &[u8]) -> Finished {
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcdctl"));
     command.arg("--endpoints").arg(server.endpoint()).args(TIMEOUTS).args(arguments);
     command.env_remove("ETCDCTL_ENDPOINTS");
-    let deadline = Duration::from_secs(60);
-    harness::run(Run { command, stdin: stdin.to_vec(), deadline }).unwrap()
+    harness::finish_with_input(command, stdin)
 }
 
 fn start(folder: &Folder) -> (Server, [Port; 2]) {
@@ -58,17 +56,15 @@ fn saved_snapshot_is_accepted_by_etcdutl_and_leaves_no_part_file() {
     let names: Vec<_> =
         std::fs::read_dir(&backups).unwrap().map(|e| e.unwrap().file_name()).collect();
     assert_eq!(names, ["one.db"]);
-    let mut command = Command::new(reference().unwrap().program("etcdutl"));
+    let mut command = harness::go_etcdutl();
     command.args(["snapshot", "status", "-w", "json"]).arg(&file);
-    let deadline = Duration::from_secs(60);
-    let status = harness::run(Run { command, stdin: Vec::new(), deadline }).unwrap();
+    let status = harness::finish(command);
     assert!(status.out().contains("\"revision\":2"), "{}{}", status.out(), status.err());
     // Unlike `status`, `restore` verifies the hash.
-    let mut command = Command::new(reference().unwrap().program("etcdutl"));
+    let mut command = harness::go_etcdutl();
     command
         .args(["snapshot", "restore", "--data-dir"])
         .arg(folder.path().join("restored"))
         .arg(&file);
-    let restored = harness::run(Run { command, stdin: Vec::new(), deadline }).unwrap();
-    assert_eq!(restored.code, 0, "{}", restored.err());
+    harness::succeed(command);
 }

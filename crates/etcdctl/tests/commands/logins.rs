@@ -3,7 +3,6 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use crate::files::piped;
 use crate::fixture::Member;
 use crate::running::program;
 use crate::undo::script;
@@ -22,7 +21,7 @@ fn password_that_an_earlier_release_stored_with_replacements_still_logs_in() {
     by_variable.env("ETCDCTL_PASSWORD", OsStr::from_bytes(b"caf\xe9"));
 
     for command in [by_flag, by_variable] {
-        let finished = piped(command, "");
+        let finished = harness::finish(command);
         let warning = finished.err();
         assert!(warning.contains("not valid UTF-8") && !warning.contains("caf"), "{warning}");
         assert_eq!(ok(finished), "one\n");

@@ -3,7 +3,6 @@
 use std::io::Write as _;
 use std::path::Path;
 
-use crate::files::piped;
 use crate::fixture::{Member, TIMEOUTS, command};
 use crate::running::{Running, program};
 use crate::undo::script;
@@ -27,7 +26,7 @@ fn password_from_a_pipe_leaves_no_prompt_in_the_output() {
         ("user add ann", "new\nnew\nsecret\n", "User ann created\n"),
     ] {
         let command = member.command(&program("etcdctl"), &format!("{line} --user=root"));
-        let finished = piped(command, input);
+        let finished = harness::finish_with_input(command, input);
         assert!(finished.err().contains("Password: "), "{line}: {}", finished.err());
         assert_eq!(ok(finished), expected);
     }

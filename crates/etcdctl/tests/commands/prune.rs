@@ -4,7 +4,7 @@ use std::fs;
 
 use harness::{Finished, Folder};
 
-use crate::files::{END, piped, revision, typed};
+use crate::files::{END, revision, typed};
 use crate::fixture::{Etcd, Member, TIMEOUTS, command, on_both_servers, outcome, run};
 use crate::relay::Relay;
 use crate::running::{Running, program};
@@ -25,7 +25,7 @@ fn etcdctl(member: &Member, line: &str) -> Finished {
 fn prune(member: &Member, prefix: &str, flags: &str, file: &str) -> Finished {
     let mut import = member.command(&program("etcdctl"), &format!("import --prune {flags}"));
     import.args([prefix, "-"]);
-    piped(import, file)
+    harness::finish_with_input(import, file)
 }
 
 fn count(member: &Member, prefix: &str) -> usize {
@@ -174,7 +174,10 @@ fn large_import_and_export_need_no_temporary_directory() {
     };
 
     let value = "x".repeat(1_000_000);
-    ok(piped(without_directory("import a/ - --yes"), &export("a/", "key", 5, &value)));
+    ok(harness::finish_with_input(
+        without_directory("import a/ - --yes"),
+        export("a/", "key", 5, &value),
+    ));
     assert_eq!(count(&member, "a/"), 5);
     assert!(ok(run(without_directory("export a/"))).len() > 5 * value.len());
 }

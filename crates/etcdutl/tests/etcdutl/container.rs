@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use crate::fixture::{ETCDUTL, Etcd, finish, run, status, succeeded, text, tree};
+use crate::fixture::{ETCDUTL, Etcd, run, status, succeeded, text, tree};
 
 const SERVER_USER: u32 = 4001;
 const TOOL_USER: u32 = 4002;
@@ -18,7 +18,7 @@ const GROUP: u32 = 4000;
 fn without_tmpdir(words: &[&str]) -> Finished {
     let mut command = Command::new(ETCDUTL);
     command.args(words).env("TMPDIR", "/dev/null");
-    finish(command, "")
+    harness::finish(command)
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn defrag_by_a_group_member_leaves_the_files_usable_for_their_owner() {
     for (user, owner) in [(0, SERVER_USER), (TOOL_USER, TOOL_USER), (SERVER_USER, SERVER_USER)] {
         let mut command = Command::new(pod.path().join("etcdutl"));
         command.args(["defrag", "--data-dir", text(&data)]).uid(user).gid(GROUP);
-        let log = succeeded(finish(command, "")).err();
+        let log = succeeded(harness::finish(command)).err();
         assert_eq!(log.contains("cannot keep the owner"), user != 0, "{log}");
         for file in ["member/snap/db", "member/db.sums"] {
             let found = data.join(file).metadata().unwrap();

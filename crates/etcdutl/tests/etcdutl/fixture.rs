@@ -1,12 +1,15 @@
 //! Servers with sample data, their backups, and ways to run the programs.
 
-use harness::{Cluster, ClusterOptions, Finished, Folder, Network, Run, oxetcd, reference};
+use harness::{
+    Cluster, ClusterOptions, ETCDCTL_TIMEOUTS, Finished, Folder, Network, oxetcd, reference,
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
-use std::time::Duration;
+
+pub use harness::on_both_servers;
 
 /// The program under test.
 pub const ETCDUTL: &str = env!("CARGO_BIN_EXE_etcdutl");
@@ -15,8 +18,6 @@ pub const LIVE_KEYS: u64 = 41;
 /// The revision of the sample data, and the one that it is compacted at.
 pub const REVISION: i64 = 7;
 pub const COMPACTED: i64 = 4;
-/// Timeouts for `etcdctl` that suffice on a busy machine.
-const TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
 
 /// A server, and the version of the data that it writes.
 #[derive(Clone, Copy, Debug)]
@@ -65,8 +66,11 @@ impl Etcd {
         let endpoint = cluster.members()[0].endpoint();
         let run = |line: &str, input: &str| {
             let mut command = Command::new(self.etcdctl());
-            command.arg(format!("--endpoints={endpoint}")).args(TIMEOUTS).args(line.split(' '));
-            succeeded(finish(command, input)).out()
+            command
+                .arg(format!("--endpoints={endpoint}"))
+                .args(ETCDCTL_TIMEOUTS)
+                .args(line.split(' '));
+            succeeded(harness::finish_with_input(command, input)).out()
         };
         let puts = |count: usize, prefix: &str, bytes: usize| {
             let put = |number| format!("put {prefix}{number} {}\n", "v".repeat(bytes));
@@ -103,24 +107,14 @@ impl Etcd {
     }
 }
 
-/// Declares two tests that call the function `$test`: `$test::oxetcd`, and the ignored `$test::go`.
-macro_rules! on_both_servers {
-    ($test:ident) => {
-        mod $test {
-            #[test]
-            fn oxetcd() {
-                super::$test($crate::fixture::Etcd::Oxetcd37);
-            }
-
-            #[test]
-            #[ignore = "needs Go etcd"]
-            fn go() {
-                super::$test($crate::fixture::Etcd::Go);
-            }
+impl From<harness::Etcd> for Etcd {
+    fn from(etcd: harness::Etcd) -> Self {
+        match etcd {
+            harness::Etcd::Go => Self::Go,
+            harness::Etcd::Oxetcd => Self::Oxetcd37,
         }
-    };
+    }
 }
-pub(crate) use on_both_servers;
 
 /// A backup, and what its server reported at the time.
 pub struct Backup {
@@ -183,17 +177,13 @@ pub fn etcdctl(endpoint: &str, words: &[&str]) -> Finished {
 
 fn as_root(etcdctl: &Path, endpoint: &str, words: &[&str]) -> Finished {
     let global = ["--endpoints", endpoint, "--user=root:pw"];
-    run(etcdctl, &[&global[..], &TIMEOUTS, words].concat())
+    run(etcdctl, &[&global[..], &ETCDCTL_TIMEOUTS, words].concat())
 }
 
 pub fn run(program: &Path, words: &[&str]) -> Finished {
     let mut command = Command::new(program);
     command.args(words);
-    finish(command, "")
-}
-
-pub fn finish(command: Command, input: &str) -> Finished {
-    harness::run(Run { command, stdin: input.into(), deadline: Duration::from_secs(60) }).unwrap()
+    harness::finish(command)
 }
 
 #[track_caller]

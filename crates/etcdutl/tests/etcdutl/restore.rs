@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::fixture::{
-    ETCDUTL, Etcd, REVISION, assert_failed, contents, etcdctl, etcdutl, finish, go_etcdutl, json,
+    ETCDUTL, Etcd, REVISION, assert_failed, contents, etcdctl, etcdutl, go_etcdutl, json,
     on_both_servers, restore_all, status, succeeded, text, tree,
 };
 
@@ -125,7 +125,7 @@ fn default_data_dir_is_named_after_the_member(etcd: Etcd) {
     let (folder, _) = etcd.backup().file();
     let mut command = Command::new(ETCDUTL);
     command.args(["snapshot", "restore", "backup.db"]).current_dir(folder.path());
-    assert_eq!(succeeded(finish(command, "")).out(), "");
+    assert_eq!(succeeded(harness::finish(command)).out(), "");
     assert_eq!(status(&folder.path().join("default.etcd/member/snap/db"))["revision"], REVISION);
 }
 
@@ -155,7 +155,7 @@ fn failed_restore_leaves_the_file_system_as_it_was(etcd: Etcd) {
         let mut command = Command::new(ETCDUTL);
         command.args(["snapshot", "restore", text(&file)]).args(flags.split(' '));
         command.current_dir(folder.path());
-        assert_failed(&finish(command, ""), 1, &[cause]);
+        assert_failed(&harness::finish(command), 1, &[cause]);
         assert_eq!(tree(folder.path()), before, "{flags}");
     }
 }

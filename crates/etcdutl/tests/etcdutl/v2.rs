@@ -1,10 +1,9 @@
 //! `backup` and `check v2store`, and the other commands' warnings about v2 data.
 
-use harness::{Cluster, Finished, Folder, http_get_at, reference};
+use harness::{Cluster, Finished, Folder, http_get_at};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use crate::fixture::{Etcd, assert_failed, etcdctl, etcdutl, finish, json, succeeded, text, tree};
+use crate::fixture::{Etcd, assert_failed, etcdctl, etcdutl, json, succeeded, text, tree};
 
 const CLEAN: &str = "No custom content found in both v2store and WAL records.\n";
 
@@ -22,11 +21,11 @@ fn started(etcd: Etcd, size: usize, flags: &[&str]) -> Cluster {
 /// Sets a v2 key with a write that succeeds only at the key's present index.
 fn set_v2(cluster: &Cluster, key: &str) {
     let set = |words: &[&str]| {
-        let mut command = Command::new(reference().unwrap().program("etcdctl"));
+        let mut command = harness::go_etcdctl();
         let endpoints = format!("--endpoints=http://{}", cluster.endpoints()[0]);
         command.env("ETCDCTL_API", "2").args([&endpoints, "--output=json", "--timeout=30s"]);
         command.args(["--total-timeout=30s", "set", key]).args(words);
-        json(finish(command, ""))["node"]["modifiedIndex"].to_string()
+        json(harness::finish(command))["node"]["modifiedIndex"].to_string()
     };
     set(&["v2-value", "--swap-with-index", &set(&["first"])]);
 }

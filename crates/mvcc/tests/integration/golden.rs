@@ -15,7 +15,7 @@ use serde_json::Value;
 use types::{LeaseId, RecordKey, Revision};
 
 use crate::support::Fixture;
-use crate::support::golden::{self, Archive};
+use crate::support::golden::Archive;
 
 /// The single-member archives.
 const SINGLE: [&str; 10] = [
@@ -140,7 +140,7 @@ fn cluster_member_contents_and_hashes_match_go() {
 
 #[test]
 fn saved_and_restored_snapshots_have_the_recorded_contents() {
-    let saved = Fixture::with_file(golden::compressed("etcdctl-snapshot-save.db.gz"));
+    let saved = Fixture::with_file(harness::golden::decompress("etcdctl-snapshot-save.db.gz"));
     let response = Archive::open("single-sigterm").json("expected/get-all.json");
     assert_eq!(everything(&saved.view(), 0), pairs(&response));
     let restored = database(&Archive::open("etcdutl-restored-before-first-boot"));

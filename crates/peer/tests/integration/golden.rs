@@ -2,10 +2,8 @@
 //! must decode, and re-encode equivalently.
 
 use std::path::Path;
-use std::process::Command;
 
 use bytes::Bytes;
-use harness::{Folder, workspace_folder};
 use peer::{Chunks, append_stream, message_stream};
 use proto::raftpb::{Message, MessageType};
 use types::MemberId;
@@ -29,15 +27,6 @@ enum Form {
     Gogo,
     /// Omits zero fields.
     Google,
-}
-
-fn unpack(archive: &str) -> Folder {
-    let folder = Folder::new("wire").unwrap();
-    let file = workspace_folder().join("testdata/golden").join(format!("{archive}.tar.gz"));
-    let mut tar = Command::new("tar");
-    let status = tar.arg("-xzf").arg(file).arg("-C").arg(folder.path()).status().unwrap();
-    assert!(status.success());
-    folder
 }
 
 /// The HTTP messages of one direction, as first line and body. A body may be truncated.
@@ -156,7 +145,7 @@ fn check_connection(wire: &Path, name: &str, form: Form, found: &mut Found) {
 }
 
 fn check(archive: &str, form: Form) -> Found {
-    let folder = unpack(archive);
+    let folder = harness::golden::unpack(archive, &[]);
     let wire = folder.path().join("wire");
     let mut found = Found::default();
     let mut names: Vec<String> = std::fs::read_dir(&wire)

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use harness::LogLine;
 use harness::poll::DEADLINE;
-use harness::{LogLine, Run, run};
 
 use super::Line;
 
@@ -54,7 +54,7 @@ impl Program {
     /// Runs a command line to completion.
     pub fn run(&self, line: &Line) -> Outcome {
         let command = line.command(&self.path, &self.folder, &self.file);
-        let finished = run(Run { command, stdin: Vec::new(), deadline: DEADLINE });
+        let finished = harness::run_within(command, DEADLINE);
         let finished = finished.unwrap_or_else(|error| panic!("{}: {error:#}", line.show()));
         let text =
             (finished.out() + &finished.err()).replace(self.folder.to_str().unwrap(), "$FOLDER");
@@ -134,7 +134,7 @@ impl Line {
     /// The command that runs this line in `folder`.
     pub fn command(&self, program: &Path, folder: &Path, data_dir: &Path) -> Command {
         let mut command = Command::new(program);
-        command.current_dir(folder).env_clear();
+        harness::clear_env(&mut command).current_dir(folder);
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
         let usual = [
             ("name", "m"),

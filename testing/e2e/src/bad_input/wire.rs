@@ -96,12 +96,7 @@ fn bomb() -> Vec<u8> {
 
 /// Compresses with the system's `gzip`.
 fn gzip(bytes: &[u8]) -> Vec<u8> {
-    let run = harness::Run {
-        command: std::process::Command::new("gzip"),
-        stdin: bytes.to_vec(),
-        deadline: std::time::Duration::from_secs(60),
-    };
-    let done = harness::run(run).unwrap();
+    let done = harness::finish_with_input(std::process::Command::new("gzip"), bytes);
     assert_eq!(done.code, 0, "{}", done.err());
     done.stdout
 }

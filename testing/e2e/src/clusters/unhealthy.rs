@@ -180,7 +180,7 @@ impl Unhealthy {
         let snapshot = self.cluster.folder().join("snapshot.db");
         let mut save = Command::new(tools.join("etcdctl"));
         save.args(crate::ETCDCTL_TIMEOUTS).args(["--endpoints", &self.peer()]);
-        succeed(save.args(["snapshot", "save"]).arg(&snapshot));
+        harness::succeed(save.args(["snapshot", "save"]).arg(&snapshot));
 
         let initial_cluster = self.cluster.initial_cluster();
         for position in [FOLLOWER, PEER, OTHER_PEER] {
@@ -193,7 +193,7 @@ impl Unhealthy {
             restore.arg("--data-dir").arg(&member.options.data_dir);
             restore.args(["--name", member.name(), "--initial-cluster", &initial_cluster]);
             restore.args(["--initial-advertise-peer-urls", &member.peer_url()]);
-            succeed(restore.arg("--initial-cluster-token=restored"));
+            harness::succeed(restore.arg("--initial-cluster-token=restored"));
         }
         self.cluster.start().unwrap();
         self.move_leader(PEER);
@@ -242,9 +242,4 @@ impl Unhealthy {
             api.status().await.ok().filter(&is_reached)
         }))
     }
-}
-
-fn succeed(command: &mut Command) {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }

@@ -4,7 +4,6 @@
 use super::contents::Contents;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// An archive of one member.
 #[derive(Clone, Copy, Debug)]
@@ -39,13 +38,7 @@ impl Archive {
 
     /// Unpacks an archive whose files are at the top level.
     pub fn unpack_flat(self, into: &Path) -> Unpacked {
-        let file = harness::workspace_folder()
-            .join("testdata/golden")
-            .join(format!("{}.tar.gz", self.path));
-        std::fs::create_dir_all(into).unwrap();
-        let status =
-            Command::new("tar").arg("-xzSf").arg(&file).arg("-C").arg(into).status().unwrap();
-        assert!(status.success(), "unpack {}", file.display());
+        harness::golden::unpack_into(self.path, into, &[]);
         Unpacked { top: into.to_owned() }
     }
 }

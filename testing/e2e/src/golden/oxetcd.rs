@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 
 use harness::{Cluster, ClusterOptions, Folder, Namespaces, Network};
 use serde_json::Value;
@@ -54,10 +53,9 @@ pub fn restore_backup(archive: Archive) {
         format!("--initial-advertise-peer-urls={}", member.peer_url()),
     ];
     for (action, flags) in [("verify", &[][..]), ("restore", &flags[..])] {
-        let mut etcdutl = Command::new(harness::oxetcd().unwrap().join("etcdutl"));
-        let output = etcdutl.args(["snapshot", action, &url]).args(flags).output().unwrap();
-        let log = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{action} {}: {log}", archive.path);
+        let finished =
+            harness::finish(harness::etcdutl().args(["snapshot", action, &url]).args(flags));
+        assert_eq!(finished.code, 0, "{action} {}: {}", archive.path, finished.err());
     }
     expected["members"] = Value::from(["restored"]);
     serves(member, &expected, archive.path);

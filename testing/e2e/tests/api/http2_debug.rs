@@ -1,7 +1,6 @@
 //! With `GODEBUG=http2debug=2`, request headers are logged in Go etcd's format.
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use e2e::{Member, server_under_test};
 use harness::reference;
@@ -15,11 +14,9 @@ fn logged_fields(program: PathBuf) -> Vec<String> {
     let mut member = Member::new("http2-debug", program, &[]);
     member.options.variables.push(("GODEBUG".to_owned(), "http2debug=2".to_owned()));
     member.start();
-    let endpoint = format!("--endpoints=http://localhost:{}", member.client_port());
+    let endpoint = format!("http://localhost:{}", member.client_port());
     for value in ["1", "2"] {
-        let mut etcdctl = Command::new(reference().unwrap().program("etcdctl"));
-        etcdctl.args(e2e::ETCDCTL_TIMEOUTS);
-        assert!(etcdctl.args([&endpoint, "put", "key", value]).status().unwrap().success());
+        harness::succeed(harness::go_etcdctl_at(&endpoint).args(["put", "key", value]));
     }
     let port = member.client_port().to_string();
     member.terminate();

@@ -1,11 +1,10 @@
 //! Routine operations on oxetcd clusters and on mixed clusters with Go etcd.
 
-use e2e::{Api, ETCDCTL_TIMEOUTS, runtime};
+use e2e::{Api, runtime};
 use harness::poll::{self, DEADLINE};
 use harness::{Cluster, Port, oxetcd, reference};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::process::Command;
 
 fn oxetcd_server() -> PathBuf {
     oxetcd().unwrap().join("etcd")
@@ -23,13 +22,7 @@ fn started(programs: &[PathBuf]) -> Cluster {
 
 /// Runs `etcdctl` once, and returns its standard output or its error.
 fn try_etcdctl(endpoints: &str, arguments: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(reference().unwrap().program("etcdctl"));
-    command.arg(format!("--endpoints={endpoints}")).args(ETCDCTL_TIMEOUTS).args(arguments);
-    let output = command.output().unwrap();
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-    }
+    harness::finish(harness::go_etcdctl_at(endpoints).args(arguments)).into_result()
 }
 
 /// Retries `etcdctl` until it succeeds, and returns its output.

@@ -1,7 +1,5 @@
 //! Compactions in a mixed cluster: their hashes equal Go etcd's, and Go's bbolt accepts the file.
 
-use std::process::Command;
-
 use e2e::clusters::{Membership, stopped, wait_for_leader};
 use e2e::{Api, runtime, server_under_test};
 use harness::{Cluster, poll, reference};
@@ -76,7 +74,5 @@ fn compaction_hashes_match_go_etcd_with_either_leader() {
     });
     cluster.member(2).terminate().unwrap();
     let database = cluster.member(2).options.data_dir.join("member/snap/db");
-    let mut etcdutl = Command::new(reference().unwrap().program("etcdutl"));
-    let status = etcdutl.args(["snapshot", "status"]).arg(database).output().unwrap();
-    assert!(status.status.success(), "{status:?}");
+    harness::succeed(harness::go_etcdutl().args(["snapshot", "status"]).arg(database));
 }

@@ -2,12 +2,12 @@
 
 use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Child;
 
 use e2e::clusters::{started, wait_for_leader};
 use e2e::gateway_client::{self, Exchange};
-use e2e::{ETCDCTL_TIMEOUTS, runtime, server_under_test};
-use harness::{Cluster, poll, reference};
+use e2e::{runtime, server_under_test};
+use harness::{Cluster, poll};
 use serde_json::json;
 
 const REQUIRE_LEADER: [&str; 1] = ["Grpc-Metadata-Hasleader: true"];
@@ -22,9 +22,8 @@ impl GoWatch {
     fn start(cluster: &Cluster, number: usize) -> Self {
         let output = cluster.folder().join(format!("watch-{number}"));
         let file = File::create(&output).unwrap();
-        let mut command = Command::new(reference().unwrap().program("etcdctl"));
-        command.args(["watch", "k", "--rev=1", "--endpoints", &cluster.endpoints().join(",")]);
-        command.args(ETCDCTL_TIMEOUTS).stdout(file.try_clone().unwrap()).stderr(file);
+        let mut command = harness::go_etcdctl_at(&cluster.endpoints().join(","));
+        command.args(["watch", "k", "--rev=1"]).stdout(file.try_clone().unwrap()).stderr(file);
         Self { process: command.spawn().unwrap(), output }
     }
 

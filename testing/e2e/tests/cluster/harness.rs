@@ -19,13 +19,7 @@ fn three(network: Network) -> ClusterOptions {
 /// Retries `etcdctl` until it succeeds, and returns its output.
 fn etcdctl(endpoints: &str, arguments: &[&str]) -> String {
     poll::until(&arguments.join(" "), || {
-        let mut command = Command::new(reference().unwrap().program("etcdctl"));
-        command.arg(format!("--endpoints={endpoints}")).args(e2e::ETCDCTL_TIMEOUTS).args(arguments);
-        let output = command.output().unwrap();
-        match output.status.success() {
-            true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
-        }
+        harness::finish(harness::go_etcdctl_at(endpoints).args(arguments)).into_result()
     })
 }
 

@@ -1,24 +1,16 @@
 //! `etcdctl` commands that take a member's name in place of its ID.
 
-use std::process::Command;
-
-use e2e::ETCDCTL_TIMEOUTS;
 use e2e::clusters::started;
-use harness::poll::{self, DEADLINE};
-use harness::{Run, oxetcd};
+use harness::{oxetcd, poll};
 
 #[test]
 fn members_are_promoted_made_leader_and_removed_by_name() {
     let programs = oxetcd().unwrap();
     let mut cluster = started(vec![programs.join("etcd")], &["--strict-reconfig-check=false"]);
     let added = cluster.add(programs.join("etcd")).unwrap();
-    let endpoints = format!("--endpoints={}", cluster.endpoints().join(","));
+    let endpoints = cluster.endpoints().join(",");
     let etcdctl = |line: &str| {
-        let mut command = Command::new(programs.join("etcdctl"));
-        command.arg(&endpoints).args(ETCDCTL_TIMEOUTS).args(line.split(' '));
-        let finished = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE });
-        let finished = finished.unwrap();
-        if finished.code == 0 { Ok(finished.out()) } else { Err(finished.err()) }
+        harness::finish(harness::etcdctl_at(&endpoints).args(line.split(' '))).into_result()
     };
     // This name is a hexadecimal number too.
     let member = cluster.member(added);

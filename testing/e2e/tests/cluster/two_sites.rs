@@ -100,10 +100,7 @@ impl Sites {
     /// Repeats an `etcdctl` command until it succeeds, and returns its output.
     fn etcdctl(&self, name: &str, arguments: &str) -> String {
         let line = self.command(name, arguments);
-        poll::until(&line, || {
-            let finished = self.shell.run(&line);
-            if finished.code == 0 { Ok(finished.out()) } else { Err(finished.err()) }
-        })
+        poll::until(&line, || self.shell.run(&line).into_result())
     }
 
     fn json(&self, name: &str, arguments: &str) -> Value {

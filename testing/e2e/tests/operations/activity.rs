@@ -1,21 +1,16 @@
 //! `etcdctl top`, and the log line of a slow request.
 
 use std::io::{Read, Write};
-use std::process::Command;
 
 use client::Client;
 use e2e::clusters::started;
-use harness::poll::{self, DEADLINE};
-use harness::{Cluster, Finished, Run};
+use harness::{Cluster, Finished, poll};
 use serde_json::Value;
 
 use super::{go, oxetcd};
 
 fn top(cluster: &Cluster, flags: &[&str]) -> Finished {
-    let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-    command.args(["top", "--endpoints", &cluster.endpoints()[0]]);
-    command.args(e2e::ETCDCTL_TIMEOUTS).args(flags);
-    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+    harness::finish(harness::etcdctl_at(&cluster.endpoints()[0]).arg("top").args(flags))
 }
 
 fn snapshot(cluster: &Cluster, flags: &[&str]) -> Value {

@@ -9,8 +9,7 @@ use e2e::gateway_client::{
 use e2e::{ETCDCTL_TIMEOUTS, Member, runtime};
 use env::RealDisk;
 use harness::pki::{Ca, Profile};
-use harness::poll::{self, DEADLINE};
-use harness::{Cluster, Finished, Port, Run};
+use harness::{Cluster, Finished, Port, poll};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, EntryType};
 use serde_json::json;
@@ -23,14 +22,7 @@ fn bash(member: &Member, line: &str) -> Finished {
     let mut command = Command::new("bash");
     let line = format!("PATH={:?}:$PATH; {line}", harness::oxetcd().unwrap());
     command.current_dir(member.folder()).args(["-c", &line]);
-    succeed(command)
-}
-
-#[track_caller]
-fn succeed(command: Command) -> Finished {
-    let finished = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
-    assert_eq!(finished.code, 0, "{}", finished.err());
-    finished
+    harness::succeed(command)
 }
 
 /// The entries on which Go 3.7 panics: those after the last snapshot that are no v3 request.
@@ -83,7 +75,7 @@ fn learner_refuses_with_the_code_on_which_the_client_tries_another_endpoint() {
     for _ in 0..20 {
         let mut get = Command::new(go().with_file_name("etcdctl"));
         get.args(["--endpoints", &endpoints.join(","), "get", "k"]).args(ETCDCTL_TIMEOUTS);
-        succeed(get);
+        harness::succeed(get);
     }
     let put = async { e2e::Api::connect(&endpoints[1], None).await.put(b"k", b"v").await };
     assert_eq!(runtime().block_on(put).unwrap_err().code(), tonic::Code::FailedPrecondition);

@@ -18,6 +18,14 @@ fn set_up() -> (Shell, Vec<Port>) {
     (shell, ports)
 }
 
+/// Like [`set_up`], but `etcdctl` has the certificate of alice, who is not a user yet.
+fn set_up_as_alice() -> (Shell, Vec<Port>) {
+    let (mut shell, ports) = set_up();
+    shell.ok("cd pki; etcdutl cert user alice");
+    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    (shell, ports)
+}
+
 /// Starts the member with an empty log, and waits until it is ready.
 fn start(shell: &Shell, variables: &str) -> Background {
     shell.ok(": >background.log");
@@ -68,9 +76,7 @@ fn a_root_password_variable_is_reported_until_auth_is_on() {
 
 #[test]
 fn enabling_with_a_password_file_can_be_repeated_and_keeps_the_password() {
-    let (mut shell, _ports) = set_up();
-    shell.ok("cd pki; etcdutl cert user alice");
-    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let (shell, _ports) = set_up_as_alice();
     let _member = start(&shell, "");
 
     shell.ok("echo >empty");
@@ -95,9 +101,7 @@ fn enabling_with_a_password_file_can_be_repeated_and_keeps_the_password() {
 
 #[test]
 fn wrong_password_file_leaves_watches_running() {
-    let (mut shell, _ports) = set_up();
-    shell.ok("cd pki; etcdutl cert user alice");
-    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let (shell, _ports) = set_up_as_alice();
     let _member = start(&shell, "");
     shell.ok("etcdctl user add root:hunter2");
     let _watcher = shell.watch("exec etcdctl watch key", "key", "events");
@@ -126,9 +130,7 @@ fn wrong_password_file_is_undone_on_go_etcd() {
 
 #[test]
 fn root_without_a_password_causes_no_lockout() {
-    let (mut shell, _ports) = set_up();
-    shell.ok("cd pki; etcdutl cert user alice");
-    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let (shell, _ports) = set_up_as_alice();
     let _member = start(&shell, "");
     shell.ok("etcdctl user add root --no-password");
 
@@ -149,9 +151,7 @@ fn root_without_a_password_causes_no_lockout() {
 
 #[test]
 fn a_concurrent_run_with_a_wrong_password_cannot_undo_a_success() {
-    let (mut shell, _ports) = set_up();
-    shell.ok("cd pki; etcdutl cert user alice");
-    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let (shell, _ports) = set_up_as_alice();
     let _member = start(&shell, "");
     shell.ok("etcdctl user add root:hunter2");
 
@@ -222,9 +222,7 @@ fn create_root_changes_nothing_if_the_caller_would_lose_access() {
 
 #[test]
 fn create_root_accepts_the_certificate_of_another_administrator() {
-    let (mut shell, _ports) = set_up();
-    shell.ok("cd pki; etcdutl cert user alice");
-    shell.setup = ". pki/users/alice/alice.env".to_owned();
+    let (shell, _ports) = set_up_as_alice();
     let _member = start(&shell, "");
     shell.ok("etcdctl user add --no-password alice; etcdctl user grant-role alice root");
     shell.ok(CREATE_ROOT);

@@ -3,14 +3,11 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use e2e::server_under_test;
 use harness::poll::{self, DEADLINE};
-use harness::{
-    Address, Folder, LogLine, Port, Run, Server, ServerOptions, read_log, reference, run,
-};
+use harness::{Address, Folder, LogLine, Port, Server, ServerOptions, read_log, reference};
 
 /// Failing first starts of member `b` while member `a` is running: a description,
 /// `--initial-cluster` and `--initial-cluster-state`.
@@ -100,13 +97,9 @@ impl Fixture {
         };
         let mut last: Vec<_> =
             STARTS.iter().enumerate().map(|(number, start)| fail(number, *start)).collect();
-        let mut add = Command::new(reference().unwrap().program("etcdctl"));
-        add.args(["member", "add", "b"])
-            .args(e2e::ETCDCTL_TIMEOUTS)
-            .arg(format!("--endpoints={}", running.endpoint()))
-            .arg(format!("--peer-urls={}", self.free.url()));
-        let added = run(Run { command: add, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
-        assert_eq!(added.code, 0, "{}", added.err());
+        let mut add = harness::go_etcdctl_at(&running.endpoint());
+        add.args(["member", "add", "b"]).arg(format!("--peer-urls={}", self.free.url()));
+        harness::succeed(add);
         last.push(fail(STARTS.len(), ADDED));
         running.terminate().unwrap();
         last

@@ -3,7 +3,7 @@
 
 use e2e::server_under_test;
 use harness::poll::{self, DEADLINE};
-use harness::{Folder, LogLine, Port, Run, http_get, reference};
+use harness::{Folder, LogLine, Port, http_get, reference};
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ pub const BAD_VALUES: [&str; 12] = [
 fn refusal(program: &Path, folder: &Path, arguments: &[&str]) -> (i32, String) {
     let mut command = Command::new(program);
     command.args(arguments).current_dir(folder);
-    let finished = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+    let finished = harness::finish(command);
     let log = finished.err();
     let mut lines = log.lines().filter(|line| line.starts_with('{')).map(LogLine::parse);
     let last = lines.rfind(|line| line.message == "failed to verify flags");

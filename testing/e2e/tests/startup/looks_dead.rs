@@ -1,14 +1,12 @@
 //! What a member that refuses requests sends on the wire, with and without TLS.
 
 use std::io::{ErrorKind, Read, Write};
-use std::process::Command;
 use std::sync::Arc;
 
 use e2e::out_of_service::{MARKER, alter_data, corrupt_database};
-use e2e::{ETCDCTL_TIMEOUTS, clusters, gateway_client, server_under_test};
+use e2e::{clusters, gateway_client, server_under_test};
 use harness::pki::{Ca, Profile};
-use harness::poll::{self, DEADLINE};
-use harness::{Cluster, Run, http_get_at};
+use harness::{Cluster, http_get_at, poll};
 use proto::outage::Outage;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
@@ -90,10 +88,9 @@ fn assert_looks_dead(cluster: &mut Cluster, outage: Outage) {
 
         // A client that stalls before its first request is reset, and learns no reason.
         poll::until(&format!("etcdctl gives the reason over {scheme}"), || {
-            let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-            command.args(["put", "k", "v", &format!("--endpoints={scheme}://{endpoint}")]);
-            command.args(ETCDCTL_TIMEOUTS).arg("--cacert").arg(&ca.cert_file);
-            let put = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+            let mut command = harness::etcdctl_at(&format!("{scheme}://{endpoint}"));
+            command.args(["put", "k", "v", "--cacert"]).arg(&ca.cert_file);
+            let put = harness::finish(command);
             assert_ne!(put.code, 0, "{scheme}");
             if put.err().contains(outage.text()) { Ok(()) } else { Err(put.err()) }
         });

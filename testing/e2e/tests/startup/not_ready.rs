@@ -1,14 +1,13 @@
 //! A member that restarts without a quorum: it serves operators at once, and makes clients wait.
 
 use std::io::{ErrorKind, Read, Write};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use e2e::gateway_client::{self, Exchange, post};
-use e2e::{ETCDCTL_TIMEOUTS, clusters, runtime, server_under_test};
+use e2e::{clusters, runtime, server_under_test};
 use harness::pki::{Ca, Profile};
 use harness::poll::{self, DEADLINE};
-use harness::{Cluster, HttpReply, Port, Run, http_get_at};
+use harness::{Cluster, HttpReply, Port, http_get_at};
 use serde_json::json;
 
 const STATUS: &str = "/v3/maintenance/status";
@@ -71,10 +70,9 @@ fn a_survivor_serves_health_checks_the_console_and_doctor() {
     let errors = gateway_client::call(&endpoint, STATUS, &json!({}))["errors"].to_string();
     assert!(errors.contains("no leader") && errors.contains("not ready"), "{errors}");
     for url in [format!("http://{endpoint}"), secure] {
-        let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-        command.args(["doctor", "--endpoints", &url, "--cacert"]).arg(&authority.cert_file);
-        command.args(ETCDCTL_TIMEOUTS);
-        let doctor = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+        let mut command = harness::etcdctl_at(&url);
+        command.args(["doctor", "--cacert"]).arg(&authority.cert_file);
+        let doctor = harness::finish(command);
         assert_eq!(doctor.code, 11, "{}{}", doctor.out(), doctor.err());
     }
     assert_eq!(cluster.member(0).terminate().unwrap().code, 143);

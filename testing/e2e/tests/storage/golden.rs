@@ -11,7 +11,6 @@ use e2e::golden::expected::list;
 use e2e::golden::fill::fill;
 use e2e::golden::oxetcd;
 use e2e::{Member, reference_is_under_test, runtime, server_under_test};
-use harness::{Run, run};
 use proto::etcdserverpb::HashKvRequest;
 use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};
@@ -332,8 +331,7 @@ fn copy_folder(from: &Path, to: &Path) {
 fn tool(program: PathBuf, arguments: &[&str]) -> String {
     let mut command = Command::new(program);
     command.args(arguments);
-    let finished = run(Run { command, stdin: Vec::new(), deadline: Duration::from_secs(30) });
-    let finished = finished.unwrap();
+    let finished = harness::run_within(command, Duration::from_secs(30)).unwrap();
     assert_eq!(finished.code, 0, "{arguments:?}: {}{}", finished.out(), finished.err());
     finished.out()
 }

@@ -147,7 +147,6 @@ fn a_snapshot_is_saved_into_a_directory_that_cannot_be_read() {
     set_mode(&folder.join("drop"), 0o333);
     let etcdctl = unprivileged(&server_under_test().with_file_name("etcdctl"), &folder);
     let arguments = ["--endpoints", &member.endpoint(), "snapshot", "save", "drop/backup.db"];
-    let saved = Command::new(etcdctl).args(arguments).args(e2e::ETCDCTL_TIMEOUTS).output().unwrap();
-    assert!(saved.status.success(), "{}", String::from_utf8_lossy(&saved.stderr));
+    harness::succeed(Command::new(etcdctl).args(arguments).args(e2e::ETCDCTL_TIMEOUTS));
     assert!(folder.join("drop/backup.db").exists());
 }

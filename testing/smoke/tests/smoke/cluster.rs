@@ -1,15 +1,14 @@
 //! One pass over the real programs: three members, a kill and a restore.
 
-use harness::{Cluster, ClusterOptions, Member, Network, Run, oxetcd, poll};
+use harness::{Cluster, ClusterOptions, Member, Network, oxetcd, poll};
 use serde_json::Value;
 use std::process::Command;
 
 /// A program's output, or its error output if it fails.
 fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(oxetcd().unwrap().join(program));
-    command.args(arguments).env_clear();
-    let done = harness::run(Run { command, stdin: Vec::new(), deadline: poll::DEADLINE }).unwrap();
-    if done.code == 0 { Ok(done.out()) } else { Err(done.err()) }
+    harness::clear_env(&mut command).args(arguments);
+    harness::finish(command).into_result()
 }
 
 /// Repeats the command until it succeeds, because an election may be in progress.

@@ -1,8 +1,6 @@
 //! Go etcd's files in `testdata/golden`, whose README describes each archive.
 
-use std::path::PathBuf;
-use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering};
+use harness::{Folder, golden};
 
 /// The single-member archives. Each includes the `Maintenance.Hash` response for its database.
 pub const SINGLE: [&str; 10] = [
@@ -18,45 +16,23 @@ pub const SINGLE: [&str; 10] = [
     "v3.7.1/single-sigterm-nosnap",
 ];
 
-/// Makes the directory names within one process unique.
-static COUNTER: AtomicU32 = AtomicU32::new(0);
-
 /// Files unpacked from an archive into a temporary directory.
 pub struct Archive {
-    folder: PathBuf,
+    folder: Folder,
 }
 
 impl Archive {
     /// Unpacks the given files of an archive; their paths are relative to its folder.
     pub fn unpack(name: &str, files: &[&str]) -> Self {
-        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testdata/golden");
-        let archive = format!("{golden}/{name}.tar.gz");
         let short = name.rsplit('/').next().unwrap_or(name);
-        let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let scratch = format!("backend-golden-{}-{number}", std::process::id());
-        let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(scratch);
-        std::fs::create_dir_all(&folder).expect("make a folder");
-        let output = Command::new("tar")
-            .arg("-xzf")
-            .arg(&archive)
-            .arg("-C")
-            .arg(&folder)
-            .arg("--strip-components=1")
-            .args(files.iter().map(|file| format!("{short}/{file}")))
-            .output()
-            .expect("run tar");
-        assert!(output.status.success(), "{name}: {}", String::from_utf8_lossy(&output.stderr));
-        Self { folder }
+        let paths = Vec::from_iter(files.iter().map(|file| format!("{short}/{file}")));
+        let mut arguments = vec!["--strip-components=1"];
+        arguments.extend(paths.iter().map(String::as_str));
+        Self { folder: golden::unpack(name, &arguments) }
     }
 
     /// One of the unpacked files.
     pub fn file(&self, file: &str) -> Vec<u8> {
-        std::fs::read(self.folder.join(file)).expect("an unpacked file")
-    }
-}
-
-impl Drop for Archive {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.folder);
+        std::fs::read(self.folder.path().join(file)).expect("an unpacked file")
     }
 }

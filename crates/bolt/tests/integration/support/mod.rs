@@ -1,7 +1,6 @@
 //! Helpers shared by this crate's tests.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use bolt::View;
 use bytes::Bytes;
@@ -14,11 +13,6 @@ pub type Model = BTreeMap<Bytes, BTreeMap<Bytes, Bytes>>;
 /// The multiplier for the length of randomized tests, from `BOLT_TEST_SCALE`.
 pub fn scale() -> u64 {
     std::env::var("BOLT_TEST_SCALE").ok().and_then(|text| text.parse().ok()).unwrap_or(1)
-}
-
-/// The directory of Go etcd's golden data.
-pub fn golden() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/golden")
 }
 
 /// Reads a whole view with cursors.

@@ -5,17 +5,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::UNIX_EPOCH;
 
-/// The directory of the archives: `testdata/golden`.
-pub fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/golden")
-}
+use harness::golden;
 
 /// The names of all `.tar.gz` archives in a subdirectory, without the suffix, sorted.
 pub fn archives(folder: &str) -> Vec<String> {
-    let mut names: Vec<String> = fs::read_dir(root().join(folder))
+    let mut names: Vec<String> = fs::read_dir(golden::root().join(folder))
         .expect("the golden data is there")
         .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
         .filter_map(|name| Some(name.strip_suffix(".tar.gz")?.to_owned()))
@@ -26,8 +22,8 @@ pub fn archives(folder: &str) -> Vec<String> {
 
 /// Unpacks an archive's WALs, snapshots and text dumps, but not its databases.
 pub fn unpack(folder: &str, archive: &str) -> PathBuf {
-    let packed = root().join(folder).join(format!("{archive}.tar.gz"));
-    let found = fs::metadata(&packed).expect("the archive is there");
+    let name = format!("./{folder}/{archive}");
+    let found = fs::metadata(golden::path(&name)).expect("the archive is there");
     let changed = found.modified().expect("a time").duration_since(UNIX_EPOCH).expect("after 1970");
     let tmp_dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let version = folder.replace('/', "_");
@@ -38,10 +34,7 @@ pub fn unpack(folder: &str, archive: &str) -> PathBuf {
     }
     let fresh = tmp_dir.join(format!("golden-{version}-{archive}-{}", std::process::id()));
     let _ = fs::remove_dir_all(&fresh);
-    fs::create_dir_all(&fresh).expect("make the folder");
-    let mut tar = Command::new("tar");
-    tar.arg("xzf").arg(&packed).arg("-C").arg(&fresh).args(["--exclude=db", "--exclude=*.tmp"]);
-    assert!(tar.status().expect("run tar").success(), "unpack {}", packed.display());
+    golden::unpack_into(&name, &fresh, &["--exclude=db", "--exclude=*.tmp"]);
     // Another test process may have won the race; its result is identical.
     if fs::rename(&fresh, &target).is_err() {
         let _ = fs::remove_dir_all(&fresh);

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use harness::poll::{self, DEADLINE};
-use harness::{Folder, Port, Run, http_get, http_get_at, oxetcd, run};
+use harness::{Folder, Port, http_get, http_get_at};
 
 use e2e::{Member, in_parallel, server_under_test};
 
@@ -35,10 +35,10 @@ fn etcdctl_gives_up_on_a_closed_or_silent_port_and_names_it() {
     let cases: Vec<_> =
         endpoints.iter().flat_map(|endpoint| commands.map(|line| (endpoint, line))).collect();
     in_parallel(&cases, 8, |(endpoint, line)| {
-        let mut command = Command::new(oxetcd().unwrap().join("etcdctl"));
+        let mut command = harness::etcdctl();
         command.current_dir(folder.path()).arg(format!("--endpoints={endpoint}"));
         command.args(["--dial-timeout=500ms"]).args(line.split(' '));
-        let result = run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+        let result = harness::finish(command);
         assert_ne!(result.code, 0, "{line}");
         assert!(result.err().contains(*endpoint), "{line}: {}", result.err());
     });
@@ -76,15 +76,15 @@ fn a_log_file_is_readable_by_log_shippers() {
     command.current_dir(folder.path()).args(["-c", "umask 022 && exec \"$@\"", "sh"]);
     // The start is refused after the logger is set up.
     command.arg(server_under_test()).args(["--log-outputs=etcd.log", "--heartbeat-interval=0"]);
-    run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+    harness::finish(command);
     let mode = folder.path().join("etcd.log").metadata().unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o644);
 }
 
 fn etcdctl(arguments: &[&str], variables: &[(&str, &str)]) -> String {
-    let mut command = Command::new(oxetcd().unwrap().join("etcdctl"));
+    let mut command = harness::etcdctl();
     command.args(arguments).envs(variables.iter().copied());
-    run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap().err()
+    harness::finish(command).err()
 }
 
 #[test]

@@ -6,10 +6,9 @@ mod v2;
 mod v3;
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use harness::poll::{self, DEADLINE};
-use harness::{Cluster, ClusterOptions, Finished, LogLine, Member, Network};
+use harness::{Cluster, ClusterOptions, LogLine, Member, Network};
 
 /// Stopped members that have `flags` and no `--initial-cluster`.
 fn members(programs: Vec<PathBuf>, flags: &[String]) -> Cluster {
@@ -85,8 +84,4 @@ fn assert_refused(member: &mut Member, flags: &[&str], text: &str) {
     let is_go = member.options.program == harness::reference().unwrap().program("etcd");
     assert!(is_go || !member.options.data_dir.join("member").exists(), "{text}");
     member.options.arguments = before;
-}
-
-fn run(command: Command) -> Finished {
-    harness::run(harness::Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
 }

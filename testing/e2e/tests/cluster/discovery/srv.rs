@@ -8,12 +8,12 @@ use e2e::server_under_test;
 use harness::pki::{Ca, Issued, Profile};
 use harness::{Cluster, Finished, Folder, Port, reference};
 
-use super::{assert_refused, form_three, listen_with_tls, members, run, service, wait_for_log};
+use super::{assert_refused, form_three, listen_with_tls, members, service, wait_for_log};
 
 fn etcdctl(dns: &DnsServer, program: &Path, arguments: &str) -> Finished {
     let mut command = Command::new(dns.wrap(program));
     command.arg(format!("--discovery-srv={DOMAIN}")).args(arguments.split(' '));
-    run(command)
+    harness::finish(command)
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn grpc_proxy_finds_its_members() {
     );
     let mut command = Command::new(&program);
     command.args(flags.split(' '));
-    let missing = run(command);
+    let missing = harness::finish(command);
     assert!(missing.code == 1 && missing.err().contains("dns lookup errors"), "{}", missing.err());
 
     // The harness takes the proxy for a member. It is ready once `/health` has read from a member.

@@ -2,24 +2,22 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::process::Command;
 
 use e2e::server_under_test;
 use harness::pki::{Ca, Profile};
 use harness::{Cluster, Member, Port, reference};
 
-use super::{assert_refused, form_three, listen_with_tls, members, run, service, wait_for_log};
+use super::{assert_refused, form_three, listen_with_tls, members, service, wait_for_log};
 
 fn v2_service() -> Cluster {
     service(reference().unwrap().program("etcd"), &["--enable-v2"])
 }
 
 fn set(service: &Cluster, key: &str, value: &str) {
-    let mut command = Command::new(reference().unwrap().program("etcdctl"));
+    let mut command = harness::go_etcdctl();
     command.env("ETCDCTL_API", "2").arg(format!("--endpoints=http://{}", service.endpoints()[0]));
     command.args(["--timeout=30s", "--total-timeout=30s", "set", key, value]);
-    let finished = run(command);
-    assert_eq!(finished.code, 0, "{}", finished.err());
+    harness::succeed(command);
 }
 
 fn flag(service: &Cluster, token: &str) -> String {

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use harness::{Background, Cluster, Run, Tool, poll, reference};
+use harness::{Background, Cluster, Tool, poll, reference};
 
 /// The address of Go's `grpc-proxy`, in the network's own namespace.
 pub const PROXY: &str = "127.0.0.1:23790";
@@ -105,8 +105,7 @@ pub fn start(cluster: &Cluster, target: usize) -> (Background, Vec<Stream>) {
 
 /// Runs Go's `etcdctl`, and returns its output or its error.
 pub fn etcdctl(endpoints: &str, arguments: &str) -> Result<String, String> {
-    let timeouts = e2e::ETCDCTL_TIMEOUTS.join(" ");
-    run(go("etcdctl", &format!("--endpoints={endpoints} {timeouts} {arguments}")), "")
+    harness::finish(harness::go_etcdctl_at(endpoints).args(arguments.split(' '))).into_result()
 }
 
 fn go(program: &str, arguments: &str) -> Command {
@@ -118,11 +117,5 @@ fn go(program: &str, arguments: &str) -> Command {
 fn nft(script: &str) {
     let mut command = Tool::nft().unwrap().command(None);
     command.args(["-f", "-"]);
-    run(command, script).unwrap();
-}
-
-fn run(command: Command, stdin: &str) -> Result<String, String> {
-    let run = Run { command, stdin: stdin.into(), deadline: poll::DEADLINE };
-    let done = harness::run(run).unwrap();
-    if done.code == 0 { Ok(done.out()) } else { Err(done.err()) }
+    harness::finish_with_input(command, script).into_result().unwrap();
 }

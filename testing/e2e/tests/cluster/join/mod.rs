@@ -16,7 +16,7 @@ use std::process::Command;
 
 use client::Client;
 use harness::poll::{self, DEADLINE};
-use harness::{Cluster, Finished, Member, Run, oxetcd};
+use harness::{Cluster, Finished, Member, oxetcd};
 
 fn add_flags(member: &mut Member, flags: &[String]) {
     member.options.arguments.extend_from_slice(flags);
@@ -90,7 +90,7 @@ fn shell(folder: &Path, line: &str) -> Command {
 
 fn run(folder: &Path, line: &str) -> Finished {
     let command = shell(folder, line);
-    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+    harness::finish(command)
 }
 
 /// Three stopped members with one command line.

@@ -6,8 +6,7 @@
 mod tutorial;
 
 use e2e::server_under_test;
-use harness::poll::{self, DEADLINE};
-use harness::{Exit, Folder, Namespaces, Run, http_get, reference, run, workspace_folder};
+use harness::{Exit, Folder, Namespaces, http_get, poll, reference, workspace_folder};
 use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command, Stdio};
@@ -145,7 +144,7 @@ impl Fixture {
 
     /// Runs a command that may fail.
     fn run(&self, line: &str) -> harness::Finished {
-        run(Run { command: self.shell(line), stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+        harness::finish(self.shell(line))
     }
 
     fn etcdctl(&self, arguments: &str) -> String {

@@ -1,6 +1,6 @@
 //! A proxy for `HTTPS_PROXY`.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use harness::poll::DEADLINE;
@@ -70,9 +70,9 @@ async fn proxy_url_may_have_an_at_sign_in_its_credentials_and_either_scheme() {
         ("https://me:pass", "me:pass"),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-        command.args(["--endpoints", &endpoint, "get", "k"]).args(e2e::ETCDCTL_TIMEOUTS);
-        command.env_clear().stderr(Stdio::null());
+        let mut command = harness::etcdctl_at(&endpoint);
+        command.args(["get", "k"]);
+        harness::clear_env(&mut command).stderr(Stdio::null());
         command.env("HTTPS_PROXY", format!("{prefix}@{}", listener.local_addr().unwrap()));
         let _etcdctl = Background(command.spawn().unwrap());
 

@@ -12,7 +12,7 @@ use e2e::Api;
 use env::{RealClock, RealDisk};
 use futures_util::{StreamExt, stream};
 use harness::poll::DEADLINE;
-use harness::{Background, Finished, Run};
+use harness::{Background, Finished};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, WatchCreateRequest, WatchRequest,
@@ -96,11 +96,7 @@ fn before_and_after(
 }
 
 fn run(site: &Site, etcdctl: &Path, line: &str) -> Result<Finished> {
-    harness::run(Run {
-        command: site.command(etcdctl, line),
-        stdin: Vec::new(),
-        deadline: 2 * DEADLINE,
-    })
+    harness::run_within(site.command(etcdctl, line), 2 * DEADLINE)
 }
 
 pub fn succeed(site: &Site, etcdctl: &Path, line: &str) -> Result<()> {

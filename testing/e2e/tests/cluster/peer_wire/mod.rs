@@ -3,13 +3,11 @@
 mod follower;
 
 use std::io::Cursor;
-use std::process::Command;
 
 use bytes::Bytes;
-use e2e::{ETCDCTL_TIMEOUTS, STABLE_LEADER};
+use e2e::STABLE_LEADER;
 use follower::Follower;
-use harness::poll::{self, DEADLINE};
-use harness::{Cluster, ClusterOptions, Network, Port, Run, http_get_at, reference, run};
+use harness::{Cluster, ClusterOptions, Network, Port, http_get_at, poll, reference};
 use peer::SnapshotOutcome;
 use proto::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
 
@@ -34,15 +32,9 @@ fn cluster_with_follower(count: usize, arguments: &[&str]) -> (Cluster, Port, St
 }
 
 fn put(cluster: &Cluster, key: &str, value: &str) {
-    let mut command = Command::new(reference().unwrap().program("etcdctl"));
-    command.args(ETCDCTL_TIMEOUTS).args([
-        "--endpoints",
-        &cluster.endpoints()[0],
-        "put",
-        key,
-        value,
-    ]);
-    let done = run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+    let mut command = harness::go_etcdctl_at(&cluster.endpoints()[0]);
+    command.args(["put", key, value]);
+    let done = harness::finish(command);
     assert_eq!(done.out(), "OK\n", "{}", done.err());
 }
 
@@ -194,20 +186,10 @@ fn a_removed_follower_is_notified() {
     let follower = Follower::start("oxetcd", &initial, &port, cluster.folder());
     cluster.start().unwrap();
     follower.leader();
-    let mut command = Command::new(reference().unwrap().program("etcdctl"));
+    let mut command = harness::go_etcdctl_at(&cluster.endpoints()[0]);
     let oxetcd = follower.ids["oxetcd"].to_string();
-    command.args(ETCDCTL_TIMEOUTS).args([
-        "--endpoints",
-        &cluster.endpoints()[0],
-        "member",
-        "remove",
-        &oxetcd,
-    ]);
+    command.args(["member", "remove", &oxetcd]);
     // Go rejects membership changes until its peer connections are 5 s old.
-    poll::until("the member is removed", || {
-        let mut again = Command::new(command.get_program());
-        again.args(command.get_args());
-        run(Run { command: again, stdin: Vec::new(), deadline: DEADLINE }).unwrap().code == 0
-    });
+    poll::until("the member is removed", || harness::finish(&mut command).code == 0);
     follower.wait_until("the follower learns of its removal", |state| state.is_removed);
 }

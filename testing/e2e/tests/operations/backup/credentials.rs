@@ -5,11 +5,9 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use harness::poll::DEADLINE;
-use harness::{Folder, Namespaces, Run};
+use harness::{Folder, Namespaces};
 
 use super::mock::{Fault, MockS3, Request, self_signed};
 
@@ -122,11 +120,10 @@ impl Cloud {
             None
         });
 
-        let mut command = Command::new(harness::oxetcd().unwrap().join("etcdutl"));
+        let mut command = harness::etcdutl();
         command.args(["snapshot", "list", "s3://bucket/etcd"]).current_dir(self.folder.path());
-        command.env_clear().envs(variables.iter().cloned());
-        let finished =
-            harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+        harness::clear_env(&mut command).envs(variables.iter().cloned());
+        let finished = harness::finish(command);
         first.lock().unwrap().take().ok_or_else(|| finished.err())
     }
 }

@@ -9,11 +9,10 @@ mod protection;
 mod services;
 
 use backup::layout::Head;
-use e2e::{ETCDCTL_TIMEOUTS, Member};
+use e2e::Member;
 use harness::poll::{self, DEADLINE};
-use harness::{Finished, Folder, Run, ServerOptions};
+use harness::{Finished, Folder, ServerOptions};
 use serde_json::Value;
-use std::process::Command;
 use std::time::Duration;
 
 use super::oxetcd;
@@ -42,9 +41,9 @@ impl Access {
     }
 
     fn snapshot(&self, action: &str, flags: &[&str], deadline: Duration) -> Finished {
-        let mut command = Command::new(harness::oxetcd().unwrap().join("etcdutl"));
+        let mut command = harness::etcdutl();
         command.args(["snapshot", action, &self.url]).args(flags).envs(self.variables.clone());
-        harness::run(Run { command, stdin: Vec::new(), deadline }).unwrap()
+        harness::run_within(command, deadline).unwrap()
     }
 
     fn restore_within(&self, flags: &[&str], deadline: Duration) -> Finished {
@@ -68,9 +67,7 @@ fn assert_restored(finished: &Finished, revision: i64) -> String {
 }
 
 fn etcdctl(endpoint: &str, line: &str) -> Finished {
-    let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-    command.arg(format!("--endpoints={endpoint}")).args(line.split(' ')).args(ETCDCTL_TIMEOUTS);
-    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+    harness::finish(harness::etcdctl_at(endpoint).args(line.split(' ')))
 }
 
 /// Writes a value that does not compress. Returns the revision.

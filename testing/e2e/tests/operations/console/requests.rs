@@ -318,8 +318,7 @@ async fn key_count_is_exact_after_a_bumped_restore() {
     let restore = "snapshot restore backup.db --data-dir=data --bump-revision=9 --mark-compacted";
     for (program, words) in [("etcdctl", &*save), ("etcdutl", restore)] {
         let mut command = std::process::Command::new(harness::oxetcd().unwrap().join(program));
-        let output = command.args(words.split(' ')).current_dir(folder.path()).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        harness::succeed(command.args(words.split(' ')).current_dir(folder.path()));
     }
     let data_dir = format!("--data-dir={}", folder.path().join("data").display());
     let mut restored = member("ui-restored", &[&data_dir]);

@@ -36,8 +36,7 @@ pub(super) fn restore_with(program: &Path, cluster: &Cluster, position: usize, s
     command.args(["snapshot", "restore", "--name", member.name()]).arg(snapshot);
     command.args(["--initial-cluster", &cluster.initial_cluster()]);
     command.args(["--initial-advertise-peer-urls", &member.peer_url()]);
-    let output = command.arg("--data-dir").arg(&member.options.data_dir).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    harness::succeed(command.arg("--data-dir").arg(&member.options.data_dir));
 }
 
 pub(super) fn start_from(cluster: &mut Cluster, snapshots: [&PathBuf; 3]) {

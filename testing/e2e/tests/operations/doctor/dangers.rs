@@ -67,7 +67,7 @@ fn join_flag_on_a_cluster_of_one_is_critical_unless_it_was_restored() {
     let mut restore = std::process::Command::new(oxetcd().with_file_name("etcdutl"));
     restore.args(["snapshot", "restore", "--skip-hash-check"]).arg(database);
     restore.arg("--data-dir").arg(&member.options.data_dir);
-    assert!(restore.output().unwrap().status.success());
+    harness::succeed(restore);
     for start in ["first", "second"] {
         member.start();
         let text = etcdctl(&member.endpoint(), "doctor").out();

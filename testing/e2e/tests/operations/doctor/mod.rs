@@ -33,8 +33,7 @@ mod usage;
 
 use super::{go, oxetcd};
 use client::Client;
-use harness::poll::{self, DEADLINE};
-use harness::{Finished, Run};
+use harness::{Finished, poll};
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
@@ -47,7 +46,7 @@ async fn connect(endpoint: &str) -> Client {
 fn tool(name: &str, line: &str) -> Finished {
     let mut command = Command::new(harness::oxetcd().unwrap().join(name));
     command.args(line.split(' '));
-    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+    harness::finish(command)
 }
 
 fn etcdctl(endpoint: &str, line: &str) -> Finished {

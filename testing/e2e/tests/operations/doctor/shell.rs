@@ -1,8 +1,7 @@
 //! Printed commands run in a shell that exports `ETCDCTL_ENDPOINTS`.
 
 use e2e::clusters::started;
-use harness::poll::{self, DEADLINE};
-use harness::{Finished, Run};
+use harness::{Finished, poll};
 use std::process::Command;
 
 use super::{oxetcd, page_with, succeed};
@@ -15,7 +14,7 @@ fn shell(endpoints: &str, line: &str) -> Finished {
     command.arg("-c").arg(format!("{line} {}", e2e::ETCDCTL_TIMEOUTS.join(" ")));
     command.env("PATH", harness::oxetcd().unwrap());
     command.env("ETCDCTL_ENDPOINTS", endpoints);
-    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+    harness::finish(command)
 }
 
 /// Provokes a finding, and runs the line that `remedy` returns for the member's endpoint.

@@ -5,9 +5,7 @@
 //! may fail, so the expected contents are read from the live cluster and never predicted.
 
 use client::{Client, Compare, Delete, Error, Keys, Put};
-use e2e::ETCDCTL_TIMEOUTS;
-use harness::poll::{self, DEADLINE};
-use harness::{Cluster, ClusterOptions, Finished, Member, Network, Run, http_get_at};
+use harness::{Cluster, ClusterOptions, Finished, Member, Network, http_get_at, poll};
 use proto::authpb::permission::Type::Readwrite;
 use serde_json::Value;
 use std::hash::{BuildHasher as _, RandomState};
@@ -36,7 +34,7 @@ impl Backup {
     }
 
     fn etcdutl(&self, action: &str, flags: &[String]) -> Result<Finished, String> {
-        let mut command = Command::new(harness::oxetcd().unwrap().join("etcdutl"));
+        let mut command = harness::etcdutl();
         command.args(["snapshot", action, &self.url]).args(flags).envs(self.variables.clone());
         run(command)
     }
@@ -68,7 +66,7 @@ impl Backup {
 }
 
 fn run(command: Command) -> Result<Finished, String> {
-    let finished = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+    let finished = harness::finish(command);
     if finished.code == 0 { Ok(finished) } else { Err(finished.err()) }
 }
 
@@ -137,9 +135,8 @@ impl Scenario {
     /// Runs `etcdctl backup now`.
     pub fn back_up_now(&self) {
         poll::until("a full snapshot", || {
-            let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-            command.args(["--endpoints", &self.cluster.members()[0].endpoint(), "backup", "now"]);
-            command.arg(format!("--user=root:{PASSWORD}")).args(ETCDCTL_TIMEOUTS);
+            let mut command = harness::etcdctl_at(&self.cluster.members()[0].endpoint());
+            command.args(["backup", "now"]).arg(format!("--user=root:{PASSWORD}"));
             run(command)
         });
     }

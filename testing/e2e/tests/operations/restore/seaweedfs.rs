@@ -51,7 +51,7 @@ impl SeaweedFs {
         std::fs::write(at("s3.json"), identities.to_string()).unwrap();
         let ports = SERVICES.map(|_| [Port::take().unwrap(), Port::take().unwrap()]);
         let mut command = Command::new(at("conda/bin/weed"));
-        command.current_dir(folder.path()).env_clear().env("HOME", folder.path());
+        harness::clear_env(&mut command).current_dir(folder.path()).env("HOME", folder.path());
         command.args([
             "-logtostderr",
             "server",

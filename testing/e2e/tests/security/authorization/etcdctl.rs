@@ -1,11 +1,9 @@
 //! oxetcd's `etcdctl` over TLS, against Go etcd 3.5 and against oxetcd.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use harness::pki::{Ca, Profile};
-use harness::poll::DEADLINE;
-use harness::{Finished, Folder, Port, Run};
+use harness::{Finished, Folder, Port};
 
 use super::running::{self, Running, go_etcd, https, oxetcd, port};
 
@@ -69,15 +67,15 @@ impl Fixture {
 }
 
 fn run_in(folder: &Path, line: &str) -> Finished {
-    let mut command = Command::new(harness::oxetcd().unwrap().join("etcdctl"));
-    command.env_clear().current_dir(folder);
+    let mut command = harness::etcdctl();
+    harness::clear_env(&mut command).current_dir(folder);
     for word in line.split(' ') {
         match word.split_once('=').filter(|_| word.starts_with(char::is_uppercase)) {
             Some((name, value)) => command.env(name, value),
             None => command.arg(word),
         };
     }
-    harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+    harness::finish(command)
 }
 
 fn check_connections(fixture: &Fixture) {

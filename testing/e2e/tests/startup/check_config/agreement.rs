@@ -9,8 +9,7 @@ use std::process::Command;
 
 use e2e::bad_flags::{Line, WIDTH, lines, starts, values};
 use e2e::{count, in_parallel};
-use harness::poll::{self, DEADLINE};
-use harness::{Background, Folder, Namespaces, Run};
+use harness::{Background, Folder, Namespaces, poll};
 
 use super::super::config_files::{BAD_VALUES, REFUSED};
 use super::{CREATING_EDIT, FATAL_EDITS};
@@ -86,8 +85,7 @@ fn disagreement((line, content): &Case, program: &Path) -> Option<String> {
 
     let mut checked = line.clone();
     checked.arguments.insert(0, "--check-config".to_owned());
-    let run = Run { command: command(&checked), stdin: Vec::new(), deadline: DEADLINE };
-    let check = harness::run(run).unwrap();
+    let check = harness::finish(command(&checked));
     let case = format!("{} {content:?}", line.show());
     assert_eq!(fs::read_dir(folder).unwrap().count(), 1, "{case}: the check created a file");
 

@@ -6,8 +6,7 @@ mod hazards;
 use std::process::{Command, Stdio};
 
 use harness::pki::{Ca, Profile};
-use harness::poll::{self, DEADLINE};
-use harness::{Background, Folder, Port, Run, http_get};
+use harness::{Background, Folder, Port, http_get, poll};
 
 /// A folder with the configuration file of one member, and the key pairs `a`, `b` and `expired`.
 struct Host {
@@ -46,8 +45,7 @@ impl Host {
 
     /// The exit code and both outputs, which must hold no secret and no JSON line.
     fn run(&self, line: &str) -> (i32, String) {
-        let run = Run { command: self.shell(line), stdin: Vec::new(), deadline: DEADLINE };
-        let finished = harness::run(run).unwrap();
+        let finished = harness::finish(self.shell(line));
         let text = finished.err() + &finished.out();
         assert!(!text.contains("hunter2") && !text.contains("\"level\":"), "{text}");
         (finished.code, text)

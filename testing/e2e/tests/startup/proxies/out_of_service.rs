@@ -1,11 +1,8 @@
 //! A member whose repair takes long: it stays alive, gives its reason, and is avoided.
 
-use std::process::Command;
-
 use e2e::clusters::started;
-use e2e::{ETCDCTL_TIMEOUTS, gateway_client, runtime, server_under_test};
-use harness::poll::{self, DEADLINE};
-use harness::{Run, http_get_at, reference};
+use e2e::{gateway_client, runtime, server_under_test};
+use harness::{http_get_at, poll};
 use proto::outage::Outage;
 
 use super::Process;
@@ -47,9 +44,7 @@ fn a_repairing_member_is_alive_and_the_proxies_avoid_it() {
         let proxy = Process::spawn(&server_under_test(), cluster.folder(), kind, &line);
         poll::until("the proxy listens", || std::net::TcpStream::connect(listen));
         for _ in 0..4 {
-            let mut command = Command::new(reference().unwrap().program("etcdctl"));
-            command.args(["put", "k", "v", "--endpoints", &port.url()]).args(ETCDCTL_TIMEOUTS);
-            let put = harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap();
+            let put = harness::finish(harness::go_etcdctl_at(&port.url()).args(["put", "k", "v"]));
             assert_eq!(put.code, 0, "{kind}: {}", put.err());
         }
         if kind == "gateway" {

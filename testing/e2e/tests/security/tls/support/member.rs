@@ -1,10 +1,8 @@
 //! A server process with TLS on its client and peer listeners.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use harness::poll::{self, DEADLINE};
-use harness::{Finished, Port, Run, Server, ServerOptions};
+use harness::{Finished, Port, Server, ServerOptions, poll};
 
 use super::Pki;
 
@@ -90,15 +88,13 @@ impl Member {
 
     /// Runs Go's `etcdctl` against this member, presenting `<identity>.crt`.
     pub fn etcdctl(&self, pki: &Pki, identity: &str, arguments: &str) -> Finished {
-        let mut command = Command::new(harness::reference().unwrap().program("etcdctl"));
+        let mut command = harness::go_etcdctl_at(&https(&self.client));
         command
             .current_dir(pki.folder.path())
-            .arg(format!("--endpoints={}", https(&self.client)))
             .arg("--cacert=ca.crt")
-            .args(e2e::ETCDCTL_TIMEOUTS)
             .args([format!("--cert={identity}.crt"), format!("--key={identity}.key")])
             .args(arguments.split(' '));
-        harness::run(Run { command, stdin: Vec::new(), deadline: DEADLINE }).unwrap()
+        harness::finish(command)
     }
 }
 
