@@ -120,13 +120,6 @@ impl Cluster {
         is_member
     }
 
-    /// The member with this name, if exactly one has it.
-    #[must_use]
-    pub fn member_by_name(&self, name: &str) -> Option<&Member> {
-        let mut named = self.members().filter(|member| member.attributes.name == name);
-        named.next().filter(|_| named.next().is_none())
-    }
-
     /// The number of current and removed members.
     #[must_use]
     pub fn members_ever(&self) -> usize {

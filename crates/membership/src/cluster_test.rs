@@ -34,31 +34,6 @@ fn update(id: u64, urls: &[u64]) -> Change {
 }
 
 #[test]
-fn changes_are_validated_against_the_members() {
-    let cluster = cluster();
-    let check = |change| cluster.validate(&change, 2);
-    assert_eq!(check(Change::Add(voter(4))), Ok(()));
-    assert_eq!(check(Change::Add(learner(4))), Ok(()));
-    assert_eq!(cluster.validate(&Change::Add(learner(4)), 1), Err(Error::TooManyLearners));
-    assert_eq!(cluster.validate(&Change::Add(voter(4)), 1), Ok(()));
-    assert_eq!(check(Change::Add(voter(1))), Err(Error::IdExists));
-    assert_eq!(check(Change::Add(voter(9))), Err(Error::IdRemoved));
-    let same_url = Member { peer_urls: vec![url(8), url(3)], ..voter(4) };
-    assert_eq!(check(Change::Add(same_url)), Err(Error::PeerUrlExists));
-    assert_eq!(check(Change::Promote(MemberId(3))), Ok(()));
-    assert_eq!(check(Change::Promote(MemberId(1))), Err(Error::NotLearner));
-    assert_eq!(check(Change::Promote(MemberId(4))), Err(Error::IdNotFound));
-    assert_eq!(check(Change::Promote(MemberId(9))), Err(Error::IdRemoved));
-    assert_eq!(check(Change::Remove(MemberId(1))), Ok(()));
-    assert_eq!(check(Change::Remove(MemberId(4))), Err(Error::IdNotFound));
-    assert_eq!(check(Change::Remove(MemberId(9))), Err(Error::IdRemoved));
-    assert_eq!(check(update(1, &[1, 8])), Ok(()), "its own URL again");
-    assert_eq!(check(update(1, &[2])), Err(Error::PeerUrlExists));
-    assert_eq!(check(update(4, &[8])), Err(Error::IdNotFound));
-    assert_eq!(check(update(9, &[8])), Err(Error::IdRemoved));
-}
-
-#[test]
 fn cluster_below_3_6_allows_one_learner_regardless_of_the_flag() {
     assert_eq!([None, Some(V3_5), Some(V3_6)].map(|cluster| learners_max(cluster, 2)), [1, 1, 2]);
 }
@@ -112,10 +87,8 @@ fn attributes_are_set_only_for_existing_members() {
     assert_eq!(cluster, before);
     assert!(cluster.is_member(MemberId(3)) && !cluster.is_member(MemberId(9)));
     assert!(cluster.set_attributes(MemberId(1), attributes.clone()));
-    assert_eq!(cluster.member_by_name("x").map(|member| member.id), Some(MemberId(1)));
-    assert!(cluster.set_attributes(MemberId(2), attributes));
-    assert_eq!(cluster.member_by_name("x"), None, "an ambiguous name matches no member");
-    assert_eq!(before.member_by_name("x"), None, "a copy does not change");
+    assert_eq!(cluster.member(MemberId(1)).unwrap().attributes, attributes);
+    assert_eq!(before.member(MemberId(1)), Some(&voter(1)), "a copy does not change");
 }
 
 #[test]

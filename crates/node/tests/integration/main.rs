@@ -18,6 +18,7 @@ mod old_database;
 mod overlap;
 mod purge;
 mod received;
+mod reconfiguration;
 mod removal;
 mod renewals;
 mod repair;

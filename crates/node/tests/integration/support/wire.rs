@@ -51,6 +51,8 @@ struct State {
     cuts: BTreeSet<(String, String)>,
     /// The members that receive neither entries nor snapshots.
     starved: BTreeSet<String>,
+    /// The members whose connections always appear to be new.
+    reconnected: BTreeSet<String>,
     /// The number of database chunks served since chunk loss was enabled.
     chunks: Option<usize>,
 }
@@ -99,6 +101,11 @@ impl Wire {
         self.lock().starved.insert(url.to_owned());
     }
 
+    /// Makes the connections to a member appear to be new, however much time passes.
+    pub fn report_as_reconnected(&self, url: &str) {
+        self.lock().reconnected.insert(url.to_owned());
+    }
+
     /// Drops every other database chunk, starting with the next.
     pub fn lose_chunks(&self) {
         self.lock().chunks = Some(0);
@@ -128,11 +135,12 @@ impl Wire {
         self.lock().snapshots
     }
 
-    /// Undoes all cuts and starvation.
+    /// Undoes all cuts, starvation and reports of new connections.
     pub fn restore(&self) {
         let mut state = self.lock();
         state.cuts.clear();
         state.starved.clear();
+        state.reconnected.clear();
     }
 
     /// Counts a request as in flight while the result is held.
@@ -322,7 +330,8 @@ impl Peers for Links {
 
     fn active_since(&self, id: MemberId) -> Option<Monotonic> {
         let url = self.url_of(id)?;
-        self.wire.reach(&self.url, &url).map(|_| Monotonic(0))
+        let since = if self.wire.lock().reconnected.contains(&url) { u64::MAX } else { 0 };
+        self.wire.reach(&self.url, &url).map(|_| Monotonic(since))
     }
 
     fn set_advertised_version(&self, _: Version) {}
