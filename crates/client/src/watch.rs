@@ -154,8 +154,9 @@ impl Watch {
             let generation = open.generation.clone();
             match open.message(idle_time).await {
                 Ok(Some(response)) if self.is_canceled_for_token(&response) => {
-                    self.client.authenticate().await?;
+                    // The stream has no watcher, so it must not outlast a failed or canceled login.
                     self.stream = None;
+                    self.client.authenticate().await?;
                     self.renewals += 1;
                 }
                 Ok(Some(mut response)) => {

@@ -5,6 +5,7 @@
 mod admin;
 mod auth;
 mod balancing;
+mod broken_watches;
 mod contention;
 mod endpoints;
 mod http_proxy;
@@ -16,6 +17,7 @@ mod released_locks;
 mod renewals;
 mod resume;
 mod retries;
+mod scripted;
 mod stream_ids;
 mod streams;
 mod support;

@@ -30,11 +30,18 @@ pub async fn queued(client: &Client, count: i64) {
     until_async("the queue's length", async || length().await == count).await;
 }
 
-/// Polls `wait`, which must not finish, until `condition` has.
-pub async fn pending_until(wait: impl Future<Output: Debug>, condition: impl Future) {
-    tokio::select! {
-        biased;
-        result = wait => panic!("the wait returned {result:?}"),
-        _ = condition => {}
+/// Polls `wait`, which must not finish, until `condition` has. Returns the condition's output.
+pub fn pending_until<T>(
+    wait: impl Future<Output: Debug>,
+    condition: impl Future<Output = T>,
+) -> impl Future<Output = T> {
+    let wait = Box::pin(wait);
+    let condition = Box::pin(condition);
+    async {
+        tokio::select! {
+            biased;
+            result = wait => panic!("the wait returned {result:?}"),
+            output = condition => output,
+        }
     }
 }
