@@ -117,3 +117,24 @@ fn leading_field(message: &[u8], number: u8) -> Option<&[u8]> {
     let len = varint::take(&mut rest).ok()?;
     rest.get(..usize::try_from(len).ok()?)
 }
+
+#[cfg(test)]
+mod tests {
+    use checker::shapes::{nest, paths};
+
+    use super::*;
+
+    #[test]
+    fn transaction_with_a_write_in_any_branch_counts_as_a_write() {
+        for (request, kind) in [
+            (Request::RequestRange(Default::default()), Kind::Read),
+            (Request::RequestPut(Default::default()), Kind::Write),
+            (Request::RequestDeleteRange(Default::default()), Kind::Write),
+        ] {
+            for path in paths() {
+                let txn = nest(&path, vec![pb::RequestOp { request: Some(request.clone()) }]);
+                assert_eq!(of_request(&txn).0, kind, "{txn:?}");
+            }
+        }
+    }
+}

@@ -98,3 +98,52 @@ const fn name(kind: Kind<'_>) -> &'static str {
         Kind::DeleteRange(_) => "delete",
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use checker::shapes::{nest, nest_response, paths};
+    use proto::etcdserverpb::request_op::Request;
+    use proto::etcdserverpb::{self as pb, response_op};
+
+    use super::*;
+
+    /// The only access of a transaction that has `request` at `path`.
+    fn access_at(path: &[bool], request: Request) -> Access {
+        let txn = nest(path, vec![pb::RequestOp { request: Some(request) }]);
+        let mut found = Vec::new();
+        visit_all(Op::Txn(&txn), &mut Vec::new(), &mut |op, range, path| {
+            found.push(Access::new(op, range, path));
+        });
+        assert_eq!(found.len(), 1, "{txn:?}");
+        found.remove(0)
+    }
+
+    #[test]
+    fn access_in_any_branch_is_executed_only_if_that_branch_is_taken() {
+        use Request::{RequestDeleteRange, RequestPut, RequestRange, RequestTxn};
+        use response_op::Response::{ResponseDeleteRange, ResponsePut, ResponseRange, ResponseTxn};
+        let compare = pb::TxnRequest { compare: vec![Default::default()], ..Default::default() };
+        let deleted = pb::DeleteRangeResponse { deleted: 2, ..Default::default() };
+
+        for (name, request, response) in [
+            ("get", RequestRange(Default::default()), ResponseRange(Default::default())),
+            ("put", RequestPut(Default::default()), ResponsePut(Default::default())),
+            ("delete", RequestDeleteRange(Default::default()), ResponseDeleteRange(deleted)),
+            ("compare", RequestTxn(compare), ResponseTxn(Default::default())),
+        ] {
+            let executed = if name == "delete" { Execution::Deleted(2) } else { Execution::Done };
+            for path in paths() {
+                let access = access_at(&path, request.clone());
+                assert_eq!(access.op, name);
+                assert_eq!(branch(&access.path), if path[0] { "success" } else { "failure" });
+
+                for taken in paths().into_iter().filter(|taken| taken.len() == path.len()) {
+                    let response = TxnResponse::from(&nest_response(&taken, response.clone()));
+                    let expected = if taken == path { executed } else { Execution::Skipped };
+                    let found = access.execution(&response);
+                    assert!(found == expected, "{name} at {path:?}, took {taken:?}");
+                }
+            }
+        }
+    }
+}

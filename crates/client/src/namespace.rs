@@ -111,3 +111,50 @@ impl Namespace {
         [&self.0, key].concat().into()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use checker::shapes::{nest, nest_response, paths};
+    use proto::etcdserverpb as pb;
+
+    use super::*;
+    use crate::{Compare, Delete, Get, Keys, Put, Txn};
+
+    fn operations(key: &str, range_end: &str) -> Vec<pb::RequestOp> {
+        let keys = || Keys::range(key, range_end);
+        vec![
+            Get::new(keys()).into(),
+            Put::new(key, "value").into(),
+            Delete::new(keys()).into(),
+            Txn::new().when(Compare::missing(keys())).into(),
+        ]
+    }
+
+    fn responses(key: &'static str) -> [Response; 3] {
+        let kv = KeyValue { key: key.into(), ..KeyValue::default() };
+        let range = pb::RangeResponse { kvs: vec![kv.clone()], ..Default::default() };
+        let put = pb::PutResponse { prev_kv: Some(kv.clone()), header: None };
+        let delete = pb::DeleteRangeResponse { prev_kvs: vec![kv], ..Default::default() };
+        [
+            Response::ResponseRange(range),
+            Response::ResponsePut(put),
+            Response::ResponseDeleteRange(delete),
+        ]
+    }
+
+    #[test]
+    fn prefix_is_added_and_removed_in_every_branch() {
+        let namespace = Namespace::default().nested(b"app/");
+        for path in paths() {
+            let mut request = nest(&path, operations("a", "b"));
+            namespace.prefix_txn(&mut request);
+            assert_eq!(request, nest(&path, operations("app/a", "app/b")));
+
+            for (stored, returned) in responses("app/a").into_iter().zip(responses("a")) {
+                let mut response = nest_response(&path, stored);
+                namespace.strip_txn(&mut response);
+                assert_eq!(response, nest_response(&path, returned));
+            }
+        }
+    }
+}

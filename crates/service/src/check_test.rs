@@ -1,5 +1,7 @@
 //! Tests of request validation and its errors.
 
+use checker::shapes::{nest, paths};
+
 use super::*;
 
 fn put_op(key: &'static str) -> RequestOp {
@@ -30,6 +32,13 @@ fn nested(levels: usize) -> TxnRequest {
     })
 }
 
+#[track_caller]
+fn assert_in_every_branch(ops: &[RequestOp], expected: Checked) {
+    for path in paths() {
+        assert_eq!(txn(&nest(&path, ops.to_vec()), 128), expected, "{ops:?} at {path:?}");
+    }
+}
+
 #[test]
 fn nested_transactions_count_against_the_operation_limit() {
     let with_put = |levels| {
@@ -49,6 +58,13 @@ fn operation_limit_applies_to_the_longest_list() {
     let ops = |count: usize| (0..count).map(|_| delete_op("a", "")).collect::<Vec<_>>();
     assert_eq!(txn(&branches(ops(128), ops(128)), 128), Ok(()));
     assert_eq!(txn(&branches(ops(1), ops(129)), 128), Err(EtcdError::TooManyOps));
+
+    for path in paths() {
+        let request = nest(&path, ops(10));
+        let needed = 10 + path.len() - 1;
+        assert_eq!(txn(&request, needed), Ok(()), "{path:?}");
+        assert_eq!(txn(&request, needed - 1), Err(EtcdError::TooManyOps), "{path:?}");
+    }
 }
 
 #[test]
@@ -73,9 +89,13 @@ fn overlapping_writes_are_rejected() {
             vec![txn_op(vec![delete_op("a", "c")], vec![]), put_op("b")],
             Err(EtcdError::DuplicateKey),
         ),
+        (
+            vec![txn_op(vec![], vec![delete_op("a", "c")]), put_op("b")],
+            Err(EtcdError::DuplicateKey),
+        ),
     ];
-    for (number, (ops, expected)) in cases.into_iter().enumerate() {
-        assert_eq!(txn(&branches(ops, vec![]), 128), expected, "case {number}");
+    for (ops, expected) in cases {
+        assert_in_every_branch(&ops, expected);
     }
 }
 
@@ -97,13 +117,15 @@ fn put_that_keeps_value_or_lease_of_a_deleted_key_is_rejected() {
         (vec![all(), delete_op("c", "\0"), keeps()], refused),
         (vec![all(), txn_op(vec![], vec![keeps()])], refused),
         (vec![txn_op(vec![], vec![all()]), keeps()], refused),
+        (vec![all(), txn_op(vec![keeps()], vec![])], refused),
+        (vec![txn_op(vec![all()], vec![]), keeps()], refused),
         (vec![keeps(), all()], Ok(())),
         (vec![delete_op("c", "\0"), keeps()], Ok(())),
         (vec![all(), put_op("b")], Ok(())),
         (vec![txn_op(vec![all()], vec![keeps()])], Ok(())),
     ];
-    for (number, (ops, expected)) in cases.into_iter().enumerate() {
-        assert_eq!(txn(&branches(vec![], ops), 128), expected, "case {number}");
+    for (ops, expected) in cases {
+        assert_in_every_branch(&ops, expected);
     }
 }
 
@@ -117,8 +139,19 @@ fn invalid_operations_are_rejected() {
     assert_eq!(put(&PutRequest { value: "v".into(), ..kept }), Err(EtcdError::ValueProvided));
     let leased = PutRequest { key: "a".into(), ignore_lease: true, lease: 1, ..Default::default() };
     assert_eq!(put(&leased), Err(EtcdError::LeaseProvided));
-    let empty = RequestOp { request: None };
-    assert_eq!(txn(&branches(vec![empty], vec![]), 128), Err(EtcdError::KeyNotFound));
+}
+
+#[test]
+fn invalid_operations_are_rejected_in_every_branch() {
+    assert_in_every_branch(&[RequestOp { request: None }], Err(EtcdError::KeyNotFound));
+    for keyless in [
+        Request::RequestRange(RangeRequest::default()),
+        Request::RequestPut(PutRequest::default()),
+        Request::RequestDeleteRange(DeleteRangeRequest::default()),
+        Request::RequestTxn(TxnRequest { compare: vec![Default::default()], ..Default::default() }),
+    ] {
+        assert_in_every_branch(&[RequestOp { request: Some(keyless) }], Err(EtcdError::EmptyKey));
+    }
 }
 
 #[test]

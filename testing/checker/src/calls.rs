@@ -12,6 +12,7 @@ use types::LeaseId;
 
 use crate::history::{Call, Outcome, Refusal, Reply};
 use crate::key_cache::KeyCache;
+use crate::shapes::{Branch, Shape};
 
 /// A comparison that holds if the key's mod revision is `revision` (0 for a missing key).
 #[must_use]
@@ -48,6 +49,8 @@ pub struct Calls {
     leases_requested: Option<i64>,
     /// The client's current lease.
     lease: LeaseId,
+    /// The shapes of further transactions. Empty if the client sends none.
+    shapes: Vec<Shape>,
 }
 
 impl Calls {
@@ -64,6 +67,7 @@ impl Calls {
             reads_past_in_txns: false,
             leases_requested: None,
             lease: LeaseId::NONE,
+            shapes: Vec::new(),
         }
     }
 
@@ -82,11 +86,23 @@ impl Calls {
         self
     }
 
+    /// Adds transactions of every [`Shape`] that has an operation. Go etcd serves one with only
+    /// compares from stale state, which the checker rejects.
+    #[must_use]
+    pub fn with_shapes(mut self) -> Self {
+        self.shapes = Shape::all();
+        self.shapes.retain(|shape| {
+            !matches!(shape, Shape::Branches { success: Branch::Empty, failure: Branch::Empty, .. })
+        });
+        self
+    }
+
     /// Generates the next call.
     pub fn next(&mut self, rng: &mut SeededRng) -> Call {
         match rng.below(100) {
             0..2 => self.grant(rng),
             2..24 => Call::Put(self.put(rng)),
+            24..30 if !self.shapes.is_empty() => Call::Txn(self.shaped_txn(rng)),
             24..36 => Call::Txn(self.compare_and_swap(rng)),
             36..48 => Call::Txn(self.nested_conditional_write(rng)),
             48..54 => Call::Txn(self.multi_op_txn(rng)),
@@ -196,6 +212,11 @@ impl Calls {
                 sort(range, rng);
             }
         }
+    }
+
+    fn shaped_txn(&mut self, rng: &mut SeededRng) -> TxnRequest {
+        let shape = self.shapes[rng.below(self.shapes.len() as u64) as usize];
+        shape.request(&self.key(rng), &self.value(rng))
     }
 
     /// Writes a key if it is unchanged since the client last saw it, and otherwise reads it.
@@ -317,6 +338,7 @@ mod tests {
     use super::*;
     use crate::evaluate::evaluate;
     use crate::history::{Header, Time};
+    use crate::shapes::ShapeCounts;
     use crate::store::Store;
     use std::collections::{BTreeMap, BTreeSet};
 
@@ -373,10 +395,12 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_comparison_both_succeeds_and_fails() {
+    fn every_shape_and_every_kind_of_comparison_both_succeeds_and_fails() {
         let mut store = Store::new(1, &[]);
         let mut rng = SeededRng::new(4);
-        let mut clients = [1, 2].map(|client| Calls::new(client, 20, 50).with_leases());
+        let mut clients =
+            [1, 2].map(|client| Calls::new(client, 20, 50).with_leases().with_shapes());
+        let mut shapes = ShapeCounts::default();
         let (mut seen, mut succeeded) = (BTreeMap::new(), [0, 0]);
         for turn in 0..60_000 {
             let calls = &mut clients[turn % 2];
@@ -386,10 +410,17 @@ mod tests {
                 let result = evaluate(&call, &store, store.last()).unwrap();
                 if let Ok(Reply::Txn(reply)) = result.reply {
                     succeeded[usize::from(reply.succeeded)] += 1;
+                    shapes.add(txn, reply.succeeded);
                 }
             }
             execute(&mut store, calls, &call);
         }
+        let only_compares = |succeeded| Shape::Branches {
+            success: Branch::Empty,
+            failure: Branch::Empty,
+            succeeded,
+        };
+        assert_eq!(shapes.missing(), [true, false].map(only_compares));
         assert_eq!(seen.len(), 5 * 4 * 2 * 2, "{seen:#?}");
         assert!(succeeded.iter().all(|times| *times > 3000), "{succeeded:?}");
     }

@@ -13,14 +13,14 @@ use std::collections::BTreeMap;
 
 use crate::history::{Outcome, Reply};
 
-const TARGETS: [CompareTarget; 5] = [
+pub const TARGETS: [CompareTarget; 5] = [
     CompareTarget::Version,
     CompareTarget::Create,
     CompareTarget::Mod,
     CompareTarget::Value,
     CompareTarget::Lease,
 ];
-const RESULTS: [CompareResult; 4] =
+pub const RESULTS: [CompareResult; 4] =
     [CompareResult::Equal, CompareResult::Greater, CompareResult::Less, CompareResult::NotEqual];
 
 /// The newest version of each key that one client has seen.

@@ -16,8 +16,8 @@
 //! - Lease: L1 keys are deleted together and not before the TTL, L2 the deadline is only ever
 //!   extended, L3 only a live lease is renewed.
 //!
-//! [`Calls`] generates calls that exercise these checks. [`AuditedWrites`] compares an audit log
-//! with the events.
+//! [`Calls`] generates calls that exercise these checks, and [`shapes`] every shape of transaction.
+//! [`AuditedWrites`] compares an audit log with the events.
 //!
 //! Pure: no I/O, clock or threads. Independent of servers, connections and faults.
 
@@ -34,6 +34,7 @@ mod order;
 mod place;
 mod refusals;
 mod report;
+pub mod shapes;
 mod store;
 mod times;
 mod watches;

@@ -1,4 +1,5 @@
-//! The events of the backup, the disk guard, `--join`, removed members and settings that many seeds must all reach.
+//! The events of the backup, the disk guard, `--join`, removed members, settings and transactions
+//! that many seeds must all reach.
 
 /// How often a run had each of [`EVENTS`].
 pub type EventCounts = [u64; EVENTS.len()];
@@ -36,4 +37,5 @@ pub(crate) const EVENTS: &[&str] = &[
     "past: an old majority's leader learns of its removal",
     "past: revision, index and term cross 2^32",
     "settings: changed at a restart",
+    "transactions: every shape",
 ];

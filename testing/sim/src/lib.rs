@@ -76,6 +76,7 @@ mod tasks;
 #[cfg(test)]
 mod testing;
 mod trace;
+mod txn_shapes;
 mod versions;
 mod watch_caches;
 

@@ -46,6 +46,7 @@ use crate::sim::{ExitCounts, Sim};
 use crate::stalled_watcher;
 use crate::tasks::SimTasks;
 use crate::trace::Lines;
+use crate::txn_shapes;
 use crate::watch_caches;
 
 /// How long members may take to start once faults have stopped.
@@ -284,7 +285,8 @@ fn run_single_faults(sim: &mut Sim, plan: &Plan, rng: &mut SeededRng) -> Option<
     failover::run(sim, plan, rng)?;
     shortage::run(sim, plan, rng)?;
     forced_cluster::run(sim, plan, rng)?;
-    disaster::run(sim, plan, rng)
+    disaster::run(sim, plan, rng)?;
+    txn_shapes::run(sim, plan)
 }
 
 /// Checks that no member has leaked a permit, a waiter or queued bytes.

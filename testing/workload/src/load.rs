@@ -115,7 +115,7 @@ impl Load {
         for _ in 0..load.plan.clients {
             let (session, pause) = (load.session(), load.plan.pause);
             let calls = Calls::new(session.client, load.plan.keys, load.plan.value_bytes_max);
-            load.clients.spawn(kv::run(session, calls, pause));
+            load.clients.spawn(kv::run(session, calls.with_shapes(), pause));
         }
         for number in 0..load.plan.lease_clients {
             let (policy, ttl) = match number % 3 {

@@ -18,6 +18,7 @@ mod range_stream;
 mod refusals;
 mod reports;
 mod revocation;
+mod shapes;
 mod stepping;
 mod tenants;
 mod two_tenants;

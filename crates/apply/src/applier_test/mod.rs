@@ -7,3 +7,4 @@ mod members;
 mod progress;
 mod replica;
 mod requests;
+mod shapes;

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use checker::shapes::{nest, nest_response, paths};
 use env::Monotonic;
 use proto::access::Op;
 use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use proto::raw::{ResponseOp, TxnResponse};
 
@@ -79,6 +81,24 @@ fn transaction_is_charged_for_its_larger_branch_at_any_depth() {
     let charges = charged(Limits::default(), &op);
     let sums = Vec::from_iter(charges.iter().map(|it| (it.bytes, it.new_keys, it.puts)));
     assert_eq!(sums, [(400, 1, 2), (100, 1, 1)]);
+}
+
+#[test]
+fn put_is_found_charged_and_settled_in_every_branch() {
+    let table = table(&["a/"], Limits::default());
+    for path in paths() {
+        let request = nest(&path, vec![put("a/1", 100)]);
+        let keys = put_keys(&table, Op::Txn(&request));
+        assert_eq!(keys, PutKeys::from([("a/1".into(), Value::Given)]), "{path:?}");
+        let charges = charges(&table, Op::Txn(&request), &Store, &RecordSizes::new());
+        assert_eq!(Vec::from_iter(charges.iter().map(|it| it.bytes)), [100], "{path:?}");
+
+        for taken in paths().into_iter().filter(|taken| taken.len() == path.len()) {
+            let response = nest_response(&taken, Response::ResponsePut(Default::default()));
+            let puts = ExecutedPuts::new(&request, &TxnResponse::from(&response));
+            assert_eq!(puts.count(b"a/"), u64::from(taken == path), "{path:?}, took {taken:?}");
+        }
+    }
 }
 
 #[test]

@@ -58,3 +58,36 @@ macro_rules! response_as {
     };
 }
 pub(crate) use response_as;
+
+#[cfg(test)]
+mod tests {
+    use checker::shapes::{nest, paths};
+    use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+
+    use super::*;
+
+    fn txn_at(path: &[bool], serializable: bool) -> Op {
+        let range = RangeRequest { key: "a".into(), serializable, ..Default::default() };
+        let put = PutRequest { key: "b".into(), ..Default::default() };
+        let delete = DeleteRangeRequest { key: "c".into(), range_end: "d".into(), prev_kv: false };
+        let ops = [Op::RequestRange(range), Op::RequestPut(put), Op::RequestDeleteRange(delete)];
+        Op::RequestTxn(nest(path, branch(ops)))
+    }
+
+    #[test]
+    fn writes_are_found_in_every_branch() {
+        for path in paths() {
+            let expected = [("b".into(), Bytes::new()), ("c".into(), "d".into())];
+            assert_eq!(written(&txn_at(&path, false)), expected, "{path:?}");
+        }
+    }
+
+    #[test]
+    fn ranges_become_linearizable_in_every_branch() {
+        for path in paths() {
+            let mut txn = txn_at(&path, true);
+            make_linearizable(&mut txn);
+            assert_eq!(txn, txn_at(&path, false));
+        }
+    }
+}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use checker::shapes::{self, Shape, ShapeCounts};
 use env::{Rng, SeededRng};
 use mvcc::{
     Applied, Draft, EventKind, KvHash, LargeResponse, RangeStream, Ranges, ReadView, ResponseMemory,
@@ -27,6 +28,7 @@ struct Run {
     views: Vec<(ReadView, Model)>,
     /// The expected hash of each compaction, by revision.
     hashes: BTreeMap<i64, KvHash>,
+    shapes: ShapeCounts,
 }
 
 impl Run {
@@ -39,6 +41,7 @@ impl Run {
             model: Model::new(),
             views: Vec::new(),
             hashes: BTreeMap::new(),
+            shapes: ShapeCounts::default(),
         }
     }
 
@@ -234,6 +237,10 @@ impl Run {
     fn run_txn(&mut self) {
         let request = self.txn(3);
         let ranges = if self.one_in(4) { Ranges::Skip } else { Ranges::Execute };
+        self.check_txn(request, ranges);
+    }
+
+    fn check_txn(&mut self, request: TxnRequest, ranges: Ranges) {
         let before = self.model.clone();
         let expected = self.model.txn(&request, ranges);
         let expected = expected.map(|response| raw::TxnResponse::from(&response));
@@ -254,6 +261,7 @@ impl Run {
         match (actual, expected) {
             (Ok((response, changes)), Ok(expected)) => {
                 assert_eq!(response, expected, "seed {}: {request:?}", self.seed);
+                self.shapes.add(&request, response.succeeded);
                 let made = self.model.history();
                 let made = made.iter().filter(|change| change.main > before.revision);
                 let leases = made.map(|change| {
@@ -506,6 +514,18 @@ fn random_requests_agree_with_the_model() {
         for _ in 0..250 {
             run.step();
         }
+        run.finish();
+    }
+}
+
+#[test]
+fn every_shape_of_transaction_agrees_with_the_model() {
+    for ranges in [Ranges::Execute, Ranges::Skip] {
+        let mut run = Run::new(0);
+        for request in shapes::requests("shapes/", &Shape::all()) {
+            run.check_txn(request, ranges);
+        }
+        assert_eq!(run.shapes.missing(), []);
         run.finish();
     }
 }

@@ -4,6 +4,7 @@
 //! `OXETCD_SEQUENCES` sets the number of sequences (1000 for the full run), and `OXETCD_SEED` the
 //! first seed. Sequences are independent, because their revisions are relative to their start.
 
+use checker::shapes::{self, Shape, ShapeCounts};
 use e2e::sequences::generator::{Generator, Request};
 use e2e::sequences::outcome::{Outcome, send};
 use e2e::{Api, Member, count, runtime, server_under_test};
@@ -242,4 +243,26 @@ fn random_sequences_match_go_etcd() {
     );
     assert!(differences.is_empty());
     assert!(refused > 0 && refused * 3 < requests, "some requests fail, but under a third");
+}
+
+#[test]
+fn every_shape_of_transaction_matches_go_etcd() {
+    runtime().block_on(async {
+        let pair = Pair::start().await;
+        let mut counts = ShapeCounts::default();
+        let mut revision = 0;
+
+        for txn in shapes::requests("shapes/", &Shape::all()) {
+            let execute = async |api: &Api| api.kv.clone().txn(txn.clone()).await.unwrap();
+            let mut expected = execute(&pair.expected.1).await.into_inner();
+            let mut found = execute(&pair.found.1).await.into_inner();
+            revision = expected.header.take().unwrap().revision;
+            assert_eq!(found.header.take().unwrap().revision, revision, "{txn:?}");
+            assert_eq!(found, expected, "{txn:?}");
+            counts.add(&txn, found.succeeded);
+        }
+
+        assert_eq!(counts.missing(), []);
+        pair.compare_history(1, revision, &mut Compared::default()).await.unwrap();
+    });
 }

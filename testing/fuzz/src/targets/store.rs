@@ -161,11 +161,12 @@ impl Run<'_> {
     }
 
     fn txn(&mut self, depth: usize) -> TxnRequest {
-        let (compares, ops) = (self.input.below(3), self.input.below(4));
+        let compares = self.input.below(3);
+        let lengths = self.input.below(4 * 3);
         TxnRequest {
             compare: (0..compares).map(|_| self.compare()).collect(),
-            success: (0..ops).map(|_| self.op(depth)).collect(),
-            failure: (0..ops / 2).map(|_| self.op(depth)).collect(),
+            success: (0..lengths % 4).map(|_| self.op(depth)).collect(),
+            failure: (0..lengths / 4).map(|_| self.op(depth)).collect(),
         }
     }
 

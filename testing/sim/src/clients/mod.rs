@@ -14,6 +14,7 @@ mod read_forms;
 mod requirements;
 mod send;
 mod session;
+mod shapes;
 mod stream;
 mod tally;
 mod tenant;
@@ -36,6 +37,7 @@ use crate::record::Record;
 use crate::sim::Sim;
 
 pub use alarm::DisarmRequests;
+pub use shapes::missing_shapes;
 pub use tally::Tally;
 pub use watcher::WatchTarget;
 pub use writer::{Probe, Writer};
@@ -178,6 +180,16 @@ pub fn begin_watch_caches(sim: &mut Sim, record: &Arc<Record>, clients: ClientMi
         let request = kubernetes::cache_watch(2, true);
         sim.spawn(Box::pin(watcher::run(session, WatchTarget::Member(member), request)));
     }
+}
+
+/// Starts a client that sends every shape of transaction, and a watcher of all keys.
+pub fn begin_shapes(sim: &mut Sim, record: &Arc<Record>) {
+    let writer = Session::new(Arc::clone(record), 1, sim.kernel.rng());
+    run(sim, record, shapes::run(writer.varying_handlers()));
+
+    let session = Session::new(Arc::clone(record), 2, sim.kernel.rng());
+    let request = watcher::everything(record.first_revision());
+    sim.spawn(Box::pin(watcher::run(session, WatchTarget::Any, request)));
 }
 
 /// Starts a watcher with a random request and target.

@@ -7,4 +7,5 @@ fn simulated_clusters_survive_their_faults() {
     assert!(summary.count("operations checked") >= 2000, "{summary}");
     assert!(summary.count("reads: streamed") > 0, "{summary}");
     assert!(summary.count("reads: transactions") > 0, "{summary}");
+    assert!(summary.count("transactions: every shape") > 0, "{summary}");
 }
