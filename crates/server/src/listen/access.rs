@@ -3,15 +3,14 @@
 //!
 //! Does not see gRPC calls, and does not authorize users.
 
-use bytes::Bytes;
 use config::Config;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    CONTENT_TYPE, HOST, ORIGIN, X_CONTENT_TYPE_OPTIONS,
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
+    ORIGIN,
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
-use httpd::Reply;
+use httpd::{Reply, reply};
 
 /// `--cors` and `--host-whitelist`.
 pub struct AccessControl {
@@ -63,7 +62,7 @@ impl AccessControl {
              Use TLS, or allow the host with --host-whitelist {host:?}.\n\
              This check prevents DNS rebinding attacks (CVE-2018-5702)."
         );
-        Some(plain_error(StatusCode::MISDIRECTED_REQUEST, &text))
+        Some(reply::error(StatusCode::MISDIRECTED_REQUEST, &text))
     }
 
     /// The `Access-Control-Allow-Origin` of the response, if the request's origin is allowed.
@@ -91,16 +90,7 @@ pub fn add_cors_headers(headers: &mut HeaderMap, origin: HeaderValue) {
 pub fn refuse_common_name() -> Reply {
     let text = "CommonName of client sending a request against gateway will be ignored and not \
                 used as expected";
-    plain_error(StatusCode::BAD_REQUEST, text)
-}
-
-fn plain_error(status: StatusCode, text: &str) -> Reply {
-    let mut response = Reply::new(Bytes::from(format!("{text}\n")).into());
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    response
+    reply::error(StatusCode::BAD_REQUEST, text)
 }
 
 /// The host of `host:port` or `[host]:port`. Like Go, returns anything else unchanged.

@@ -13,7 +13,7 @@ use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full, Limited};
-use httpd::{Connection, RequestBody};
+use httpd::{Connection, RequestBody, reply};
 use join::Joiner;
 use node::Node;
 use node::peer_api;
@@ -93,7 +93,7 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
             Ok(path) => path,
             Err(reply) => return Box::pin(ready(Ok(reply.map(PeerBody::Whole)))),
         };
-        let whole = |status, line: &str| ready(Ok(text(status, line).map(PeerBody::Whole)));
+        let whole = |status, line: &str| ready(Ok(reply::error(status, line).map(PeerBody::Whole)));
         if path == join::REPORT_PATH
             && parts.method == http::Method::GET
             && let Some(report) = self.service.joiner.as_deref().and_then(Joiner::report)
@@ -123,7 +123,8 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
         );
         Box::pin(async move {
             let response = work.join_next().await.and_then(Result::ok);
-            let failed = || text(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error");
+            let failed =
+                || reply::error(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error");
             Ok(response.unwrap_or_else(failed).map(PeerBody::Whole))
         })
     }
@@ -148,15 +149,18 @@ async fn serve_endpoint(
 ) -> Response<Full<Bytes>> {
     let (parts, body) = request.into_parts();
     let Some(rule) = peer_api::rule_for(&path) else {
-        return text(StatusCode::NOT_FOUND, "404 page not found");
+        return reply::not_found();
     };
     match guard.check(node, transport, rule.access, &path).await {
         Verdict::Admitted => {}
         Verdict::Refused => {
-            return text(StatusCode::FORBIDDEN, "the caller is not a member of this cluster");
+            return reply::error(
+                StatusCode::FORBIDDEN,
+                "the caller is not a member of this cluster",
+            );
         }
         Verdict::Undecided => {
-            return text(
+            return reply::error(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "the members' names are not resolved yet",
             );
@@ -167,7 +171,7 @@ async fn serve_endpoint(
         Method::Post => (http::Method::POST, "POST"),
     };
     if parts.method != method {
-        let mut reply = text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
+        let mut reply = reply::error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
         if rule.has_allow_header {
             reply.headers_mut().insert(ALLOW, HeaderValue::from_static(name));
         }
@@ -175,21 +179,21 @@ async fn serve_endpoint(
     }
     let collecting = Limited::new(body, BODY_BYTES_MAX).collect();
     let Ok(collected) = tokio::time::timeout(BODY_TIMEOUT, collecting).await else {
-        return text(StatusCode::REQUEST_TIMEOUT, "error reading body");
+        return reply::error(StatusCode::REQUEST_TIMEOUT, "error reading body");
     };
     let body = match collected {
         Ok(collected) => collected.to_bytes(),
         Err(error) if error.is::<http_body_util::LengthLimitError>() => {
-            return text(StatusCode::PAYLOAD_TOO_LARGE, "request body too large");
+            return reply::error(StatusCode::PAYLOAD_TOO_LARGE, "request body too large");
         }
-        Err(_) => return text(StatusCode::BAD_REQUEST, "error reading body"),
+        Err(_) => return reply::error(StatusCode::BAD_REQUEST, "error reading body"),
     };
     let header = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok());
     // A malformed ID becomes 0, which matches no cluster.
     let cluster = header(CLUSTER_ID)
         .filter(|text| !text.is_empty())
         .map(|text| ClusterId(membership::ids::parse(text).unwrap_or(0)));
-    let question = PeerRequest {
+    let request = PeerRequest {
         url: String::new(),
         method: rule.method,
         path,
@@ -198,7 +202,7 @@ async fn serve_endpoint(
         body: Some(("", body)),
         timeout: REQUEST_TIMEOUT,
     };
-    let mut reply = reply(node.serve_peer(question).await);
+    let mut reply = to_http(node.serve_peer(request).await);
     if parts.headers.contains_key(MEMBER_ID_HEADER)
         && let Ok(id) = HeaderValue::from_str(&node.ids().1.to_string())
     {
@@ -207,31 +211,22 @@ async fn serve_endpoint(
     reply
 }
 
-fn reply(answer: PeerResponse) -> Response<Full<Bytes>> {
-    let mut reply = Response::new(Full::new(answer.body));
+fn to_http(response: PeerResponse) -> Response<Full<Bytes>> {
+    let mut reply = Response::new(Full::new(response.body));
     *reply.status_mut() =
-        StatusCode::from_u16(answer.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let headers = reply.headers_mut();
-    if answer.status >= 400 {
+    if response.status >= 400 {
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     }
-    if let Some(content_type) = answer.content_type {
+    if let Some(content_type) = response.content_type {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     }
-    if let Some(cluster) = answer.cluster
+    if let Some(cluster) = response.cluster
         && let Ok(cluster) = HeaderValue::from_str(&cluster.to_string())
     {
         headers.insert(CLUSTER_ID, cluster);
     }
-    reply
-}
-
-fn text(status: StatusCode, line: &str) -> Response<Full<Bytes>> {
-    let mut reply = Response::new(Full::new(Bytes::from(format!("{line}\n"))));
-    *reply.status_mut() = status;
-    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-    reply.headers_mut().insert(CONTENT_TYPE, plain);
-    reply.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     reply
 }
 
