@@ -12,3 +12,6 @@ pub mod listeners;
 pub mod peers;
 pub mod router;
 pub mod transport_security;
+
+#[cfg(test)]
+mod listen_test;

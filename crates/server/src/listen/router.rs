@@ -197,7 +197,7 @@ pub struct Router {
 }
 
 /// The handler of a request that is not gRPC, and what it needs besides the head.
-enum Call {
+pub(super) enum Call {
     Gateway { gateway: Gateway, path: String, body: RequestBody },
     V2 { v2: Arc<V2Api<api::Server>>, body: RequestBody },
     Console { console: Arc<Console<ConsoleSource>>, body: RequestBody },

@@ -1,8 +1,6 @@
 //! The access controller of the client listeners, compared with Go etcd: `--cors`,
 //! `--host-whitelist` and `--enable-grpc-gateway`.
 
-use harness::{Port, poll};
-
 use e2e::Member;
 use e2e::gateway_client::{Exchange, start};
 
@@ -91,23 +89,4 @@ fn hosts_outside_the_whitelist_get_421() {
 #[test]
 fn the_gateway_can_be_disabled() {
     assert_eq!(Pair::start(&["--enable-grpc-gateway=false"]).compare(&[]).0, 404);
-}
-
-#[test]
-fn the_gateway_is_on_the_http_listener_but_not_on_the_metrics_listener() {
-    let (http, metrics) = (Port::take().unwrap(), Port::take().unwrap());
-    let http_flag = format!("--listen-client-http-urls={}", http.url());
-    let metrics_flag = format!("--listen-metrics-urls={}", metrics.url());
-    let program = harness::oxetcd().unwrap().join("etcd");
-    let mut member = Member::new("gateway-listeners", program, &[&http_flag, &metrics_flag]);
-    member.spawn();
-    let [http, metrics] = [&http, &metrics].map(|port| format!("127.0.0.1:{}", port.number()));
-    for endpoint in [&http, &metrics] {
-        poll::until("the port is open", || std::net::TcpStream::connect(endpoint).is_ok());
-    }
-    let status = |endpoint: &String| {
-        Exchange::send(endpoint, "POST /v3/cluster/member/list", &[], b"").head().status
-    };
-    assert_eq!((status(&http), status(&metrics)), (200, 404));
-    assert_ne!(status(&member.endpoint()), 200);
 }

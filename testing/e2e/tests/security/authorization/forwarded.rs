@@ -4,12 +4,10 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 
-use client::TlsOptions;
 use harness::pki::{Ca, Profile};
 use harness::{Folder, Port, poll};
 use http::Request;
 
-use super::grpc;
 use super::http1::{self, Response, Until};
 use super::running::{self, Running, https, port};
 
@@ -19,8 +17,7 @@ const V2_USERS: &str = "/v2/auth/users";
 /// A member with v2 and v3 auth, which advertises only its TLS listener.
 struct Secured {
     member: Running,
-    secure: Port,
-    root: TlsOptions,
+    _secure: Port,
     files: Folder,
 }
 
@@ -28,7 +25,7 @@ impl Secured {
     async fn start() -> Self {
         let files = Folder::new("forwarded").unwrap();
         let ca = Ca::new(files.path(), "ca").unwrap();
-        let root = ca.issue("root", &Profile::loopback("root")).unwrap();
+        ca.issue("root", &Profile::loopback("root")).unwrap();
         let (plain, secure) = (port(), port());
         let mut flags = running::client_tls_flags(&ca);
         flags.push(format!("--listen-client-urls={},{}", plain.url(), https(&secure)));
@@ -43,7 +40,7 @@ impl Secured {
             let response = send(&member.client, Request::put(path), body).await;
             assert!(response.0 < 300, "{response:?}");
         }
-        Self { member, secure, root: running::tls_options(&ca.cert_file, &root), files }
+        Self { member, _secure: secure, files }
     }
 
     /// Starts a v2 proxy that presents root's certificate, and waits until it forwards.
@@ -95,29 +92,4 @@ async fn visitor_on_the_unix_socket_of_a_v2_proxy_must_log_in() {
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     assert!(response.contains("/ui/login") && !response.contains("stored-value"), "{response}");
-}
-
-#[tokio::test]
-async fn certificate_names_a_user_only_without_the_headers_of_a_proxy() {
-    let secured = Secured::start().await;
-    let channel = running::tls_channel(&secured.secure, secured.root.clone()).await;
-    // Whether the console, the v2 API and gRPC serve the request.
-    for (header, expected) in [
-        ("x-request-id", [true; 3]),
-        ("forwarded", [false; 3]),
-        ("via", [false; 3]),
-        ("x-real-ip", [false; 3]),
-        ("x-forwarded-for", [false; 3]),
-        ("x-forwarded-host", [false; 3]),
-        ("x-forwarded-proto", [false, false, true]),
-    ] {
-        let is_served = async |path: &str| {
-            let address = (secured.secure.number(), Some(secured.root.clone()));
-            http1::send(address, Request::get(path).header(header, "a"), "", Until::End).await.0
-                == 200
-        };
-        let range = grpc::call(&channel, ("KV/Range", r#"{"key":"a"}"#), &[(header, "a")]).await;
-        let served = [is_served(DOWNLOAD).await, is_served(V2_USERS).await, range.is_ok()];
-        assert_eq!(served, expected, "{header}");
-    }
 }
