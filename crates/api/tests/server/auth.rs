@@ -140,6 +140,22 @@ async fn unauthorized_watches_are_canceled_with_etcd_reasons() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn watch_needs_permission_for_its_whole_range() {
+    let member = with_users("watch-range").await;
+    let ann = login(&member, "ann").await;
+    let (requests, mut replies) = member.watch(&ann).await.unwrap();
+
+    for (end, is_denied) in [("", false), ("b", false), ("c", true), ("\0", true)] {
+        let create =
+            WatchCreateRequest { key: "a".into(), range_end: end.into(), ..Default::default() };
+        let request_union = Some(RequestUnion::CreateRequest(create));
+        requests.send(WatchRequest { request_union }).await;
+        let reason = replies.next().await.unwrap().unwrap().cancel_reason;
+        assert_eq!(reason.ends_with("permission denied"), is_denied, "{end:?}: {reason}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn admin_rpcs_require_root_and_status_rpcs_require_a_user() {
     let member = with_users("administration").await;
     let (root, ann) = (login(&member, "root").await, login(&member, "ann").await);

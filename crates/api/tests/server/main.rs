@@ -12,6 +12,7 @@ mod kv;
 mod lagging;
 mod large_response;
 mod lease;
+mod lost_rights;
 mod maintenance;
 mod quotas;
 mod range_stream;

@@ -1,46 +1,13 @@
-//! A stream or a token that outlives its user's permission gets no further data.
+//! Passwords, and the tokens and downloads of administrators. `lost_rights` has the table of losses.
 
 use harness::Folder;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
 use service::{Caller, Service};
 
-use crate::auth::{enable_auth, login, with_users};
-use crate::fixture::{TestMember, chunks, range, refusal};
+use crate::auth::{enable_auth, with_users};
+use crate::fixture::{TestMember, refusal};
 use crate::tenants::caller;
-
-/// What root does to `ann` while she is logged in.
-#[derive(Clone, Copy, Debug)]
-enum Edit {
-    AddUnrelatedRole,
-    RevokeRole,
-    ChangePassword,
-    DeleteUser,
-}
-
-async fn make(edit: Edit, member: &TestMember) {
-    let root = caller("root");
-    let name = "ann".to_owned();
-    match edit {
-        Edit::AddUnrelatedRole => {
-            let request = pb::AuthRoleAddRequest { name: "unrelated".to_owned() };
-            member.role_add(&root, request).await.unwrap();
-        }
-        Edit::RevokeRole => {
-            let request = pb::AuthUserRevokeRoleRequest { name, role: "a".to_owned() };
-            member.user_revoke_role(&root, request).await.unwrap();
-        }
-        Edit::ChangePassword => {
-            let password = "changed-secret".to_owned();
-            let request =
-                pb::AuthUserChangePasswordRequest { name, password, ..Default::default() };
-            member.user_change_password(&root, request).await.unwrap();
-        }
-        Edit::DeleteUser => {
-            member.user_delete(&root, pb::AuthUserDeleteRequest { name }).await.unwrap();
-        }
-    }
-}
 
 async fn with_jwt(name: &str, folder: &Folder) -> TestMember {
     let key = folder.path().join("jwt.key");
@@ -48,60 +15,6 @@ async fn with_jwt(name: &str, folder: &Folder) -> TestMember {
     let provider = format!("jwt,sign-method=HS256,priv-key={}", key.display());
     let change = |options: &mut node::Options| options.auth_token.clone_from(&provider);
     enable_auth(TestMember::with_options(name, &change).await).await
-}
-
-/// Makes an edit while `ann` streams a range and has a stream for renewals.
-async fn assert_streams_get(member: TestMember, edit: Edit, expected: Option<EtcdError>) {
-    let ann = login(&member, "ann").await;
-    member.lease_grant(&ann, pb::LeaseGrantRequest { ttl: 3600, id: 7 }).await.unwrap();
-    // More than the first chunk, which the stream reads ahead.
-    for number in 0..16 {
-        let key = format!("a{number}").into();
-        member.put(&ann, pb::PutRequest { key, lease: 7, ..Default::default() }).await.unwrap();
-    }
-    let list = member.with_small_chunks().range_stream(&ann, range("a", "b")).await.unwrap();
-    let renewals = ann.for_stream();
-    member.check_stream(&renewals).unwrap();
-
-    make(edit, &member).await;
-
-    assert_eq!(refusal(chunks(list).await), expected, "{edit:?}");
-    let renewed = member.lease_keep_alive(&renewals, pb::LeaseKeepAliveRequest { id: 7 }).await;
-    assert_eq!(refusal(renewed), expected, "{edit:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn open_streams_have_the_current_permissions_of_their_user() {
-    use EtcdError::{AuthOldRevision, InvalidAuthToken, PermissionDenied};
-
-    let folder = Folder::new("streams").unwrap();
-    for (edit, of_simple_token, of_jwt) in [
-        (Edit::AddUnrelatedRole, None, None),
-        (Edit::RevokeRole, Some(PermissionDenied), Some(PermissionDenied)),
-        (Edit::ChangePassword, Some(InvalidAuthToken), Some(AuthOldRevision)),
-        (Edit::DeleteUser, Some(InvalidAuthToken), Some(AuthOldRevision)),
-    ] {
-        assert_streams_get(with_users("streams").await, edit, of_simple_token).await;
-        assert_streams_get(with_jwt("streams", &folder).await, edit, of_jwt).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn outdated_jwt_logs_no_stream_in() {
-    let folder = Folder::new("outdated").unwrap();
-    let member = with_jwt("outdated", &folder).await;
-    let ann = login(&member, "ann").await;
-    let outdated = Some(EtcdError::AuthOldRevision);
-
-    make(Edit::ChangePassword, &member).await;
-    let stream = ann.for_stream();
-    member.check_stream(&stream).unwrap();
-    assert_eq!(refusal(member.range(&stream, range("a", "")).await), outdated);
-    assert!(stream.stream_login.unwrap().get().is_none());
-
-    make(Edit::DeleteUser, &member).await;
-    assert_eq!(refusal(member.status(&ann, pb::StatusRequest {}).await), outdated);
-    assert_eq!(refusal(member.lease_grant(&ann, Default::default()).await), outdated);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,7 +58,13 @@ async fn snapshot_stops_when_its_user_loses_the_root_role() {
 async fn changed_password_replaces_the_old_one_and_neither_is_in_the_wal() {
     let member = TestMember::with_options("passwords", &|options| options.segment_bytes = 64 << 10);
     let member = enable_auth(member.await).await;
-    make(Edit::ChangePassword, &member).await;
+    let change = pb::AuthUserChangePasswordRequest {
+        name: "ann".into(),
+        password: "changed-secret".into(),
+        ..Default::default()
+    };
+    member.user_change_password(&caller("root"), change).await.unwrap();
+
     let passwords = [("ann's", Some(EtcdError::AuthFailed)), ("changed-secret", None)];
     for (password, expected) in passwords {
         let request = pb::AuthenticateRequest { name: "ann".into(), password: password.into() };

@@ -8,13 +8,18 @@ use tokio::task::JoinHandle;
 
 /// Steps each of these workers once if it is due, then yields to the tasks.
 pub async fn step(member: &mut SteppedNode, parts: &[Worker]) {
+    step_now(member, parts);
+    tokio::task::yield_now().await;
+}
+
+/// Like [`step`], without yielding.
+pub fn step_now(member: &mut SteppedNode, parts: &[Worker]) {
     for part in parts {
         if member.due(*part).is_some_and(|due| due <= member.node().now()) {
             let written = member.step(*part);
             written.into_iter().for_each(|written| member.deliver(written));
         }
     }
-    tokio::task::yield_now().await;
 }
 
 pub async fn run_to_completion<T>(member: &mut SteppedNode, task: JoinHandle<T>) -> T {

@@ -8,13 +8,14 @@ use futures_util::FutureExt as _;
 use node::Options;
 use node::peer_api::Incoming;
 use node::stepped::Worker;
-use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, InternalRaftRequest};
+use proto::etcdserverpb::{self as pb, CompactionRequest, DeleteRangeRequest, InternalRaftRequest};
 use proto::raftpb::{Message, MessageType, Snapshot};
 use snap::Snapshots;
 use types::Index;
 
 use crate::support::follower::{Follower, options};
 use crate::support::{get_here, put_request};
+use crate::tokens::enabling;
 use crate::watches::from_now;
 
 fn snapshots_of(follower: &Follower) -> Snapshots {
@@ -29,17 +30,22 @@ struct Transfer {
 }
 
 impl Transfer {
-    /// Takes both from a member that has applied further entries.
     async fn new() -> Self {
-        let mut source = Follower::start(&Options { snapshot_count: 0, ..options() }).await;
         let delete = DeleteRangeRequest { key: "first".into(), ..Default::default() };
         let compaction = CompactionRequest { revision: 4, physical: false };
-        for request in [
+        Self::after(&[
             InternalRaftRequest { delete_range: Some(delete), ..Default::default() },
             put_request("second", "v"),
             InternalRaftRequest { compaction: Some(compaction), ..Default::default() },
-        ] {
-            source.replicate(&request);
+        ])
+        .await
+    }
+
+    /// Takes both from a member that has applied these further entries.
+    async fn after(requests: &[InternalRaftRequest]) -> Self {
+        let mut source = Follower::start(&Options { snapshot_count: 0, ..options() }).await;
+        for request in requests {
+            source.replicate(request);
             source.member.run(20, &Worker::ALL).await;
         }
 
@@ -136,4 +142,29 @@ async fn watcher_learns_of_the_events_that_a_received_database_has_compacted() {
     let mut next = || stream.next().now_or_never().flatten().unwrap();
     assert!(next().created);
     assert_eq!(next().compact_revision, 4);
+}
+
+/// The entries that the database replaces may have changed a password.
+#[tokio::test]
+async fn received_database_invalidates_simple_tokens() {
+    let login = pb::InternalAuthenticateRequest {
+        name: "root".to_owned(),
+        simple_token: "letters".to_owned(),
+        ..Default::default()
+    };
+    let mut requests = enabling().to_vec();
+    requests.push(InternalRaftRequest { authenticate: Some(login), ..Default::default() });
+    let mut follower = Follower::start(&options()).await;
+    for request in &requests {
+        follower.replicate(request);
+        follower.member.run(20, &Worker::ALL).await;
+    }
+    let node = follower.member.node();
+    let token = format!("letters.{}", node.view().index.get() - 1);
+    let identify = || node.tokens().identify_again(&node.view(), &token);
+    assert_eq!(identify().unwrap().user, "root");
+
+    requests.push(put_request("second", "v"));
+    Transfer::after(&requests).await.install_in(&mut follower);
+    assert_eq!(identify(), Err(auth::Error::InvalidAuthToken));
 }
