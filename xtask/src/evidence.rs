@@ -1,5 +1,5 @@
-//! Checks the architecture's invariants and the manual's table of known data faults: each entry links
-//! to tests that exist, or says that it has none.
+//! Checks the architecture's invariants and the manual's tables of known data faults and of
+//! advisories: each entry links to tests that exist, or says that it has none.
 
 use crate::links::{prose, read};
 use crate::source::blank;
@@ -14,9 +14,12 @@ const TESTED_ROWS_MIN: usize = 20;
 const INVARIANTS_PAGE: &str = "ARCHITECTURE.md";
 const INVARIANTS_HEADING: &str = "## Invariants";
 
+const ADVISORIES_PAGE: &str = "docs/security.md";
+const ADVISORIES_HEADING: &str = "## Go etcd's advisories";
+
 /// The violations, one line each.
 pub fn check(root: &Path) -> Result<Vec<String>> {
-    Ok([check_invariants(root)?, check_faults(root)?].concat())
+    Ok([check_invariants(root)?, check_faults(root)?, check_advisories(root)?].concat())
 }
 
 /// An invariant is a list item. Each item nested in it is a test, or [`NO_TEST`].
@@ -46,25 +49,34 @@ fn check_invariants(root: &Path) -> Result<Vec<String>> {
 }
 
 fn check_faults(root: &Path) -> Result<Vec<String>> {
-    let page = root.join(PAGE);
+    check_table(root, PAGE, HEADING, TESTED_ROWS_MIN)
+}
+
+fn check_advisories(root: &Path) -> Result<Vec<String>> {
+    check_table(root, ADVISORIES_PAGE, ADVISORIES_HEADING, 1)
+}
+
+/// Each row of the table under `heading` ends in a test, or in [`NO_TEST`].
+fn check_table(root: &Path, name: &str, heading: &str, rows_min: usize) -> Result<Vec<String>> {
+    let page = root.join(name);
     let mut violations = Vec::new();
     let mut tested_rows = 0;
-    for (number, cell) in last_cells(&read(&page)?).filter(|(_, cell)| *cell != NO_TEST) {
+    for (number, cell) in last_cells(&read(&page)?, heading).filter(|(_, cell)| *cell != NO_TEST) {
         if find_test(&page, cell).is_some() {
             tested_rows += 1;
         } else {
-            violations.push(format!("{PAGE}:{number}: not a link to an existing test: {cell}"));
+            violations.push(format!("{name}:{number}: not a link to an existing test: {cell}"));
         }
     }
-    if tested_rows < TESTED_ROWS_MIN {
-        violations.push(format!("{PAGE}: fewer than {TESTED_ROWS_MIN} tests under {HEADING:?}"));
+    if tested_rows < rows_min {
+        violations.push(format!("{name}: fewer than {rows_min} tests under {heading:?}"));
     }
     Ok(violations)
 }
 
 /// The last cell of each row below the table's header, with its line number.
-fn last_cells(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let section = prose(text).skip_while(|(_, line)| *line != HEADING);
+fn last_cells<'a>(text: &'a str, heading: &str) -> impl Iterator<Item = (usize, &'a str)> {
+    let section = prose(text).skip_while(move |(_, line)| *line != heading);
     let body = section.skip_while(|(_, line)| !line.starts_with("|-")).skip(1);
     body.map_while(|(number, row)| Some((number, row.rsplit('|').nth(1)?.trim())))
 }
