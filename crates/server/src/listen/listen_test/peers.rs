@@ -58,7 +58,6 @@ async fn add_learner(site: &Site, host: &str, port: &Port) -> String {
 
 #[tokio::test]
 async fn repair_routes_serve_only_current_members() {
-    let port = Port::take().unwrap();
     let site = Site::with_one_member(Security::TrustedCa).await;
     // The caller's address is 127.0.0.1, like that of the serving member.
     for (learner_host, certified_hosts, is_member) in [
@@ -74,6 +73,8 @@ async fn repair_routes_serve_only_current_members() {
         let mut client = connect();
         assert_admitted_to(&mut client, &|_| false, &case).await;
 
+        // Within one second, the same URL would get the ID of the removed learner.
+        let port = Port::take().unwrap();
         let id = add_learner(&site, learner_host, &port).await;
         assert_admitted_to(&mut client, &|_| is_member, &case).await;
 
