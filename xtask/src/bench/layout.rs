@@ -98,6 +98,19 @@ const OBJECTS: [Entry; 7] = [
     ("short-lists.3.stream", "3 objects with RangeStream, CPU µs", None),
 ];
 
+const LARGE_VALUES: [Entry; 10] = [
+    ("list-8k.stream", "8 kB with RangeStream", None),
+    ("list-8k.pages", "8 kB in pages of 500", None),
+    ("list-32k.stream", "32 kB with RangeStream", None),
+    ("list-32k.pages", "32 kB in pages of 500", None),
+    ("list-256k.stream", "256 kB with RangeStream", None),
+    ("list-256k.pages", "256 kB in pages of 500", None),
+    ("list-1m.stream", "1 MB with RangeStream", None),
+    ("list-1m.pages", "1 MB in pages of 500", None),
+    ("update-256k.cpu", "watched update of 256 kB", None),
+    ("update-1m.cpu", "watched update of 1 MB", None),
+];
+
 const REGRESSIONS: [Entry; 10] = [
     ("apiserver-1.wait", "one endpoint: mean wait for the cache, ms", TENTH),
     ("apiserver-3.wait", "three endpoints: mean wait for the cache, ms", NO_SLOWER),
@@ -270,6 +283,7 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("p99", "99th percentile latency in ms", false, loads("p99")),
         ("memory", "Resident memory in MiB", true, listed(&MEMORY)),
         ("objects", "Reads from one member", false, listed(&OBJECTS)),
+        ("values", "Server CPU µs per large object", false, listed(&LARGE_VALUES)),
         ("regressions", "Further checks of lists and watches", false, listed(&REGRESSIONS)),
         ("million", "A store of 1,000,000 keys", false, listed(&MILLION)),
         ("ordinary", "Cost per member and second", false, listed(&ORDINARY)),

@@ -12,6 +12,7 @@ mod growth;
 mod incidents;
 mod journaled;
 mod kubernetes;
+mod large_values;
 mod layout;
 mod loads;
 mod memory;
@@ -139,6 +140,10 @@ fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Re
         Task::LargeLists => memory::large_lists(run),
         Task::Scattered(read) => {
             kept_or_started(&mut kept.objects, || Objects::start(run))?.measure(run, *read)
+        }
+        Task::LargeValues(row) => {
+            let store = kept_or_started(&mut kept.members, || row.start(run))?;
+            row.measure(run, store)
         }
         Task::ShortLists => short_lists::measure(run),
         Task::WatchLag => {

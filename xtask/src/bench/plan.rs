@@ -10,7 +10,8 @@ use super::results::{LATEST_VERSION, Side};
 use super::scattered::Read;
 use super::subject::Scale;
 use super::{
-    command, consistent_lists, distance, growth, journaled, ordinary, short_lists, watch_lag,
+    command, consistent_lists, distance, growth, journaled, large_values, ordinary, short_lists,
+    watch_lag,
 };
 
 /// The default number of rounds, and the fewest whose medians go into the manual.
@@ -25,8 +26,8 @@ const OPTIONAL: [&str; 3] = ["cold-list", "watch-lag", "one-key"];
 const INCIDENTS: &str = "incidents";
 
 /// The tasks other than the request workloads and the incidents, each with its part.
-fn other_tasks() -> [(&'static str, Task); 24] {
-    [
+fn other_tasks() -> Vec<(&'static str, Task)> {
+    let mut tasks = vec![
         ("commands", Task::Command),
         ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
         ("apiserver", Task::ConsistentLists(consistent_lists::ONE_ENDPOINT)),
@@ -51,7 +52,9 @@ fn other_tasks() -> [(&'static str, Task); 24] {
         ("watch-lag", Task::WatchLag),
         ("million", Task::Million),
         ("one-key", Task::OneKey),
-    ]
+    ];
+    tasks.extend(large_values::ROWS.map(|row| (large_values::PART, Task::LargeValues(row))));
+    tasks
 }
 
 /// What is measured on one server or cluster.
@@ -63,6 +66,7 @@ pub enum Task {
     IdleMember,
     IdleStreams,
     LargeLists,
+    LargeValues(large_values::Row),
     Scattered(Read),
     ShortLists,
     WatchLag,
@@ -94,6 +98,7 @@ impl Task {
             Self::IdleMember => "idle-member",
             Self::IdleStreams => "idle-streams",
             Self::LargeLists => "large-lists",
+            Self::LargeValues(row) => row.name,
             Self::Scattered(read) => read.row(),
             Self::ShortLists => short_lists::ROW,
             Self::WatchLag => watch_lag::ROW,
@@ -123,6 +128,7 @@ impl Task {
             Self::Loads(..)
             | Self::Command
             | Self::Incident(..)
+            | Self::LargeValues(_)
             | Self::Scattered(_)
             | Self::ShortLists
             | Self::OneKey => plan.scale.rounds,

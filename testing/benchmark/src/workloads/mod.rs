@@ -46,7 +46,7 @@ pub enum Workload {
     /// Builds a large state on an empty server with --max-txn-ops=500, and then sends 21 batches of
     /// --total requests from one client. Reports the batch with the median server CPU time.
     Unrelated(unrelated::Options),
-    /// Creates the objects of the Kubernetes load, in random key order and 16 to a transaction.
+    /// Creates the objects of the Kubernetes load, in random key order and up to 16 to a transaction.
     KubernetesFill(kubernetes::fill::Options),
     /// Updates random objects at a fixed rate, with one watch per connection. No other client may
     /// write meanwhile.

@@ -17,7 +17,9 @@ use crate::wire::{Method, Pool, Sender};
 use crate::workloads::clients::{Clients, Operations};
 use crate::workloads::fields;
 
-const OBJECTS_PER_TRANSACTION: u64 = 16;
+const TRANSACTION_OBJECTS_MAX: u64 = 16;
+/// Leaves room for the keys within the default `--max-request-bytes`.
+const TRANSACTION_VALUE_BYTES_MAX: u64 = 1_500_000;
 
 /// The parameters of the kubernetes-fill workload.
 #[derive(Args, Clone, Debug)]
@@ -32,6 +34,7 @@ pub struct Options {
 struct Fill {
     objects: Objects,
     writes: u64,
+    per_transaction: u64,
     /// Chooses the objects of `--overwrite`.
     rng: Option<SeededRng>,
     /// The objects in each client's transaction.
@@ -43,8 +46,8 @@ struct Fill {
 impl Fill {
     /// The objects of the transaction `number`. It must not write a key twice.
     fn objects_of(&mut self, number: u64) -> BTreeSet<u64> {
-        let first = number * OBJECTS_PER_TRANSACTION;
-        let count = OBJECTS_PER_TRANSACTION.min(self.writes - first);
+        let first = number * self.per_transaction;
+        let count = self.per_transaction.min(self.writes - first);
         let Some(rng) = &mut self.rng else { return (first..first + count).collect() };
 
         let mut objects = BTreeSet::new();
@@ -81,19 +84,22 @@ impl Operations for Fill {
 pub fn measure(arguments: &Arguments, pool: &mut Pool, options: &Options) -> Result<Report> {
     let objects = Objects::open(&options.store)?;
     let requests = options.overwrite.unwrap_or(objects.count());
-    let needed = requests.min(OBJECTS_PER_TRANSACTION);
+    let fitting = TRANSACTION_VALUE_BYTES_MAX / objects.value_bytes_max();
+    let per_transaction = fitting.clamp(1, TRANSACTION_OBJECTS_MAX);
+    let needed = requests.min(per_transaction);
     ensure!(objects.count() >= needed, "--overwrite needs at least {needed} objects");
 
     let fill = Fill {
         objects,
         writes: requests,
+        per_transaction,
         rng: options.overwrite.map(SeededRng::new),
         in_flight: vec![BTreeSet::new(); arguments.clients()],
         bytes: 0,
     };
     let mut clients = Clients::new(fill, arguments.clients());
     let stopwatch = Stopwatch::start(&arguments.pids)?;
-    clients.start(pool, 0..requests.div_ceil(OBJECTS_PER_TRANSACTION));
+    clients.start(pool, 0..requests.div_ceil(per_transaction));
     pool.run(&mut clients)?;
     let cost = stopwatch.stop()?;
     let Clients { operations: fill, mut tally, .. } = clients;

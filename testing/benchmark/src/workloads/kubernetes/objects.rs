@@ -81,6 +81,11 @@ impl Objects {
         self.revisions.len() as u64
     }
 
+    /// The size of the largest value.
+    pub fn value_bytes_max(&self) -> u64 {
+        self.contents.len() as u64
+    }
+
     /// The key of `object`. Keys are distinct, because the generator's first number is a
     /// permutation of its seed.
     pub fn key(object: u64) -> Bytes {
