@@ -7,13 +7,15 @@
 //! or after a shorter pause if the database needs the pinned pages.
 
 use std::pin::pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use mvcc::{Draft, LargeResponse, ReadView};
 use prost::Message;
 use proto::error::{Code, Error as EtcdError};
-use service::{Caller, Chunked, ConnectionId, Error, Reply, Share, stream};
+use service::stream::ReplySource;
+use service::{Caller, Chunked, ConnectionId, Error, Replies, Reply, Share};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
@@ -114,7 +116,9 @@ impl Server {
         match outcome {
             Outcome::Whole(response, _) => Ok(response),
             Outcome::Large(response, ..) => {
-                let (_, encoded) = Box::pin(self.next_chunk(response, usize::MAX)).await?;
+                let (_, mut pieces) = Box::pin(self.next_chunk(response, usize::MAX)).await?;
+                let encoded =
+                    if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() };
                 T::decode(encoded).map_err(|error| Error::new(Code::Internal, error.to_string()))
             }
         }
@@ -124,7 +128,8 @@ impl Server {
         let count = response.count;
         let succeeded = response.succeeded;
         let bytes = response.encoded_len();
-        let (slots, chunks) = stream::replies_of(1);
+        let (slots, receiver) = mpsc::channel(1);
+        let chunks = Replies::new(PieceQueue { receiver, current: Vec::new().into_iter() });
         let server = self.clone();
         self.spawn_producer(
             slots.clone(),
@@ -142,7 +147,7 @@ impl Server {
     async fn send(
         &self,
         mut response: Box<LargeResponse>,
-        slots: &mpsc::Sender<Result<Bytes, Error>>,
+        slots: &mpsc::Sender<Result<Vec<Bytes>, Error>>,
         origin: Origin,
     ) -> Result<(), Error> {
         let mut followed = Instant::now();
@@ -160,25 +165,25 @@ impl Server {
                 followed = Instant::now();
                 response.follow(&self.node.view().read);
             }
-            let chunk;
-            (response, chunk) = self.next_chunk(response, CHUNK_BYTES).await?;
+            let cached = response.next_cached_chunk(CHUNK_BYTES);
+            let mut chunk = cached.map_err(|error| read_error(&self.node, error))?;
+            if chunk.is_empty() {
+                (response, chunk) = self.next_chunk(response, CHUNK_BYTES).await?;
+            }
             slot.send(Ok(chunk));
         }
         Ok(())
     }
 
+    /// Reads a chunk on a blocking thread.
     async fn next_chunk(
         &self,
         mut response: Box<LargeResponse>,
         bytes: usize,
-    ) -> Result<(Box<LargeResponse>, Bytes), Error> {
-        let turn = match response.is_held() && bytes <= CHUNK_BYTES {
-            true => None,
-            false => Some(self.turn_following(None, |view| response.follow(view)).await),
-        };
+    ) -> Result<(Box<LargeResponse>, Vec<Bytes>), Error> {
+        let turn = self.turn_following(None, |view| response.follow(view)).await;
         let take = move || response.next_chunk(bytes).map(|chunk| (response, chunk));
-        let taken =
-            if turn.is_some() { run_holding(&self.node, turn, take).await? } else { take() };
+        let taken = run_holding(&self.node, turn, take).await?;
         taken.map_err(|error| read_error(&self.node, error))
     }
 
@@ -195,6 +200,26 @@ impl Server {
                 return turn;
             }
             follow(&self.node.view().read);
+        }
+    }
+}
+
+/// The caller's end of a response. The pieces of a chunk cross the queue together.
+struct PieceQueue {
+    receiver: mpsc::Receiver<Result<Vec<Bytes>, Error>>,
+    current: std::vec::IntoIter<Bytes>,
+}
+
+impl ReplySource<Bytes> for PieceQueue {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
+        loop {
+            if let Some(piece) = self.current.next() {
+                return Poll::Ready(Some(Ok(piece)));
+            }
+            let Some(chunk) = ready!(self.receiver.poll_recv(context)) else {
+                return Poll::Ready(None);
+            };
+            self.current = chunk?.into_iter();
         }
     }
 }

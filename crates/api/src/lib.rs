@@ -76,8 +76,8 @@ pub struct Server {
     key_reads: Arc<Pool>,
     /// The memory for responses that are not sent yet.
     responses: Arc<ResponseBudget>,
-    /// The chunks of a `RangeStream` are merged until they have this size.
-    merged_chunk_bytes: usize,
+    /// The most bytes of key-values in a chunk of a `RangeStream`, unless it has a single key.
+    chunk_bytes_max: usize,
     watch_keys: Arc<WatchKeys>,
     /// Turns true when a graceful shutdown begins.
     is_draining: tokio::sync::watch::Sender<bool>,
@@ -114,7 +114,7 @@ impl Server {
             large_reads: read::large_reads(plan),
             key_reads: plan.pool(None, Capacity::of(read::KEY_READS_MAX)),
             responses: Arc::new(ResponseBudget::new(plan)),
-            merged_chunk_bytes: settings.request_bytes_max / 2,
+            chunk_bytes_max: settings.request_bytes_max,
             watch_keys: Arc::new(WatchKeys::new(plan)),
             is_draining: tokio::sync::watch::Sender::new(false),
             deployment: None,
@@ -131,10 +131,10 @@ impl Server {
         Self { responses: Arc::new(ResponseBudget::new(&MemoryPlan::new(bytes))), ..self }
     }
 
-    /// Streams even a short list in several chunks. For tests.
+    /// Lowers the size of the chunks of a `RangeStream`. For tests.
     #[must_use]
-    pub fn without_merged_chunks(self) -> Self {
-        Self { merged_chunk_bytes: 0, ..self }
+    pub fn with_chunk_bytes_max(self, chunk_bytes_max: usize) -> Self {
+        Self { chunk_bytes_max, ..self }
     }
 
     /// The bytes that large responses keep in memory, of what they could read again.

@@ -5,6 +5,9 @@
 //! Invariants: a view never changes; the records of the file, the frozen buffer and the active
 //! buffer are disjoint and ascend in that order.
 
+use std::ops::Range;
+
+use bolt::ValuePart;
 use bytes::Bytes;
 use types::{RecordKey, Revision};
 
@@ -82,6 +85,18 @@ impl View {
                 self.committed.get(crate::Bucket::Key, &bytes[..key.len()])
             }
         }
+    }
+
+    /// A part of a long [`record`](Self::record); see [`bolt::Cursor::value_part`].
+    ///
+    /// # Errors
+    /// If the file cannot be read, or a [non-blocking](Self::non_blocking) view would have to wait.
+    pub fn record_part(&self, revision: Revision, part: Range<usize>) -> Result<Option<ValuePart>> {
+        let Some(buffer) = self.buffer_of(revision) else {
+            return Ok(self.cursor()?.value_part(&RecordKey::revision_bytes(revision), part)?);
+        };
+        let value = buffer.get(RecordKey { revision, tombstone: false });
+        Ok(value.map(|value| ValuePart::of(value, part)))
     }
 
     /// The newest record's key.

@@ -117,6 +117,11 @@ fn charge(page: &Page) -> usize {
     page.len() + OVERHEAD_BYTES
 }
 
+/// One large value must not evict everything else.
+fn is_too_large(page: &Page, shard_bytes: usize) -> bool {
+    charge(page) > shard_bytes / 4
+}
+
 impl Shard {
     fn get(&mut self, id: PageId) -> Option<Arc<Page>> {
         let slot = self.slots[*self.index.get(&id)?].as_mut()?;
@@ -125,6 +130,9 @@ impl Shard {
     }
 
     fn admits(&mut self, page: &Page, bytes_max: usize) -> bool {
+        if is_too_large(page, bytes_max) {
+            return false;
+        }
         let has_room = self.bytes + charge(page) <= bytes_max;
         // Keys that were written together, and are read one by one, miss the same leaf again.
         if has_room || !page.is_leaf() || page.id() == self.last_candidate {
@@ -136,8 +144,7 @@ impl Shard {
     }
 
     fn insert(&mut self, page: &Arc<Page>, bytes_max: usize) {
-        // One large value must not evict everything else.
-        if charge(page) > bytes_max / 4 {
+        if is_too_large(page, bytes_max) {
             return;
         }
         self.remove(page.id());

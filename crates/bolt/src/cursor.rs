@@ -7,6 +7,7 @@
 //! any, is a leaf and its index is below its count.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use crate::error::Result;
 use crate::file::{PageFile, Wait};
 use crate::page::Page;
 use crate::scattered::LeafBuffer;
+use crate::value_part::{self, ValuePart};
 use crate::view::View;
 
 /// Iterates over a bucket in key order. Created by [`View::cursor`]; keeps the view alive.
@@ -134,15 +136,27 @@ impl Cursor {
         self
     }
 
-    /// The value at the current position, like [`Entry::shared_value`]. The value of a leaf that a
-    /// [scattered](Self::scattered) cursor has not cached is copied, so that the leaf can be freed.
+    /// The value at the current position, like [`Entry::shared_value`]. A value that is a small part
+    /// of an uncached leaf is copied, so that the leaf can be freed or its memory reused.
     #[must_use]
     pub fn owned_value(&self) -> Option<Bytes> {
-        let entry = self.entry()?;
-        Some(match &self.buffer {
-            Some(buffer) if buffer.holds(entry.value()) => Bytes::copy_from_slice(entry.value()),
-            _ => entry.shared_value(),
-        })
+        let Frame { page, index } = self.frames.last()?;
+        let value = page.value(*index);
+        let needs_copy = match &self.buffer {
+            Some(buffer) => buffer.needs_copy(value),
+            None => Arc::strong_count(page) == 1 && value.len() < page.len() / 4,
+        };
+        Some(if needs_copy { Bytes::copy_from_slice(value) } else { page.shared_value(*index) })
+    }
+
+    /// Reads a part of the value of `key` without the rest of its leaf, and without moving. Meant for
+    /// values of many pages. Returns `None` if the key has no value.
+    ///
+    /// # Errors
+    /// If a page that the part needs cannot be read or is corrupt.
+    pub fn value_part(&self, key: &[u8], part: Range<usize>) -> Result<Option<ValuePart>> {
+        let Some(root) = &self.root else { return Ok(None) };
+        value_part::read(&self.view, root, key, part, self.wait)
     }
 
     /// The number of pages that the cursor has not found in the page cache.

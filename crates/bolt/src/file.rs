@@ -199,29 +199,66 @@ impl PageFile {
     /// which those after the run may have any content.
     pub(crate) fn complete_run(
         &self,
-        start: Bytes,
+        mut start: Bytes,
         id: PageId,
         high_water: u64,
         wait: Wait,
     ) -> Result<Bytes> {
-        self.verify_checksums(id, &start[..self.page_size])?;
-        let header = Header::parse(&start, id).map_err(|fault| self.corrupted(id, fault))?;
-        let pages = u64::from(header.overflow) + 1;
-        self.check_inside(id, pages, high_water)?;
-        let len = pages as usize * self.page_size;
-        let mut run = start;
-        if run.len() < len {
-            let mut whole = vec![0; len];
-            let (known, rest) = whole.split_at_mut(run.len());
-            known.copy_from_slice(&run);
-            self.fill(id, self.offset(id) + run.len() as u64, rest, wait)?;
-            run = whole.into();
+        let len = self.run_bytes(self.verified_header(&start, id, high_water)?);
+        if start.len() < len {
+            let mut whole = padded(&start, len);
+            self.fill(id, self.offset(id) + start.len() as u64, &mut whole[start.len()..], wait)?;
+            start = whole.into();
         }
-        run.truncate(len);
-        if pages > 1 {
-            self.verify_checksums(PageId(id.0 + 1), &run[self.page_size..])?;
+        start.truncate(len);
+        self.verify_overflow(id, &start)?;
+        Ok(start)
+    }
+
+    /// Like [`complete_run`](Self::complete_run), in a buffer whose first `filled` bytes are the
+    /// start. Replaces the buffer if it is too short. Returns the size of the run.
+    pub(crate) fn complete_run_in(
+        &self,
+        buffer: &mut Vec<u8>,
+        filled: usize,
+        id: PageId,
+        high_water: u64,
+        wait: Wait,
+    ) -> Result<usize> {
+        let len = self.run_bytes(self.verified_header(buffer, id, high_water)?);
+        if buffer.len() < len {
+            *buffer = padded(&buffer[..filled], len);
         }
-        Ok(run)
+        if filled < len {
+            self.fill(id, self.offset(id) + filled as u64, &mut buffer[filled..len], wait)?;
+        }
+        self.verify_overflow(id, &buffer[..len])?;
+        Ok(len)
+    }
+
+    /// Verifies page `id`, with which `bytes` starts, and checks that its run is inside the file.
+    pub(crate) fn verified_header(
+        &self,
+        bytes: &[u8],
+        id: PageId,
+        high_water: u64,
+    ) -> Result<Header> {
+        self.verify_checksums(id, &bytes[..self.page_size])?;
+        let header = Header::parse(bytes, id).map_err(|fault| self.corrupted(id, fault))?;
+        self.check_inside(id, u64::from(header.overflow) + 1, high_water)?;
+        Ok(header)
+    }
+
+    fn verify_overflow(&self, id: PageId, run: &[u8]) -> Result<()> {
+        if run.len() == self.page_size {
+            return Ok(());
+        }
+        self.verify_checksums(PageId(id.0 + 1), &run[self.page_size..])
+    }
+
+    /// The size of a page with its overflow pages.
+    pub(crate) const fn run_bytes(&self, header: Header) -> usize {
+        (header.overflow as usize + 1) * self.page_size
     }
 
     /// Has the OS start reading the runs at `ids`. Adjacent runs share a request.
@@ -297,7 +334,7 @@ impl PageFile {
 
     /// Checks that a run lies below the high-water mark, which bounds every allocation by the file
     /// size.
-    fn check_inside(&self, id: PageId, pages: u64, high_water: u64) -> Result<()> {
+    pub(crate) fn check_inside(&self, id: PageId, pages: u64, high_water: u64) -> Result<()> {
         if id.0 < 2 || id.0.checked_add(pages).is_none_or(|end| end > high_water) {
             let expected = format!("pages from 2 up to {high_water}");
             let found = format!("{pages} pages from {id}");
@@ -311,7 +348,13 @@ impl PageFile {
         self.fill(id, offset, buffer, Wait::Allowed)
     }
 
-    fn fill(&self, id: PageId, offset: u64, buffer: &mut [u8], wait: Wait) -> Result<()> {
+    pub(crate) fn fill(
+        &self,
+        id: PageId,
+        offset: u64,
+        buffer: &mut [u8],
+        wait: Wait,
+    ) -> Result<()> {
         let read = match wait {
             Wait::Allowed => self.file.read_at(buffer, offset),
             Wait::Never => self.file.read_cached_at(buffer, offset),
@@ -357,4 +400,12 @@ impl PageFile {
     pub(crate) fn len(&self) -> Result<u64> {
         self.file.len().map_err(|source| Error::io(&self.path, "look up the size of", source))
     }
+}
+
+/// A copy of `start` with zeros up to `len`.
+fn padded(start: &[u8], len: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(len);
+    bytes.extend_from_slice(start);
+    bytes.resize(len, 0);
+    bytes
 }

@@ -61,6 +61,7 @@ mod scan;
 mod scattered;
 mod spans;
 mod transaction;
+mod value_part;
 mod view;
 mod writer;
 
@@ -78,5 +79,6 @@ pub use options::{CACHE_BYTES_DEFAULT, Checksums, Fill, Options, PAGE_SIZE_DEFAU
 pub use page::{KEY_BYTES_MAX, PageId, Txid, VALUE_BYTES_MAX};
 pub use page_usage::PageUsage;
 pub use scan::Footprint;
+pub use value_part::ValuePart;
 pub use view::View;
 pub use writer::Writer;

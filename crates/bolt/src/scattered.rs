@@ -6,13 +6,16 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::error::Result;
 use crate::file::{PageFile, Wait};
 use crate::page::{Page, PageId};
 
-/// The buffer of a [scattered](crate::Cursor::scattered) cursor.
+/// A shorter value is copied out of the buffer, which then stays in the processor's cache.
+const SHARED_BYTES_MIN: usize = 64 << 10;
+
+/// The buffer of a [scattered](crate::Cursor::scattered) cursor. It grows to the longest leaf.
 #[derive(Default)]
 pub(crate) struct LeafBuffer {
     bytes: Bytes,
@@ -28,26 +31,28 @@ impl LeafBuffer {
         wait: Wait,
     ) -> Result<Arc<Page>> {
         // The memory is reused only if no slice of the previous leaf is left.
-        let mut start: BytesMut =
-            std::mem::take(&mut self.bytes).try_into_mut().unwrap_or_default();
-        start.resize(file.estimated_run_bytes(id, high_water)?, 0);
-        file.fill_and_track_waits(id, &mut start, wait)?;
-        self.bytes = start.freeze();
+        let previous = std::mem::take(&mut self.bytes);
+        let estimate = file.estimated_run_bytes(id, high_water)?;
+        let is_reusable = previous.is_unique() && previous.len() >= estimate;
+        let mut buffer = if is_reusable { previous.into() } else { vec![0; estimate] };
+        file.fill_and_track_waits(id, &mut buffer[..estimate], wait)?;
+        let len = file.complete_run_in(&mut buffer, estimate, id, high_water, wait)?;
+        self.bytes = buffer.into();
 
-        let run = file.complete_run(self.bytes.clone(), id, high_water, wait)?;
-        let page = file.parse(run, id)?;
+        let page = file.parse(self.bytes.slice(..len), id)?;
         if !file.cache().admits(&page) {
             return Ok(Arc::new(page));
         }
 
-        let is_in_buffer = page.len() <= self.bytes.len();
-        let page = Arc::new(if is_in_buffer { page.copy() } else { page });
+        let takes_buffer = len >= SHARED_BYTES_MIN && len == self.bytes.len();
+        let page = Arc::new(if takes_buffer { page } else { page.copy() });
         file.cache().insert(&page);
         Ok(page)
     }
 
-    /// Whether `bytes` is a slice of the buffer.
-    pub(crate) fn holds(&self, bytes: &[u8]) -> bool {
-        self.bytes.as_ptr_range().contains(&bytes.as_ptr())
+    /// Whether `value` is a slice of the buffer that is too small to keep the buffer for.
+    pub(crate) fn needs_copy(&self, value: &[u8]) -> bool {
+        let bytes_min = SHARED_BYTES_MIN.max(self.bytes.len() / 8 * 7);
+        value.len() < bytes_min && self.bytes.as_ptr_range().contains(&value.as_ptr())
     }
 }

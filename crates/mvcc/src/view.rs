@@ -3,6 +3,7 @@
 //! Invariants: a view is immutable; every revision from the compact revision to the view's own is
 //! fully readable; a view taken before a compaction keeps everything that the compaction removes.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -235,7 +236,19 @@ impl ReadView {
         found: &[Found<'_>],
         mut visit: impl FnMut(usize, Bytes),
     ) -> Result<()> {
-        let mut order: Vec<usize> = (0..found.len()).collect();
+        self.scan_some(found, (0..found.len()).collect(), |at, bytes| {
+            visit(at, bytes);
+            ControlFlow::Continue(())
+        })
+    }
+
+    /// Like [`scan`](Self::scan), for the positions in `order`, and until `visit` breaks.
+    pub(crate) fn scan_some(
+        &self,
+        found: &[Found<'_>],
+        mut order: Vec<usize>,
+        mut visit: impl FnMut(usize, Bytes) -> ControlFlow<()>,
+    ) -> Result<()> {
         let revision = |&at: &usize| found[at].entry.revision;
         if !order.is_sorted_by_key(revision) {
             order.sort_unstable_by_key(revision);
@@ -243,11 +256,11 @@ impl ReadView {
         let revisions: Vec<Revision> = order.iter().map(revision).collect();
         for (at, bytes) in order.into_iter().zip(self.records.fetch(&revisions)) {
             let Found { key, entry } = found[at];
-            let bytes = bytes.map_err(|error| match error {
-                error if error.would_block() => Error::TooMuch,
-                error => error.into(),
-            })?;
-            visit(at, self.checked(entry.revision, bytes, |found| key.is(found))?);
+            let bytes = bytes.map_err(read_error)?;
+            let record = self.checked(entry.revision, bytes, |found| key.is(found))?;
+            if visit(at, record).is_break() {
+                break;
+            }
         }
         Ok(())
     }
@@ -286,6 +299,11 @@ impl ReadView {
     pub(crate) fn corrupted(&self, key: RecordKey, expected: &'static str, found: &[u8]) -> Error {
         corrupted(self.records.committed(), key, expected, found).into()
     }
+}
+
+/// The error for a failed read through a view that may be non-blocking.
+pub(crate) fn read_error(error: backend::Error) -> Error {
+    if error.would_block() { Error::TooMuch } else { error.into() }
 }
 
 #[cfg(test)]

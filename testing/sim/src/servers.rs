@@ -69,7 +69,7 @@ impl Servers {
         let quotas = locked(&self.quotas).get(&number).and_then(Weak::upgrade);
         let server = Server::new(node.clone(), settings).with_quotas(quotas.clone());
         // All simulated lists are short, but writes and compactions must also fall between chunks.
-        let server = Arc::new(if number == 1 { server } else { server.without_merged_chunks() });
+        let server = Arc::new(if number == 1 { server } else { server.with_chunk_bytes_max(256) });
         let handle = ServerHandle { number, process, server, node: node.clone(), quotas };
         self.lock().insert(number, handle);
     }

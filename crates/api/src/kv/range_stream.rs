@@ -1,8 +1,8 @@
 //! `KV.RangeStream`: a range in chunks. Each chunk is read from the view that is current when the
 //! stream has capacity for it.
 //!
-//! The store's first chunks have few keys, as in Go, so they are merged. A short list is then a
-//! single chunk, which takes the same threads and budgets as a [`Range`](crate::read).
+//! A short list is a single chunk, which takes the same threads and budgets as a
+//! [`Range`](crate::read).
 //!
 //! Invariants: at most [`CHUNKS_MAX`] chunks are buffered for the caller; a chunk is read only when
 //! it can be queued immediately; each holds a share of a budget until it is sent; the header is in
@@ -28,8 +28,8 @@ use crate::{Server, stream_login};
 use service::stream::ReplySource;
 use service::{Caller, ConnectionId, Error, Replies, Share, check};
 
-/// The most chunks buffered for the caller. One chunk can be twice `--max-request-bytes`.
-const CHUNKS_MAX: usize = 1;
+/// The most chunks buffered for the caller. With two, one is read while the other is sent.
+const CHUNKS_MAX: usize = 2;
 
 /// A chunk with its share of a budget, or the error that fails the stream.
 type Item = Result<(raw::RangeResponse, Share), Error>;
@@ -58,7 +58,7 @@ pub(crate) async fn open(
     let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
     let keys_visited = view.read.keys_visited(&keys, Some(&request));
     let mut reader = ChunkReader {
-        chunks: RangeStream::new(request, server.settings.request_bytes_max),
+        chunks: RangeStream::new(request, server.chunk_bytes_max),
         term: view.term,
         connection: caller.connection,
         is_single_key: keys_visited <= 1,
@@ -135,7 +135,12 @@ impl ChunkReader {
     fn read(&mut self, server: &Server, view: &ReadView) -> Option<Item> {
         let position = self.chunks.clone();
         let result = server.timed(ReadKind::Range, || {
-            let mut chunk = self.read_merged(view, server.merged_chunk_bytes)?;
+            let chunk = if self.places.is_some() || self.is_single_key {
+                self.chunks.next(view)?
+            } else {
+                self.chunks.next(&view.with_read_limit(MEDIUM_BYTES_MAX))?
+            };
+            let mut chunk = chunk.expect("no chunk is read after the last");
             if let Some(header) = chunk.header {
                 chunk.header = server.header_at(header.revision, self.term);
             }
@@ -147,36 +152,6 @@ impl ChunkReader {
             return None;
         }
         Some(result.map_err(|error| read_error(&server.node, error)))
-    }
-
-    /// Merges the store's chunks until they have `bytes_min`, or the next one exceeds a limit.
-    fn read_merged(
-        &mut self,
-        view: &ReadView,
-        bytes_min: usize,
-    ) -> mvcc::Result<raw::RangeResponse> {
-        let mut bytes_max = self.chunks.chunk_bytes_max();
-        let first = if self.places.is_some() || self.is_single_key {
-            self.chunks.next(view)?
-        } else {
-            bytes_max = bytes_max.min(MEDIUM_BYTES_MAX);
-            self.chunks.next(&view.with_read_limit(bytes_max))?
-        };
-        let mut merged = first.expect("no chunk is read after the last");
-
-        while merged.header.is_none() {
-            let bytes = merged.encoded_len();
-            if bytes >= bytes_min.min(bytes_max) {
-                break;
-            }
-            let mut next = match self.chunks.next(&view.with_read_limit(bytes_max - bytes)) {
-                Err(mvcc::Error::TooMuch) => break,
-                next => next?.expect("the last chunk has a header"),
-            };
-            merged.kvs.append(&mut next.kvs);
-            merged = raw::RangeResponse { kvs: merged.kvs, ..next };
-        }
-        Ok(merged)
     }
 
     /// A last chunk that is not large does without the places, so that an unread short list holds
@@ -205,8 +180,8 @@ impl ChunkProducer {
     async fn run(mut self, slots: mpsc::Sender<Item>) {
         let server = self.server.clone();
         let connection = self.caller.connection;
-        // The transport holds a chunk too.
-        let place_bytes = self.reader.chunks.chunk_bytes_max().saturating_mul(CHUNKS_MAX + 1);
+        // The transport holds a chunk too, and a read may exceed its chunk by one value.
+        let place_bytes = server.settings.request_bytes_max.saturating_mul(CHUNKS_MAX + 2);
         self.reader.places = server.responses.try_places(connection, place_bytes);
 
         // The reservation fails once the caller has dropped the stream.

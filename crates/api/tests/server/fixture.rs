@@ -60,7 +60,7 @@ impl TestMember {
 
     /// A server that streams even a short list in several chunks.
     pub fn with_small_chunks(&self) -> Server {
-        self.server.clone().without_merged_chunks()
+        self.server.clone().with_chunk_bytes_max(64)
     }
 
     pub fn paths(&self) -> Paths {

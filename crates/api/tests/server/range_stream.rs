@@ -54,8 +54,8 @@ async fn short_list_is_one_chunk_that_needs_no_other_task() {
 #[tokio::test(flavor = "multi_thread")]
 async fn header_and_count_are_in_the_last_chunk_with_keys() {
     let member = filled("last-chunk", 7).await;
-    // The store's chunks end after 70, 150 and 310 keys.
-    for keys in [70, 150, 151, 310, 700] {
+    // One chunk holds 391 keys. Those of a longer list end after 293 and 586.
+    for keys in [70, 391, 392, 586, 587, 700] {
         for request in [first_keys(keys), range("0", &format!("{keys:03}"))] {
             let expected = member.range(&anonymous(), request.clone()).await.unwrap();
             let all =

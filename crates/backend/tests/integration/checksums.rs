@@ -19,6 +19,7 @@ const READS: &[(&str, Read)] = &[
     ("record", |state| View::from(state.clone()).record(CORRUPT).map(drop)),
     ("reader", |state| View::from(state.clone()).reader().get(CORRUPT).map(drop)),
     ("scattered", |state| View::from(state.clone()).scattered_reader().get(CORRUPT).map(drop)),
+    ("part", |state| View::from(state.clone()).record_part(CORRUPT, 100..5000).map(drop)),
     ("records", |state| {
         View::from(state.clone()).records(CORRUPT, Revision::new(9, 0)).next().unwrap().map(drop)
     }),

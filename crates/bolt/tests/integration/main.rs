@@ -8,6 +8,7 @@ mod density;
 mod format;
 mod golden;
 mod in_place;
+mod long_values;
 mod model;
 mod scattered;
 mod support;

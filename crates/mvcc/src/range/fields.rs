@@ -1,49 +1,104 @@
 //! The key-values of one deferred range, as the repeated field of a response, piece by piece.
 //!
 //! Rows and key-values are kept as far as the budget allows. What is not kept, or is released
-//! later, is selected or read again.
+//! later, is selected or read again. Long records are never kept: filling new memory with them costs
+//! more than reading them again from the OS page cache, a part for each chunk.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use proto::raw::RangeResponse;
 use proto::varint;
 
 use super::draft::Deferred;
 use super::memory::{Kept, ResponseMemory};
+use super::pieces::Pieces;
 use super::rows::{Row, Selected};
+use crate::view::read_error;
 use crate::{Error, Result};
 
 /// The size of a block of kept fields, unless one field is larger.
 const BLOCK_BYTES: usize = 256 << 10;
+/// The size from which a field is long.
+const LONG_BYTES_MIN: u32 = 64 << 10;
+/// A kept field of such a size has its own allocation, and is sent without a further copy.
+const SEPARATE_BYTES: Range<u32> = (4 << 10)..LONG_BYTES_MIN;
 /// The most bytes of a field before its content: the tag and the length.
 const PREFIX_BYTES_MAX: usize = 6;
 
 /// The kept fields of a response. They are copies, because a slice would keep its page in memory.
 #[derive(Default)]
-pub(super) struct Blocks(Vec<(Vec<u8>, Kept)>);
+pub(super) struct Blocks {
+    packed: Vec<(Vec<u8>, Kept)>,
+    separate: Vec<(Bytes, Kept)>,
+}
 
 impl Blocks {
     /// Appends a row's field. Returns false if the budget has no room.
     fn keep(&mut self, row: &mut Row, tag: u8, kv: &[u8], memory: &Arc<ResponseMemory>) -> bool {
         let len = row.len as usize;
-        if self.0.last().is_none_or(|(block, _)| block.capacity() - block.len() < len) {
+        if is_separate(row) {
+            // The allocator rounds the size up.
+            let Some(kept) = memory.keep_records(len + len / 8) else { return false };
+            let mut field = Vec::with_capacity(len);
+            put_field(&mut field, tag, kv);
+            row.place = self.separate.len() as u64;
+            self.separate.push((field.into(), kept));
+            return true;
+        }
+
+        if self.packed.last().is_none_or(|(block, _)| block.capacity() - block.len() < len) {
             let capacity = len.max(BLOCK_BYTES);
             let Some(kept) = memory.keep_records(capacity) else { return false };
-            self.0.push((Vec::with_capacity(capacity), kept));
+            self.packed.push((Vec::with_capacity(capacity), kept));
         }
-        let last = self.0.len() - 1;
-        let (block, _) = &mut self.0[last];
+        let last = self.packed.len() - 1;
+        let (block, _) = &mut self.packed[last];
         row.place = (last as u64) << 32 | block.len() as u64;
-        block.push(tag);
-        varint::put(block, kv.len() as u64);
-        block.extend_from_slice(kv);
+        put_field(block, tag, kv);
         true
     }
 
-    fn field(&self, row: &Row) -> &[u8] {
-        let (block, _) = &self.0[(row.place >> 32) as usize];
-        &block[row.place as u32 as usize..][..row.len as usize]
+    /// Appends the fields of `rows`, without the first `skip` bytes, as far as the chunk has room.
+    fn append(&self, chunk: &mut Pieces, rows: &[Row], mut skip: usize) {
+        for run in rows.chunk_by(|a, b| !is_separate(a) && !is_separate(b)) {
+            if !is_separate(&run[0]) {
+                let bytes = chunk.room().min(run.iter().map(|row| row.len as usize).sum());
+                chunk.tail().reserve(bytes);
+            }
+            for row in run {
+                let start = std::mem::take(&mut skip);
+                let part = start..(row.len as usize).min(start + chunk.room());
+                if is_separate(row) {
+                    let (field, _) = &self.separate[row.place as usize];
+                    chunk.push(field.slice(part));
+                } else {
+                    let (block, _) = &self.packed[(row.place >> 32) as usize];
+                    chunk.tail().extend_from_slice(&block[row.place as u32 as usize..][part]);
+                }
+            }
+        }
     }
+}
+
+fn is_separate(row: &Row) -> bool {
+    SEPARATE_BYTES.contains(&row.len)
+}
+
+impl Deferred {
+    /// Whether a row's field holds a stored record that is read in parts.
+    fn is_long_record(&self, row: &Row) -> bool {
+        row.len >= LONG_BYTES_MIN && !self.request.keys_only
+    }
+}
+
+/// Whether a read of a long record may wait for the device.
+#[derive(Clone, Copy)]
+pub(super) enum Wait {
+    Allowed,
+    /// Fail with [`Error::TooMuch`] instead, and append nothing.
+    Never,
 }
 
 /// The fields that are left to send.
@@ -85,7 +140,9 @@ impl Fields {
         source.read(&mut rows, &mut |row, kv| {
             row.len = field_len(kv);
             bytes += row.len as usize;
-            blocks.take_if(|blocks| !blocks.keep(row, tag, kv, memory));
+            if !source.is_long_record(row) {
+                blocks.take_if(|blocks| !blocks.keep(row, tag, kv, memory));
+            }
             if bytes > bytes_max { Err(Error::TooMuch) } else { Ok(()) }
         })?;
         let keys = rows.len();
@@ -111,41 +168,75 @@ impl Fields {
         self.kept = None;
     }
 
-    /// Appends between 1 and `room` bytes of the fields, which must not be finished.
+    /// Appends at least one byte of the fields, which must not be finished.
     pub(super) fn append(
         &mut self,
-        chunk: &mut Vec<u8>,
-        room: usize,
+        chunk: &mut Pieces,
+        wait: Wait,
         blocks: Option<&Blocks>,
         memory: &Arc<ResponseMemory>,
     ) -> Result<()> {
         self.load(memory)?;
+        let row = self.rows[self.next - self.first];
+        if self.source.is_long_record(&row) {
+            return self.append_long(chunk, &row, wait);
+        }
+
+        let room = chunk.room();
+        let is_short = |row: &Row| row.len > 0 && !self.source.is_long_record(row);
         let rows = &mut self.rows[self.next - self.first..];
         // Offsets count from the start of the first row's field.
         let skip = self.sent;
         let mut end = 0;
         let mut taken = 0;
-        while taken < rows.len() && rows[taken].len > 0 && end < skip.saturating_add(room) {
+        while rows.get(taken).is_some_and(is_short) && end < skip.saturating_add(room) {
             end += rows[taken].len as usize;
             taken += 1;
         }
         let rows = &mut rows[..taken];
         let len = room.min(end - skip);
-        let stop = chunk.len() + len;
         if let Some(blocks) = blocks {
-            let mut skip = skip;
-            for row in &*rows {
-                let field = &blocks.field(row)[std::mem::take(&mut skip)..];
-                chunk.extend_from_slice(&field[..field.len().min(stop - chunk.len())]);
-            }
+            blocks.append(chunk, rows, skip);
         } else {
-            chunk.resize(stop, 0);
-            read_fields(&self.source, self.tag, rows, &mut chunk[stop - len..], skip)?;
+            let tail = chunk.tail();
+            let start = tail.len();
+            tail.resize(start + len, 0);
+            read_fields(&self.source, self.tag, rows, &mut tail[start..], skip)?;
         }
         (self.next, self.sent) = match end - skip - len {
             0 => (self.next + taken, 0),
             rest => (self.next + taken - 1, rows[taken - 1].len as usize - rest),
         };
+        Ok(())
+    }
+
+    /// Appends the next part of a long record's field.
+    fn append_long(&mut self, chunk: &mut Pieces, row: &Row, wait: Wait) -> Result<()> {
+        let kv_len = kv_len(row.len);
+        let mut prefix = vec![self.tag];
+        varint::put(&mut prefix, kv_len as u64);
+        let start = self.sent;
+        let end = (row.len as usize).min(start + chunk.room());
+
+        let view = &self.source.view;
+        let records = match wait {
+            Wait::Allowed => view.records.clone(),
+            Wait::Never => view.records.clone().non_blocking(),
+        };
+        let key = row.record_key();
+        let part = start.saturating_sub(prefix.len())..end.saturating_sub(prefix.len());
+        let part = records.record_part(key.revision, part).map_err(read_error)?;
+        let Some(part) = part.filter(|part| part.value_len == kv_len) else {
+            return Err(view.corrupted(key, "the record that was read before", b""));
+        };
+
+        chunk.tail().extend_from_slice(&prefix[start.min(prefix.len())..end.min(prefix.len())]);
+        chunk.push(part.bytes);
+        self.sent = end;
+        if end == row.len as usize {
+            self.next += 1;
+            self.sent = 0;
+        }
         Ok(())
     }
 
@@ -202,6 +293,20 @@ fn read_fields(
 /// The length of a key-value as a field. The backend limits records to 2 GiB.
 const fn field_len(kv: &[u8]) -> u32 {
     (1 + varint::len(kv.len() as u64) + kv.len()) as u32
+}
+
+/// The inverse of [`field_len`].
+fn kv_len(field_len: u32) -> usize {
+    let field_len = field_len as usize;
+    let mut candidates = field_len.saturating_sub(PREFIX_BYTES_MAX)..field_len;
+    let found = candidates.find(|len| 1 + varint::len(*len as u64) + len == field_len);
+    found.expect("the length is that of a field")
+}
+
+fn put_field(out: &mut Vec<u8>, tag: u8, kv: &[u8]) {
+    out.push(tag);
+    varint::put(out, kv.len() as u64);
+    out.extend_from_slice(kv);
 }
 
 /// Copies what two pieces of one message have in common. Each is followed by its offset.

@@ -16,9 +16,10 @@ use proto::raw::{RangeResponse, Response, TxnResponse};
 use proto::varint;
 
 use super::draft::{Deferred, Draft};
-use super::fields::{Blocks, Fields};
+use super::fields::{Blocks, Fields, Wait};
 use super::memory::ResponseMemory;
-use crate::{ReadView, Result};
+use super::pieces::Pieces;
+use crate::{Error, ReadView, Result};
 
 /// The tag of a length-delimited field.
 const fn tag(field: u8) -> u8 {
@@ -44,7 +45,7 @@ pub struct LargeResponse {
     parts: VecDeque<Part>,
     bytes: usize,
     bytes_left: usize,
-    /// All key-values, or `None` if they must be read again.
+    /// All key-values except long records, or `None` if they must be read again.
     blocks: Option<Blocks>,
     memory: Arc<ResponseMemory>,
 }
@@ -59,7 +60,7 @@ impl LargeResponse {
     /// working memory of other threads.
     ///
     /// # Errors
-    /// [`Error::TooMuch`](crate::Error::TooMuch) as soon as the key-values exceed `bytes_max`, or
+    /// [`Error::TooMuch`] as soon as the key-values exceed `bytes_max`, or
     /// if the backend cannot be read.
     pub fn new(draft: Draft, memory: &Arc<ResponseMemory>, bytes_max: usize) -> Result<Self> {
         let response = Self {
@@ -86,33 +87,46 @@ impl LargeResponse {
         self.bytes
     }
 
-    /// Whether the key-values are in memory, so that [`next_chunk`](Self::next_chunk) only copies.
-    #[must_use]
-    pub const fn is_held(&self) -> bool {
-        self.blocks.is_some()
-    }
-
     /// Whether the last chunk was taken.
     #[must_use]
     pub const fn is_finished(&self) -> bool {
         self.bytes_left == 0
     }
 
-    /// The next `bytes` of the encoding, or as many as are left.
+    /// The next `bytes` of the encoding, or as many as are left, in pieces.
     ///
     /// # Errors
     /// If the backend cannot be read.
-    pub fn next_chunk(&mut self, bytes: usize) -> Result<Bytes> {
+    pub fn next_chunk(&mut self, bytes: usize) -> Result<Vec<Bytes>> {
+        self.take(bytes, Wait::Allowed)
+    }
+
+    /// Like [`next_chunk`](Self::next_chunk), for a thread that other requests wait for. Returns
+    /// only what is kept or in the OS page cache, which may be nothing.
+    ///
+    /// # Errors
+    /// If the backend cannot be read.
+    pub fn next_cached_chunk(&mut self, bytes: usize) -> Result<Vec<Bytes>> {
+        if self.blocks.is_none() {
+            return Ok(Vec::new());
+        }
+        self.take(bytes, Wait::Never)
+    }
+
+    fn take(&mut self, bytes: usize, wait: Wait) -> Result<Vec<Bytes>> {
         let bytes = bytes.min(self.bytes_left);
-        let mut chunk = Vec::with_capacity(bytes);
-        while let room @ 1.. = bytes - chunk.len() {
+        let mut chunk = Pieces::new(bytes);
+        while let room @ 1.. = chunk.room() {
             let is_finished = match self.parts.front_mut().expect("the parts have the length") {
                 Part::Encoded(encoded) => {
-                    chunk.extend_from_slice(&encoded.split_to(room.min(encoded.len())));
+                    chunk.tail().extend_from_slice(&encoded.split_to(room.min(encoded.len())));
                     encoded.is_empty()
                 }
                 Part::Fields(fields) => {
-                    fields.append(&mut chunk, room, self.blocks.as_ref(), &self.memory)?;
+                    match fields.append(&mut chunk, wait, self.blocks.as_ref(), &self.memory) {
+                        Err(Error::TooMuch) if matches!(wait, Wait::Never) => break,
+                        appended => appended?,
+                    }
                     fields.is_finished()
                 }
             };
@@ -120,8 +134,8 @@ impl LargeResponse {
                 self.parts.pop_front();
             }
         }
-        self.bytes_left -= bytes;
-        Ok(chunk.into())
+        self.bytes_left -= bytes - chunk.room();
+        Ok(chunk.finish())
     }
 
     /// Returns all that the response has of the budget.

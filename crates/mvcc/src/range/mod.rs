@@ -7,6 +7,7 @@ mod draft;
 mod fields;
 mod large;
 mod memory;
+mod pieces;
 mod rows;
 mod stream;
 
@@ -35,16 +36,6 @@ pub const KEYS_INLINE_MAX: i64 = 1000;
 /// The keys that cost as much to visit as a leaf of the index costs to count.
 const KEYS_PER_COUNTED_LEAF: i64 = 4;
 
-/// What the `count` of a response counts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Count {
-    /// All keys in the range, regardless of the limit.
-    All,
-    /// The keys visited: at most the limit plus one. Used by [`RangeStream`],
-    /// which counts only at the end, and which cuts chunks in key order before sorting them.
-    Visited,
-}
-
 impl ReadView {
     /// Executes a range request.
     ///
@@ -56,14 +47,6 @@ impl ReadView {
     /// [`Error::FutureRevision`](crate::Error::FutureRevision),
     /// [`Error::Compacted`](crate::Error::Compacted), or if the backend cannot be read.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResponse> {
-        self.range_counting(request, Count::All)
-    }
-
-    pub(crate) fn range_counting(
-        &self,
-        request: &RangeRequest,
-        counting: Count,
-    ) -> Result<RangeResponse> {
         let at = self.read_at(request.revision)?;
         let keys = KeyRange::parse(request.key.clone(), request.range_end.clone());
         let header = Some(ResponseHeader { revision: self.revision, ..ResponseHeader::default() });
@@ -72,19 +55,15 @@ impl ReadView {
             return Ok(RangeResponse { header, count, ..RangeResponse::default() });
         }
         let selection = Selection::of(request);
-        let (mut found, visited) =
+        let (found, visited) =
             self.select(&selection, &keys, at, |key, entry| Found { key, entry });
-        let count = match (counting, visited) {
-            (Count::Visited, Visited::All(count) | Visited::Limited(count))
-            | (Count::All, Visited::All(count)) => count as i64,
-            (Count::All, Visited::Limited(_)) => self.index.count(&keys, at),
+        let count = match visited {
+            Visited::All(count) => count as i64,
+            Visited::Limited => self.index.count(&keys, at),
         };
         let limit = usize::try_from(request.limit).unwrap_or(0);
         let more = limit > 0 && found.len() > limit;
         let page = if more { limit } else { found.len() };
-        if counting == Count::Visited {
-            found.truncate(page);
-        }
         let kvs = self.page(&selection, found, page)?;
         Ok(RangeResponse { header, kvs, more, count })
     }
@@ -146,7 +125,7 @@ impl ReadView {
             reached_limit = selection.take.is_some_and(|most| found.len() == most);
             if reached_limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
-        (found, if reached_limit { Visited::Limited(visited) } else { Visited::All(visited) })
+        (found, if reached_limit { Visited::Limited } else { Visited::All(visited) })
     }
 
     /// Sorts `found` and returns its first `page` key-values, encoded.
@@ -218,7 +197,7 @@ enum Visited {
     /// The whole range was visited.
     All(usize),
     /// The visit stopped at the limit.
-    Limited(usize),
+    Limited,
 }
 
 /// Which keys of a range are visited, and the order in which they are returned.

@@ -7,50 +7,50 @@
 //! Invariants: every key of a chunk is above the keys of all earlier chunks; `sent <= limit`; the
 //! header's revision is that of the first view.
 
+use std::ops::ControlFlow;
+
 use bytes::{BufMut, Bytes, BytesMut};
-use prost::Message;
 use proto::etcdserverpb::range_request::SortTarget;
 use proto::etcdserverpb::{RangeRequest, ResponseHeader};
 use proto::raw::RangeResponse;
 use types::KeyRange;
 
-use crate::range::Count;
-use crate::record::Record;
-use crate::{Error, ReadView, Result};
-
-/// The maximum number of keys in the first chunk.
-const FIRST_CHUNK_KEYS: i64 = 10;
+use super::{KEYS_INLINE_MAX, parsed, unleased_key, without_value};
+use crate::index::Direction;
+use crate::view::Found;
+use crate::{ReadView, Result};
 
 /// The state of a chunked range.
 #[derive(Clone, Debug)]
 pub struct RangeStream {
-    /// The rest of the range. Its limit is that of the next chunk.
+    /// Its key is the start of the rest of the range.
     request: RangeRequest,
-    limit: i64,
-    sent: i64,
+    limit: usize,
+    sent: usize,
     /// The revision of the first view, set by the first chunk.
     header_revision: Option<i64>,
-    chunk_bytes: usize,
+    chunk_bytes_max: usize,
+    /// The keys to look up for the next chunk. The index does not know their sizes.
+    chunk_keys: usize,
     done: bool,
 }
 
 impl RangeStream {
-    /// Starts a stream. The request's sort order and filters are ignored. A sort target without an
-    /// order sorts each chunk separately, as in Go etcd. The keys per chunk double or halve so that
-    /// the chunk size approaches `chunk_bytes` (`--max-request-bytes`).
+    /// Starts a stream whose chunks have at most `chunk_bytes_max` of key-values, or a single key.
+    /// The request's sort order and filters are ignored. A sort target without an order sorts each
+    /// chunk separately, as in Go etcd.
     #[must_use]
-    pub fn new(request: RangeRequest, chunk_bytes: usize) -> Self {
-        let limit = if request.limit > 0 { request.limit } else { i64::MAX };
-        let request = RangeRequest {
-            limit: FIRST_CHUNK_KEYS.min(limit),
-            sort_order: 0,
-            min_mod_revision: 0,
-            max_mod_revision: 0,
-            min_create_revision: 0,
-            max_create_revision: 0,
-            ..request
-        };
-        Self { request, limit, sent: 0, header_revision: None, chunk_bytes, done: false }
+    pub fn new(request: RangeRequest, chunk_bytes_max: usize) -> Self {
+        let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
+        Self {
+            request,
+            limit: limit.unwrap_or(usize::MAX),
+            sent: 0,
+            header_revision: None,
+            chunk_bytes_max,
+            chunk_keys: KEYS_INLINE_MAX as usize,
+            done: false,
+        }
     }
 
     /// Reads the next chunk from the current view, or returns `None` after the last chunk. Only the
@@ -58,85 +58,122 @@ impl RangeStream {
     ///
     /// # Errors
     /// As for [`ReadView::range`]. The revision may have been compacted since the previous chunk.
-    /// After [`Error::TooMuch`], for a view with a read limit, the call can be repeated.
+    /// After [`Error::TooMuch`](crate::Error::TooMuch), the call can be repeated.
     pub fn next(&mut self, view: &ReadView) -> Result<Option<RangeResponse>> {
         if self.done {
             return Ok(None);
         }
         if self.request.count_only {
             self.done = true;
-            return view.range_counting(&self.request, Count::All).map(Some);
+            return view.range(&self.request).map(Some);
         }
         env::fail_point!("beforeRangeStreamChunk");
-        let chunk = self.read(view)?;
-        let header_revision = *self.header_revision.get_or_insert(view.revision());
-        if self.request.revision <= 0 {
-            self.request.revision = header_revision;
-        }
-        let chunk_bytes = chunk.encoded_len();
-        let RangeResponse { kvs, more, .. } = chunk;
-        self.sent += kvs.len() as i64;
-        // In key order, only the last record can have the highest key.
-        let is_by_key = self.request.sort_target() == SortTarget::Key;
-        let candidates = kvs.iter().rev().take(if is_by_key { 1 } else { kvs.len() });
-        if let Some(last) = candidates.map(|kv| key(kv)).max().filter(|_| more) {
-            self.request.key = after(last);
-        }
-        self.done = !more || self.sent == self.limit;
-        let mut response = RangeResponse { kvs, ..RangeResponse::default() };
+        let at = view.read_at(self.request.revision)?;
+        let rest = KeyRange::parse(self.request.key.clone(), self.request.range_end.clone());
+        let keys_max = self.chunk_keys.min(self.limit - self.sent);
+
+        // One further key determines `more`.
+        let mut found = Vec::new();
+        view.index.visit(&rest, at, Direction::Ascending, &mut |key, entry| {
+            found.push(Found { key, entry });
+            if found.len() > keys_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        let kvs = self.read_fitting(view, &found[..found.len().min(keys_max)])?;
+        let more = found.len() > kvs.len();
+
+        let revision = *self.header_revision.get_or_insert(view.revision());
+        self.request.revision = at;
+        self.done = !more || self.sent + kvs.len() == self.limit;
+        let mut response = RangeResponse::default();
         if self.done {
-            response.header =
-                Some(ResponseHeader { revision: header_revision, ..ResponseHeader::default() });
+            let unsent = if more { view.index.count(&rest, at) } else { kvs.len() as i64 };
+            response.header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
             response.more = more;
-            response.count = self.sent + if more { self.remaining(view)? } else { 0 };
-        } else {
-            self.request.limit = self.next_limit(chunk_bytes);
+            response.count = self.sent as i64 + unsent;
+        } else if let Some(last) = kvs.last() {
+            self.request.key = after(parsed(last).key);
+            // A few small values say little about the following ones.
+            self.chunk_keys = self.keys_that_fit(&kvs).min(2 * kvs.len());
         }
+        self.sent += kvs.len();
+        response.kvs = self.arrange(kvs);
         Ok(Some(response))
     }
 
-    /// The most bytes of key-values in a chunk of several keys.
-    #[must_use]
-    pub const fn chunk_bytes_max(&self) -> usize {
-        self.chunk_bytes.saturating_mul(2)
+    /// Reads the key-values of a prefix of `found` that fits a chunk, and of at least one key.
+    ///
+    /// Records are read in revision order, which visits each page once. Whenever they exceed the
+    /// limit, the prefix is shortened.
+    fn read_fitting(&self, view: &ReadView, found: &[Found<'_>]) -> Result<Vec<Bytes>> {
+        // A key-value is empty until it is read.
+        let mut kvs = vec![Bytes::new(); found.len()];
+        if self.request.keys_only && self.request.sort_target() != SortTarget::Value {
+            self.fill_from_index(view, found, &mut kvs)?;
+        }
+        loop {
+            let mut bytes: usize = kvs.iter().map(Bytes::len).sum();
+            let unread = (0..kvs.len()).filter(|at| kvs[*at].is_empty()).collect();
+            view.scan_some(found, unread, |at, record| {
+                bytes += record.len();
+                kvs[at] = record;
+                if bytes > self.chunk_bytes_max {
+                    return ControlFlow::Break(());
+                }
+                ControlFlow::Continue(())
+            })?;
+            if bytes <= self.chunk_bytes_max || kvs.len() == 1 {
+                return Ok(kvs);
+            }
+            kvs.truncate(self.keys_that_fit(&kvs));
+        }
     }
 
-    /// Reads a chunk, with fewer keys if they are much larger than the previous ones.
-    fn read(&mut self, view: &ReadView) -> Result<RangeResponse> {
-        while view.read_limit.is_none() && self.request.limit > 1 {
-            let limited = view.with_read_limit(self.chunk_bytes_max());
-            match limited.range_counting(&self.request, Count::Visited) {
-                Err(Error::TooMuch) => self.request.limit /= 2,
-                chunk => return chunk,
+    /// Fills in the keys without a lease, and cuts `kvs` off where they exceed a chunk.
+    fn fill_from_index(
+        &self,
+        view: &ReadView,
+        found: &[Found<'_>],
+        kvs: &mut Vec<Bytes>,
+    ) -> Result<()> {
+        let mut bytes = 0;
+        for (at, found) in found.iter().enumerate() {
+            if !found.entry.may_have_lease {
+                view.spend(found.key.len())?;
+                kvs[at] = unleased_key(found);
+                bytes += kvs[at].len();
+            }
+            if bytes > self.chunk_bytes_max {
+                kvs.truncate(at.max(1));
+                break;
             }
         }
-        view.range_counting(&self.request, Count::Visited)
+        Ok(())
     }
 
-    /// The number of keys in the range after those already sent.
-    fn remaining(&self, view: &ReadView) -> Result<i64> {
-        let RangeRequest { key, range_end, revision, .. } = &self.request;
-        view.count(&KeyRange::parse(key.clone(), range_end.clone()), *revision)
+    /// The number of keys that fill three quarters of a chunk, if they are like those of `kvs` that
+    /// have been read. The last quarter is for larger ones, so that records are rarely read in vain.
+    fn keys_that_fit(&self, kvs: &[Bytes]) -> usize {
+        let read = kvs.iter().filter(|kv| !kv.is_empty()).count();
+        let mean_bytes = kvs.iter().map(Bytes::len).sum::<usize>().div_ceil(read);
+        (self.chunk_bytes_max / 4 * 3 / mean_bytes).max(1)
     }
 
-    /// The next chunk's limit. To avoid oscillation, it doubles or halves only if the previous
-    /// chunk missed the target size by more than a factor of two.
-    fn next_limit(&self, chunk_bytes: usize) -> i64 {
-        let last = self.request.limit;
-        let next = if chunk_bytes < self.chunk_bytes / 2 {
-            last.saturating_mul(2)
-        } else if chunk_bytes > self.chunk_bytes.saturating_mul(2) {
-            last / 2
-        } else {
-            last
-        };
-        next.max(1).min(self.limit - self.sent)
+    /// Applies the request's sort target and `keys_only` to a chunk in key order.
+    fn arrange(&self, mut kvs: Vec<Bytes>) -> Vec<Bytes> {
+        match self.request.sort_target() {
+            SortTarget::Key => {}
+            SortTarget::Version => kvs.sort_by_cached_key(|kv| parsed(kv).version),
+            SortTarget::Create => kvs.sort_by_cached_key(|kv| parsed(kv).create_revision),
+            SortTarget::Mod => kvs.sort_by_cached_key(|kv| parsed(kv).mod_revision),
+            SortTarget::Value => kvs.sort_by(|a, b| parsed(a).value.cmp(parsed(b).value)),
+        }
+        if self.request.keys_only {
+            for kv in kvs.iter_mut().filter(|kv| !parsed(kv).value.is_empty()) {
+                *kv = without_value(kv);
+            }
+        }
+        kvs
     }
-}
-
-/// A record's key.
-fn key(kv: &[u8]) -> &[u8] {
-    Record::parse(kv).expect("a range returns validated records").key
 }
 
 /// The smallest key greater than `key`.

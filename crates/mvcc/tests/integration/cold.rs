@@ -66,7 +66,7 @@ fn a_list_and_previous_values_are_read_ahead() {
     let draft = fixture.view().draft_range(&page()).unwrap();
     let memory = ResponseMemory::new(8 << 20, 8 << 20);
     let mut large = LargeResponse::new(draft, &memory, usize::MAX).unwrap();
-    assert_eq!(large.next_chunk(usize::MAX).unwrap(), whole.encode_to_vec());
+    assert_eq!(large.next_chunk(usize::MAX).unwrap().concat(), whole.encode_to_vec());
     assert!((1..WAITS_MAX).contains(&fixture.disk.waits()), "{}", fixture.disk.waits());
 
     evict(&mut fixture);
@@ -126,7 +126,7 @@ fn a_keys_only_list_reads_only_the_records_of_leased_keys() {
         let whole = fixture.view().range(&request).unwrap();
         let draft = fixture.view().draft_range(&request).unwrap();
         let mut large = LargeResponse::new(draft, &memory, usize::MAX).unwrap();
-        assert_eq!(large.next_chunk(usize::MAX).unwrap(), whole.encode_to_vec());
+        assert_eq!(large.next_chunk(usize::MAX).unwrap().concat(), whole.encode_to_vec());
         let kvs = whole.kvs.into_iter().map(|kv| KeyValue::decode(kv).unwrap());
         let leases: Vec<_> = kvs.filter(|kv| kv.lease != 0).map(|kv| (kv.key, kv.lease)).collect();
         (leases, fixture.disk.counts().of(Operation::Read) - reads_before)

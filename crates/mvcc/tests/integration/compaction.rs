@@ -210,7 +210,7 @@ fn large_response_follows_later_views_until_its_revision_is_compacted() {
         fixture.finish_compactions();
         assert_eq!(response.follow(&fixture.view()), can_follow);
     }
-    assert_eq!(response.next_chunk(usize::MAX).unwrap(), expected);
+    assert_eq!(response.next_chunk(usize::MAX).unwrap().concat(), expected);
 }
 
 /// The reads, and the pages written, to compact `updates` random updates of 2 kB objects.

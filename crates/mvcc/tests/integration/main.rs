@@ -7,6 +7,7 @@ mod events;
 mod golden;
 mod index_file;
 mod inspect;
+mod large_values;
 mod model;
 mod restore;
 mod stream;

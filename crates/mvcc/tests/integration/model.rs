@@ -472,7 +472,7 @@ fn completed<R: Message + Default>(draft: &Draft, newest: &ReadView) -> R {
         let mut response = LargeResponse::new(draft.clone(), &memory, usize::MAX).unwrap();
         let mut all = Vec::new();
         while !response.is_finished() {
-            all.extend(response.next_chunk(23).unwrap());
+            all.extend(response.next_chunk(23).unwrap().concat());
             if (all.len() / 23).is_multiple_of(pause) {
                 response.release();
                 response.follow(newest);

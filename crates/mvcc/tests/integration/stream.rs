@@ -1,4 +1,5 @@
-//! Range streams with a sort target but no sort order, which etcd's own client sends.
+//! How range streams cut their chunks, also with a sort target but no sort order, which etcd's own
+//! client sends.
 
 use mvcc::RangeStream;
 use proto::etcdserverpb::range_request::SortTarget;
@@ -26,7 +27,7 @@ fn chunks(fixture: &Fixture) -> Vec<Vec<usize>> {
         sort_target: SortTarget::Value.into(),
         ..RangeRequest::default()
     };
-    let mut stream = RangeStream::new(request, usize::MAX);
+    let mut stream = RangeStream::new(request, 200);
     let mut chunks = Vec::new();
     while let Some(chunk) = stream.next(&fixture.view()).unwrap() {
         let kvs = chunk.kvs.into_iter().map(|kv| proto::decode(kv).unwrap());
@@ -45,21 +46,38 @@ fn a_target_without_an_order_sorts_the_chunk_as_go_does() {
 fn sorted_chunks_return_every_key_exactly_once() {
     let chunks = chunks(&fixture(35));
     assert_eq!(chunks[0], (0..10).rev().collect::<Vec<_>>());
-    assert_eq!(chunks[1], (10..30).rev().collect::<Vec<_>>());
-    assert_eq!(chunks[2], (30..35).rev().collect::<Vec<_>>());
-    assert_eq!(chunks.len(), 3);
+    assert_eq!(chunks[1], (10..20).rev().collect::<Vec<_>>());
+    assert_eq!(chunks[2], (20..30).rev().collect::<Vec<_>>());
+    assert_eq!(chunks[3], (30..35).rev().collect::<Vec<_>>());
+    assert_eq!(chunks.len(), 4);
 }
 
 #[test]
-fn chunk_of_unexpectedly_large_values_has_fewer_keys() {
-    let mut fixture = fixture(10);
-    for number in 10..30 {
-        let (key, value) = (format!("k{number}").into(), vec![0; 900].into());
-        let put = PutRequest { key, value, ..PutRequest::default() };
+fn only_a_single_key_exceeds_the_limit_of_a_chunk() {
+    let mut fixture = fixture(99);
+    for number in (30..70).rev().step_by(3) {
+        let key = format!("k{number}").into();
+        let value = vec![0; number * 10].into();
+        let lease = number as i64 % 2;
+        let put = PutRequest { key, value, lease, ..PutRequest::default() };
         fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
     }
-    let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
-    let mut stream = RangeStream::new(all, 1000);
-    let chunks = std::iter::from_fn(|| stream.next(&fixture.view()).unwrap());
-    assert!(chunks.map(|chunk| chunk.kvs.len()).eq([10].into_iter().chain([2; 10])));
+    let view = fixture.view();
+    for keys_only in [false, true] {
+        let all = RangeRequest {
+            key: "k".into(),
+            range_end: "l".into(),
+            keys_only,
+            ..RangeRequest::default()
+        };
+        let mut stream = RangeStream::new(all.clone(), 600);
+        let mut chunks = Vec::new();
+        while let Some(chunk) = stream.next(&view).unwrap() {
+            let bytes: usize = chunk.kvs.iter().map(|kv| kv.len()).sum();
+            assert!(chunk.kvs.len() == 1 || (1..=600).contains(&bytes), "{bytes}");
+            chunks.push(chunk.kvs);
+        }
+        assert_eq!(chunks.concat(), view.range(&all).unwrap().kvs);
+        assert!(chunks.len() < 45, "{} chunks", chunks.len());
+    }
 }

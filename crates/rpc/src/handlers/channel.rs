@@ -19,6 +19,7 @@ use crate::scope::Scope;
 use crate::wire::codec::{self, PREFIX_BYTES};
 use crate::wire::inbox::Inbox;
 use crate::wire::metadata::Metadata;
+use crate::wire::spliced;
 
 /// The cost after which a poll handles no further message in the same direction.
 const POLL_COST_MAX: usize = 128 << 10;
@@ -104,7 +105,14 @@ impl<'a> Channel<'a> {
             buffer.extend_from_slice(&prefix);
             response.append_to(buffer);
         };
-        if len >= SHARED_BYTES_MIN && response.as_any().is::<proto::raw::WatchResponse>() {
+        if len >= SHARED_BYTES_MIN
+            && let Some(pieces) = spliced::encode(response.as_any())
+        {
+            self.connection.send_data(self.stream, &prefix);
+            for piece in pieces {
+                self.connection.send_shared(self.stream, piece);
+            }
+        } else if len >= SHARED_BYTES_MIN && response.as_any().is::<proto::raw::WatchResponse>() {
             let mut buffer = Vec::with_capacity(PREFIX_BYTES + len);
             encode(&mut buffer);
             // The cut is counted from the end, since the heads differ in length.

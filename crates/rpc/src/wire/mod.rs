@@ -4,4 +4,5 @@ pub(crate) mod codec;
 pub(crate) mod go_compat;
 pub(crate) mod inbox;
 pub(crate) mod metadata;
+pub(crate) mod spliced;
 pub(crate) mod status;

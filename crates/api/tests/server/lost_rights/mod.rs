@@ -64,7 +64,7 @@ async fn use_after_loss(member: &Member, case: Case) {
     assert_eq!(write(member, &ann).await, None);
     assert_eq!(administer(member, &admin).await, None);
 
-    let small_chunks = server.clone().without_merged_chunks();
+    let small_chunks = server.clone().with_chunk_bytes_max(64);
     let list = small_chunks.range_stream(&ann, range("k", "l")).await.unwrap();
     let mut watch = Watch::open(member, &ann).await;
     let renewals = open_stream(member, &ann);
