@@ -17,6 +17,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 
+use crate::wire::Pool;
 use crate::workloads::Workload;
 
 #[global_allocator]
@@ -64,6 +65,11 @@ impl Arguments {
     /// The endpoint of each connection, assigned round-robin.
     fn endpoints_of_connections(&self) -> impl Iterator<Item = &str> {
         self.endpoints.iter().map(String::as_str).cycle().take(self.connections())
+    }
+
+    /// Opens a further connection to the first endpoint, in a pool of its own.
+    fn connect_once(&self) -> Result<Pool> {
+        Pool::connect(self.endpoints_of_connections().take(1), &self.tls())
     }
 
     fn connections(&self) -> usize {

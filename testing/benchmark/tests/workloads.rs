@@ -228,3 +228,20 @@ fn requests_beside_unrelated_state_succeed() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Go etcd"]
+fn slow_lagging_and_authenticated_clients_get_their_responses() -> Result<()> {
+    let etcd = Reference::start(|_| vec!["--bcrypt-cost=4".to_owned()], &[])?;
+    let slow = etcd.run("--total=200 slow-watchers --watchers=1")?;
+    assert_eq!(slow["requests"], 200);
+    assert!(slow["longest_ms"].as_f64() >= slow["p99_ms"].as_f64());
+
+    let lagging = etcd.run("--total=50 lagging-watchers --watchers=20 --rest-ms=0")?;
+    assert!(lagging["response_bytes"].as_u64() > Some(50 * 4000));
+
+    let gets = etcd.run("--clients=2 --conns=2 --total=4 authenticated-get")?;
+    assert!(gets["response_bytes"].as_u64() > Some(4 * 256));
+    assert!(etcd.run("--total=1 put").is_err(), "the gets ran without authentication");
+    Ok(())
+}

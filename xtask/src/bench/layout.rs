@@ -186,6 +186,16 @@ const GROWTH: [Entry; 4] = [
     ("resume-one.growth", "resuming a quiet watch after 100,000 other writes", TWOFOLD),
 ];
 
+const CLIENTS: [Entry; 7] = [
+    ("slow-watchers.many", "longest put beside 40 slow watchers, ms", None),
+    ("slow-watchers.relative", "the same, relative to one slow watcher", TWOFOLD),
+    ("lagging-watchers.many", "event for a stream with 20,000 lagging watchers, CPU µs", None),
+    ("lagging-watchers.relative", "the same, relative to 2,000 watchers", Some(OwnRatio(2.5))),
+    ("get-jwt.cpu", "get with a JWT, CPU µs", None),
+    ("get-jwt.relative", "the same, relative to a simple token", Some(OwnRatio(1.5))),
+    ("single-renewals.cpu", "single renewal through three members, CPU µs", None),
+];
+
 const RESUMED: [Entry; 1] =
     [("resume-together.cpu", "300 watches resume within 3 s", Some(FractionOfReference(0.3)))];
 
@@ -290,6 +300,7 @@ pub fn sections(medians: &Medians) -> Vec<Section> {
         ("apiserver", "Consistent lists of kube-apiserver, ms", false, listed(&CONSISTENT_LISTS)),
         ("journaled", "Cost per put of 2 kB, at 150 a second", false, listed(&JOURNALED)),
         ("growth", "Server CPU time, relative to a tenth of the state", false, listed(&GROWTH)),
+        ("clients", "Costly clients", false, listed(&CLIENTS)),
         ("resumed", "Server CPU µs per resumed watch", false, listed(&RESUMED)),
         ("distance", "Median latency in ms with distant members", false, listed(&DISTANCE)),
         (INCIDENTS, "What the small client sees, in ms", false, listed(&INCIDENT_TIMES)),

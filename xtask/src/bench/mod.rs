@@ -5,6 +5,7 @@
 //! in rotating order. CPU time and memory are those of the server processes. On a busy machine
 //! throughput and latency are unreliable, so most floors use CPU seconds and ratios.
 
+mod clients;
 mod command;
 mod consistent_lists;
 mod distance;
@@ -130,6 +131,7 @@ fn measure(plan: &Plan, subjects: &Subjects, samples: &mut Samples) -> Vec<&'sta
 fn measure_task(run: &mut Run, task: &Task, round: usize, kept: &mut Kept) -> Result<()> {
     match task {
         Task::Loads(setup, rows) => loads::measure(run, *setup, rows),
+        Task::Clients(clients) => clients.measure(run),
         Task::Command => command::measure(run),
         Task::ConsistentLists(layout) => {
             let start = || ControlPlane::start(run, *layout);

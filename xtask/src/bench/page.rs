@@ -22,7 +22,7 @@ const RESULTS: &str = "results.tsv";
 const END_MARKER: &str = "<!-- /bench -->";
 /// The tables that the manual leaves out. The first describes neither server, the median latency
 /// follows from the throughput, and the others only guard against regressions.
-const REPORT_ONLY: [&str; 5] = ["generator", "p50", "growth", "regressions", "values"];
+const REPORT_ONLY: [&str; 6] = ["generator", "p50", "growth", "clients", "regressions", "values"];
 
 /// Files and their contents.
 type Files = Vec<(PathBuf, String)>;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::clients::Clients;
 use super::incidents::{self, Incident};
 use super::loads::{LOADS, Setup, Workload};
 use super::results::{LATEST_VERSION, Side};
@@ -28,6 +29,10 @@ const INCIDENTS: &str = "incidents";
 /// The tasks other than the request workloads and the incidents, each with its part.
 fn other_tasks() -> Vec<(&'static str, Task)> {
     let mut tasks = vec![
+        ("clients", Task::Clients(Clients::SlowWatchers)),
+        ("clients", Task::Clients(Clients::LaggingWatchers)),
+        ("clients", Task::Clients(Clients::Jwt)),
+        ("clients", Task::Clients(Clients::SingleRenewals)),
         ("commands", Task::Command),
         ("ordinary", Task::Ordinary(ordinary::ROWS.map(|(row, _)| row).into())),
         ("apiserver", Task::ConsistentLists(consistent_lists::ONE_ENDPOINT)),
@@ -61,6 +66,7 @@ fn other_tasks() -> Vec<(&'static str, Task)> {
 #[derive(Clone, Debug)]
 pub enum Task {
     Loads(Setup, Vec<&'static Workload>),
+    Clients(Clients),
     Command,
     ConsistentLists(consistent_lists::Layout),
     IdleMember,
@@ -89,6 +95,7 @@ impl Task {
             Self::Incident(_, rows) | Self::Ordinary(rows) | Self::DistantReads(rows) => {
                 return rows.clone();
             }
+            Self::Clients(clients) => clients.row(),
             Self::Command => command::ROW,
             Self::ConsistentLists(layout) => layout.row,
             Self::FarLeader => distance::FAR_LEADER,
@@ -116,6 +123,7 @@ impl Task {
     /// In how many rounds of `plan` the task runs on `side`.
     fn rounds(&self, side: Side, plan: &Plan) -> usize {
         match self {
+            Self::Clients(clients) if side.is_go() && !clients.runs_on_go() => 0,
             // The latest Go comes without an etcdctl.
             Self::Command if side == Side::Latest => 0,
             // The reference has no RangeStream.

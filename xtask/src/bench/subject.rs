@@ -360,6 +360,8 @@ pub struct Figures {
     pub failures: f64,
     pub p50_ms: f64,
     pub p99_ms: f64,
+    /// The highest latency, which only `slow-watchers` reports.
+    pub longest_ms: f64,
     pub cpu_s_per_100k: f64,
     pub generator_cpu_s_per_100k: f64,
     pub resident_mib: f64,
@@ -412,6 +414,7 @@ fn figures(results: &Value) -> Option<Figures> {
         failures: results["failures"].as_f64().unwrap_or(0.0),
         p50_ms: results["p50_ms"].as_f64()?,
         p99_ms: results["p99_ms"].as_f64()?,
+        longest_ms: results["longest_ms"].as_f64().unwrap_or(f64::NAN),
         cpu_s_per_100k: sum("cpu_seconds")? * 100_000.0 / requests,
         generator_cpu_s_per_100k: results["client_cpu_seconds"].as_f64()? * 100_000.0 / requests,
         resident_mib: mib("resident_bytes")?,

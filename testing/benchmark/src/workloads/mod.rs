@@ -2,15 +2,19 @@
 //! run. The workloads for incidents and of [`kubernetes`] have no warm-up. [`flood`], [`probe`] and
 //! the Kubernetes updates count failures.
 
+mod authenticated;
+mod calls;
 mod clients;
 mod fields;
 mod flood;
 mod kubernetes;
 mod kv;
+mod lagging_watchers;
 mod lease;
 mod pages;
 mod probe;
 mod range;
+mod slow_watchers;
 mod unrelated;
 mod watch;
 
@@ -32,6 +36,12 @@ pub enum Workload {
     CompareAndSwap(kv::SwapOptions),
     /// Writes to one key with many watchers. Counts events; latency is from put to event.
     Watch(watch::Options),
+    /// Sends 1,000 small puts a second, beside watchers that read another key too slowly.
+    SlowWatchers(slow_watchers::Options),
+    /// Reads a backlog of --total events of 4 kB on one stream with many watchers.
+    LaggingWatchers(lagging_watchers::Options),
+    /// Enables authentication on an empty server, and sends gets with a user's token.
+    AuthenticatedGet,
     /// Sends lease grant requests.
     LeaseGrant,
     /// Grants leases, and then renews them in turn on keep-alive streams.
@@ -71,6 +81,9 @@ pub fn run(arguments: &Arguments) -> Result<Report> {
             clients::measure(arguments, pool, kv::Swaps::new(options, callers))
         }
         Workload::Watch(options) => watch::measure(arguments, pool, options),
+        Workload::SlowWatchers(options) => slow_watchers::measure(arguments, pool, options),
+        Workload::LaggingWatchers(options) => lagging_watchers::measure(arguments, pool, options),
+        Workload::AuthenticatedGet => authenticated::measure(arguments, pool),
         Workload::LeaseGrant => clients::measure(arguments, pool, lease::Grants::default()),
         Workload::LeaseKeepalive(options) => lease::measure(arguments, pool, options),
         Workload::Probe(options) => probe::measure(arguments, pool, options),

@@ -8,15 +8,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use prost::Message;
-use proto::authpb::{Permission, UserAddOptions, permission};
 use proto::etcdserverpb as pb;
 
+use super::calls::{add_role, add_user, call, enable_auth, put, put_together};
 use super::{fields, lease, watch};
 use crate::Arguments;
 use crate::report::{Report, Tally};
 use crate::stopwatch::Stopwatch;
-use crate::wire::{Call, Handler, Method, Pool, Response, Sender};
+use crate::wire::{Method, Pool};
 
 const BATCHES: u64 = 21;
 const PUTS_PER_TXN: usize = 500;
@@ -51,39 +50,6 @@ enum Request {
     ResumeOne,
     /// A single batch of such watches, each on a new connection, 10 ms apart.
     ResumeTogether,
-}
-
-/// Waits for a call's response; for a watch, the first one with events.
-#[derive(Default)]
-struct Reply {
-    bytes: Vec<u8>,
-    is_complete: bool,
-}
-
-impl Handler for Reply {
-    fn on_response(&mut self, _: &mut Sender, call: Call, response: Response) -> Result<()> {
-        if call.method != Method::Watch || !watch::is_created(response.bytes)? {
-            self.bytes = response.bytes.to_vec();
-            self.is_complete = call.method.is_bidirectional();
-        }
-        Ok(())
-    }
-
-    fn on_completion(&mut self, _: &mut Sender, _: Call) {
-        self.is_complete = true;
-    }
-
-    fn is_finished(&self) -> bool {
-        self.is_complete
-    }
-}
-
-/// Returns the response to `request`. A stream's reset is sent with the next call.
-fn call(pool: &mut Pool, method: Method, request: &impl Message) -> Result<Vec<u8>> {
-    let (call, mut reply) = (pool.sender(0).call(method, 0, request), Reply::default());
-    pool.run(&mut reply)?;
-    pool.sender(0).cancel(call);
-    Ok(reply.bytes)
 }
 
 /// Builds the state, and measures the request.
@@ -132,17 +98,9 @@ pub fn measure(arguments: &Arguments, pool: &mut Pool, options: &Options) -> Res
 fn fill(pool: &mut Pool, count: u64, put: &dyn Fn(u64) -> pb::PutRequest) -> Result<i64> {
     let mut revision = 0;
     for first in (0..count).step_by(PUTS_PER_TXN) {
-        let puts = (first..count).take(PUTS_PER_TXN).map(put);
-        let puts = puts.map(pb::request_op::Request::RequestPut);
-        let success = puts.map(|put| pb::RequestOp { request: Some(put) }).collect();
-        let txn = pb::TxnRequest { success, ..Default::default() };
-        revision = fields::revision(&call(pool, Method::Txn, &txn)?);
+        revision = put_together(pool, (first..count).take(PUTS_PER_TXN).map(put))?;
     }
     Ok(revision)
-}
-
-fn put(key: String, value: Bytes) -> pb::PutRequest {
-    pb::PutRequest { key: key.into(), value, ..Default::default() }
 }
 
 fn leased_put(number: u64) -> pb::PutRequest {
@@ -153,47 +111,12 @@ fn fill_lease(pool: &mut Pool, keys: u64) -> Result<()> {
     call(pool, Method::LeaseGrant, &pb::LeaseGrantRequest { ttl: lease::TTL_SECONDS, id: LEASE })?;
     fill(pool, keys, &leased_put)?;
     add_user(pool, "app", "app")?;
-    enable_auth(pool, "app")
+    enable_auth(pool, "app").map(drop)
 }
 
 fn renew(pool: &mut Pool) -> Result<()> {
     let response = call(pool, Method::LeaseKeepAlive, &pb::LeaseKeepAliveRequest { id: LEASE })?;
     ensure!(fields::number(&response, lease::TTL) > 0, "the lease expired");
-    Ok(())
-}
-
-fn add_role(pool: &mut Pool, name: &str) -> Result<()> {
-    call(pool, Method::RoleAdd, &pb::AuthRoleAddRequest { name: name.into() }).map(drop)
-}
-
-/// Adds a user, with a role of the same name for the prefix `name/`.
-fn add_user(pool: &mut Pool, name: &str, password: &str) -> Result<()> {
-    add_role(pool, name)?;
-    let perm = Some(Permission {
-        perm_type: permission::Type::Readwrite.into(),
-        key: format!("{name}/").into(),
-        range_end: format!("{name}0").into(),
-    });
-    let grant = pb::AuthRoleGrantPermissionRequest { name: name.into(), perm };
-    call(pool, Method::RoleGrantPermission, &grant)?;
-    let user = pb::AuthUserAddRequest {
-        name: name.into(),
-        password: password.into(),
-        options: Some(UserAddOptions { no_password: password.is_empty() }),
-        ..Default::default()
-    };
-    call(pool, Method::UserAdd, &user)?;
-    let grant = pb::AuthUserGrantRoleRequest { user: name.into(), role: name.into() };
-    call(pool, Method::UserGrantRole, &grant).map(drop)
-}
-
-/// Later calls are those of `user`, whose password must be its name.
-fn enable_auth(pool: &mut Pool, user: &str) -> Result<()> {
-    add_user(pool, "root", "root")?;
-    call(pool, Method::AuthEnable, &())?;
-    let login = pb::AuthenticateRequest { name: user.into(), password: user.into() };
-    let response = call(pool, Method::Authenticate, &login)?;
-    pool.sender(0).set_token(&pb::AuthenticateResponse::decode(&response[..])?.token);
     Ok(())
 }
 
@@ -225,8 +148,8 @@ fn resume(pool: &mut Pool, number: u64, history: i64) -> Result<()> {
 fn resume_together(arguments: &Arguments, history: i64) -> Result<Report> {
     ensure!(arguments.total <= QUIET_PREFIXES, "--total must be at most {QUIET_PREFIXES}");
     let client = |number| {
-        let (start, endpoint) = (Instant::now(), arguments.endpoints_of_connections().take(1));
-        let mut pool = Pool::connect(endpoint, &arguments.tls())?;
+        let start = Instant::now();
+        let mut pool = arguments.connect_once()?;
         resume(&mut pool, number, history)?;
         // The connection stays open until the measurement stops.
         anyhow::Ok((start.elapsed(), pool))
