@@ -36,6 +36,7 @@ fn other_keys_methods_and_modified_tokens_are_rejected() {
         assert_eq!(verifier.verify(at(0), &token), Err(VerifyError::Signature));
     }
     let token = verifier.sign(at(0), &alice()).unwrap();
+    assert_eq!(verifier.verify(at(0), &token), Ok(alice()));
     for position in 0..token.len() {
         let mut modified = token.clone().into_bytes();
         modified[position] = if modified[position] == b'A' { b'B' } else { b'A' };

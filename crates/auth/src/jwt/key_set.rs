@@ -10,6 +10,7 @@ use env::Disk;
 use types::locked;
 
 use crate::SpecError;
+use crate::jwt::verified::VerifiedTokens;
 use crate::jwt::{Key, KeyError, Options, key_file};
 
 /// The most trusted keys. An invalid token costs one signature check for each.
@@ -20,13 +21,16 @@ pub(super) struct Keys {
     pub own: Key,
     /// The keys of `trusted-keys`, starting with the public half of `own`.
     pub trusted: Vec<Key>,
+    /// A reload drops this with the keys, so the tokens of a removed key fail at once.
+    pub verified: VerifiedTokens,
 }
 
 impl Keys {
     fn load(options: &Options, disk: &dyn Disk) -> Result<Self, SpecError> {
         let own = key_file::load(options, disk)?;
         let trusted = options.trusted_keys_file.as_ref().map(|path| load_trusted(&own, path, disk));
-        Ok(Self { trusted: trusted.transpose()?.unwrap_or_default(), own })
+        let trusted = trusted.transpose()?.unwrap_or_default();
+        Ok(Self { own, trusted, verified: VerifiedTokens::default() })
     }
 
     pub fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
@@ -73,7 +77,8 @@ fn contents(options: &Options, disk: &dyn Disk) -> Vec<Vec<u8>> {
 
 impl KeySet {
     pub fn fixed(own: Key) -> Self {
-        Self { current: RwLock::new(Arc::new(Keys { own, trusted: Vec::new() })), source: None }
+        let keys = Keys { own, trusted: Vec::new(), verified: VerifiedTokens::default() };
+        Self { current: RwLock::new(Arc::new(keys)), source: None }
     }
 
     pub fn load(options: &Options, disk: &dyn Disk) -> Result<Self, SpecError> {

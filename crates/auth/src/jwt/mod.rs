@@ -1,7 +1,8 @@
 //! JSON Web Tokens (`--auth-token=jwt,...`), interchangeable with those of Go etcd.
 //!
-//! A token names a user, the auth revision at login and an expiry time. Members keep no state per
-//! token, so threads share one [`Jwt`]. Time is an argument.
+//! A token names a user, the auth revision at login and an expiry time. Members only remember which
+//! signatures are valid, and check the claims each time. Threads share one [`Jwt`].
+//! Time is an argument.
 //!
 //! Invariants: only the configured signing method is accepted; no JSON is parsed before the
 //! signature is verified; no error contains a token or key material.
@@ -10,6 +11,7 @@ mod key;
 mod key_file;
 mod key_set;
 mod options;
+mod verified;
 
 use std::time::Duration;
 
@@ -146,10 +148,15 @@ impl Jwt {
         }
         let (signed, signature) = token.rsplit_once('.').ok_or(VerifyError::Malformed)?;
         let (header, claims) = signed.split_once('.').ok_or(VerifyError::Malformed)?;
-        let signature = BASE64.decode(signature).map_err(|_| VerifyError::Malformed)?;
-        if !self.keys.current().verify(signed.as_bytes(), &signature) {
-            return Err(VerifyError::Signature);
-        }
+        let keys = self.keys.current();
+        keys.verified.check(token, || {
+            let signature = BASE64.decode(signature).map_err(|_| VerifyError::Malformed)?;
+            if !keys.verify(signed.as_bytes(), &signature) {
+                return Err(VerifyError::Signature);
+            }
+            Ok(())
+        })?;
+
         if object(header)?.get("alg").and_then(Value::as_str) != Some(self.method.name()) {
             return Err(VerifyError::Method);
         }
