@@ -25,6 +25,18 @@ impl Fixture {
         fixture
     }
 
+    /// Streams without watchers, which cannot fill the hub.
+    fn with_streams(count: u64) -> Self {
+        let limits = Limits { total_bytes_max: usize::MAX, ..LIMITS };
+        Self { clients: Clients::with_limits(count, limits), now: Monotonic::default() }
+    }
+
+    /// Creates a watcher, and writes until it overflows.
+    fn overflow(&mut self, stream: StreamId) {
+        self.clients.event(Event::Create(stream, create(KeyRange::All, 0, 0)));
+        self.write(2);
+    }
+
     fn is_owed(&self) -> bool {
         self.clients.hub.owes_events()
     }
@@ -135,6 +147,44 @@ fn replay_is_not_owed_and_takes_turns_with_a_watcher_that_is() {
     assert!(!fixture.is_owed());
 }
 
+#[test]
+fn stalled_readers_that_start_in_turn_slow_writes_as_long_as_one() {
+    let slowed_steps = |readers| {
+        let mut fixture = Fixture::with_streams(readers);
+        let mut slowed = 0;
+        for reader in 0..readers {
+            fixture.overflow(StreamId(reader));
+            for _ in 0..6 {
+                slowed += usize::from(fixture.is_owed());
+                fixture.stall(1);
+            }
+        }
+        slowed
+    };
+    assert_eq!([1, 40].map(slowed_steps), [6, 6]);
+}
+
+#[test]
+fn new_fast_reader_earns_and_keeps_credit_while_the_shared_credit_is_spent() {
+    let mut fixture = Fixture::with_streams(42);
+    for stalled in 2..42 {
+        fixture.overflow(StreamId(stalled));
+        fixture.stall(1);
+    }
+    fixture.overflow(LIVE);
+    fixture.write(10);
+    fixture.stall(1);
+    fixture.skip_revisions(100_000);
+    assert!(!fixture.is_owed());
+
+    for _ in 0..3 {
+        fixture.read(1, STEP);
+        assert!(fixture.is_owed());
+    }
+    fixture.stall(2);
+    assert!(fixture.is_owed());
+}
+
 #[derive(Debug)]
 struct NoPermissions;
 
@@ -145,12 +195,15 @@ impl Permissions for NoPermissions {
 }
 
 #[test]
-fn canceled_closed_or_paused_watcher_is_not_owed() {
+fn canceled_closed_or_paused_watcher_is_neither_owed_nor_scanned() {
     let pause = Event::Permissions(Arc::new(NoPermissions));
     for event in [Event::Cancel(LIVE, 0), Event::Close(LIVE), pause] {
         let mut fixture = Fixture::overflowed(0, 5);
         fixture.clients.event(Event::User(LIVE, "user".to_owned()));
+        fixture.read(1, STEP);
+        assert_eq!(fixture.clients.hub.scan_index.len(), 1);
         fixture.clients.event(event);
+        assert_eq!(fixture.clients.hub.scan_index.len(), 0);
         fixture.stall(1);
         assert!(!fixture.is_owed());
     }

@@ -153,6 +153,11 @@ impl Batch {
         ids
     }
 
+    /// Whether a watcher is among the [`recipients`](Self::recipients).
+    pub(crate) fn has_matched(&self, id: u64) -> bool {
+        self.positions.contains_key(&id)
+    }
+
     /// A watcher's events up to and including revision `through`, in runs that may be empty.
     pub(crate) fn events(&self, id: u64, through: i64) -> impl Iterator<Item = &[(i64, Bytes)]> {
         let end = self.events.partition_point(|(revision, _)| *revision <= through);

@@ -7,18 +7,31 @@
 //! of other keys where it can.
 
 use crate::batch::{Batch, Matcher};
-use crate::change::History;
+use crate::change::{Change, History};
 use crate::event::StreamId;
 use crate::hub::Limits;
 use crate::id_map::IdMap;
-use crate::index::Index;
 use crate::read_ahead::ReadAhead;
 use crate::read_plan::ReadPlan;
+use crate::scan_index::ScanIndex;
 use crate::views::Views;
 use crate::watcher::Watcher;
 
 /// The size of a scan's first read. Each later read is as large as all earlier reads together.
 const FIRST_READ_BYTES: usize = 4 << 10;
+/// A plan for more watchers costs more than a sequential read of a whole batch. Their scan starts
+/// with such a read, and makes a plan only if its events are sparse.
+const PLANNED_WATCHERS_MAX: usize = 500;
+/// Events are sparse if they take less than the bytes read, divided by this.
+const SPARSE_DIVISOR: usize = 8;
+
+/// A lagging watcher, with the fields that each scan needs of it.
+pub(crate) struct Position {
+    /// The first revision not yet sent.
+    pub(crate) next: i64,
+    pub(crate) id: u64,
+    pub(crate) stream: StreamId,
+}
 
 /// A stream's byte budget and progress in a scan.
 #[derive(Default)]
@@ -29,8 +42,8 @@ struct Budget {
     used: usize,
     /// The first revision with an event for the stream.
     first: Option<i64>,
-    /// The stream's watchers that have joined.
-    watchers: Vec<u64>,
+    /// The number of the stream's watchers that have joined.
+    watchers: usize,
     /// The last revision that the stream gets, once its room has run out.
     through: Option<i64>,
 }
@@ -38,11 +51,13 @@ struct Budget {
 /// One pass over history that builds a [`Batch`] for lagging watchers.
 pub(crate) struct Scan<'a> {
     watchers: &'a IdMap<u64, Watcher>,
-    /// Positions and ids of the watchers that have not joined yet, ascending.
-    waiting: &'a [(i64, u64)],
-    /// The watchers that have joined, on streams with room.
-    index: Index,
-    /// The number of watchers in `index`.
+    /// The watchers to serve, ascending.
+    lagging: &'a [Position],
+    /// The end of `lagging` that has not joined yet.
+    waiting: &'a [Position],
+    /// The active watchers, and others that have not been evicted yet.
+    index: &'a mut ScanIndex,
+    /// The number of watchers that have joined, on streams with room.
     active: usize,
     budgets: IdMap<StreamId, Budget>,
 }
@@ -61,14 +76,16 @@ impl Scanned {
 }
 
 impl<'a> Scan<'a> {
-    /// A scan for `lagging` (positions and ids, ascending), on streams with `rooms` bytes free.
+    /// A scan for `lagging` (ascending, not empty), on streams with `rooms` bytes free.
     pub(crate) fn new(
         watchers: &'a IdMap<u64, Watcher>,
-        lagging: &'a [(i64, u64)],
-        rooms: impl Iterator<Item = (StreamId, usize)>,
+        index: &'a mut ScanIndex,
+        lagging: &'a [Position],
+        rooms: Vec<(StreamId, usize)>,
     ) -> Self {
-        let budgets = rooms.map(|(id, room)| (id, Budget { room, ..Budget::default() })).collect();
-        Self { watchers, waiting: lagging, index: Index::default(), active: 0, budgets }
+        let budget = |(stream, room)| (stream, Budget { room, ..Budget::default() });
+        let budgets = rooms.into_iter().map(budget).collect();
+        Self { watchers, lagging, waiting: lagging, index, active: 0, budgets }
     }
 
     /// Scans from revision `from` towards `last`.
@@ -78,12 +95,31 @@ impl<'a> Scan<'a> {
         (from, last): (i64, i64),
         limits: Limits,
     ) -> Result<Scanned, H::Error> {
-        let watchers = self.waiting.iter().map(|(_, id)| &self.watchers[id]);
-        let plan = ReadPlan::new(views.newest(), watchers, last);
         let mut batch = Batch::new(from, limits);
-        let mut read_bytes = 0;
+        let mut needs_plan = true;
+        if self.lagging.len() > PLANNED_WATCHERS_MAX {
+            let can_continue = self.read(views, &ReadPlan::SEQUENTIAL, &mut batch, last, limits)?;
+            needs_plan = can_continue && batch.bytes() < limits.read_bytes_max / SPARSE_DIVISOR;
+        }
+        if needs_plan {
+            let watchers = self.lagging.iter().map(|position| &self.watchers[&position.id]);
+            let plan = ReadPlan::new(views.newest(), watchers, last);
+            self.read(views, &plan, &mut batch, last, limits)?;
+        }
+        Ok(Scanned { batch, budgets: self.budgets })
+    }
 
-        'scan: while batch.through < last && read_bytes <= limits.read_bytes_max {
+    /// Extends `batch` towards `last`. Returns true if only the limit on bytes read has stopped it.
+    fn read<H: History>(
+        &mut self,
+        views: &Views<H>,
+        plan: &ReadPlan,
+        batch: &mut Batch,
+        last: i64,
+        limits: Limits,
+    ) -> Result<bool, H::Error> {
+        let mut read_bytes = 0;
+        while batch.through < last && read_bytes <= limits.read_bytes_max {
             // With `prev_kv`, the batch fills faster than history is read.
             let room = limits.read_bytes_max.saturating_sub(batch.bytes());
             let fitting = room.saturating_mul(read_bytes) / batch.bytes().max(read_bytes).max(1);
@@ -96,8 +132,11 @@ impl<'a> Scan<'a> {
                 // Watchers join before the match, or they would miss their first revision.
                 let revision = changes[0].revision;
                 self.join(revision);
+                for change in changes {
+                    self.evict_inactive(change);
+                }
 
-                let index = &self.index;
+                let index = self.index.index();
                 let watchers = self.watchers;
                 let matcher = Matcher { view, value_at: H::value_at, ahead, index, watchers };
                 let mut overdrawn = Vec::new();
@@ -114,7 +153,7 @@ impl<'a> Scan<'a> {
                 };
 
                 if !batch.add(changes, &matcher, charge)? {
-                    break 'scan;
+                    return Ok(false);
                 }
 
                 // Streams leave only between revisions, so that no watcher gets a part of one.
@@ -122,7 +161,7 @@ impl<'a> Scan<'a> {
                     self.leave(stream, revision);
                 }
                 if self.active == 0 {
-                    break 'scan;
+                    return Ok(false);
                 }
                 read_bytes += changes.iter().map(|change| change.kv.len()).sum::<usize>();
             }
@@ -131,23 +170,40 @@ impl<'a> Scan<'a> {
             batch.through = read.through;
         }
 
-        Ok(Scanned { batch, budgets: self.budgets })
+        Ok(batch.through < last)
     }
 
     /// Adds the watchers whose position is at or before `revision`.
     fn join(&mut self, revision: i64) {
-        let count = self.waiting.partition_point(|(next, _)| *next <= revision);
+        let count = self.waiting.partition_point(|position| position.next <= revision);
         let (joining, waiting) = self.waiting.split_at(count);
         self.waiting = waiting;
-        for (_, id) in joining {
-            let watcher = &self.watchers[id];
-            let budget =
-                self.budgets.get_mut(&watcher.stream).expect("the watcher's stream is ready");
+        for Position { id, stream, .. } in joining {
+            let budget = self.budgets.get_mut(stream).expect("the watcher's stream is ready");
             if budget.through.is_none() {
-                budget.watchers.push(*id);
-                self.index.insert(&watcher.range, *id);
+                budget.watchers += 1;
+                self.index.insert(self.watchers, *id);
                 self.active += 1;
             }
+        }
+    }
+
+    /// Leaves only active watchers of the changed key in the index.
+    fn evict_inactive(&mut self, change: &Change) {
+        if self.index.len() == self.active {
+            return;
+        }
+        let joined = self.lagging[0].next..=change.revision;
+        let mut inactive = Vec::new();
+        self.index.index().find(&change.key, &mut |id| {
+            let watcher = &self.watchers[&id];
+            let has_room = self.budgets.get(&watcher.stream).is_some_and(|it| it.through.is_none());
+            if !has_room || !joined.contains(&watcher.next) {
+                inactive.push(id);
+            }
+        });
+        for id in inactive {
+            self.index.remove(&self.watchers[&id].range, id);
         }
     }
 
@@ -156,9 +212,6 @@ impl<'a> Scan<'a> {
     fn leave(&mut self, stream: StreamId, revision: i64) {
         let budget = self.budgets.get_mut(&stream).expect("a charged stream has a budget");
         budget.through = Some(if budget.first == Some(revision) { revision } else { revision - 1 });
-        self.active -= budget.watchers.len();
-        for id in &budget.watchers {
-            self.index.remove(&self.watchers[id].range, *id);
-        }
+        self.active -= budget.watchers;
     }
 }

@@ -26,6 +26,7 @@ use crate::event::{Action, Create, Event, StreamId};
 use crate::id_map::IdMap;
 use crate::index::Index;
 use crate::response;
+use crate::scan_index::ScanIndex;
 use crate::stream::Stream;
 use crate::sweep::Sweep;
 use crate::views::Views;
@@ -77,6 +78,7 @@ pub struct Hub<H> {
     next_watcher: u64,
     /// The synced watchers.
     index: Index,
+    scan_index: ScanIndex,
     /// Streams that have lagging watchers and enough room for a catch-up step.
     ready: BTreeSet<StreamId>,
     sweep: Sweep,
@@ -102,6 +104,7 @@ impl<H: History> Hub<H> {
             watchers: IdMap::default(),
             next_watcher: 0,
             index: Index::default(),
+            scan_index: ScanIndex::default(),
             ready: BTreeSet::new(),
             sweep: Sweep::default(),
             backpressure: Backpressure::default(),
@@ -257,6 +260,7 @@ impl<H: History> Hub<H> {
     fn remove(&mut self, id: u64) {
         let watcher = self.watchers.remove(&id).expect("the watcher exists");
         self.index.remove(&watcher.range, id);
+        self.scan_index.remove(&watcher.range, id);
         if let Some(stream) = self.streams.get_mut(&watcher.stream) {
             stream.watchers.remove(&watcher.watch_id);
             stream.lagging.remove(&id);
@@ -276,6 +280,7 @@ impl<H: History> Hub<H> {
         for id in closed.watchers.into_values() {
             let watcher = self.watchers.remove(&id).expect("a stream's watchers exist");
             self.index.remove(&watcher.range, id);
+            self.scan_index.remove(&watcher.range, id);
             self.probes.remove(closed.connection, &watcher, id);
             self.standing.remove(id);
         }

@@ -1,6 +1,7 @@
 //! Tests the hub against a plain list of changes: each watcher must receive exactly its events, for
 //! any stream speed, start revision and interleaving of compactions.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::rc::Rc;
 
@@ -23,6 +24,8 @@ mod batching;
 mod earlier_views;
 #[path = "largest_clients_test.rs"]
 mod largest_clients;
+#[path = "many_lagging_test.rs"]
+mod many_lagging;
 #[path = "pause_test.rs"]
 mod pause;
 #[path = "probes_test.rs"]
@@ -31,6 +34,11 @@ mod probing;
 mod replacement;
 #[path = "responses_test.rs"]
 mod responses;
+
+thread_local! {
+    /// The calls of [`List::locate`] in this test.
+    static LOCATED: Cell<usize> = const { Cell::new(0) };
+}
 
 /// An in-memory history.
 #[derive(Clone, Debug)]
@@ -87,6 +95,7 @@ impl History for List {
     /// A change's sub-revision is its position in the list.
     fn locate(&self, range: &KeyRange, from: i64, steps_left: &mut usize) -> Option<Vec<Revision>> {
         assert!(from > self.compacted, "{from} is not indexed");
+        LOCATED.set(LOCATED.get() + 1);
         let found = self.changes.iter().zip(0..);
         let found = found.filter(|(it, _)| it.revision >= from && range.contains(&it.key));
         let found: Vec<_> = found.map(|(it, at)| Revision::new(it.revision, at)).collect();

@@ -23,6 +23,7 @@ mod mvcc_history;
 mod read_ahead;
 mod read_plan;
 mod response;
+mod scan_index;
 mod stream;
 mod sweep;
 mod views;

@@ -32,6 +32,9 @@ pub(crate) struct ReadPlan {
 }
 
 impl ReadPlan {
+    /// A plan that reads all records.
+    pub(crate) const SEQUENTIAL: Self = Self { from: 1, through: 0, revisions: Vec::new() };
+
     /// Plans a scan through revision `last` for `watchers`, whose positions ascend.
     pub(crate) fn new<'a>(
         newest: &impl History,

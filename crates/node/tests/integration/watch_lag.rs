@@ -74,6 +74,46 @@ async fn writes_slow_down_for_a_watcher_that_reads_at_once() {
 }
 
 #[tokio::test]
+async fn stalled_watchers_that_start_in_turn_hardly_slow_writes() {
+    let mut member = busy_member().await;
+    let alone = run_second(&mut member, &mut []).await;
+    let before = member.node().view().read.revision();
+    let mut stalled = Vec::new();
+    for _ in 0..40 {
+        stalled.push(watch(&member, 0).await);
+        for _ in 0..SECOND / 10 {
+            member.work(&Worker::ALL).await;
+        }
+    }
+    let writes = member.node().view().read.revision() - before;
+    assert!(writes > 3 * alone, "{writes} writes in 4 s, and {alone} a second alone");
+}
+
+#[tokio::test]
+async fn new_fast_watcher_keeps_up_beside_stalled_watchers() {
+    let mut member = busy_member().await;
+    let mut stalled = Vec::new();
+    let mut fast = None;
+    let mut received = 0;
+    for number in 0..40 {
+        stalled.push(watch(&member, 0).await);
+        // The earlier ones have spent the shared credit by now.
+        if number == 10 {
+            fast = Some(watch(&member, 0).await);
+        }
+        for _ in 0..SECOND / 10 {
+            member.work(&Worker::ALL).await;
+            let Some(fast) = &mut fast else { continue };
+            while let Some(response) = fast.next().now_or_never().flatten() {
+                received = response.header.unwrap().revision;
+            }
+            let lag = member.node().view().read.revision() - received;
+            assert!(lag < 50, "{lag} revisions beside {number} stalled watchers");
+        }
+    }
+}
+
+#[tokio::test]
 async fn replay_slows_no_write() {
     let mut member = busy_member().await;
     let alone = run_second(&mut member, &mut []).await;

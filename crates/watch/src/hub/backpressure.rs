@@ -5,8 +5,13 @@
 //! [`Credit`] tells them apart. It grows while the stream waits for the hub, and shrinks while the
 //! stream waits for its client. A stream that has credit is *owed* its events.
 //!
+//! Only the wait for the hub is *earned* credit. Every stream gets the rest, also a slow one, so
+//! writes wait on that part only while the [`SharedCredit`] lasts. A stream stays owed without it,
+//! so slow clients cannot make a fast one count as a replay.
+//!
 //! Invariants: a replay is never owed; a stream is not owed once it has been full for
-//! [`CREDIT_MAX`]; a stalled stream then costs no work.
+//! [`CREDIT_MAX`]; a stalled stream then costs no work; all streams together spend no more unearned
+//! credit than one can.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,11 +19,12 @@ use std::time::Duration;
 use env::Monotonic;
 
 use super::Hub;
+use crate::catch_up::Position;
 use crate::event::StreamId;
 
 /// The credit of a new stream, and the most that a stream can save.
 const CREDIT_MAX: Duration = Duration::from_millis(300);
-/// A synced stream earns its time divided by this. With a full refill, a slow client would catch up
+/// A synced stream regains its time divided by this. With a full refill, a slow client would catch up
 /// during each slowdown, and so set the write rate.
 const SYNCED_DIVISOR: u32 = 10;
 /// A stream that has used up its credit is owed again once it has earned all of it back, unless it
@@ -29,30 +35,54 @@ const RECENT_REVISIONS: i64 = 20_000;
 #[derive(Debug)]
 pub(crate) struct Credit {
     left: Duration,
+    /// The part of `left` that the stream has got by waiting for the hub. It is spent first.
+    earned: Duration,
     updated: Monotonic,
 }
 
 impl Default for Credit {
     fn default() -> Self {
-        Self { left: CREDIT_MAX, updated: Monotonic::default() }
+        Self { left: CREDIT_MAX, earned: Duration::ZERO, updated: Monotonic::default() }
     }
 }
 
 impl Credit {
     /// Accounts for a period in which the stream was synced.
     fn refill(&mut self, now: Monotonic, hub_time: Duration) {
-        let earned = hub_time + now.since(self.updated) / SYNCED_DIVISOR;
-        self.left = (self.left + earned).min(CREDIT_MAX);
+        let regained = now.since(self.updated) / SYNCED_DIVISOR;
+        self.left = (self.left + hub_time + regained).min(CREDIT_MAX);
+        self.earned = (self.earned + hub_time).min(CREDIT_MAX);
         self.updated = now;
     }
 
     /// Accounts for a period in which the stream waited `hub_time` for the hub, and otherwise for
-    /// its client.
-    fn update(&mut self, now: Monotonic, hub_time: Duration) {
+    /// its client. Returns the part of the latter wait that earned credit did not cover.
+    fn update(&mut self, now: Monotonic, hub_time: Duration) -> Duration {
         let elapsed = now.since(self.updated);
         let hub_time = hub_time.min(elapsed);
         let client_time = elapsed.saturating_sub(hub_time);
         self.left = (self.left + hub_time).saturating_sub(client_time).min(CREDIT_MAX);
+        self.updated = now;
+
+        let earned = self.earned + hub_time;
+        self.earned = earned.saturating_sub(client_time).min(CREDIT_MAX);
+        client_time.saturating_sub(earned)
+    }
+}
+
+/// The unearned credit of all streams together. It has the size and the refill of one stream's.
+#[derive(Debug, Default)]
+struct SharedCredit {
+    /// At most [`CREDIT_MAX`].
+    spent: Duration,
+    updated: Monotonic,
+}
+
+impl SharedCredit {
+    /// Accounts for a period in which streams were owed for `unearned` without earned credit.
+    fn update(&mut self, now: Monotonic, unearned: Duration) {
+        let regained = now.since(self.updated).saturating_sub(unearned) / SYNCED_DIVISOR;
+        self.spent = (self.spent.saturating_sub(regained) + unearned).min(CREDIT_MAX);
         self.updated = now;
     }
 }
@@ -64,6 +94,7 @@ pub(super) struct Backpressure {
     owed: BTreeSet<StreamId>,
     /// The streams that have got their first overflowed watcher since the last update.
     overflowing: BTreeSet<StreamId>,
+    shared: SharedCredit,
     is_owed_turn: bool,
 }
 
@@ -71,8 +102,10 @@ impl<H> Hub<H> {
     /// Whether writes should slow down for a lagging watcher.
     #[must_use]
     pub fn owes_events(&self) -> bool {
+        let has_shared = self.backpressure.shared.spent < CREDIT_MAX;
+        let can_spend = |credit: &Credit| has_shared || !credit.earned.is_zero();
         let mut owed = self.backpressure.owed.iter().filter_map(|id| self.streams.get(id));
-        owed.any(|stream| !stream.overflowed.is_empty())
+        owed.any(|stream| !stream.overflowed.is_empty() && can_spend(&stream.credit))
     }
 
     /// Updates the streams' credits. `busy` is how long the hub has had work since the last call.
@@ -87,13 +120,18 @@ impl<H> Hub<H> {
             }
         }
 
+        // Writes wait for all streams at once, so only the longest wait counts.
+        let mut longest_unearned = Duration::ZERO;
         for id in was_owed.union(&self.ready) {
             let Some(stream) = self.streams.get_mut(id) else { continue };
             if stream.overflowed.is_empty() {
                 continue;
             }
             let hub_time = if self.ready.contains(id) { busy } else { Duration::ZERO };
-            stream.credit.update(now, hub_time);
+            let unearned = stream.credit.update(now, hub_time);
+            if was_owed.contains(id) {
+                longest_unearned = longest_unearned.max(unearned);
+            }
 
             let is_recent = |id| self.watchers[id].next > self.revision - RECENT_REVISIONS;
             let is_owed = if was_owed.contains(id) {
@@ -105,6 +143,7 @@ impl<H> Hub<H> {
                 self.backpressure.owed.insert(*id);
             }
         }
+        self.backpressure.shared.update(now, longest_unearned);
     }
 
     /// Records that a synced watcher has begun to lag because its stream had no room.
@@ -120,16 +159,15 @@ impl<H> Hub<H> {
     /// At every second call, the first position in `lagging` whose watcher is owed its events. If
     /// such watchers waited for the sweep, writes would wait for replays. If they had every turn,
     /// the writes of other members could starve replays.
-    pub(super) fn take_owed_turn(&mut self, lagging: &[(i64, u64)]) -> Option<i64> {
+    pub(super) fn take_owed_turn(&mut self, lagging: &[Position]) -> Option<i64> {
         let Backpressure { owed, is_owed_turn, .. } = &mut self.backpressure;
         *is_owed_turn = !*is_owed_turn && !owed.is_empty();
         if !*is_owed_turn {
             return None;
         }
-        let first = lagging.iter().find(|(_, id)| {
-            let stream = self.watchers[id].stream;
-            owed.contains(&stream) && self.streams[&stream].overflowed.contains(id)
+        let first = lagging.iter().find(|Position { id, stream, .. }| {
+            owed.contains(stream) && self.streams[stream].overflowed.contains(id)
         });
-        first.map(|(next, _)| *next)
+        first.map(|position| position.next)
     }
 }

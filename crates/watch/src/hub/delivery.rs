@@ -11,7 +11,7 @@ use proto::error::Error;
 
 use super::Hub;
 use crate::batch::{Batch, Matcher};
-use crate::catch_up::{Scan, Scanned};
+use crate::catch_up::{Position, Scan, Scanned};
 use crate::change::History;
 use crate::event::{Action, StreamId};
 use crate::fragment;
@@ -29,19 +29,21 @@ impl<H: History> Hub<H> {
     pub fn catch_up(&mut self) -> Result<Vec<Action>, H::Error> {
         let mut actions = Vec::new();
         let streams: Vec<StreamId> = self.ready.iter().copied().collect();
-        self.cancel_compacted(&mut actions);
-        let ids = self.ready.iter().flat_map(|stream| &self.streams[stream].lagging);
-        let mut lagging: Vec<(i64, u64)> = ids.map(|id| (self.watchers[id].next, *id)).collect();
-        lagging.sort_unstable();
-        let positions = lagging.iter().map(|(next, _)| *next);
+        let mut lagging = self.ready_positions();
+        if lagging.first().is_some_and(|first| first.next < self.views.from()) {
+            self.cancel_compacted(&mut actions);
+            lagging = self.ready_positions();
+        }
+        let positions = lagging.iter().map(|position| position.next);
         // Earlier views are kept only briefly, so the watchers that need them go first.
         let compacted = self.views.newest().compacted();
         let urgent = positions.clone().next().filter(|next| *next < compacted);
         let urgent = urgent.or_else(|| self.take_owed_turn(&lagging));
         if let Some(from) = urgent.or_else(|| self.sweep.position(positions, self.revision)) {
-            let lagging = &lagging[lagging.partition_point(|(next, _)| *next < from)..];
+            let lagging = &lagging[lagging.partition_point(|position| position.next < from)..];
             let rooms = self.ready.iter().map(|id| (*id, self.room(&self.streams[id])));
-            let scan = Scan::new(&self.watchers, lagging, rooms);
+            let rooms = rooms.collect();
+            let scan = Scan::new(&self.watchers, &mut self.scan_index, lagging, rooms);
             let scanned = scan.run(&self.views, (from, self.revision), self.limits)?;
             if urgent.is_none() {
                 self.sweep.advance(scanned.batch.through);
@@ -54,6 +56,18 @@ impl<H: History> Hub<H> {
             self.respond_to_progress(stream, &mut actions);
         }
         Ok(actions)
+    }
+
+    /// The positions of the lagging watchers whose streams have room, ascending.
+    fn ready_positions(&self) -> Vec<Position> {
+        let mut positions = Vec::new();
+        for &stream in &self.ready {
+            let ids = self.streams[&stream].lagging.iter();
+            positions.extend(ids.map(|&id| Position { next: self.watchers[&id].next, id, stream }));
+        }
+        // Watchers that advance together form sorted runs, which the stable sort only merges.
+        positions.sort_by_key(|position| (position.next, position.id));
+        positions
     }
 
     /// Sends the changes that are new in a view to the synced watchers.
@@ -151,13 +165,15 @@ impl<H: History> Hub<H> {
     fn deliver_lagging(
         &mut self,
         scanned: &Scanned,
-        lagging: &[(i64, u64)],
+        lagging: &[Position],
         actions: &mut Vec<Action>,
     ) {
-        for (_, id) in lagging.iter().take_while(|(next, _)| *next <= scanned.batch.through + 1) {
-            let stream = self.watchers[id].stream;
-            let through = scanned.through(stream);
-            if !self.deliver(*id, &scanned.batch, through, actions) {
+        let reached = lagging.iter().take_while(|it| it.next <= scanned.batch.through + 1);
+        for Position { id, stream, .. } in reached {
+            let through = scanned.through(*stream);
+            if scanned.batch.has_matched(*id)
+                && !self.deliver(*id, &scanned.batch, through, actions)
+            {
                 env::cover!("watch: no room for a lagging watcher");
                 continue;
             }
@@ -202,6 +218,7 @@ impl<H: History> Hub<H> {
         let watcher = self.watchers.get_mut(&id).expect("the watcher exists");
         watcher.synced = true;
         watcher.lags_after_pause = false;
+        self.scan_index.remove(&watcher.range, id);
         self.index.insert(&watcher.range, id);
         let stream = self.streams.get_mut(&watcher.stream).expect("a watcher's stream is open");
         stream.lagging.remove(&id);

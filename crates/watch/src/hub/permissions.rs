@@ -113,6 +113,7 @@ impl<H: History> Hub<H> {
         if self.watchers[&id].synced {
             self.mark_lagging(id, self.revision + 1);
         }
+        self.scan_index.remove(&self.watchers[&id].range, id);
         let entry = self.streams.get_mut(&stream).expect("a watcher's stream is open");
         entry.lagging.remove(&id);
         entry.overflowed.remove(&id);

@@ -20,6 +20,9 @@ use crate::sync::WakeOn;
 
 /// The delay before the gauges of lagging watchers are updated. Counting visits every stream.
 const GAUGES_INTERVAL: Duration = Duration::from_millis(200);
+/// The longest time between steps while writes wait for a stream. A stalled client causes no step,
+/// but its credit must run out, and a small one well within [`flow::WATCH_LAG_MIN`].
+const CREDITS_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long new views wait after a step that sent `responses` to synced watchers.
 ///
@@ -96,7 +99,10 @@ impl WatchDriver {
         if self.hub.needs_catch_up() {
             return Some(Duration::ZERO);
         }
-        let due = self.gauges_due.into_iter().chain(self.hub.standing_requests_due()).min();
+        let mut due = self.gauges_due.into_iter().chain(self.hub.standing_requests_due()).min();
+        if self.hub.owes_events() {
+            due = due.into_iter().chain([self.credits_updated + CREDITS_INTERVAL]).min();
+        }
         due.map(|due| due.since(self.context.now()))
     }
 
@@ -216,8 +222,7 @@ impl WatchDriver {
         let now = self.step_finished;
         let metrics = &self.context.metrics().watches;
         if self.gauges_due.is_some_and(|due| due <= now) {
-            // A stalled client causes no step, but its credit must run out.
-            self.gauges_due = self.hub.owes_events().then(|| now + GAUGES_INTERVAL);
+            self.gauges_due = None;
             self.worst_lag = self.hub.lagging(1).first().map_or(0, |lag| lag.revisions);
             metrics.lagging(self.hub.counts().1);
         }
