@@ -53,9 +53,9 @@ fn slow_watchers(run: &mut Run) -> Result<()> {
     let one = longest_ms(1)?;
     let many = longest_ms(40)?;
 
+    // Puts are sent every 100 ms, which is too coarse for a ratio of such short waits.
     run.record("slow-watchers.one", one);
     run.record("slow-watchers.many", many);
-    run.record("slow-watchers.relative", many / one);
     Ok(())
 }
 

@@ -188,7 +188,7 @@ const GROWTH: [Entry; 4] = [
 
 const CLIENTS: [Entry; 7] = [
     ("slow-watchers.many", "longest put beside 40 slow watchers, ms", None),
-    ("slow-watchers.relative", "the same, relative to one slow watcher", TWOFOLD),
+    ("slow-watchers.one", "the same beside one slow watcher", None),
     ("lagging-watchers.many", "event for a stream with 20,000 lagging watchers, CPU µs", None),
     ("lagging-watchers.relative", "the same, relative to 2,000 watchers", Some(OwnRatio(2.5))),
     ("get-jwt.cpu", "get with a JWT, CPU µs", None),
