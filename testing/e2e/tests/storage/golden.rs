@@ -272,6 +272,8 @@ fn opens_members_of_earlier_oxetcd_releases() {
         "oxetcd-a34bd8d/single-sigkill",
         "oxetcd-395cd38/single-sigterm",
         "oxetcd-395cd38/single-sigkill",
+        "oxetcd-bbcedc6/single-sigterm",
+        "oxetcd-bbcedc6/single-sigkill",
     ] {
         oxetcd::open_single_member(Archive { path, made_by: "3.7" });
     }
@@ -293,6 +295,8 @@ fn opens_clusters_of_earlier_oxetcd_releases() {
         "oxetcd-a34bd8d/cluster3-sigkill",
         "oxetcd-395cd38/cluster3-sigterm",
         "oxetcd-395cd38/cluster3-sigkill",
+        "oxetcd-bbcedc6/cluster3-sigterm",
+        "oxetcd-bbcedc6/cluster3-sigkill",
     ] {
         oxetcd::open_cluster(Archive { path, made_by: "3.7" });
     }
@@ -317,6 +321,10 @@ fn restores_backups_of_earlier_oxetcd_releases() {
         "oxetcd-395cd38/single-sigkill",
         "oxetcd-395cd38/cluster3-sigterm",
         "oxetcd-395cd38/cluster3-sigkill",
+        "oxetcd-bbcedc6/single-sigterm",
+        "oxetcd-bbcedc6/single-sigkill",
+        "oxetcd-bbcedc6/cluster3-sigterm",
+        "oxetcd-bbcedc6/cluster3-sigkill",
     ] {
         oxetcd::restore_backup(Archive { path, made_by: "3.7" });
     }
