@@ -52,6 +52,9 @@ async fn every_page_shows_a_cluster_of_three_members() {
         "{kinds:?}"
     );
     browser.check_page("events").await;
+    let text_fits = "document.querySelector('#events td.wide').getBoundingClientRect().right \
+                     <= document.documentElement.clientWidth";
+    assert_eq!(browser.evaluate_on_a_phone(text_fits).await, true, "an event is off the screen");
 
     go_to(&browser, "keys").await;
     browser.follow("#keys a").await;

@@ -128,17 +128,17 @@ impl Browser {
         self.post("/goog/cdp/execute", command).await;
     }
 
-    /// The page's width on a screen of 390 pixels. There, a wide table scrolls inside its card.
-    async fn width_on_a_phone(&self) -> Value {
+    /// Evaluates an expression on a screen of 390 pixels.
+    pub async fn evaluate_on_a_phone(&self, expression: &str) -> Value {
         let screen = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
         let command = json!({ "cmd": "Emulation.setDeviceMetricsOverride", "params": screen });
         self.post("/goog/cdp/execute", command).await;
         self.wait_for("document.documentElement.clientWidth == 390").await;
-        let width = self.evaluate("document.documentElement.scrollWidth").await;
+        let value = self.evaluate(expression).await;
         let command = json!({ "cmd": "Emulation.clearDeviceMetricsOverride", "params": {} });
         self.post("/goog/cdp/execute", command).await;
         self.wait_for("document.documentElement.clientWidth > 1000").await;
-        width
+        value
     }
 
     /// Checks that the page fits the window, has no script and broke no policy. Saves a screenshot
@@ -153,7 +153,9 @@ impl Browser {
         let too_wide = "[...document.querySelectorAll('html, .card')]\
                         .filter(e => e.scrollWidth > e.clientWidth).map(e => e.innerText)";
         assert_eq!(self.evaluate(too_wide).await, json!([]), "{name}");
-        assert_eq!(self.width_on_a_phone().await, 390, "{name}");
+        // On a phone, a wide table scrolls inside its card.
+        let width = self.evaluate_on_a_phone("document.documentElement.scrollWidth").await;
+        assert_eq!(width, 390, "{name}");
         let injected = self.texts("script, iframe, main img, [onerror], [style]").await;
         assert!(injected.is_empty(), "{name}: {injected:?}");
         let log = self.post("/se/log", json!({ "type": "browser" })).await;
