@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use harness::{LinkDelay, Port, Proxy, Route};
 
 use super::probe::{History, Probe, now};
@@ -18,6 +18,9 @@ use super::{slow_follower, timeline};
 /// The consecutive successful puts, half a second's worth, after which a client has recovered.
 const RECOVERY_PUTS: usize = 100;
 const RETRY_AFTER_MS: u32 = 100;
+/// How long the leader is frozen before a kill: four of a client's intervals, in which the follower
+/// forwards each client's next put. It counts towards the gap.
+const FORWARDING_TIME: Duration = Duration::from_millis(20);
 
 pub const SYNC_DELAY: Duration = Duration::from_millis(300);
 /// The period in which puts are measured, in seconds after the disk became slow.
@@ -112,11 +115,21 @@ fn lose_leader(run: &mut Run, incident: Incident, rows: &[&str]) -> Result<()> {
         // A put that the leader has just replicated survives it, and spares a waiting client the
         // request timeout. The median would depend on how many rounds had that luck.
         probes[rows.len() - 1].wait_for_pause();
-        if incident == Incident::LeaderKilled { leader.kill()? } else { leader.pause()? }
+        leader.pause()?;
+        // Otherwise a kill would race with the next put, which is not lost if the follower notices
+        // the kill first.
+        std::thread::sleep(FORWARDING_TIME);
     }
     let lost = now();
+    if incident == Incident::LeaderKilled {
+        leader.kill()?;
+    }
+
     for (row, probe) in rows.iter().zip(&mut probes) {
         let mut history = probe.wait_for_successes(RECOVERY_PUTS, lost)?;
+        if incident == Incident::LeaderKilled {
+            ensure!(history.has_put_in_flight(lost), "{row}: no put was in flight at the kill");
+        }
         if timeline::shows(row) {
             history = probe.wait_for_successes(1, start + timeline::SECONDS_AFTER)?;
             timeline::record(run, row, &history, start);

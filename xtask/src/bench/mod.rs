@@ -10,6 +10,7 @@ mod command;
 mod consistent_lists;
 mod distance;
 mod growth;
+mod headlines;
 mod incidents;
 mod journaled;
 mod kubernetes;

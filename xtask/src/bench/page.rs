@@ -1,22 +1,25 @@
 //! Writes results to files: a run's own under `target/bench`, and the manual's.
 //!
 //! `docs/performance/results.tsv` keeps the latest medians of every row, so that a run of some rows
-//! leaves the others in place. In `docs/performance.md`, only the text between markers is replaced.
+//! leaves the others in place. In `docs/performance.md` and the README, only the text between
+//! markers is replaced.
 
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
 use super::layout::{self, Section};
 use super::results::{self, Medians};
-use super::{plot, table, timeline};
+use super::{headlines, plot, table, timeline};
 use crate::workspace;
 
 /// The Go etcd that the manual compares with.
 pub const REFERENCE_VERSION: &str = "3.5.16";
 
 const PAGE: &str = "docs/performance.md";
+const README: &str = "README.md";
 const FOLDER: &str = "docs/performance";
 const RESULTS: &str = "results.tsv";
 const END_MARKER: &str = "<!-- /bench -->";
@@ -44,7 +47,7 @@ pub fn write_run(medians: &Medians, pairs: String, version: &str) -> Result<()> 
 /// Replaces the figures of `medians` in the manual.
 pub fn update(medians: &Medians) -> Result<()> {
     write(&workspace::root().join(FOLDER), &manual_files(medians)?)?;
-    eprintln!("updated {PAGE}");
+    eprintln!("updated {PAGE} and {README}");
     Ok(())
 }
 
@@ -55,6 +58,11 @@ fn manual_files(changes: &Medians) -> Result<Files> {
     let mut medians = stored.with_context(|| format!("{FOLDER}/{RESULTS}"))?;
     medians.extend(changes.clone());
     let mut files = data_files(&folder, &medians, REFERENCE_VERSION);
+
+    let readme = workspace::root().join(README);
+    let text = with_headlines(read(&readme)?, &medians).context(README)?;
+    files.push((readme, text));
+
     let text = with_tables(read(&page)?, &medians).context(PAGE)?;
     files.push((page, text));
     Ok(files)
@@ -81,12 +89,7 @@ fn plot_of(section: &Section, medians: &Medians, version: &str) -> Option<(Strin
 fn with_tables(mut page: String, medians: &Medians) -> Result<String> {
     let sections = layout::sections(medians).into_iter();
     for section in sections.filter(|it| !REPORT_ONLY.contains(&it.name)) {
-        let marker = format!("<!-- bench: {} -->\n", section.name);
-        let start = page.find(&marker).with_context(|| format!("no line {}", marker.trim_end()))?;
-        let start = start + marker.len();
-        let length =
-            page[start..].find("<!--").filter(|at| page[start + at..].starts_with(END_MARKER));
-        let length = length.with_context(|| format!("no {END_MARKER} for {}", section.name))?;
+        let place = between_markers(&page, section.name)?;
         let mut text = String::new();
         if let Some((description, _)) = plot_of(&section, medians, REFERENCE_VERSION) {
             text += &format!("\n![{description}](performance/{}.svg)\n", section.name);
@@ -94,9 +97,26 @@ fn with_tables(mut page: String, medians: &Medians) -> Result<String> {
         if !section.lines.is_empty() {
             text += &format!("\n{}\n", table::figures_only(section, REFERENCE_VERSION));
         }
-        page.replace_range(start..start + length, &text);
+        page.replace_range(place, &text);
     }
     Ok(page)
+}
+
+fn with_headlines(mut readme: String, medians: &Medians) -> Result<String> {
+    let place = between_markers(&readme, "headlines")?;
+    let table = headlines::table(medians, REFERENCE_VERSION)?;
+    readme.replace_range(place, &format!("\n{table}\n"));
+    Ok(readme)
+}
+
+/// The bytes of `page` between the markers of the table `name`.
+fn between_markers(page: &str, name: &str) -> Result<Range<usize>> {
+    let marker = format!("<!-- bench: {name} -->\n");
+    let start = page.find(&marker).with_context(|| format!("no line {}", marker.trim_end()))?;
+    let start = start + marker.len();
+    let length = page[start..].find("<!--").filter(|at| page[start + at..].starts_with(END_MARKER));
+    let length = length.with_context(|| format!("no {END_MARKER} for {name}"))?;
+    Ok(start..start + length)
 }
 
 fn read(file: &Path) -> Result<String> {
@@ -146,6 +166,15 @@ mod tests {
         );
         assert!(incidents.contains("](performance/incidents.svg)"), "{incidents}");
         assert!(files.iter().any(|(file, _)| file.ends_with("performance/incidents.svg")));
+    }
+
+    #[test]
+    fn new_results_reach_the_readme() {
+        let changes = "put-1000.cpu\t80\t8\t40\nleader-killed-retry.gap\t7000\t70";
+        let files = manual_files(&results::from_tsv(changes).unwrap()).unwrap();
+        let (_, readme) = files.iter().find(|(file, _)| file.ends_with(README)).unwrap();
+        assert!(readme.contains("clients | 80.0 s | 40.0 s | 8.00 s |\n"), "{readme}");
+        assert!(readme.contains("retries | 7,000 ms |  | 70.0 ms |\n"), "{readme}");
     }
 
     #[test]

@@ -191,10 +191,10 @@ pub fn usage() -> String {
   --skip-go    leave out Go etcd 3.5
   --latest-go  also measure this server of Go etcd {LATEST_VERSION}
   --before     also measure the older oxetcd in this folder
-  --render     run nothing; rewrite docs/performance.md from docs/performance/results.tsv
+  --render     run nothing; rewrite the manual's figures from docs/performance/results.tsv
 
 A run writes its tables and plots to target/bench. With at least {ROUNDS} rounds and without --quick,
---skip-go or --before, it also replaces its rows in docs/performance.md.
+--skip-go or --before, it also replaces its rows in docs/performance.md and README.md.
 
 Parts and their rows:
 "

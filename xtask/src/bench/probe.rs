@@ -100,6 +100,11 @@ impl History {
         self.0.iter().filter(|put| put.error.is_none())
     }
 
+    /// Whether a put had started at `time`, and had no outcome yet.
+    pub fn has_put_in_flight(&self, time: f64) -> bool {
+        self.0.iter().any(|put| put.start < time && time < put.end)
+    }
+
     /// The longest time between two successful responses, of which the second came after `time`.
     pub fn longest_gap_ms(&self, time: f64) -> f64 {
         let ends = self.successes().map(|put| put.end);
@@ -148,5 +153,15 @@ mod tests {
         assert!(history.median_ms(11.0, 12.0).is_err());
         assert_eq!(history.slowest_write_ms(10.0, 12.0), Some(2500.0));
         assert_eq!(history.slowest_write_ms(3.0, 9.0), None);
+    }
+
+    #[test]
+    fn no_put_is_in_flight_during_a_pause() {
+        let history =
+            History(["1 1 ok", "3 2 timed out"].map(|line| Put::parse(line).unwrap()).into());
+        assert_eq!(
+            [1.5, 2.5, 4.0].map(|time| history.has_put_in_flight(time)),
+            [true, false, true]
+        );
     }
 }
