@@ -10,6 +10,18 @@
 //! Precedence is as in etcd (`pkg/flags`, `server/etcdmain/config.go`): a configuration file
 //! replaces everything else; otherwise a flag, then its variable, then the default. Setting both a
 //! flag and its variable is an error.
+//!
+//! # Minor differences from Go etcd
+//!
+//! - `ETCD_V2_DEPRECATION=not-yet` and an empty `peer-transport-security` get a warning. Go 3.7
+//!   does not start.
+//! - Spaces around the items of a list, and around the names in `--initial-cluster`, are ignored.
+//! - Help texts are oxetcd's own. Errors about values add `; got ..., expected ...` to Go's text,
+//!   and name the current flag, not its alias.
+//! - Values that crash Go or overflow, such as `--log-level=junk`, are ordinary errors.
+//! - An invalid `--max-learners` or `--listen-metrics-urls` is refused before the data directory is
+//!   opened.
+//! - `ETCD_LOG_LEVEL` applies from the first log line.
 
 mod build;
 mod config;

@@ -7,6 +7,17 @@
 //!
 //! Invariant: the members of a token are its first `size` registrations, so all members compute the
 //! same cluster, however many register at once.
+//!
+//! # Minor differences from Go etcd
+//!
+//! - A v2 size of 0 and duplicate names in v3 are refused, and a registration that is deleted
+//!   during the wait stops counting.
+//! - `--discovery-user=name:password` is split at the colon, as Go's help describes. A timeout of 0
+//!   is disabled.
+//! - An https and an http record are one member only if they have the same target. Go pairs them by
+//!   their position.
+//! - A member that crashed between creating its WAL and writing to it repeats discovery, without
+//!   registering again.
 
 mod dns;
 mod error;

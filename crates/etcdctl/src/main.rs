@@ -3,6 +3,21 @@
 //! Messages, output formats and exit codes match Go's `etcdctl` 3.7. `command` has one file per
 //! command, `print` formats responses, `pages` reads large ranges, `members` finds every member,
 //! and `global` reads the global flags.
+//!
+//! # Minor differences from Go etcd
+//!
+//! | case | Go 3.7 | oxetcd |
+//! |---|---|---|
+//! | `make-mirror` or `check` when a cluster is unreachable at the start | can wait indefinitely | exits with code 2 |
+//! | a negative lease ID | is written with a sign, as in `lease revoke -- -00000000000001f` | may also be given as `ffffffffffffffe1`, the form in exported keys, audit lines and oxetcd's own commands |
+//! | a put of `check` | has no timeout | fails after 30 s |
+//! | `check datascale` over TLS | needs `https://` and `--cert`; ignores `--cacert` for `/metrics` | uses the same TLS flags as for gRPC |
+//! | an interrupted `check datascale` | leaves its keys | deletes them |
+//! | `txn` with an unknown operator | panics | prints an error, with the same exit code |
+//! | an unknown subcommand of one of Go's groups | prints the help, and exits with 0 | also prints an error |
+//! | surplus arguments, or a variable with an invalid value | ignored | ignored with a warning |
+//! | progress bars | always drawn | drawn only on a terminal |
+//! | completion scripts | call the hidden command `__complete` | are static; for scripts saved from Go, `__complete` offers commands and flag names |
 
 mod argify;
 mod command;

@@ -6,6 +6,17 @@
 //!
 //! Invariants: an accept error never stops a listener; a connection that sends nothing is closed
 //! after [`limits::FIRST_BYTES_TIMEOUT`].
+//!
+//! # Minor differences from Go etcd
+//!
+//! | case | Go | oxetcd |
+//! |---|---|---|
+//! | an empty line before a request | rejects it | skips it |
+//! | a folded header, or more than 1,024 headers | accepts it | rejects it |
+//! | a request line longer than 4 KiB on a client listener | drops the connection | responds |
+//! | response to `CONNECT` | has a body | has none |
+//! | `/members/promote` or `/raft/stream` without the trailing slash | redirects | does not redirect |
+//! | an empty `POST /leases/internal` | panics in the handler | responds |
 
 mod availability;
 mod connection;

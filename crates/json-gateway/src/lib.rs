@@ -7,6 +7,18 @@
 //!
 //! Invariants: authorization is left to `api`; a request message that is rejected here never
 //! reaches `api`; a call buffers a bounded number of messages; nothing is logged.
+//!
+//! # Minor differences from Go etcd
+//!
+//! | case | Go 3.7 | oxetcd |
+//! |---|---|---|
+//! | malformed request in a watch or keep-alive stream | stops reading without an error | ends the stream with an error; status 400 if nothing was sent yet |
+//! | an `Origin` without its default port | never matches `--cors` | matches |
+//! | errors about a `password` field, or a string in place of an object | repeat the value | do not |
+//! | unary call over WebSocket | waits for the end of the input, so never responds | responds to the first request |
+//! | WebSocket for an unknown path | upgrades, then sends the error | 404 |
+//! | end of a WebSocket call | closes the connection | sends a close frame first |
+//! | `Grpc-Metadata-Content-Type` response header | sent | not sent |
 
 mod call;
 mod error;

@@ -8,6 +8,17 @@
 //! Invariants: a key request never leaves the store's directory for keys, and a user or role name
 //! never leaves the directory for auth; membership changes go through the v3 API's authorization;
 //! every body and path is bounded.
+//!
+//! # Minor differences from Go etcd
+//!
+//! | case | Go 3.5 | oxetcd |
+//! |---|---|---|
+//! | a `PUT` to a key that contains `/0/members/ID/attributes` | changes that member's attributes, or crashes every member | error 209 |
+//! | a TTL beyond the year 2262 | wraps around, which can delete the key | never expires |
+//! | a user or role name with `/` | a path in the store, also outside the users' directory | does not exist |
+//! | a password above 72 bytes | status 500 | status 400 with the reason |
+//! | malformed JSON for a member | the JSON parser's message | `Invalid JSON in request body.` |
+//! | `PUT` to a removed member | status 500 | status 410 |
 
 mod api;
 mod auth;

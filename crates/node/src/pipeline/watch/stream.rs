@@ -143,6 +143,7 @@ impl WatchStreams {
         if actions.is_empty() {
             return;
         }
+        // Unlike in Go, a `sleep` that has begun keeps blocking all watches after the point is deleted.
         env::fail_point!("beforeSendWatchResponse");
         let mut batches: BTreeMap<StreamId, Vec<WatchResponse>> = BTreeMap::new();
         let mut ended = Vec::new();
