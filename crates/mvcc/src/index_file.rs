@@ -164,7 +164,9 @@ impl Load<'_> {
                 Order::Key => (replaced, self.previous) < (suffix, revision),
                 Order::Revision => self.newest < revision,
             };
-            is_ordered.then_some(())?;
+            if !is_ordered {
+                return None;
+            }
             self.key.truncate(shared);
             self.key.extend_from_slice(suffix);
             self.previous = revision;
