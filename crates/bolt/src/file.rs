@@ -7,7 +7,7 @@
 //! is in [`PageFile::live`].
 
 use std::collections::BTreeSet;
-use std::io::IoSlice;
+use std::io::{ErrorKind, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -346,6 +346,14 @@ impl PageFile {
     /// Fills the buffer from an offset. A short read is reported as corruption.
     pub(crate) fn read_bytes(&self, id: PageId, offset: u64, buffer: &mut [u8]) -> Result<()> {
         self.fill(id, offset, buffer, Wait::Allowed)
+    }
+
+    /// Fails like a read that would block, unless the file system can refuse to wait for the device.
+    pub(crate) fn require_non_blocking_reads(&self) -> Result<()> {
+        if self.file.reports_cache_misses() {
+            return Ok(());
+        }
+        Err(Error::io(&self.path, READ, ErrorKind::WouldBlock.into()))
     }
 
     pub(crate) fn fill(

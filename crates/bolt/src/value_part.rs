@@ -78,6 +78,10 @@ struct UnreadRun<'a> {
 
 impl<'a> UnreadRun<'a> {
     fn open(file: &'a PageFile, id: PageId, high_water: u64, wait: Wait) -> Result<Self> {
+        // A caller may read gigabytes in parts, so it cannot risk a wait for each.
+        if matches!(wait, Wait::Never) {
+            file.require_non_blocking_reads()?;
+        }
         file.check_inside(id, 1, high_water)?;
         let mut first_page = vec![0; file.page_size()];
         file.fill(id, file.offset(id), &mut first_page, wait)?;

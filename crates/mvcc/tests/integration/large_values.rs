@@ -71,3 +71,54 @@ fn cached_chunk_stops_before_a_long_record_that_needs_the_device() {
     sent.extend(response.next_chunk(usize::MAX).unwrap().concat());
     assert!(sent == expected);
 }
+
+#[test]
+fn cached_chunk_reads_no_long_record_if_the_file_system_hides_cache_misses() {
+    let mut fixture = filled();
+    fixture.commit();
+    let (mut response, expected) = list(&fixture, &ResponseMemory::new(8 << 20, 8 << 20));
+    fixture.disk.hide_cache_misses();
+    fixture.disk.evict();
+
+    let waits = fixture.disk.waits();
+    let mut sent = response.next_cached_chunk(usize::MAX).unwrap().concat();
+    assert_eq!(fixture.disk.waits(), waits);
+
+    sent.extend(response.next_chunk(usize::MAX).unwrap().concat());
+    assert!(sent == expected);
+}
+
+#[test]
+fn paused_response_finishes_a_long_record_that_has_been_compacted() {
+    let mut fixture = filled();
+    let (mut response, expected) = list(&fixture, &ResponseMemory::new(8 << 20, 8 << 20));
+    let mut sent = response.next_chunk(100_000).unwrap().concat();
+
+    let put = PutRequest { key: "k0".into(), ..PutRequest::default() };
+    fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+    fixture.commit();
+    assert!(response.follow(&fixture.view()));
+    sent.extend(response.next_chunk(100_000).unwrap().concat());
+
+    fixture.compact(fixture.view().revision()).unwrap();
+    fixture.finish_compactions();
+    response.release();
+    assert!(!response.follow(&fixture.view()));
+    sent.extend(response.next_chunk(usize::MAX).unwrap().concat());
+    assert!(sent == expected);
+}
+
+#[test]
+fn long_key_is_listed_without_its_value() {
+    let mut fixture = Fixture::new();
+    let key = "k".repeat(70_000).into();
+    let put = PutRequest { key, value: "value".into(), ..PutRequest::default() };
+    fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+
+    let request = RangeRequest { key: put.key, keys_only: true, ..RangeRequest::default() };
+    let view = fixture.view();
+    let memory = ResponseMemory::new(8 << 20, 8 << 20);
+    let response = LargeResponse::new(view.draft_range(&request).unwrap(), &memory, usize::MAX);
+    let sent = response.unwrap().next_chunk(usize::MAX).unwrap().concat();
+    assert!(sent == view.range(&request).unwrap().encode_to_vec());
+}

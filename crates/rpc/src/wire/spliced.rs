@@ -27,7 +27,7 @@ pub(crate) fn encode(response: &dyn Any) -> Option<Vec<Bytes>> {
 }
 
 /// A key-value with other owners may be a slice of a cached page. A stalled client would keep that
-/// whole page in memory, outside any budget.
+/// whole page in memory, outside any budget. It still can if the page was evicted since the read.
 fn is_worth_sharing(kv: &Bytes) -> bool {
     kv.len() >= KV_BYTES_MIN && kv.is_unique()
 }
