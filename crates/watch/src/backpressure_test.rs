@@ -165,6 +165,19 @@ fn stalled_readers_that_start_in_turn_slow_writes_as_long_as_one() {
 }
 
 #[test]
+fn shared_credit_returns_while_the_hub_is_idle_beside_a_stalled_reader() {
+    let mut fixture = Fixture::with_streams(3);
+    fixture.overflow(StreamId(0));
+    fixture.stall(6);
+    fixture.overflow(StreamId(1));
+    assert!(!fixture.is_owed());
+
+    fixture.now = fixture.now + Duration::from_secs(10);
+    fixture.overflow(StreamId(2));
+    assert!(fixture.is_owed());
+}
+
+#[test]
 fn new_fast_reader_earns_and_keeps_credit_while_the_shared_credit_is_spent() {
     let mut fixture = Fixture::with_streams(42);
     for stalled in 2..42 {

@@ -56,8 +56,9 @@ impl Credit {
     }
 
     /// Accounts for a period in which the stream waited `hub_time` for the hub, and otherwise for
-    /// its client. Returns the part of the latter wait that earned credit did not cover.
+    /// its client. Returns the part of the latter wait that unearned credit has covered.
     fn update(&mut self, now: Monotonic, hub_time: Duration) -> Duration {
+        let unearned = self.left.saturating_sub(self.earned);
         let elapsed = now.since(self.updated);
         let hub_time = hub_time.min(elapsed);
         let client_time = elapsed.saturating_sub(hub_time);
@@ -66,7 +67,7 @@ impl Credit {
 
         let earned = self.earned + hub_time;
         self.earned = earned.saturating_sub(client_time).min(CREDIT_MAX);
-        client_time.saturating_sub(earned)
+        client_time.saturating_sub(earned).min(unearned)
     }
 }
 
@@ -82,7 +83,7 @@ impl SharedCredit {
     /// Accounts for a period in which streams were owed for `unearned` without earned credit.
     fn update(&mut self, now: Monotonic, unearned: Duration) {
         let regained = now.since(self.updated).saturating_sub(unearned) / SYNCED_DIVISOR;
-        self.spent = (self.spent.saturating_sub(regained) + unearned).min(CREDIT_MAX);
+        self.spent = (self.spent + unearned).saturating_sub(regained).min(CREDIT_MAX);
         self.updated = now;
     }
 }
