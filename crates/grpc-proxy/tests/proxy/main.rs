@@ -9,8 +9,7 @@ macro_rules! scenarios {
             #[tokio::test]
             $(#[$attribute])*
             async fn $scenario() {
-                let program = crate::process::etcd();
-                crate::support::bounded(Box::pin(super::$scenario(&program))).await;
+                harness::Etcd::Oxetcd.run_async_test(super::$scenario).await;
             }
         )+}
     };
@@ -23,8 +22,7 @@ macro_rules! go_scenarios {
             #[tokio::test]
             #[ignore = "repeats a scenario with Go members"]
             async fn $scenario() {
-                let program = harness::reference().unwrap().program("etcd");
-                crate::support::bounded(Box::pin(super::$scenario(&program))).await;
+                harness::Etcd::Go.run_async_test(super::$scenario).await;
             }
         )+}
     };
