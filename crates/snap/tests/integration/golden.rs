@@ -10,20 +10,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{RealClock, RealDisk};
+use harness::Folder;
 use proto::raftpb::Snapshot;
 use proto::walpb;
 use serde_json::Value;
 use snap::{Snapshots, v2store};
 use types::MemberId;
-
-/// An empty directory private to one test.
-fn scratch(name: &str) -> PathBuf {
-    let name = format!("snap-{name}-{}", std::process::id());
-    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-    let _ = fs::remove_dir_all(&dir);
-    fs::create_dir_all(&dir).expect("make a folder");
-    dir
-}
 
 /// All snapshots of all archives of a version: the file, and the archive's name.
 fn snapshots(folder: &str) -> Vec<(PathBuf, String)> {
@@ -102,12 +94,13 @@ fn created(data: &Bytes, path: &[&str]) -> u64 {
 }
 
 fn check_all(folder: &str, same_json: bool, snapshots_min: usize, dumps_min: usize) {
-    let scratch = scratch(&folder.replace('/', "_"));
+    let temporary = Folder::new("snapshots").expect("make a folder");
+    let scratch = temporary.path();
     let (mut count, mut dumps) = (0, 0);
     for (file, archive) in snapshots(folder) {
         // etcdutl 3.7 omits a conf state field that is false; the server does not.
         let exact = !(folder == "v3.7.1" && archive.starts_with("etcdutl"));
-        let snapshot = read_and_rewrite(&file, &scratch, exact);
+        let snapshot = read_and_rewrite(&file, scratch, exact);
         if let Some(dump) = dump(folder, &archive, &file) {
             check_dump(&snapshot, &dump);
             dumps += 1;
@@ -129,7 +122,6 @@ fn check_all(folder: &str, same_json: bool, snapshots_min: usize, dumps_min: usi
     }
     println!("{count} snapshots, {dumps} dumps");
     assert!(count >= snapshots_min && dumps >= dumps_min, "{count} snapshots, {dumps} dumps");
-    fs::remove_dir_all(scratch).expect("clean up");
 }
 
 #[test]
@@ -150,14 +142,15 @@ fn etcd_3_7_1_snapshots_round_trip() {
 /// Loading skips newer snapshots that the WAL does not record, and corrupt ones.
 #[test]
 fn newest_snapshot_recorded_in_the_wal_is_loaded() {
-    let scratch = scratch("newest");
+    let temporary = Folder::new("snapshots").expect("make a folder");
+    let scratch = temporary.path();
     let golden = archives::unpack("", "single-sigterm");
     let files = archives::files(&golden, ".snap");
     assert_eq!(files.len(), 3);
     for file in &files {
         fs::copy(file, scratch.join(file.file_name().expect("a name"))).expect("copy");
     }
-    let snapshots = Snapshots::new(Arc::new(RealDisk), Arc::new(RealClock::new()), &scratch);
+    let snapshots = Snapshots::new(Arc::new(RealDisk), Arc::new(RealClock::new()), scratch);
     let index = |loaded: snap::Loaded| loaded.snapshot.map(|snapshot| snapshot.metadata.index);
     assert_eq!(index(snapshots.load_newest().expect("load")), Some(153));
     let record = |index, term| walpb::Snapshot { index, term, conf_state: None };
@@ -176,5 +169,4 @@ fn newest_snapshot_recorded_in_the_wal_is_loaded() {
     assert_eq!(index(loaded), Some(102));
     assert!(!newest.exists());
     assert_eq!(fs::read(newest.with_extension("snap.broken")).expect("read"), bytes);
-    fs::remove_dir_all(scratch).expect("clean up");
 }
