@@ -18,7 +18,6 @@ pub fn jobs(filter: &str, features: &[&str]) -> Result<Vec<Job>> {
     let package = packages.iter().find(|package| Some(&*package.name) == named);
 
     let targets = package.map_or_else(|| vec!["--tests".to_owned()], targets_of);
-    let targets: Vec<&str> = targets.iter().map(String::as_str).collect();
     let build = build_tests(&targets, features)?;
     if package.is_some() && features.is_empty() {
         return jobs::of(&build, &Binaries::OnDemand, Tier::Quick, filter);
@@ -35,7 +34,7 @@ pub fn jobs(filter: &str, features: &[&str]) -> Result<Vec<Job>> {
     Ok(jobs)
 }
 
-fn build_tests(targets: &[&str], features: &[&str]) -> Result<Build> {
+fn build_tests(targets: &[String], features: &[&str]) -> Result<Build> {
     let mut command = cargo(&["test"]);
     command.args(features).args(targets);
     // A newer compiler has new warnings, which must not keep a user from running the tests.

@@ -8,15 +8,13 @@ use anyhow::{Result, ensure};
 
 use super::kubernetes::{Cache, Store};
 use super::results::Side;
-use super::scattered::LIST;
+use super::scattered::{LIST, REST_MS};
 use super::subject::{Load, Run};
 
 pub const PART: &str = "values";
 
 /// The size of all values in the store.
 const STORE_BYTES: u64 = 200_000_000;
-/// Lets the objects reach the database.
-const REST_MS: u64 = 6000;
 /// The lists of each kind in a round. A single one may or may not meet Go's garbage collection.
 const LISTS: u64 = 2;
 /// The page size of Kubernetes' clients.

@@ -19,8 +19,8 @@ pub const LIST: &str = "range /registry/pods/ /registry/pods0";
 
 /// Enough that the pages of their previous values do not fit the cache either.
 const UPDATES: u64 = 48_000;
-/// Lets the updates reach the database.
-const REST_MS: u64 = 6000;
+/// Lets the writes reach the database.
+pub const REST_MS: u64 = 6000;
 /// Go etcd counts all remaining keys for each page, which would dominate with small pages.
 const PAGE_OBJECTS: u64 = 10_000;
 

@@ -18,7 +18,7 @@ fn set_up() -> (Shell, Vec<Port>) {
     (shell, ports)
 }
 
-/// Like [`set_up`], but `etcdctl` has the certificate of alice, who is not a user yet.
+/// Like [`set_up`], but `etcdctl` has a certificate for `alice`. That user does not exist yet.
 fn set_up_as_alice() -> (Shell, Vec<Port>) {
     let (mut shell, ports) = set_up();
     shell.ok("cd pki; etcdutl cert user alice");
