@@ -124,8 +124,25 @@ impl RangeStream {
             if bytes <= self.chunk_bytes_max || kvs.len() == 1 {
                 return Ok(kvs);
             }
-            kvs.truncate(self.keys_that_fit(&kvs));
+            kvs.truncate(self.shorter_len(&kvs));
         }
+    }
+
+    /// The length to try next, after the records read so far have exceeded the limit.
+    fn shorter_len(&self, kvs: &[Bytes]) -> usize {
+        if self.sent == 0 {
+            return self.keys_that_fit(kvs);
+        }
+
+        // The length came from the previous chunk, which is a better sample than these records:
+        // a few large values may have been read before all the small ones.
+        let mut bytes = 0;
+        let fitting = kvs.iter().take_while(|kv| {
+            bytes += kv.len();
+            bytes <= self.chunk_bytes_max
+        });
+        // Dropping at least a quarter bounds the number of attempts.
+        fitting.count().clamp(1, kvs.len() * 3 / 4)
     }
 
     /// Fills in the keys without a lease, and cuts `kvs` off where they exceed a chunk.

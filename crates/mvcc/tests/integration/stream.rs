@@ -81,3 +81,29 @@ fn only_a_single_key_exceeds_the_limit_of_a_chunk() {
         assert!(chunks.len() < 45, "{} chunks", chunks.len());
     }
 }
+
+#[test]
+fn large_values_with_old_revisions_do_not_shorten_the_chunks() {
+    const LARGE_VALUES: usize = 30;
+    let mut fixture = Fixture::new();
+    let is_large = |number: &usize| matches!(number % 200, 100 | 150);
+    let (large, small): (Vec<_>, Vec<_>) = (0..100 * LARGE_VALUES).partition(is_large);
+    for number in large.iter().chain(&small) {
+        let key = format!("k{number:04}").into();
+        let value = vec![0; if is_large(number) { 30_000 } else { 1 }].into();
+        let put = PutRequest { key, value, ..PutRequest::default() };
+        fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+    }
+    let view = fixture.view();
+    let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
+
+    // No chunk has room for two large values.
+    let mut stream = RangeStream::new(all.clone(), 50_000);
+    let mut chunks = Vec::new();
+    while let Some(chunk) = stream.next(&view).unwrap() {
+        chunks.push(chunk.kvs);
+    }
+
+    assert_eq!(chunks.concat(), view.range(&all).unwrap().kvs);
+    assert!(chunks.len() < 2 * LARGE_VALUES, "{} chunks", chunks.len());
+}
