@@ -1,10 +1,11 @@
 //! No way of reading the database returns a corrupt page.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use backend::{Committed, Generation, PageId, View};
 use env::Disk as _;
-use simenv::SimDisk;
+use simenv::{Fault, Operation, SimDisk};
 use types::Revision;
 
 use crate::support::PATH;
@@ -87,4 +88,19 @@ fn loss_of_the_checksums_is_reported() {
     let file = disk.open(Path::new(CHECKSUMS), env::OpenMode::Write).unwrap();
     file.write_at(&vec![1; file.len().unwrap() as usize], 0).unwrap();
     assert!(Database::open(disk, Generation(0)).state().had_lost_checksums());
+}
+
+#[test]
+fn defragmentation_whose_rename_fails_leaves_no_staged_checksums() {
+    let mut database = Database::with(2..30, 100);
+    let files = database.disk.files();
+    let defrag = database.committer.start_defrag().unwrap();
+    database.disk.set_fault(|operation, _| {
+        (operation == Operation::Rename).then_some(Fault::Error(ErrorKind::Other))
+    });
+
+    assert!(matches!(database.committer.finish_defrag(defrag), Err(backend::Error::Defrag(_))));
+    assert_eq!(database.disk.files(), files);
+    database.commit(30..31, 100);
+    assert_eq!(database.after_power_loss().contents().records.len(), 29);
 }

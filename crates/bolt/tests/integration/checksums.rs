@@ -351,3 +351,52 @@ fn reused_pages_are_not_read_as_the_previous_state() {
         }
     }
 }
+
+/// Commits, and then restores the previous meta pages, as if the disk had lost the write.
+fn lose_a_commit(disk: &SimDisk, writer: &mut Writer) {
+    let before = disk.content(Path::new(PATH)).unwrap();
+    change(writer, &mut SeededRng::new(1));
+    disk.damage(Path::new(PATH), 0, &before[..2 * PAGE as usize]);
+}
+
+#[test]
+fn file_that_lost_its_last_commit_cannot_replace_the_database() {
+    let (disk, _) = filled(10);
+    let mut writer = open(&disk).unwrap();
+    lose_a_commit(&disk, &mut writer);
+
+    let staged = writer.stage_checksums(&disk, Path::new("/other.sums"));
+    assert!(matches!(staged, Err(Error::Corrupted { .. })), "{staged:?}");
+}
+
+#[test]
+fn verified_open_refuses_a_file_that_was_rolled_back() {
+    let (disk, _) = filled(10);
+    let old = disk.content(Path::new(PATH)).unwrap();
+    for seed in 0..2 {
+        change(&mut open(&disk).unwrap(), &mut SeededRng::new(seed));
+    }
+    disk.put_file(Path::new(PATH), &old);
+
+    let error = bolt::open_verified(&disk, Path::new(PATH), Path::new(SUMS)).unwrap_err();
+    assert!(error.to_string().contains("the meta page of transaction"), "{error}");
+}
+
+#[test]
+fn verified_open_reads_the_successor_after_an_interrupted_swap() {
+    // The two files have equal meta pages.
+    let [disk, successor] = ["old", "new"].map(|value| {
+        let disk = new_disk();
+        let mut writer = open(&disk).unwrap();
+        writer.create_bucket(b"key").unwrap();
+        writer.put(b"key", "k".into(), value.into()).unwrap();
+        writer.commit().unwrap();
+        disk
+    });
+    disk.put_file(Path::new(PATH), &successor.content(Path::new(PATH)).unwrap());
+    let open_verified = || bolt::open_verified(&disk, Path::new(PATH), Path::new(SUMS));
+    assert!(matches!(open_verified(), Err(Error::Corrupted { .. })));
+
+    bolt::stage_checksums(&disk, Path::new(PATH), Path::new(SUMS)).unwrap();
+    assert_eq!(open_verified().unwrap().get(b"key", b"k").unwrap().unwrap(), "new");
+}

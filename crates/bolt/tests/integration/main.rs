@@ -9,6 +9,7 @@ mod format;
 mod golden;
 mod in_place;
 mod long_values;
+mod malformed;
 mod model;
 mod scattered;
 mod support;

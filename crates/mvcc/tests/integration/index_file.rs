@@ -283,3 +283,14 @@ fn draft_leaves_the_reserved_space() {
     assert!(matches!(save(available), Err(Error::NoSpace)));
     assert!(save(available / 2).is_ok());
 }
+
+#[test]
+fn journal_that_spans_frames_and_batches_is_loaded() {
+    let mut member = Member::new();
+    let draft = member.draft().unwrap();
+    for number in 0..100 {
+        member.put(&format!("{:02}", number * 7 % 90).repeat(45_000), 0, number % 2);
+    }
+    member.attach(draft).unwrap();
+    assert_eq!(Member::loaded(member.killed()).unwrap().fixture.view().live_keys(), 90);
+}

@@ -122,3 +122,44 @@ fn long_key_is_listed_without_its_value() {
     let sent = response.unwrap().next_chunk(usize::MAX).unwrap().concat();
     assert!(sent == view.range(&request).unwrap().encode_to_vec());
 }
+
+/// A store after one put for each of `keys`, compacted at its last revision.
+fn with_puts(keys: &[&'static str], value_len: usize) -> Fixture {
+    let mut fixture = Fixture::new();
+    for &key in keys {
+        let value = vec![7; value_len].into();
+        let put = PutRequest { key: key.into(), value, ..PutRequest::default() };
+        fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+    }
+    fixture.compact(fixture.view().revision()).unwrap();
+    fixture.finish_compactions();
+    fixture
+}
+
+/// The response's length has been sent by then.
+#[test]
+fn response_fails_if_a_record_is_resized_or_missing_when_it_is_read_again() {
+    let mut missed = Vec::new();
+    for len in [100, 70_000] {
+        let fixture = with_puts(&["k", "x"], len);
+        let resized = with_puts(&["k", "x"], len + 1);
+        let missing = with_puts(&["x", "x"], len);
+        for (name, other) in [("resized", resized), ("missing", missing)] {
+            let (mut response, _) = list(&fixture, &ResponseMemory::new(8 << 20, 8 << 20));
+            response.release();
+            assert!(response.follow(&other.view()));
+            if !matches!(response.next_chunk(usize::MAX), Err(mvcc::Error::Backend(_))) {
+                missed.push((name, len));
+            }
+        }
+    }
+    assert!(missed.is_empty(), "{missed:?}");
+}
+
+#[test]
+fn response_does_not_follow_an_older_view() {
+    let fixture = with_puts(&["k"], 70_000);
+    let (mut response, expected) = list(&fixture, &ResponseMemory::new(8 << 20, 8 << 20));
+    assert!(response.follow(&Fixture::new().view()));
+    assert!(response.next_chunk(usize::MAX).unwrap().concat() == expected);
+}

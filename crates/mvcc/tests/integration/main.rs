@@ -3,6 +3,7 @@
 
 mod cold;
 mod compaction;
+mod digest;
 mod events;
 mod golden;
 mod index_file;

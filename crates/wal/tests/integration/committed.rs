@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use env::RealDisk;
-use proto::raftpb::ConfState;
+use proto::raftpb::{ConfState, HardState};
 use proto::walpb::Snapshot;
 use types::{Index, Term};
 use wal::{CommittedReader, EntryId, Error};
@@ -63,4 +63,17 @@ fn entries_that_a_received_snapshot_replaced_are_missing() {
     put(&mut wal, entry(6, 2, 10));
     assert_eq!(read(reader, 4, (6, 2)), None);
     assert_eq!(read(reader, 6, (6, 2)).unwrap(), [(6, 2)]);
+}
+
+#[test]
+fn committed_entry_of_another_term_is_missing() {
+    let dir = TestDir::new("committed-term");
+    let mut wal = dir.create();
+    put(&mut wal, entry(1, 1, 10));
+    wal.append(Some(HardState { term: 1, vote: 0, commit: 1 }), &[]).unwrap();
+    put(&mut wal, entry(2, 1, 10));
+
+    let reader = &mut CommittedReader::new(Arc::new(RealDisk), dir.wal());
+    assert_eq!(read(reader, 1, (1, 1)).unwrap(), [(1, 1)]);
+    assert_eq!(read(reader, 1, (1, 2)), None);
 }

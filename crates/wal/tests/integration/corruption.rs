@@ -552,3 +552,17 @@ fn zeroed_length_field_in_a_finished_segment_is_repaired() {
         assert!(fs::read(&file).expect("read") == good);
     }
 }
+
+/// A member that went back to an earlier term could vote twice in the later one.
+#[test]
+fn hard_state_with_a_lower_term_is_rejected() {
+    let dir = TestDir::new("lower-term");
+    let mut wal = dir.create();
+    for term in [3, 2] {
+        wal.append(Some(HardState { term, vote: 1, commit: 0 }), &[]).expect("append");
+    }
+    put(&mut wal, entry(1, 2, 10));
+    drop(wal);
+
+    assert!(matches!(dir.open(), Err(Error::Corrupted { found, .. }) if found == "term 2"));
+}
