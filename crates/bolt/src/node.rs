@@ -5,7 +5,6 @@
 //! with a few long keys. Module `packing` splits the leaves of buckets with ascending keys.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -225,12 +224,6 @@ impl Item {
     pub(crate) fn of_page(page: &Page, index: usize) -> Self {
         let is_bucket = page.is_bucket(index);
         Self { key: page.shared_key(index), value: page.shared_value(index), is_bucket }
-    }
-}
-
-impl From<&Arc<Page>> for Node {
-    fn from(page: &Arc<Page>) -> Self {
-        Self::of_page(page)
     }
 }
 

@@ -68,15 +68,6 @@ impl ReadView {
         Ok(RangeResponse { header, kvs, more, count })
     }
 
-    /// The number of keys in a range at a revision (0 for the newest).
-    ///
-    /// # Errors
-    /// The revision errors of [`range`](Self::range). The backend is not read.
-    pub fn count(&self, keys: &KeyRange, revision: i64) -> Result<i64> {
-        let at = self.read_at(revision)?;
-        Ok(self.index.count(keys, at))
-    }
-
     /// The cost of a range, or of a compare if there is no `request`, as the number of keys visited.
     /// It is cheap to compute, and exact only up to [`KEYS_INLINE_MAX`].
     #[must_use]
