@@ -74,6 +74,32 @@ fn a_member_that_was_added_later_prevents_a_second_bootstrap() {
 }
 
 #[test]
+fn a_peer_with_other_flags_does_not_confirm_a_bootstrap() {
+    let changes: [fn(&mut Report); 2] = [|it| it.name.push('x'), |it| it.initial_cluster = Some(2)];
+    for change in changes {
+        let mut round = round(View::Silent(String::new()));
+        change(report_in(&mut round, 2));
+        assert_waits(&identity().decide(&Record::Empty { directory: 1 }, &round), "another --name");
+    }
+}
+
+#[test]
+fn a_late_initial_member_bootstraps_only_if_its_id_has_never_run() {
+    let agreed = |directory| Record::Agreed { directory, roster: [1, 2, 3].into(), has_run: false };
+    let decide = |own: Member| {
+        let mut round = round(View::Members(vec![own, member(2), member(3)]));
+        for number in [2, 3] {
+            report_in(&mut round, number).record = agreed(number);
+        }
+        identity().decide(&agreed(1), &round)
+    };
+    let mut own = member(1);
+    assert_eq!(decide(own.clone()), Step::Bootstrap);
+    own.attributes.client_urls.push("http://h1:2379".to_owned());
+    assert_eq!(decide(own), Step::Store(Record::Joining));
+}
+
+#[test]
 fn a_former_member_is_removed_only_if_it_is_known_not_to_run() {
     let decide = |own: Probe, running: &[MemberId]| {
         let probes = [(url(2), Probe::Other), (url(1), own)].into();

@@ -74,7 +74,7 @@ fn move_files(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
 mod tests {
     use data_dir::sync_names;
     use env::OpenMode;
-    use simenv::SimDisk;
+    use simenv::{Fault, Operation, SimDisk};
 
     use super::*;
 
@@ -98,6 +98,21 @@ mod tests {
             let exist = |paths| files(paths).map(|file| restarted.exists(&file).unwrap());
             assert_eq!((exist(from), exist(to)), ([false; 3], [true; 3]), "{operation}");
         }
+    }
+
+    #[test]
+    fn a_wal_on_another_file_system_is_set_aside_there() {
+        let paths = Paths::new(Path::new("/data"), Some(Path::new("/wal")));
+        let aside = Paths::new(Path::new("/data/removed-a"), Some(Path::new("/wal/removed-a")));
+        assert_moves(&paths, &aside, |disk| {
+            disk.set_fault(|operation, target| match operation {
+                Operation::Rename if target.starts_with("/data/removed-a/member/wal") => {
+                    Some(Fault::Error(ErrorKind::CrossesDevices))
+                }
+                _ => None,
+            });
+            set_aside(disk, &paths, MemberId(10)).unwrap();
+        });
     }
 
     #[test]

@@ -31,6 +31,8 @@ mod host;
 mod joiner;
 mod promote;
 mod record;
+#[cfg(test)]
+mod rejoin_test;
 mod restored;
 mod restorer;
 mod waiting;

@@ -102,3 +102,17 @@ impl Report {
         self.restore == Some(Policy::Auto) && self.initial_cluster.is_some()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_corrupt_record_or_a_lost_wal_permits_no_bootstrap() {
+        let disk = simenv::SimDisk::new();
+        let files = StateFiles::new(&disk, std::path::Path::new("/"));
+        files.write(StateFile::Join, r#"{"empty":"#).unwrap();
+        assert_eq!(Record::load(files).unwrap(), Some(Record::Joining));
+        assert_eq!(Record::Empty { directory: 1 }.with_wal().without_wal(), Record::Joining);
+    }
+}

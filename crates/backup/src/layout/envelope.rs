@@ -201,3 +201,21 @@ pub fn open<'a>(
 fn label(path: &str) -> Vec<u8> {
     [&SKIPPABLE_FRAME.to_le_bytes(), &(path.len() as u32).to_le_bytes(), path.as_bytes()].concat()
 }
+
+#[cfg(test)]
+mod tests {
+    use age::secrecy::ExposeSecret as _;
+
+    use super::*;
+
+    #[test]
+    fn post_quantum_key_encrypts_and_decrypts() {
+        let key = age::pq::Identity::generate();
+        let recipients = Recipients::parse(&key.to_public().to_string()).unwrap();
+        assert!(!Identities::default().can_read(&recipients));
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, key.to_string().expose_secret()).unwrap();
+        assert!(Identities::read(file.path()).unwrap().can_read(&recipients));
+    }
+}

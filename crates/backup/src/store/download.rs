@@ -138,3 +138,34 @@ impl Ahead {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::directory::Directory;
+
+    #[tokio::test]
+    async fn resumed_download_never_joins_two_versions_of_an_object() {
+        for is_partly_read in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("object");
+            std::fs::write(&path, vec![1; 200_000]).unwrap();
+            let backend = Arc::new(Directory(dir.path().into()));
+            let mut download = Download::new(backend, Arc::default(), "object");
+            download.fill(1).await.unwrap();
+
+            // As after a failed read.
+            download.body = None;
+            let replacement = vec![2; 200_001];
+            std::fs::write(&path, &replacement).unwrap();
+
+            if is_partly_read {
+                download.buffer.pop_front();
+                assert_eq!(download.fill(usize::MAX).await.unwrap_err().kind, Kind::Refused);
+            } else {
+                download.fill(usize::MAX).await.unwrap();
+                assert!(download.buffer == replacement);
+            }
+        }
+    }
+}

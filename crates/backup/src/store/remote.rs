@@ -388,6 +388,29 @@ mod tests {
     }
 
     #[test]
+    fn upload_of_a_full_snapshot_removes_only_abandoned_uploads() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Remote::new(Location::Directory(dir.path().into()), Box::new(|| None)).unwrap();
+        std::fs::create_dir_all(dir.path().join("v1/1-1/full")).unwrap();
+        let full = |index: u64| format!("v1/1-1/full/{index:020}-0000000000000000-1-1.db.zst");
+        let old = std::time::SystemTime::now() - Duration::from_hours(2);
+        let files = [
+            (full(1), old, true),
+            (full(2) + "#1", old, false),
+            (full(3) + "#1", old + Duration::from_mins(90), true),
+            ("v1/1-1/full/notes#1".to_owned(), old, true),
+        ];
+        for (name, modified, _) in &files {
+            std::fs::File::create(dir.path().join(name)).unwrap().set_modified(*modified).unwrap();
+        }
+
+        store.create(&full(4)).unwrap().finish().unwrap();
+        for (name, _, is_kept) in files {
+            assert_eq!(dir.path().join(&name).exists(), is_kept, "{name}");
+        }
+    }
+
+    #[test]
     fn part_gets_time_for_a_slow_link_unless_the_last_object_was_fast() {
         let dir = tempfile::tempdir().unwrap();
         let store = Remote::new(Location::Directory(dir.path().into()), Box::new(|| None)).unwrap();
