@@ -131,6 +131,8 @@ fn mistakes_are_refused_with_their_line() {
         (r#"{"end":false}"#, r#"expected {"end":true}"#),
         (r#"{"end":true}{"end":true}"#, "nothing may follow"),
         (r#"{"oxetcd_export":1,"prefix":""}"#, "must be the first line"),
+        (r#"{"oxetcd_export":1,"leases":[{"id":"1"}]}"#, "a lease needs"),
+        (r#"{"oxetcd_export":1,"leases":[{"id":"1","ttl":9000000001}]}"#, "a lease needs"),
         (r#"{"oxetcd_export":2}"#, "has version 2"),
         (r#"{"header":{},"kvs":[{"key":"Yw=="}],"count":1}"#, "--keys-only"),
         (r#"{"header":{},"kvs":[{"key":"Yw==","value":"MQ=="}],"more":true}"#, "--limit"),

@@ -88,6 +88,28 @@ fn foreign_and_truncated_files_are_refused(etcd: Etcd) {
 }
 
 #[test]
+fn buckets_that_share_a_page_are_refused() {
+    let directory = Directory::new(Etcd::Oxetcd37);
+    let names = [b"first-bucket", b"other-bucket"];
+    let (mut writer, _) = bolt::open(&RealDisk, &directory.database, &Default::default()).unwrap();
+    for name in names {
+        writer.create_bucket(name).unwrap();
+        writer.put(name, "key".into(), vec![1; PAGE_BYTES].into()).unwrap();
+    }
+    writer.commit().unwrap();
+    drop(writer);
+
+    // The ID of a bucket's root page follows its name.
+    let mut bytes = fs::read(&directory.database).unwrap();
+    let [first, other] =
+        names.map(|name| bytes.windows(name.len()).position(|it| it == name).unwrap() + name.len());
+    bytes.copy_within(first..first + 8, other);
+    for finished in directory.run_all(&bytes, "--skip-hash-check") {
+        assert_failed(&finished, 1, &["integrity check failed"]);
+    }
+}
+
+#[test]
 fn missing_files_are_not_created() {
     let folder = Folder::new("etcdutl").unwrap();
     let missing = folder.path().join("missing");

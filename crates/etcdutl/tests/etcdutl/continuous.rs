@@ -2,12 +2,13 @@
 //! unusable objects.
 
 use backup::layout::{
-    self, Head, Identities, LogReader, Object, Recipients, Timeline, format_time,
+    self, Head, Identities, LogHeader, LogReader, Object, Recipients, Timeline, format_time,
 };
 use backup::store::{Location, Remote};
 use harness::{Cluster, Finished, Folder, oxetcd, poll};
+use proto::raftpb::Entry;
 use serde_json::Value;
-use std::io::Write;
+use std::io::{Cursor, Read as _, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -121,6 +122,40 @@ impl Sample {
         (object.unwrap(), timeline.join(object.unwrap().to_string()))
     }
 
+    /// Removes a plain [`object`](Self::object), and returns it with its content.
+    fn take(&self, folder: &str, revision: i64) -> (Object, Vec<u8>) {
+        let (object, path) = self.object(folder, revision);
+        let store = self.store();
+        let opened = layout::open(&store, self.timeline(), &object, &Identities::default());
+        let mut content = Vec::new();
+        opened.unwrap().read_to_end(&mut content).unwrap();
+        std::fs::remove_file(path).unwrap();
+        (object, content)
+    }
+
+    /// Stores any content with a valid label and checksum.
+    fn put(&self, object: Object, content: &[u8]) {
+        let name = self.timeline().path(object);
+        let mut fill = |out: &mut dyn Write| out.write_all(content);
+        layout::write(&self.store(), &name, 0, &Recipients::default(), &mut fill).unwrap();
+    }
+
+    fn take_log(&self, revision: i64) -> Log {
+        let (object, content) = self.take("log", revision);
+        let mut reader = LogReader::new(&object, Box::new(Cursor::new(content))).unwrap();
+        let entries = std::iter::from_fn(|| reader.next_entry().unwrap()).collect();
+        Log { object, header: reader.header, entries }
+    }
+
+    fn put_log(&self, log: &Log) {
+        let mut content = Vec::new();
+        log.header.write(&mut content).unwrap();
+        for entry in &log.entries {
+            layout::write_entry(&mut content, entry).unwrap();
+        }
+        self.put(log.object, &content);
+    }
+
     fn etcdutl(&self, command: &str, flags: &[&str]) -> Finished {
         let key = format!("--identity-file={}", text(&self.path("key")));
         etcdutl(&[&["snapshot", command, &self.url(), &key], flags].concat())
@@ -157,6 +192,12 @@ impl Sample {
         assert!(!self.path("new").exists());
         assert_eq!(self.restored(&printed_flags(&refused.err())).1["totalKey"], nearest - 1);
     }
+}
+
+struct Log {
+    object: Object,
+    header: LogHeader,
+    entries: Vec<Entry>,
 }
 
 fn printed_flags(output: &str) -> Vec<&str> {
@@ -232,6 +273,73 @@ fn an_older_full_snapshot_replaces_an_unusable_one() {
         assert_eq!(sample.restored(&[]).1["totalKey"], 4);
         sample.assert_refused(&["--to-revision=6"], &["revision 6 is outside"], 5);
         assert_failed(&sample.etcdutl("verify", &[]), 1, &[&full.to_string()]);
+    }
+}
+
+#[test]
+fn a_log_with_a_valid_checksum_and_wrong_content_is_refused() {
+    let assert_refused = |change: fn(&mut Log), reason| {
+        let sample = Sample::new(false);
+        let mut log = sample.take_log(4);
+        change(&mut log);
+        sample.put_log(&log);
+        sample.assert_refused(&[], &[&log.object.to_string(), reason], 3);
+    };
+    assert_refused(|log| log.entries.push(Entry::default()), "bytes follow its last entry");
+    assert_refused(|log| log.entries.last_mut().unwrap().term += 1, "does not match its name");
+    assert_refused(|log| log.object.revision = 5, "replays to revision 4, and not to 5");
+}
+
+#[test]
+fn a_full_snapshot_that_contradicts_its_digest_its_name_or_a_log_is_not_used() {
+    let assert_replaced = |sample: &Sample, reason| {
+        let (finished, status) = sample.restored(&[]);
+        assert!(finished.err().contains(reason), "{reason}: {}", finished.err());
+        assert_eq!(status["totalKey"], 4);
+    };
+    let sample = Sample::new(false);
+    let (full, content) = sample.take("full", 3);
+    let mut changed = content.clone();
+    *changed.last_mut().unwrap() ^= 1;
+    sample.put(full, &changed);
+    assert_replaced(&sample, "SHA-256 digest does not match");
+
+    let (_, older_content) = Sample::new(false).take("full", 1);
+    sample.put(full, &older_content);
+    assert_replaced(&sample, "it holds revision 1");
+
+    // Inside a log, no name shows that the snapshot's last request differs.
+    sample.put(full, &content);
+    let mut merged = sample.take_log(3);
+    let request = merged.entries.last_mut().unwrap();
+    let mut data = request.data.to_vec();
+    let position = data.windows(5).position(|bytes| bytes == b"value").unwrap();
+    data[position] = b'V';
+    request.data = data.into();
+    let next = sample.take_log(4);
+    merged.object = Object { after: merged.object.after, ..next.object };
+    merged.header.marks.extend(next.header.marks);
+    merged.entries.extend(next.entries);
+    sample.put_log(&merged);
+    assert_replaced(&sample, "its history differs");
+}
+
+#[test]
+fn a_timeline_that_has_lost_its_end_is_listed_with_a_warning_and_cannot_be_kept() {
+    let sample = Sample::new(false);
+    let url = sample.url();
+    let timeline = sample.timeline();
+    let log = sample.object("log", 5).1;
+    let head = sample.path("store").join(timeline.path(Head::NAME));
+    for (lost, warning) in [(log, "an object is missing"), (head, "timeline is unknown")] {
+        std::fs::remove_file(lost).unwrap();
+        let warnings = succeeded(etcdutl(&["snapshot", "list", &url])).err();
+        assert!(warnings.contains(warning), "{warning}: {warnings}");
+
+        let before = tree(&sample.path("store"));
+        let refused = etcdutl(&["snapshot", "keep", &url, &format!("--timeline={timeline}")]);
+        assert_failed(&refused, 1, &["is not restorable"]);
+        assert_eq!(tree(&sample.path("store")), before);
     }
 }
 
@@ -313,21 +421,11 @@ fn an_empty_store_a_directory_and_a_file_each_get_their_own_error() {
 #[test]
 fn a_time_at_which_the_member_was_stopped_restores_with_a_warning() {
     let sample = Sample::new(false);
-    let (log, path) = sample.object("log", 5);
-    let store = sample.store();
-    let content = layout::open(&store, sample.timeline(), &log, &Identities::default());
-    let mut reader = LogReader::new(&log, content.unwrap()).unwrap();
-    let entries: Vec<_> = std::iter::from_fn(|| reader.next_entry().unwrap()).collect();
+    let mut log = sample.take_log(5);
     // The same entries, as if they were uploaded after a restart an hour later.
-    let late = Object { time_ms: log.time_ms + 3_600_000, ..log };
-    reader.header.marks.iter_mut().for_each(|mark| mark.time_ms = late.time_ms);
-    let mut fill = |out: &mut dyn Write| {
-        reader.header.write(out)?;
-        entries.iter().try_for_each(|entry| layout::write_entry(out, entry))
-    };
-    let name = sample.timeline().path(late);
-    layout::write(&store, &name, 0, &Recipients::default(), &mut fill).unwrap();
-    std::fs::remove_file(path).unwrap();
+    let late = Object { time_ms: log.object.time_ms + 3_600_000, ..log.object };
+    log.header.marks.iter_mut().for_each(|mark| mark.time_ms = late.time_ms);
+    sample.put_log(&Log { object: late, ..log });
     let (finished, status) = sample.restored(&["--to-time", &format_time(late.time_ms - 1)]);
     assert_eq!(status["revision"], 4);
     assert!(finished.err().contains("no exact times"), "{}", finished.err());

@@ -64,6 +64,23 @@ fn go_reads_every_row_after_defrag() {
     assert_defragments(Etcd::Go, go_etcdutl);
 }
 
+#[test]
+fn create_and_defrag_keep_more_keys_than_one_transaction_holds() {
+    let folder = harness::Folder::new("many-keys").unwrap();
+    let [export, file, data] = ["export", "backup.db", "data"].map(|name| folder.path().join(name));
+    let count = backend::BATCH_OPERATIONS + 100;
+    let fields = r#""value":"","create_revision":2,"mod_revision":2,"version":1"#;
+    let mut lines = vec![r#"{"oxetcd_export":1,"prefix":"","revision":2}"#.to_owned()];
+    lines.extend((0..count).map(|number| format!(r#"{{"key":"{number:05}",{fields}}}"#)));
+    lines.push(r#"{"end":true}"#.to_owned());
+    std::fs::write(&export, lines.join("\n")).unwrap();
+
+    succeeded(etcdutl(&["snapshot", "create", text(&export), text(&file)]));
+    succeeded(etcdutl(&["snapshot", "restore", text(&file), "--data-dir", text(&data)]));
+    succeeded(etcdutl(&["defrag", "--data-dir", text(&data)]));
+    assert_eq!(status(&data.join("member/snap/db"))["totalKey"], count);
+}
+
 /// Defragments a directory of `etcd`. `reader` is the `etcdutl` that checks the result.
 fn assert_defragments(etcd: Etcd, reader: fn(&[&str]) -> harness::Finished) {
     let mut member = Stopped::new(etcd);
@@ -195,4 +212,33 @@ fn directory_in_use_is_refused_or_waited_for(etcd: Etcd) {
     log.read_to_string(&mut rest).unwrap();
     assert!(patient.wait().unwrap().success(), "{rest}");
     assert!(rest.contains("finished defragmenting directory"), "{rest}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_commit_during_the_copy_of_a_database_in_use_repeats_or_fails_the_copy() {
+    use std::time::Duration;
+
+    let folder = harness::Folder::new("commit").unwrap();
+    let [database, target] = ["db", "copy"].map(|name| folder.path().join(name));
+    let copy_with_commit = |timeout| {
+        // A pipe holds the first copy up until the test has read it.
+        std::fs::write(&database, vec![0; 2 << 20]).unwrap();
+        succeeded(run(Path::new("mkfifo"), &[text(&target)]));
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let mut pipe = std::fs::File::open(&target).unwrap();
+                std::fs::remove_file(&target).unwrap();
+                let next = folder.path().join("next");
+                std::fs::write(&next, "committed").unwrap();
+                std::fs::rename(next, &database).unwrap();
+                pipe.read_to_end(&mut Vec::new()).unwrap();
+            });
+            offline::lock::copy_between_commits(&database, &target, timeout)
+        })
+    };
+    let late = copy_with_commit(Duration::from_nanos(1)).unwrap_err();
+    assert!(late.message().contains("kept changing"), "{}", late.message());
+    copy_with_commit(Duration::ZERO).unwrap();
+    assert_eq!(std::fs::read(&target).unwrap(), b"committed");
 }

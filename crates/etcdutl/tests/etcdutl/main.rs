@@ -9,6 +9,7 @@ mod continuous;
 mod directories;
 mod fixture;
 mod output;
+mod recover;
 mod restore;
 mod setup;
 mod v2;

@@ -194,7 +194,7 @@ fn revocation_edits_a_hand_written_list_exactly_or_names_its_file() {
 }
 
 #[test]
-fn upgrade_names_a_file_that_it_cannot_edit_exactly() {
+fn upgrade_names_a_replaced_key_and_a_file_that_it_cannot_edit_exactly() {
     let folder = Folder::new("upgrade").unwrap();
     let dir = folder.path();
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
@@ -204,6 +204,11 @@ fn upgrade_names_a_file_that_it_cannot_edit_exactly() {
     let flow_style = "peer-transport-security: {\n  trusted-ca-file: ca\n  }\n";
     fs::write(dir.join("a/etcd.yaml"), flow_style).unwrap();
     fs::write(dir.join("b/etcd.yaml"), "peer-transport-security:\n  trusted-ca-file: ca").unwrap();
+
+    // A replaced key may have leaked, and must not come back into use.
+    fs::write(dir.join("b/jwt.key"), "a replacement").unwrap();
+    assert_failed(&cert(dir, "upgrade"), 1, &["b/jwt.key differs"]);
+    fs::remove_file(dir.join("b/jwt.key")).unwrap();
 
     let printed = succeeded(cert(dir, "upgrade")).out();
     assert_eq!(read("a/etcd.yaml"), flow_style);

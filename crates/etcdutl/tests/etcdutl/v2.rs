@@ -1,6 +1,7 @@
 //! `backup` and `check v2store`, and the other commands' warnings about v2 data.
 
 use harness::{Cluster, Finished, Folder, http_get_at};
+use offline::raft_log::{RaftLog, Subject};
 use std::path::{Path, PathBuf};
 
 use crate::fixture::{Etcd, assert_failed, etcdctl, etcdutl, json, succeeded, text, tree};
@@ -110,6 +111,30 @@ fn backup_of_a_running_member_has_its_last_v2_write() {
     assert_boots(&dir, &["--with-v3=false"], Etcd::Oxetcd35, (&["last"], 0));
     stop(&mut cluster);
     assert_boots(&dir, &[], Etcd::Go, (&["last"], 1));
+}
+
+#[test]
+fn backup_keeps_the_writes_but_not_the_members_that_are_only_in_the_wal() {
+    let mut cluster = started(Etcd::Oxetcd37, 1, &[]);
+    let dir = stop(&mut cluster);
+    let database = dir.join("member/snap/db");
+    let earlier = std::fs::read(&database).unwrap();
+    cluster.start().unwrap();
+    let peer = format!("--peer-urls={}", cluster.members()[0].peer_url().replace("http", "https"));
+    succeeded(etcdctl(&cluster.endpoints()[0], &["member", "add", "other", "--learner", &peer]));
+    put_v3(&cluster, 2);
+    stop(&mut cluster);
+    // As after a crash before the database's next commit.
+    std::fs::write(&database, earlier).unwrap();
+    std::fs::remove_file(dir.join("member/db.sums")).unwrap();
+
+    assert_boots(&dir, &[], Etcd::Oxetcd37, (&[], 2));
+
+    // `--force-new-cluster` would hide an old member, which a start without it would contact.
+    let copy = cluster.folder().join("copy");
+    succeeded(on(&dir, &["backup", "--backup-dir", text(&copy)]));
+    let log = RaftLog::read(&copy.join("member/snap"), &copy.join("member/wal")).unwrap();
+    assert!(log.wal.entries.iter().all(|entry| Subject::of(entry).unwrap() != Subject::Members));
 }
 
 #[test]
