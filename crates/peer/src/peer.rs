@@ -9,7 +9,7 @@ use proto::raftpb::{Message, MessageType};
 use tokio::task::AbortHandle;
 
 use crate::address::PeerUrl;
-use crate::inbound::{Credits, SnapshotOutcome};
+use crate::inbound::Credits;
 use crate::peer_status::{LastProbe, PeerStatus};
 use crate::pipeline::{self, Pipeline};
 use crate::probe::{self, Route};
@@ -57,15 +57,8 @@ impl Peer {
 
     /// Sends a message over the best available channel.
     pub(crate) fn send(&self, message: Message) {
-        let kind = message.message_type;
         let Some((message, queue_name)) = self.put(message) else { return };
         self.peer_status.report_unreachable();
-        if kind == MessageType::Snap {
-            self.peer_status
-                .shared
-                .inbox
-                .report_snapshot(self.peer_status.id, SnapshotOutcome::Failed);
-        }
         log_dropped(&self.peer_status, &message, queue_name);
     }
 
@@ -73,8 +66,6 @@ impl Peer {
     /// it.
     fn put(&self, message: Message) -> Option<(Message, &'static str)> {
         let writers: &[&Arc<StreamWriter>] = match message.message_type {
-            // A large message would block a stream.
-            MessageType::Snap => &[],
             MessageType::App => &[&self.appends, &self.messages],
             _ => &[&self.messages],
         };

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Method;
 use http::header::CONTENT_TYPE;
-use proto::raftpb::{Message, MessageType};
+use proto::raftpb::Message;
 use tokio::task::AbortHandle;
 
 use crate::headers::Incompatible;
 use crate::http_pool::{CachedConnection, PostError, check_post};
-use crate::inbound::SnapshotOutcome;
 use crate::limits::{PIPELINE_CONNECTIONS, PIPELINE_MESSAGES_MAX, POST_TIMEOUT};
 use crate::peer_status::{Failure, PeerStatus};
 use crate::queue::{Offer, Queue};
@@ -59,9 +58,7 @@ async fn work(peer_status: Arc<PeerStatus>, queue: Arc<Queue>) {
     while let Some(message) = queue.pop().await {
         let bytes = Bytes::from(message.encode_to_vec());
         let size = bytes.len();
-        let is_snapshot = message.message_type == MessageType::Snap;
         let shared = &peer_status.shared;
-        let inbox = &peer_status.shared.inbox;
         let timed = shared.statistics_for(&message).map(|statistics| (statistics, shared.now()));
         match post(&peer_status, &mut cached, bytes).await {
             Ok(()) => {
@@ -70,17 +67,11 @@ async fn work(peer_status: Arc<PeerStatus>, queue: Arc<Queue>) {
                 if let Some((statistics, began)) = timed {
                     statistics.record_sent(peer_status.id, began, shared.now(), size);
                 }
-                if is_snapshot {
-                    inbox.report_snapshot(peer_status.id, SnapshotOutcome::Finished);
-                }
             }
             Err(error) => {
                 let failure = Failure { source: NAME, action: "write" };
                 peer_status.deactivate(failure, &error.to_string());
                 peer_status.report_unreachable();
-                if is_snapshot {
-                    inbox.report_snapshot(peer_status.id, SnapshotOutcome::Failed);
-                }
                 shared.metrics.sent_failure(peer_status.id);
                 if let Some((statistics, _)) = timed {
                     statistics.record_failure(peer_status.id);

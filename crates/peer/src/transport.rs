@@ -43,7 +43,8 @@ impl Transport {
     }
 
     /// Sends messages. A message to id 0 or to an unknown member is dropped. So is one whose queue
-    /// is full; the inbound queue then reports its peer as unreachable.
+    /// is full; the inbound queue then reports its peer as unreachable. A `MsgSnap` needs
+    /// [`send_snapshot`](Self::send_snapshot).
     pub fn send(&self, messages: Vec<Message>) {
         self.members.send(messages);
     }
