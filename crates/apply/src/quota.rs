@@ -43,7 +43,7 @@ impl Quota {
         }
     }
 
-    /// The quota in bytes for the metric and for `Status`, or 0 if unlimited.
+    /// The quota in bytes, or 0 if unlimited.
     #[must_use]
     pub const fn bytes(self) -> u64 {
         match self {
