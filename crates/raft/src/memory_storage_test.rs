@@ -113,6 +113,8 @@ fn outdated_snapshot_is_rejected() {
     let made = storage.create_snapshot(Index(2), ConfState::default(), Bytes::new()).unwrap();
     assert_eq!((made.metadata.index, made.metadata.term), (2, 1));
     assert_eq!(storage.apply_snapshot(made), Err(StorageError::SnapshotOutOfDate));
+    let older = storage.create_snapshot(Index(1), ConfState::default(), Bytes::new());
+    assert_eq!(older, Err(StorageError::SnapshotOutOfDate));
 }
 
 #[test]

@@ -39,3 +39,20 @@ impl Resync {
         }))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_takes_only_a_history_that_lists_it() {
+        let mut sides = [History::default(), History::default()];
+        sides[0].member = 1;
+        sides[1].member = 2;
+        sides[1].side = 1;
+        assert!(Resync::plan(&sides, 1, 2).is_err());
+
+        sides[1].unstarted.push(1);
+        assert_eq!(Resync::plan(&sides, 1, 2).unwrap().unwrap().sources, [2]);
+    }
+}

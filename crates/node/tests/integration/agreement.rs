@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use auth::Identity;
 use data_dir::Paths;
 use data_dir::state_file::StateFile;
 use env::RealDisk;
 use harness::poll::{until, until_async};
 use node::Failure;
 use prost::Message as _;
+use proto::etcdserverpb::{AlarmType, CompactionRequest, InternalRaftRequest};
 use proto::mvccpb::KeyValue;
 use proto::outage::Outage;
 use proto::oxetcd::v1::ResyncRequest;
@@ -78,5 +80,30 @@ async fn member_that_differs_from_the_majority_is_out_of_service_and_keeps_its_d
     assert_eq!(get(cluster.node(3), "stray").await, None);
     let kept = paths.kept_database(cluster.node(3).agreement().resynced_at());
     assert!(std::fs::read(kept).unwrap().windows(5).any(|bytes| bytes == b"stray"));
+    cluster.stop_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_check_raises_the_corrupt_alarm_for_the_member_that_differs() {
+    let mut cluster = Cluster::with_fixed_leader("corrupt-alarm", 3, |options| {
+        options.enforce_agreement = false;
+        options.checks.compaction = Some(options.tick);
+    })
+    .await;
+    cluster.put(3, "k", "v").await;
+    cluster.stop(3);
+    add_stray_key(&cluster.options[2].paths);
+
+    cluster.put(1, "k", "w").await;
+    let compaction = Some(CompactionRequest { revision: 3, physical: false });
+    let request = InternalRaftRequest { compaction, ..Default::default() };
+    cluster.node(1).propose(Identity::default(), request).await.unwrap();
+    // Without a majority of equal hashes, the alarm would name no member.
+    until_async("the hash", async || cluster.node(2).view().read.hashed_compactions() == [3]).await;
+    cluster.start(3).unwrap();
+
+    let member = cluster.node(3).ids().1;
+    let is_raised = async || cluster.node(1).view().alarms.is_raised_by(member, AlarmType::Corrupt);
+    until_async("the alarm", is_raised).await;
     cluster.stop_all();
 }

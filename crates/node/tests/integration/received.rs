@@ -24,13 +24,13 @@ fn snapshots_of(follower: &Follower) -> Snapshots {
 }
 
 /// A snapshot and its database.
-struct Transfer {
-    snapshot: Snapshot,
-    database: Vec<u8>,
+pub struct Transfer {
+    pub snapshot: Snapshot,
+    pub database: Vec<u8>,
 }
 
 impl Transfer {
-    async fn new() -> Self {
+    pub async fn new() -> Self {
         let delete = DeleteRangeRequest { key: "first".into(), ..Default::default() };
         let compaction = CompactionRequest { revision: 4, physical: false };
         Self::after(&[
@@ -66,6 +66,13 @@ impl Transfer {
 
     /// Steps the follower until it has installed the database. No task runs meanwhile.
     fn install_in(&self, follower: &mut Follower) {
+        self.send_to(follower);
+        let node = follower.member.node();
+        assert_eq!(node.failure(), None);
+        assert_eq!(node.view().index, self.index());
+    }
+
+    fn send_to(&self, follower: &mut Follower) {
         let mut writer = snapshots_of(follower).receive(self.index()).unwrap();
         writer.write(&self.database).unwrap();
         writer.finish().unwrap();
@@ -75,8 +82,6 @@ impl Transfer {
         for worker in Worker::ALL.repeat(10) {
             follower.member.step(worker);
         }
-        assert_eq!(node.failure(), None);
-        assert_eq!(node.view().index, self.index());
     }
 }
 
@@ -128,6 +133,18 @@ async fn snapshot_message_without_its_database_is_dropped() {
     follower.receive(transfer.message(&follower));
     follower.member.settle().await;
     assert!(follower.member.node().raft().committed < transfer.index());
+}
+
+#[tokio::test]
+async fn database_that_is_older_than_its_snapshot_is_never_served() {
+    let mut transfer = Transfer::new().await;
+    transfer.snapshot.metadata.index += 1;
+    let mut follower = Follower::start(&options()).await;
+
+    transfer.send_to(&mut follower);
+    let node = follower.member.node();
+    assert!(node.failure().unwrap().contains("database has entries up to"));
+    assert_eq!(get_here(&node, "second"), None);
 }
 
 #[tokio::test]

@@ -2,10 +2,15 @@
 
 use std::time::Duration;
 
+use env::Disk as _;
+use node::Options;
 use node::stepped::Worker;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::InternalRaftRequest;
+use proto::raftpb::MessageType;
+use simenv::SimDisk;
 
+use crate::support::follower::{Follower, options};
 use crate::support::stepped::{COMMITTING, SteppedMember};
 
 /// The requests that create a root user and enable authentication.
@@ -70,5 +75,26 @@ async fn token_with_an_uncommitted_index_is_rejected_quickly() {
         let found = tokio::spawn(async move { node.tokens().identify(&token).await });
         assert_eq!(member.done(found).await, Err(auth::Error::InvalidAuthToken));
         assert!(member.now().since(start) < Duration::from_secs(2));
+    }
+}
+
+/// The local state may still have a permission that the user had lost before the login.
+#[tokio::test]
+async fn jwt_of_a_later_auth_revision_waits_for_a_read_index() {
+    let disk = SimDisk::new();
+    disk.open("/key".as_ref(), env::OpenMode::Create).unwrap().write_at(b"secret", 0).unwrap();
+    let auth_token = "jwt,sign-method=HS256,priv-key=/key".to_owned();
+    let mut follower = Follower::open(disk, &Options { auth_token, ..options() }).await.unwrap();
+    follower.receive(follower.message(MessageType::Heartbeat));
+
+    for ahead in [0, 1] {
+        let node = follower.member.node();
+        let revision = node.view().auth.revision() + ahead;
+        let login = auth::Login { user: "user".to_owned(), revision, simple_token: String::new() };
+        let token = node.tokens().issue_token(login).await.unwrap();
+
+        let found = tokio::spawn(async move { node.tokens().identify(&token).await });
+        follower.member.settle().await;
+        assert_eq!(found.is_finished(), ahead == 0);
     }
 }

@@ -207,6 +207,19 @@ async fn second_stream_replaces_the_first() {
     assert!(size.is_ascii_hexdigit());
 }
 
+/// A forwarded proposal keeps its first sender, so it can arrive on another member's stream.
+#[tokio::test(flavor = "multi_thread")]
+async fn streamed_message_of_a_removed_member_is_dropped() {
+    let one = Member::start(1).await;
+    let mut two = Member::start(2).await;
+    connect(&[&one, &two]).await;
+    let removed = MemberId(3);
+    two.transport.remove_peer(removed);
+
+    one.transport.send(vec![message(MessageType::Prop, removed, two.id)]);
+    exchange(&one.transport, one.id, &mut two).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn undeliverable_messages_report_the_peer_unreachable() {
     let mut one = Member::start(1).await;

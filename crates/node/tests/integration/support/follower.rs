@@ -1,9 +1,11 @@
 //! A stepped member of a cluster of three. The test plays both of its peers.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
 use env::Monotonic;
 use node::Options;
 use node::peer_api::{
@@ -15,7 +17,7 @@ use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, Message, MessageType};
 use proto::version::Version;
 use simenv::SimDisk;
-use types::MemberId;
+use types::{ClusterId, MemberId};
 
 use super::metered::MeteredDisk;
 use super::stepped::SteppedMember;
@@ -25,6 +27,8 @@ use super::stepped::SteppedMember;
 pub struct Recorder {
     sent: Arc<Mutex<Vec<Message>>>,
     responds: Arc<AtomicBool>,
+    /// The fixed responses, by path.
+    responses: Arc<Mutex<BTreeMap<String, PeerResponse>>>,
     /// The paths of the requests that hang, if they do.
     hung: Arc<Mutex<Option<Vec<String>>>>,
 }
@@ -47,6 +51,17 @@ impl Recorder {
         self.responds.store(true, Ordering::Relaxed);
     }
 
+    /// Gives every request for `path` this body from now on, as a member of `cluster`.
+    pub fn respond(&self, cluster: ClusterId, path: &str, body: impl Into<Bytes>) {
+        let response = PeerResponse {
+            status: 200,
+            cluster: Some(cluster),
+            content_type: None,
+            body: body.into(),
+        };
+        self.responses.lock().unwrap().insert(path.to_owned(), response);
+    }
+
     /// Lets all further requests hang.
     pub fn hang(&self) {
         *self.hung.lock().unwrap() = Some(Vec::new());
@@ -63,6 +78,9 @@ impl Network for Recorder {
         if let Some(hung) = &mut *self.hung.lock().unwrap() {
             hung.push(request.path);
             return Box::pin(std::future::pending());
+        }
+        if let Some(response) = self.responses.lock().unwrap().get(&request.path) {
+            return Box::pin(std::future::ready(Ok(response.clone())));
         }
         if !self.responds.load(Ordering::Relaxed) {
             return Alone.request(request);
@@ -119,7 +137,20 @@ pub struct Follower {
 impl Follower {
     /// Starts a member that has not heard from a leader.
     pub async fn open(disk: SimDisk, options: &Options) -> Result<Self, node::Error> {
-        let network = Recorder::default();
+        Self::open_among(Recorder::default(), disk, options).await
+    }
+
+    /// Stops the member, and starts it among the same peers.
+    pub async fn restart(self, options: &Options) -> Result<Self, node::Error> {
+        Self::open_among(self.network, self.member.stop(), options).await
+    }
+
+    /// Like [`open`](Self::open), with peers that may respond during the start.
+    pub async fn open_among(
+        network: Recorder,
+        disk: SimDisk,
+        options: &Options,
+    ) -> Result<Self, node::Error> {
         let mut member = SteppedMember::open(disk, Arc::new(network.clone()), options).await?;
         member.settle().await;
         Ok(Self { member, network, term: 2 })
