@@ -41,9 +41,7 @@ pub trait Deployment: Send + Sync + 'static {
     fn authors(&self, revisions: Vec<i64>) -> Boxed<'_, Result<Vec<v1::Author>, String>>;
 
     /// The state of the continuous backup; `None` without one.
-    fn backup(&self) -> Option<v1::Backup> {
-        None
-    }
+    fn backup(&self) -> Option<v1::Backup>;
 
     /// Finds what would prevent an automatic restore; `None` if the member has none.
     fn rehearse_restore(&self) -> Option<Boxed<'_, Option<String>>> {
@@ -51,9 +49,7 @@ pub trait Deployment: Send + Sync + 'static {
     }
 
     /// Uploads a full snapshot; `None` without a continuous backup.
-    fn backup_now(&self) -> Option<Boxed<'_, Result<(), String>>> {
-        None
-    }
+    fn backup_now(&self) -> Option<Boxed<'_, Result<(), String>>>;
 }
 
 pub(crate) async fn report(

@@ -80,6 +80,10 @@ fn overlapping_writes_are_rejected() {
         (vec![txn_op(vec![put_op("a")], vec![put_op("a")])], Ok(())),
         (vec![put_op("a"), txn_op(vec![put_op("a")], vec![])], Err(EtcdError::DuplicateKey)),
         (vec![txn_op(vec![], vec![put_op("a")]), delete_op("a", "")], Err(EtcdError::DuplicateKey)),
+        (
+            vec![txn_op(vec![put_op("a")], vec![put_op("a")]), delete_op("a", "")],
+            Err(EtcdError::DuplicateKey),
+        ),
         (vec![txn_op(vec![delete_op("a", "")], vec![put_op("a")])], Ok(())),
         (
             vec![txn_op(vec![put_op("a")], vec![]), txn_op(vec![], vec![put_op("a")])],

@@ -84,9 +84,6 @@ fn writes(ops: &[RequestOp]) -> Result<Writes, EtcdError> {
             for key in failure.puts.difference(&success.puts) {
                 all.put(key)?;
             }
-            if failure.puts.iter().any(|key| all.deletes.contains(key)) {
-                return Err(EtcdError::DuplicateKey);
-            }
             all.deletes.merge(success.deletes);
             all.deletes.merge(failure.deletes);
         }
