@@ -84,5 +84,10 @@ mod tests {
 
         drop(first);
         assert!(keys.charge(&caller, &long).is_ok());
+
+        let open_ended = KeyRange::From(vec![1; half].into());
+        let third = keys.charge(&caller, &open_ended).unwrap();
+        assert!(third == open_ended);
+        assert!(keys.charge(&caller, &long).is_err());
     }
 }

@@ -18,7 +18,7 @@ const TEXT_CHARS_MAX: usize = 512;
 /// A list of this size takes no further key.
 const KEYS_BYTES_MAX: usize = 32 << 10;
 /// The most accesses that are kept until a request is executed. A request is not validated yet.
-const ACCESSES_MAX: usize = 32 << 10;
+pub(crate) const ACCESSES_MAX: usize = 32 << 10;
 /// The length of every line's first field.
 const TIME_BYTES: usize = r#"{"time":"2026-11-24T02:17:54.123456Z""#.len();
 

@@ -3,9 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::etcdserverpb::RangeRequest;
+use proto::error::Error;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::raw::TxnResponse;
 use serde_json::Value;
 
+use crate::fields::ACCESSES_MAX;
 use crate::log::{DETACHED_BYTES_MAX, QUEUE_BYTES_MAX};
 use crate::{Call, Guard, LINE_BYTES_MAX, Log, Outcome};
 
@@ -87,4 +91,52 @@ fn read_is_logged_if_it_overlaps_an_audited_prefix() {
         guard.finish(Outcome::Ok);
         assert_eq!(lines(&log).len(), count, "{key}");
     }
+}
+
+#[test]
+fn request_that_is_executed_above_the_quota_is_logged_as_executed() {
+    let log = log();
+    let no_space = Outcome::of(Some(&Error::NoSpace.into()));
+    for applied in [Outcome::Ok, no_space.clone()] {
+        // A grant makes no revision.
+        let guard = Call::begin(&log, "LeaseGrant", "", "");
+        guard.call().describe(|fields| _ = fields.logged(true));
+        guard.call().applied(None, applied);
+        guard.finish(no_space.clone());
+    }
+    assert_eq!(results(&log), ["ok null", "failed null"]);
+}
+
+#[test]
+fn forgetting_a_reported_proposal_neither_repeats_nor_skips_a_line() {
+    let log = log();
+    for (id, key) in (1..).zip(["a", "b", "c"]) {
+        let guard = put(&log, key.as_bytes());
+        // Only one such call fits the memory for detached proposals.
+        guard.call().identify(&"u".repeat(DETACHED_BYTES_MAX / 2));
+        guard.call().proposed(id);
+        drop(guard);
+        log.report_unapplied(Duration::ZERO);
+
+        let [line] = &lines(&log)[..] else { panic!("not one line for {key}") };
+        assert_eq!(line["keys"][0]["key"], key);
+        assert!(log.take_proposal(id - 1).is_none());
+    }
+}
+
+#[test]
+fn each_write_of_a_huge_transaction_is_listed_or_counted() {
+    let log = log();
+    let puts = ACCESSES_MAX + 3;
+    let put = Request::RequestPut(PutRequest { key: "k".into(), ..Default::default() });
+    let success = vec![RequestOp { request: Some(put) }; puts];
+    let txn = TxnRequest { success, ..Default::default() };
+    let response = TxnResponse { succeeded: true, ..Default::default() };
+
+    let guard = Call::begin(&log, "Txn", "", "");
+    guard.call().describe(|fields| fields.op(&txn).executed_txn(&response));
+    guard.finish(Outcome::Ok);
+
+    let [line] = &lines(&log)[..] else { panic!("not one line") };
+    assert_eq!(line["omitted_keys"], puts - line["keys"].as_array().unwrap().len());
 }

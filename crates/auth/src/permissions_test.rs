@@ -38,6 +38,7 @@ fn adjacent_and_overlapping_ranges_are_merged() {
 #[test]
 fn open_ended_ranges_cover_all_later_keys() {
     let ranges = read(&[("m", "\0"), ("b", "n")]);
+    assert_eq!(ranges.to_key_ranges(), [range(b"b", b"\0")]);
     assert!(ranges.cover(&range(b"b", b"\0")));
     assert!(ranges.cover(&range(b"zzz", b"")));
     assert!(!ranges.cover(&range(b"a", b"\0")));

@@ -2,15 +2,17 @@
 
 use std::task::{Context, Waker};
 
-use harness::poll::until_async;
+use futures_util::FutureExt;
+use harness::poll::{DEADLINE, until_async};
 use prost::Message;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{self as pb, RangeRequest};
 use proto::raw;
 use service::{Caller, Chunked, ConnectionId, Error, Reply, Service};
+use tokio::time::timeout;
 
-use crate::fixture::{TestMember, anonymous, chunks, range};
+use crate::fixture::{TestMember, anonymous, chunks, range, refusal};
 
 pub fn connect() -> Caller {
     Caller { connection: Some(ConnectionId::unique()), ..anonymous() }
@@ -163,4 +165,72 @@ async fn small_response_is_whole() {
     let expected = member.range(&anonymous(), range("k", "l")).await.unwrap();
     let reply = member.range_chunked(&anonymous(), range("k", "l")).await.unwrap();
     assert!(matches!(reply, Reply::Whole(response, _) if response == expected));
+}
+
+/// Takes both places that a connection has on a server without memory.
+async fn take_places(server: &api::Server, caller: &Caller) -> [Chunked; 2] {
+    let list = async || chunked(server.range_chunked(caller, range("k", "l")).await);
+    [list().await, list().await]
+}
+
+async fn compact_after_delete(member: &TestMember) {
+    until_async("the delete is applied", async || member.get("k0", "").await.is_empty()).await;
+    member.compact_at(member.set("a", "v").await).await.unwrap();
+}
+
+fn delete_all() -> pb::DeleteRangeRequest {
+    pb::DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: true }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_that_waits_for_a_place_skips_no_key() {
+    let (member, expected) = filled("waiting-stream").await;
+    let server = api::Server::clone(&member).with_memory(0);
+    let caller = connect();
+    let unread = take_places(&server, &caller).await;
+
+    let mut stream = server.range_stream(&caller, range("k", "l")).await.unwrap();
+    for _ in 0..20 {
+        assert!(stream.next().now_or_never().is_none());
+        server.range_chunked(&connect(), range("k", "l")).await.unwrap();
+    }
+    drop(unread);
+
+    let received = timeout(DEADLINE, chunks(stream)).await.unwrap().unwrap();
+    assert!(received.into_iter().flat_map(|chunk| chunk.kvs).eq(expected.kvs));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_that_waits_for_a_place_returns_its_previous_values_after_a_compaction() {
+    let (member, expected) = filled("waiting-write").await;
+    let server = api::Server::clone(&member).with_memory(0);
+    let caller = connect();
+    let unread = take_places(&server, &caller).await;
+
+    let mut delete = server.delete_range_chunked(&caller, delete_all());
+    tokio::select! {
+        biased;
+        _ = &mut delete => panic!("the response has no place"),
+        () = compact_after_delete(&member) => drop(unread),
+    }
+
+    let reply = timeout(DEADLINE, delete).await.unwrap();
+    assert!(receive::<raw::DeleteRangeResponse>(chunked(reply)).await.prev_kvs == expected.kvs);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn write_whose_response_is_abandoned_is_not_reported_as_failed() {
+    // The response will hold more than a third of the quota.
+    let member = TestMember::with_quota("abandoned-write", apply::Quota::Bytes(12 << 20)).await;
+    for number in 0..16 {
+        member.set(&format!("k{number}"), &"v".repeat(300_000)).await;
+    }
+    member.evict().await;
+    let server = api::Server::clone(&member).with_memory(0);
+    let caller = connect();
+    let _unread = take_places(&server, &caller).await;
+
+    let delete = timeout(DEADLINE, server.delete_range_chunked(&caller, delete_all()));
+    let (reply, ()) = tokio::join!(delete, compact_after_delete(&member));
+    assert_eq!(refusal(reply.unwrap()), Some(proto::error::Error::Timeout));
 }

@@ -7,6 +7,7 @@ use proto::v3electionpb::CampaignRequest;
 use proto::v3lockpb::LockRequest;
 use service::Service;
 
+use crate::fixture::range;
 use crate::stepping::propose;
 use crate::tenants::{
     Tenants, bytes_limit, caller, delete_prefix, is_over_quota, many_puts, put, put_with, touch,
@@ -133,8 +134,12 @@ async fn puts_that_are_not_executed_use_no_rate() {
     let nested = txn(vec![put("/t/a/x", 1), unused_branch.clone()], Vec::new());
     let unknown_lease = put_with("/t/a/x", pb::PutRequest { lease: 9, ..Default::default() });
     let failing = txn(vec![many_puts("/t/a/", 2), unknown_lease], Vec::new());
+    let get = pb::request_op::Request::RequestRange(range("/t/a/x", ""));
+    let get = pb::RequestOp { request: Some(get) };
+    let large_response = txn(vec![put("/t/a/x", LARGE), get, unused_branch.clone()], Vec::new());
 
-    for (op, succeeds) in [(unused_branch, true), (nested, true), (failing, false)] {
+    let cases = [(unused_branch, true), (nested, true), (large_response, true), (failing, false)];
+    for (op, succeeds) in cases {
         let in_flight = tenants.commit("a", op).await;
         let other = tenants.commit("b", put("/t/b/1", 1)).await;
         assert_eq!(tenants.finish(in_flight).await.is_ok(), succeeds);

@@ -6,9 +6,10 @@ use api::{Deployment, Server};
 use env::RealClock;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
+use proto::etcdserverpb::request_op::Request;
 use proto::oxetcd::v1;
-use service::Service;
 use service::stream::Boxed;
+use service::{Caller, Service};
 
 use crate::auth::with_users;
 use crate::fixture::{TestMember, anonymous, range, refusal};
@@ -121,6 +122,46 @@ async fn audit_log_has_changes_and_calls_for_root_without_their_secrets() {
     }
     for unexpected in ["secret", r#""Range""#, r#""denied""#] {
         assert!(!lines.contains(unexpected), "{unexpected}: {lines}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_log_has_the_executed_branch_of_a_large_read() {
+    let member = TestMember::start("audit-large").await;
+    for key in ["k1", "k2"] {
+        member.set(key, &"v".repeat(300_000)).await;
+    }
+    let log = audit::Log::new(Arc::new(RealClock::new()), "m1", &["k".to_owned()]);
+    member.node().audit_to(&log);
+
+    let list = || vec![pb::RequestOp { request: Some(Request::RequestRange(range("k", "l"))) }];
+    for (key, executed, skipped) in [("none", "success", "failure"), ("k1", "failure", "success")] {
+        // It holds if the key does not exist.
+        let compare = vec![pb::Compare { key: key.into(), ..Default::default() }];
+        let txn = pb::TxnRequest { compare, success: list(), failure: list() };
+        let reply = member.txn_chunked(&anonymous(), txn).await.unwrap();
+        assert!(matches!(reply, service::Reply::Chunked(_)));
+
+        let mut lines = String::new();
+        log.take_lines(&mut lines);
+        assert!(lines.contains(executed) && !lines.contains(skipped), "{lines}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_log_has_the_console_lists_that_overlap_an_audited_prefix() {
+    let member = TestMember::start("audit-console").await;
+    let log = audit::Log::new(Arc::new(RealClock::new()), "m1", &["/secret/".to_owned()]);
+
+    for (prefix, is_logged) in [("", true), ("/", true), ("/secret/a/", true), ("/open/", false)] {
+        let guard = audit::Call::begin(&log, "Console", "", "");
+        let visitor = Caller { audit: Some(guard.call().clone()), ..anonymous() };
+        member.children(&visitor, prefix.into(), "".into(), 10).await.unwrap();
+        guard.finish(audit::Outcome::Ok);
+
+        let mut lines = String::new();
+        log.take_lines(&mut lines);
+        assert_eq!(lines.contains(r#""list""#), is_logged, "{prefix}: {lines}");
     }
 }
 

@@ -371,3 +371,23 @@ impl hyper::service::Service<Request<RequestBody>> for Router {
         Box::pin(async { Ok(router.serve_http(head, call).await) })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn audit_log_reports_a_server_error_as_possibly_executed() {
+        let log = audit::Log::new(Arc::new(env::RealClock::new()), "a", &[]);
+        for (status, result) in [(303, "ok"), (400, "failed"), (401, "denied"), (500, "unknown")] {
+            let guard = audit::Call::begin(&log, "HTTP", "", "");
+            guard.call().describe(|fields| _ = fields.logged(true));
+            let status = StatusCode::from_u16(status).unwrap();
+            finish_audit(Some(guard), status, StatusCode::UNAUTHORIZED);
+
+            let mut line = String::new();
+            log.take_lines(&mut line);
+            assert!(line.contains(&format!(r#""result":"{result}""#)), "{line}");
+        }
+    }
+}

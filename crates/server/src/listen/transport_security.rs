@@ -276,3 +276,17 @@ fn log_settings(side: &str, options: &Options, run: Run) {
     let suites = json_strings(options.cipher_suites.iter().cloned());
     tracing::info!("tls-info" = info, "cipher-suites[]" = suites, "starting with {side} TLS");
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn auto_tls_does_not_disable_the_verification_of_a_side_that_has_a_certificate() {
+        let flags = "--auto-tls --cert-file=a --key-file=b --trusted-ca-file=c --client-cert-auth";
+        let config = config::from_flags(flags.split(' ')).unwrap();
+        let given = &config.client_tls;
+        let options = effective_options(&config, &env::RealDisk, Run::Dry, "client", given, &[]);
+        assert_eq!(options.unwrap(), given.options);
+    }
+}

@@ -154,3 +154,6 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
         _ => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod dry_run_test;
