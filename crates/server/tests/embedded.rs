@@ -3,11 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 use client::grpc::etcdserverpb::kv_client::KvClient;
+use client::grpc::etcdserverpb::maintenance_client::MaintenanceClient;
 use client::{Channel, Options, connect};
 use config::Config;
 use harness::poll::{DEADLINE, until_async};
 use harness::{Folder, Port};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest, StatusRequest};
 use server::{Error, Handle, Server};
 
 /// The ports and data directories of a cluster.
@@ -50,8 +51,12 @@ impl Layout {
     }
 
     async fn kv(&self, index: usize) -> KvClient<Channel> {
+        KvClient::new(self.channel(index).await)
+    }
+
+    async fn channel(&self, index: usize) -> Channel {
         let options = Options { dial_timeout: DEADLINE, ..Options::default() };
-        KvClient::new(connect(&self.ports[index].0.url(), &options).await.unwrap())
+        connect(&self.ports[index].0.url(), &options).await.unwrap()
     }
 }
 
@@ -91,4 +96,34 @@ fn a_port_conflict_is_an_error_and_creates_no_data_directory() {
     let expected = Error::Start(format!("listen tcp {address}: bind: address already in use"));
     assert_eq!(Server::start(layout.config(0)).unwrap_err(), expected);
     assert!(!layout.config(0).data_dir.exists());
+}
+
+#[tokio::test]
+async fn defragmentation_at_bootstrap_shrinks_the_database_and_keeps_its_data() {
+    const VALUE_BYTES: usize = 1 << 20;
+    let layout = Layout::new(1);
+    let servers = layout.start_all().await;
+    let mut kv = layout.kv(0).await;
+    let mut revision = 0;
+    for value in [vec![0; VALUE_BYTES], b"kept".to_vec()] {
+        let put = PutRequest { key: "key".into(), value: value.into(), ..PutRequest::default() };
+        revision = kv.put(put).await.unwrap().into_inner().header.unwrap().revision;
+        kv.compact(CompactionRequest { revision, physical: true }).await.unwrap();
+    }
+    servers[0].stop().await.unwrap();
+
+    let mut config = layout.config(0);
+    config.bootstrap_defrag = Some(VALUE_BYTES as u64 / 2);
+    let server = Server::start(config).unwrap();
+    server.ready().await.unwrap();
+
+    let range = RangeRequest { key: "key".into(), ..RangeRequest::default() };
+    let read = layout.kv(0).await.range(range).await.unwrap().into_inner();
+    assert_eq!(read.kvs[0].value, "kept");
+    assert_eq!(read.kvs[0].mod_revision, revision);
+
+    let status = MaintenanceClient::new(layout.channel(0).await).status(StatusRequest {}).await;
+    let bytes = status.unwrap().into_inner().db_size;
+    assert!(bytes < VALUE_BYTES as i64, "{bytes}");
+    server.stop().await.unwrap();
 }

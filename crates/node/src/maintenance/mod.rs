@@ -9,7 +9,7 @@ mod purge;
 
 use std::sync::Arc;
 
-use backend::{CommittedSnapshot, Sizes};
+use backend::{Committed, CommittedSnapshot, Sizes};
 use jobs::{Job, JobSpec};
 use proto::error::{Error as EtcdError, Status};
 use tokio::sync::watch;
@@ -57,6 +57,14 @@ impl MaintenanceService {
     #[must_use]
     pub fn sizes(&self) -> &Sizes {
         self.state.sizes()
+    }
+
+    /// The committed state, with its free pages computed. [`sizes`](Self::sizes) counts all pages as
+    /// used until the first commit after a start. `None` if the member is stopping or has failed.
+    pub async fn find_free_pages(&self) -> Option<Committed> {
+        let found = self.commit.on_committer(|committer| committer.find_free_pages().map(Ok));
+        let done = found.await.ok()?.ok()?;
+        Some(done.state().clone())
     }
 
     /// Whether a reader that has stalled on an old view must release it, because the pages that such

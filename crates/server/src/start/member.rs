@@ -127,8 +127,12 @@ async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, St
 /// Defragments the database if that frees at least `threshold` bytes. A failure of the member is
 /// not an error here: the caller handles it like any later one, which may lead to a repair.
 async fn defragment_at_bootstrap(node: &Node, threshold: u64) -> Result<(), Error> {
-    let size = node.maintenance().sizes().size();
-    let in_use = node.maintenance().sizes().in_use();
+    let Some(state) = node.maintenance().find_free_pages().await else { return Ok(()) };
+    let size = state.size();
+    let in_use = state.size_in_use();
+    // The state would keep the old file open.
+    drop(state);
+
     if size.saturating_sub(in_use) < threshold {
         tracing::info!(
             "current-db-size-bytes" = size,
