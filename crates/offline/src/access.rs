@@ -40,9 +40,7 @@ impl Access {
             return Ok(());
         }
 
-        let needed = mode & OWNER_READ_WRITE;
-        let granted_to_group_or_others = mode << 3 | mode << 6;
-        if needed & !granted_to_group_or_others != 0 {
+        if !is_usable_without_ownership(mode) {
             return Err(failure(format!(
                 "chown {}: operation not permitted; the file must belong to user {user} and group \
                  {group}, so run the command as that user or as root",
@@ -59,6 +57,13 @@ impl Access {
     }
 }
 
+/// Whether the group or all users may read and write as the owner may.
+fn is_usable_without_ownership(mode: u32) -> bool {
+    let needed = mode & OWNER_READ_WRITE;
+    let granted_to_group_or_others = mode << 3 | mode << 6;
+    needed & !granted_to_group_or_others == 0
+}
+
 /// Whether a change of ownership was allowed. A user namespace refuses an unmapped ID as invalid.
 fn is_permitted(changed: io::Result<()>) -> io::Result<bool> {
     match changed {
@@ -67,5 +72,20 @@ fn is_permitted(changed: io::Result<()>) -> io::Result<bool> {
             ErrorKind::PermissionDenied | ErrorKind::InvalidInput => Ok(false),
             _ => Err(error),
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn former_owner_needs_its_permissions_from_the_group_or_from_all_users() {
+        for mode in [0o660, 0o606, 0o760, 0o440] {
+            assert!(is_usable_without_ownership(mode), "{mode:o}");
+        }
+        for mode in [0o600, 0o644, 0o622] {
+            assert!(!is_usable_without_ownership(mode), "{mode:o}");
+        }
     }
 }

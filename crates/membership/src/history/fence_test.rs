@@ -173,6 +173,48 @@ fn peers_that_cannot_report_are_admitted() {
 }
 
 #[test]
+fn peers_that_cannot_report_count_towards_a_quorum() {
+    let mut nodes = [used(1, Record { is_superseded: true, ..original() }), restored(3)];
+    meet(&mut nodes);
+    let node = &mut nodes[0];
+    assert!(node.fence.own().is_superseded);
+    assert!(!node.fence.sends_to(MemberId(2)));
+
+    node.fence.on_response(MemberId(2), Response::Unsupported, NOW);
+    node.step(NOW);
+
+    assert!(!node.fence.own().is_superseded);
+    assert!(node.fence.sends_to(MemberId(2)));
+}
+
+#[test]
+fn peers_share_a_side_only_if_they_share_a_history() {
+    for (third, side) in [(original(), 0), (of_restore([7, 8]), 1), (of_restore([5, 6]), 2)] {
+        let mut nodes = [used(1, original()), used(2, of_restore([7, 8])), used(3, third)];
+        meet(&mut nodes);
+        let sides: Vec<_> = nodes[0].fence.sides(NOW).iter().map(|it| it.side).collect();
+        assert_eq!(sides, [0, 1, side]);
+    }
+}
+
+/// The peers may have been restored meanwhile.
+#[test]
+fn member_without_a_leader_queries_its_peers_once_per_election_timeout() {
+    let mut nodes = [1, 2, 3].map(|id| used(id, original()));
+    meet(&mut nodes);
+    let Node { fence, cluster, .. } = &mut nodes[0];
+    for (elapsed, count) in [(Duration::ZERO, 2), (ELECTION / 2, 0), (ELECTION, 2)] {
+        let now = NOW + elapsed;
+        let leaderless = Local { has_leader: false, ..local(cluster, true, now) };
+        let queried = fence.queries(leaderless, |_| false);
+        assert_eq!(queried.len(), count, "after {elapsed:?}");
+        for id in queried {
+            fence.on_response(id, Response::Failed, now);
+        }
+    }
+}
+
+#[test]
 fn removal_by_the_old_cluster_does_not_stop_a_restored_member() {
     let mut nodes = [used(1, of_restore([7, 8])), used(2, original())];
     nodes[1].cluster.apply(&Change::Remove(MemberId(1)));

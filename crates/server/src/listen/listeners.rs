@@ -380,6 +380,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn flag_limits_the_streams_of_a_connection() {
+        let with = |flag: &str| limits(&config::from_flags([flag]).unwrap());
+        assert_eq!(with("--max-concurrent-streams=7").concurrent_streams_max, 7);
+        assert_eq!(with("--max-concurrent-streams=0").concurrent_streams_max, u32::MAX);
+    }
+
+    #[test]
     fn first_ipv4_address_of_a_name_is_preferred() {
         let choose = |found: &[&str]| {
             let found = found.iter().map(|address| address.parse().unwrap());
