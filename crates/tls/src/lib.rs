@@ -28,6 +28,8 @@ pub mod fuzzing;
 #[cfg(feature = "server")]
 mod metrics;
 mod options;
+#[cfg(test)]
+mod options_test;
 mod pem_file;
 #[cfg(feature = "server")]
 mod pending;
@@ -36,6 +38,8 @@ mod revocation;
 mod suites;
 mod verifier;
 mod web;
+#[cfg(test)]
+mod web_test;
 mod x509;
 
 use std::time::Duration;

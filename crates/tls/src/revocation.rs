@@ -6,7 +6,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::ops::{Deref, DerefMut};
+use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, Once, Weak};
 use std::task::{self, Poll};
@@ -180,12 +180,6 @@ impl<S> Deref for Revocable<S> {
 
     fn deref(&self) -> &S {
         &self.socket
-    }
-}
-
-impl<S> DerefMut for Revocable<S> {
-    fn deref_mut(&mut self) -> &mut S {
-        &mut self.socket
     }
 }
 

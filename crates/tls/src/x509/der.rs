@@ -225,6 +225,8 @@ mod tests {
         assert_eq!(read(UTC_TIME, "5001010000Z").unwrap(), "1950-01-01T00:00:00Z");
         assert_eq!(read(GENERALIZED_TIME, "99991231235959Z").unwrap(), "9999-12-31T23:59:59Z");
         assert_eq!(read(UTC_TIME, "250230000000Z"), None);
+        assert_eq!(read(UTC_TIME, "250101000000+2400"), None);
+        assert_eq!(read(OCTET_STRING, "20250101000000Z"), None);
         assert_eq!(read(UTC_TIME, "250101000000+0130").unwrap(), "2024-12-31T22:30:00Z");
         assert_eq!(read(UTC_TIME, "2501010000-0800").unwrap(), "2025-01-01T08:00:00Z");
     }

@@ -195,3 +195,15 @@ fn rsa_bits(key: &[u8]) -> Option<usize> {
     let bits = modulus.len() * 8 - modulus.first()?.leading_zeros() as usize;
     (bits > 0).then_some(bits)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pss_parameters_select_their_hash() {
+        for algorithm in [alg_id::RSA_PSS_SHA256, alg_id::RSA_PSS_SHA384, alg_id::RSA_PSS_SHA512] {
+            assert_eq!(canonical_pss(&algorithm), Some(algorithm));
+        }
+    }
+}

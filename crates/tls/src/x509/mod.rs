@@ -11,6 +11,8 @@ mod constraints;
 mod crl;
 mod der;
 mod extensions;
+#[cfg(test)]
+mod fields_test;
 mod hostname;
 mod key;
 mod name;
