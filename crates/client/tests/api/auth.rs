@@ -140,6 +140,11 @@ async fn client_certificates(program: &Path) {
     let refused = Box::pin(client::connect_tls(&url, &crate::support::options(), &tls)).await;
     let error = refused.unwrap_err().to_string();
     assert!(error.contains("unknown authority"), "{error}");
+
+    // Without TLS settings, an `https` endpoint is verified against the system's roots.
+    let refused = Box::pin(client::connect(&url, &crate::support::options())).await;
+    let error = refused.unwrap_err().to_string();
+    assert!(error.contains("unknown authority"), "{error}");
 }
 
 #[tokio::test]

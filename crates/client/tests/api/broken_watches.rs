@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tonic::Status;
 
 use crate::scripted::{Call, ScriptedServer};
-use crate::support::assert_fails;
+use crate::support::{assert_fails, pairs};
 use crate::waits::{pending_until, soon};
 
 /// The store's revision when a watch is created.
@@ -430,4 +430,53 @@ async fn local_copy_lists_again_if_its_watch_resumes_without_the_history() {
         assert_eq!(copy.revision(), NEWEST);
         pending_until(copy.changed(), accept_copy(&mut server, NEWEST)).await;
     }
+}
+
+#[tokio::test]
+async fn local_copy_discards_its_pages_if_a_later_page_fails() {
+    let page = |key: &'static str, revision, more| {
+        let kv = KeyValue { key: key.into(), ..KeyValue::default() };
+        RangeResponse { kvs: vec![kv], more, ..listed(1, revision) }
+    };
+    let (mut server, client) = ScriptedServer::start().await;
+    for error in [EtcdError::Compacted, EtcdError::PermissionDenied] {
+        let mut copy = Box::pin(client.local_copy(Keys::all()));
+        let first = pending_until(&mut copy, server.accept("Range")).await;
+        first.respond(&page("deleted", CREATED_AT, true));
+        pending_until(&mut copy, server.accept("Range")).await.fail(error);
+
+        if error == EtcdError::Compacted {
+            let again = pending_until(&mut copy, server.accept("Range")).await;
+            again.respond(&page("kept", NEWEST, false));
+            let copy = soon(copy).await.unwrap();
+            assert_eq!(pairs(copy.kvs().values()), "kept=");
+            assert_eq!(copy.revision(), NEWEST);
+        } else {
+            assert_fails(soon(copy).await, error);
+        }
+    }
+}
+
+#[tokio::test]
+async fn local_copy_reports_a_refusal_and_resumes_at_its_revision() {
+    const DENIED: EtcdError = EtcdError::PermissionDenied;
+    let refusals: [fn(&mut Call, Call); 2] = [
+        |_, mut read| read.fail(DENIED),
+        |watch, read| {
+            read.respond(&listed(1, NEWEST));
+            let cancel_reason = DENIED.text().to_owned();
+            watch.send(&WatchResponse { canceled: true, cancel_reason, ..progress(NEWEST) });
+        },
+    ];
+    let (mut server, client) = ScriptedServer::start().await;
+    let list = async { server.accept("Range").await.respond(&listed(1, CREATED_AT)) };
+    let mut copy = tokio::join!(Box::pin(client.local_copy("a")), list).0.unwrap();
+
+    for refuse in refusals {
+        let script = accept_copy(&mut server, CREATED_AT);
+        let (mut watch, read) = pending_until(copy.changed(), script).await;
+        refuse(&mut watch, read);
+        assert_fails(soon(copy.changed()).await, DENIED);
+    }
+    pending_until(copy.changed(), accept_copy(&mut server, CREATED_AT)).await;
 }

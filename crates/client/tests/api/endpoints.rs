@@ -141,3 +141,18 @@ async fn auto_sync_fails_no_write_after_a_restart(program: &Path) {
     client.put("k", "").await.unwrap();
     kept.put(PutRequest { key: "k".into(), ..PutRequest::default() }).await.unwrap();
 }
+
+#[tokio::test]
+async fn auto_sync_refuses_client_urls_that_lead_to_another_cluster() {
+    let program = harness::oxetcd().unwrap().join("etcd");
+    let (other, _) = start(&program, 1, &[]).await;
+    let flag = format!("--advertise-client-urls=http://{}", other.endpoints()[0]);
+    let (own, direct) = start(&program, 1, &[&flag]).await;
+    let client = connect(own.endpoints()).auto_sync(Duration::from_secs(3600)).await.unwrap();
+
+    let error = client.sync_endpoints().await.unwrap_err().to_string();
+
+    assert!(error.contains("lead to another cluster"), "{error}");
+    client.put("k", "own").await.unwrap();
+    assert_eq!(read(direct.get("k")).await, "k=own");
+}

@@ -1,5 +1,6 @@
 //! Reads, writes, transactions and compaction.
 
+use std::ops::Bound;
 use std::path::Path;
 
 use client::messages::CompareResult::{Equal, Greater, Less, NotEqual};
@@ -34,6 +35,7 @@ async fn reads_and_compaction(program: &Path) {
     assert_eq!(read(all().sort(SortTarget::Mod, SortOrder::Descend).limit(2)).await, "a=4 c=1");
     assert_eq!(read(all().modified_in(5..)).await, "a=4 c=1");
     assert_eq!(read(all().modified_in(3..5)).await, "b/1=3 b/2=2");
+    assert_eq!(read(all().modified_in((Bound::Excluded(5), Bound::Unbounded))).await, "a=4");
     assert_eq!(read(all().created_in(..=3)).await, "a=4 b/1=3");
     assert_eq!(read(all().created_in(..1)).await, "");
 

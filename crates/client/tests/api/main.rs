@@ -5,6 +5,7 @@
 mod admin;
 mod auth;
 mod balancing;
+mod broken_leases;
 mod broken_watches;
 mod contention;
 mod endpoints;

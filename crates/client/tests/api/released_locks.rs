@@ -61,7 +61,9 @@ async fn dropped_handles_keep_their_key(program: &Path) {
     assert!(Mutex::try_lock(&second, b"q").await.unwrap().is_none());
 
     let _lock = Mutex::lock(&first, b"q").await.unwrap();
-    let _leadership = Leadership::campaign(&first, b"vote", b"again").await.unwrap();
+    let leadership = Leadership::campaign(&first, b"vote", b"again").await.unwrap();
+    leadership.proclaim(b"new").await.unwrap();
+    assert_eq!(client.get(leadership.key()).await.unwrap().kvs[0].value, "new");
     let kvs = client.get(Keys::all()).await.unwrap().kvs;
     assert_eq!(kvs.iter().map(|kv| kv.create_revision).collect::<Vec<_>>(), [2, 3]);
     // This compiles only while the handles, which borrow the session, do not implement `Drop`.

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::auth::enable;
 use crate::support::{assert_fails, connect, start};
-use crate::waits::sticky;
+use crate::waits::{session, soon, sticky};
 
 harness::on_both_servers!(
     async slow_response_does_not_extend_the_deadline,
@@ -137,4 +137,26 @@ async fn lasting_refusal_is_returned_at_the_deadline_or_for_the_first_renewal() 
     assert_fails(newcomer.next().await, EtcdError::PermissionDenied);
     assert_fails(renewals.next().await, EtcdError::PermissionDenied);
     assert!(began.elapsed() >= Duration::from_secs(TTL), "the lease was given up early");
+}
+
+#[tokio::test]
+async fn lock_that_is_dropped_during_a_role_edit_is_released_afterwards() {
+    let (cluster, root, ann) = with_limited_user().await;
+    let session = session(&ann).await;
+    let guard = session.lock("app/lock").await.unwrap();
+    root.role_revoke_permission("app", Keys::prefix("app/")).await.unwrap();
+
+    drop(guard);
+    let counts_refusal = |line: &str| {
+        line.contains("PermissionDenied") && line.contains("Txn") && !line.ends_with(" 0")
+    };
+    until_async("the deletion is refused", async || {
+        let metrics = soon(client::fetch_metrics(&cluster.endpoints()[0], None)).await.unwrap();
+        String::from_utf8_lossy(&metrics).lines().any(counts_refusal)
+    })
+    .await;
+    grant_permission(&root).await;
+
+    until_async("the key is deleted", async || root.get(Keys::all()).await.unwrap().count == 0)
+        .await;
 }

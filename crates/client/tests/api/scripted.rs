@@ -6,7 +6,7 @@ use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, Request, Response};
 use prost::Message;
-use proto::etcdserverpb::AuthenticateResponse;
+use proto::etcdserverpb::{AuthenticateResponse, LeaseKeepAliveResponse};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tonic::Status;
@@ -18,6 +18,8 @@ use crate::waits::soon;
 const PREFIX_BYTES: usize = 5;
 /// The most calls that wait for the test.
 const CALLS_MAX: usize = 16;
+/// A TTL in seconds with which the next renewal is due only after the test.
+pub const LONG_TTL: i64 = 3600;
 
 pub struct ScriptedServer {
     calls: Receiver<Call>,
@@ -49,15 +51,18 @@ impl ScriptedServer {
         (server, client.await.unwrap().unwrap())
     }
 
-    /// Waits for a call of `method`. Only logins may precede it, and they succeed.
+    /// Waits for a call of `method`. Only logins and lease renewals may precede it, and they succeed.
     pub async fn accept(&mut self, method: &str) -> Call {
         loop {
             let call = soon(self.calls.recv()).await.unwrap();
             if call.method() == method {
                 return call;
             }
-            assert_eq!(call.method(), "Authenticate", "expected {method}");
-            self.log_in(call);
+            match call.method() {
+                "Authenticate" => self.log_in(call),
+                "LeaseKeepAlive" => call.respond(&renewed(LONG_TTL)),
+                other => panic!("expected {method}, got {other}"),
+            }
         }
     }
 
@@ -65,6 +70,10 @@ impl ScriptedServer {
         self.logins += 1;
         call.respond(&AuthenticateResponse { header: None, token: self.logins.to_string() });
     }
+}
+
+pub fn renewed(ttl: i64) -> LeaseKeepAliveResponse {
+    LeaseKeepAliveResponse { ttl, ..LeaseKeepAliveResponse::default() }
 }
 
 async fn serve(socket: TcpStream, calls: Sender<Call>) {

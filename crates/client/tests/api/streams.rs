@@ -6,8 +6,9 @@ use client::{EtcdError, Keys, StreamExt};
 use futures_util::future::join_all;
 use harness::poll::until_async;
 
+use crate::scripted::{Call, ScriptedServer};
 use crate::support::{assert_fails, connect, events, read, start, write};
-use crate::waits::{session, soon, sticky};
+use crate::waits::{pending_until, session, soon, sticky};
 
 harness::on_both_servers!(
     async watches,
@@ -124,4 +125,26 @@ async fn leases(program: &Path) {
     }
     client.lease_revoke(short).await.unwrap();
     assert!(renewals.next().await.is_none());
+}
+
+/// With a connection for each watch, a program would run out of file descriptors.
+#[tokio::test]
+async fn watches_share_one_extra_connection() {
+    const WATCHES: usize = 10;
+    let (mut server, client) = ScriptedServer::start().await;
+    let watches = join_all((0..WATCHES).map(|_| soon(client.watch("k"))));
+    let count_connections = async {
+        let mut calls: Vec<Call> = Vec::new();
+        let mut connections = 0;
+        for _ in 0..WATCHES {
+            let call = server.accept("Watch").await;
+            if !calls.iter().any(|earlier| earlier.shares_connection_with(&call)) {
+                connections += 1;
+            }
+            calls.push(call);
+        }
+        connections
+    };
+
+    assert_eq!(pending_until(watches, count_connections).await, 2);
 }
