@@ -233,14 +233,16 @@ fn a_former_voter_waits_while_the_silent_voters_are_a_quorum() {
 
 #[test]
 fn of_two_members_with_separate_initial_clusters_only_the_first_restores() {
-    let step = beside_a_backup(Some(Policy::Auto), |it| {
-        it.earlier.backup_members = vec![member(0), member(1)];
-        it.probes.insert(url(0), report(0));
-        let other = report_in(it, 0);
+    fn add_other(round: &mut Round, number: u64) {
+        round.earlier.backup_members = vec![member(number), member(1)];
+        round.probes.insert(url(number), report(number));
+        let other = report_in(round, number);
         other.initial_cluster = Some(2);
         other.restore = Some(Policy::Auto);
-    });
-    assert_eq!(step, Step::Defer("m0".to_owned()));
+    }
+    let decide = |change| beside_a_backup(Some(Policy::Auto), change);
+    assert_eq!(decide(|it| add_other(it, 0)), Step::Defer("m0".to_owned()));
+    assert_eq!(decide(|it| add_other(it, 4)), Step::Install);
 }
 
 #[test]

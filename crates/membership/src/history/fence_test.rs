@@ -173,6 +173,17 @@ fn peers_that_cannot_report_are_admitted() {
 }
 
 #[test]
+fn member_that_is_added_after_a_restore_is_admitted_without_a_report() {
+    let mut node = restored(1);
+    node.cluster.apply(&Change::Add(Member { id: MemberId(4), ..Member::default() }));
+
+    node.step(NOW);
+
+    assert!(node.takes(4) && node.fence.sends_to(MemberId(4)));
+    assert!(!node.takes(2));
+}
+
+#[test]
 fn peers_that_cannot_report_count_towards_a_quorum() {
     let mut nodes = [used(1, Record { is_superseded: true, ..original() }), restored(3)];
     meet(&mut nodes);

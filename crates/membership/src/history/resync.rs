@@ -55,4 +55,24 @@ mod tests {
         sides[1].unstarted.push(1);
         assert_eq!(Resync::plan(&sides, 1, 2).unwrap().unwrap().sources, [2]);
     }
+
+    #[test]
+    fn member_takes_the_quorums_history_only_if_its_own_has_no_quorum() {
+        for own_has_quorum in [false, true] {
+            for other_has_quorum in [false, true] {
+                let mut sides = [History::default(), History::default()];
+                sides[0].member = 1;
+                sides[0].has_quorum = own_has_quorum;
+                sides[1].member = 2;
+                sides[1].side = 1;
+                sides[1].has_quorum = other_has_quorum;
+                sides[1].started.push(1);
+
+                let plan = Resync::plan(&sides, 1, 0).unwrap();
+
+                let changes_history = other_has_quorum && !own_has_quorum;
+                assert_eq!(plan.is_some(), changes_history, "{sides:?}");
+            }
+        }
+    }
 }
