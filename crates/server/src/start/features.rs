@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `validate` | [`FeatureFlags::parse`], [`FeatureFlags::open_outputs`] | backup, quotas, tracing, audit log |
 //! | `start_member` | [`FeatureFlags::attach`], then `reports`, `start_quotas` and `handlers` of [`Features`] | backup, audit log, quotas, v2 API, console |
-//! | `serve_clients` | [`Features::finish_start`] | promotion after `--join`, the alarms of a restore |
+//! | `serve_clients` | [`Features::finish_start`] | promotion after `--join`, the alarms of a restore, the defragmentation at bootstrap |
 
 use std::sync::Arc;
 
@@ -19,6 +19,7 @@ use telemetry::Registry;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::bootstrap_defrag;
 use super::joining::{Rehearsal, promote};
 use super::member::api_settings;
 use super::root_password::warn_if_auth_is_off;
@@ -158,9 +159,13 @@ impl Features {
 
         let disarmed = disarm_when_ready(node.clone(), Arc::clone(&self.disk), config.member_dir());
         let variable = config.root_password_variable;
+        let defrag_threshold = config.bootstrap_defrag;
         let node = node.clone();
         async move {
             disarmed.await;
+            if let Some(threshold) = defrag_threshold {
+                bootstrap_defrag::run(&node, threshold).await;
+            }
             promoted.await;
             warn_if_auth_is_off(variable, &node);
         }

@@ -9,16 +9,16 @@ use membership::InitialCluster;
 use node::Keep;
 use node::Retention;
 use node::peer_api::Network;
-use node::{Member, Node, Options, Settings};
+use node::{Member, Options, Settings};
 use peer::Transport;
 use proto::version;
 use snap::Snapshots;
 use telemetry::Registry;
 use tokio::runtime::Handle;
 
+use crate::StartError;
 use crate::listen::peers::PeerNetwork;
 use crate::start::{joining, memory, startup_log, threads};
-use crate::{Error, StartError};
 
 /// Whether the member has no WAL yet.
 pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
@@ -73,13 +73,6 @@ pub async fn start(
         return Err(error.into());
     }
     let transport = peer_network.attach(member.node());
-
-    if let Some(threshold) = config.bootstrap_defrag
-        && let Err(error) = defragment_at_bootstrap(member.node(), threshold).await
-    {
-        tokio::task::block_in_place(|| member.stop());
-        return Err(error.into());
-    }
     Ok((member, transport, network))
 }
 
@@ -122,33 +115,6 @@ async fn discover(config: &Config, disk: &dyn Disk) -> Result<InitialCluster, St
             "discovery token is ignored since cluster already initialized; valid logs are found");
     }
     Ok(discovery::local_member(config))
-}
-
-/// Defragments the database if that frees at least `threshold` bytes. A failure of the member is
-/// not an error here: the caller handles it like any later one, which may lead to a repair.
-async fn defragment_at_bootstrap(node: &Node, threshold: u64) -> Result<(), Error> {
-    let Some(state) = node.maintenance().find_free_pages().await else { return Ok(()) };
-    let size = state.size();
-    let in_use = state.size_in_use();
-    // The state would keep the old file open.
-    drop(state);
-
-    if size.saturating_sub(in_use) < threshold {
-        tracing::info!(
-            "current-db-size-bytes" = size,
-            "current-db-size-in-use-bytes" = in_use,
-            "bootstrap-defrag-threshold-bytes" = threshold,
-            "Skipping defragmentation"
-        );
-        return Ok(());
-    }
-    tokio::select! {
-        biased;
-        _ = node.failed() => Ok(()),
-        done = node.maintenance().defragment() => {
-            done.map_err(|error| Error::Fatal(format!("defragment the database: {error}")))
-        }
-    }
 }
 
 /// The flags that the API layer needs.

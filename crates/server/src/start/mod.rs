@@ -5,6 +5,7 @@
 //! `--join` or restores itself. `unopened` serves the listeners during a join or a repair, and
 //! while `replaced_directory` delays an exit.
 
+mod bootstrap_defrag;
 pub mod error;
 pub mod features;
 pub mod instance;

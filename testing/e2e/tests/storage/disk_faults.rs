@@ -15,7 +15,7 @@ use e2e::kill::verify::verify;
 use e2e::{Api, Member, runtime, server_under_test};
 use harness::poll::DEADLINE;
 use harness::{LogLine, oxetcd_on_faulty_disk, read_log};
-use proto::etcdserverpb::{DefragmentRequest, DeleteRangeRequest};
+use proto::etcdserverpb::{CompactionRequest, DefragmentRequest, DeleteRangeRequest};
 use std::sync::Arc;
 use tokio::time::timeout;
 
@@ -316,6 +316,30 @@ fn defrag_copy_failure_returns_an_error_and_keeps_serving() {
             assert_eq!(api.all_at(0).await.unwrap().kvs.len(), 2, "{fault}");
         });
     }
+}
+
+#[test]
+fn failed_defrag_at_bootstrap_does_not_prevent_the_start() {
+    let flags = ["--bootstrap-defrag-threshold-megabytes=1", "--auto-defrag=false"];
+    let mut member = member("fault-bootstrap", &flags);
+    member.start();
+    runtime().block_on(async {
+        let mut api = member.api().await;
+        for _ in 0..2 {
+            api.put(b"key", &vec![0; 1 << 20]).await.unwrap();
+        }
+        let revision = api.put(b"key", b"kept").await.unwrap().header.unwrap().revision;
+        api.kv.compact(CompactionRequest { revision, physical: true }).await.unwrap();
+    });
+    member.terminate();
+
+    arm_fault(&member, "copy write ENOSPC 1");
+    member.start();
+
+    let log = member.server().log();
+    assert!(log.contains("failed to defragment the database at bootstrap"), "{log}");
+    let kvs = runtime().block_on(async { member.api().await.all_at(0).await.unwrap().kvs });
+    assert_eq!(kvs[0].value, "kept");
 }
 
 async fn defragment(api: &Api) -> Result<(), tonic::Status> {

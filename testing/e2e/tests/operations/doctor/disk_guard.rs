@@ -189,3 +189,38 @@ fn trim_waits_for_a_working_backup_but_not_for_a_dead_one() {
     assert!(fill(&endpoints, "b", 1, MB / 4, 16 * MB) > 60 && !has_alarm(&endpoints[0]));
     assert!(log(&cluster, 0).contains("the backup makes no progress"));
 }
+
+#[test]
+#[ignore = "needs root"]
+fn trim_for_a_defragmentation_at_bootstrap_waits_for_the_backup() {
+    let store = Folder::new("bootstrap-backup").unwrap();
+    let url = format!("file://{}", store.path().display());
+    let backup = format!("--backup-url={url}");
+    let flags = [&*backup, "--backup-log-interval=1h", "--auto-defrag=false"];
+    let mut cluster = stopped(vec![oxetcd()], &flags);
+    let disk = confine(&mut cluster, 0, None, 128);
+    cluster.start().unwrap();
+    let endpoints = cluster.endpoints();
+    let endpoint = &endpoints[0];
+
+    fill(&endpoints, "kept", 1, MB / 2, 12 * MB);
+    fill(&endpoints, "freed", 1, MB / 2, 4 * MB);
+    succeed(endpoint, "del --prefix /freed/");
+    let revision = json(endpoint, "put a 1")["header"]["revision"].as_i64().unwrap();
+    succeed(endpoint, &format!("compact --physical {revision}"));
+    succeed(endpoint, "backup now");
+    succeed(endpoint, "put a not-uploaded");
+
+    let member = cluster.member(0);
+    member.kill().unwrap();
+    disk.leave(10);
+    member.options.arguments.push("--bootstrap-defrag-threshold-megabytes=1".to_owned());
+    member.start().unwrap();
+    poll::until("the WAL is trimmed", || log(&cluster, 0).contains("trimmed the WAL"));
+
+    succeed(endpoint, "backup now");
+    let text = log(&cluster, 0);
+    assert!(!text.contains("the backup makes no progress"), "{text}");
+    let ranges = tool("etcdutl", &format!("snapshot list {url}")).out();
+    assert_eq!(ranges.lines().count(), 1, "{ranges}");
+}
