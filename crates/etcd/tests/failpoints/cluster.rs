@@ -122,20 +122,23 @@ fn member_restarts_after_a_panic_at_any_cluster_fail_point() {
 }
 
 impl ThreeMembers {
-    /// Crashes the leader with a request that another member forwards. Returns its position and
-    /// exit code. The fail point is then disabled, so that the next leader survives.
+    /// Crashes a leader with a request that another member forwards. Returns its position and exit
+    /// code. Only one member has the fail point, or the next leader could crash too.
     fn crash_leader(&mut self, name: &str) -> (usize, i32) {
-        let _traffic: Vec<Traffic> = (0..3).map(|position| self.traffic(position)).collect();
-        for control in &self.controls {
-            control.arm_panic(name);
-        }
-        let position = until(&format!("the leader exits at {name}"), || {
-            self.controls.iter().position(|control| !control.is_listening())
+        const POSITION: usize = 0;
+        let traffic: Vec<Traffic> = (0..3).map(|position| self.traffic(position)).collect();
+        let id = until("the member's status", || traffic[POSITION].member_id());
+
+        self.controls[POSITION].arm_panic(name);
+        until(&format!("the leader exits at {name}"), || {
+            for other in &traffic[POSITION + 1..] {
+                // Only the leader accepts this.
+                let _ = other.move_leader(id);
+            }
+            !self.controls[POSITION].is_listening()
         });
-        for control in self.controls.iter().filter(|control| control.is_listening()) {
-            assert_eq!(control.delete(&format!("/{name}")).0, 204);
-        }
-        (position, self.cluster.member(position).wait_exit(DEADLINE).unwrap().code)
+
+        (POSITION, self.cluster.member(POSITION).wait_exit(DEADLINE).unwrap().code)
     }
 }
 

@@ -11,8 +11,8 @@ use client::{Channel, Options, connect};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
-    LeaseTimeToLiveRequest, MemberAddRequest, MemberRemoveRequest, PutRequest, RangeRequest,
-    WatchCreateRequest, WatchRequest,
+    LeaseTimeToLiveRequest, MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest,
+    RangeRequest, StatusRequest, WatchCreateRequest, WatchRequest,
 };
 use tokio::runtime::Runtime;
 use tokio_stream::StreamExt;
@@ -94,6 +94,19 @@ impl Traffic {
     /// Defragments once.
     pub fn defragment(&self) -> Result<(), String> {
         self.call(defragment(self.channel.clone()))
+    }
+
+    /// The ID of the connected member.
+    pub fn member_id(&self) -> Result<u64, String> {
+        let mut client = MaintenanceClient::new(self.channel.clone());
+        let status = self.call(client.status(StatusRequest {}))?.into_inner();
+        Ok(status.header.unwrap().member_id)
+    }
+
+    /// Requests that the connected member transfers its leadership.
+    pub fn move_leader(&self, target_id: u64) -> Result<(), String> {
+        let mut client = MaintenanceClient::new(self.channel.clone());
+        self.call(client.move_leader(MoveLeaderRequest { target_id })).map(drop)
     }
 
     fn call<T>(&self, call: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, String> {
