@@ -26,4 +26,4 @@ mod stream_renewals;
 mod upstream;
 mod watches;
 
-pub use program::{Host, main};
+pub use program::{Host, ROUTES, main};

@@ -13,6 +13,7 @@ use cli::failure::{ERROR, Failure};
 use telemetry::Level;
 
 use options::Options;
+pub use routes::ROUTES;
 pub use start::Host;
 
 /// Runs `etcd grpc-proxy`. `arguments` follow the program's name. Returns only if the proxy does

@@ -29,6 +29,9 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// error names the limit of `--max-send-bytes`.
 const REQUEST_BYTES_MIN: usize = 4 << 20;
 
+/// Every HTTP path that the proxy serves, apart from the profiles.
+pub const ROUTES: &[&str] = &["/health", "/metrics", "/proxy/health", "/proxy/metrics"];
+
 /// What a listener serves.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
@@ -91,7 +94,10 @@ impl Routes {
                 _ => {}
             }
         }
-        match path.as_str() {
+        let Some(&route) = ROUTES.iter().find(|route| **route == path) else {
+            return reply::not_found();
+        };
+        match route {
             "/health" | "/proxy/health" if request.method != Method::GET => reply::only_get(),
             "/health" => self.endpoints.health_page(self.check_read().await.err()),
             "/proxy/health" => self.endpoints.health_page(self.check_watch().await.err()),

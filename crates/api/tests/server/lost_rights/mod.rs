@@ -166,6 +166,7 @@ fn forbidden_calls<'a>(member: &'a Member, ann: &'a Caller, case: Case) -> Vec<C
     let mut calls = calls::all(&member.server, ann);
     calls.retain(|call| call.access == Access::Root && call.purpose == Purpose::Data);
     calls.retain(|call| call.method.service() != Method::Authenticate.service());
+    assert!(calls.iter().any(|call| call.scope == Scope::Quorum));
     calls
 }
 
