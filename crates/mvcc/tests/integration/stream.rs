@@ -19,12 +19,12 @@ fn fixture(keys: usize) -> Fixture {
     fixture
 }
 
-/// The key numbers in each chunk of a stream with sort target VALUE and no sort order.
-fn chunks(fixture: &Fixture) -> Vec<Vec<usize>> {
+/// The key numbers in each chunk of a stream with a sort target and no sort order.
+fn chunks(fixture: &Fixture, target: SortTarget) -> Vec<Vec<usize>> {
     let request = RangeRequest {
         key: "k".into(),
         range_end: "l".into(),
-        sort_target: SortTarget::Value.into(),
+        sort_target: target.into(),
         ..RangeRequest::default()
     };
     let mut stream = RangeStream::new(request, 200);
@@ -39,12 +39,21 @@ fn chunks(fixture: &Fixture) -> Vec<Vec<usize>> {
 
 #[test]
 fn a_target_without_an_order_sorts_the_chunk_as_go_does() {
-    assert_eq!(chunks(&fixture(6)), [[5, 4, 3, 2, 1, 0]]);
+    assert_eq!(chunks(&fixture(6), SortTarget::Value), [[5, 4, 3, 2, 1, 0]]);
+
+    let mut fixture = Fixture::new();
+    for key in ["k2", "k2", "k2", "k0", "k1", "k0", "k2", "k3"] {
+        let put = PutRequest { key: key.into(), ..PutRequest::default() };
+        fixture.store.put(&mut fixture.backend, &put, &|_| true).unwrap();
+    }
+    assert_eq!(chunks(&fixture, SortTarget::Version), [[1, 3, 0, 2]]);
+    assert_eq!(chunks(&fixture, SortTarget::Create), [[2, 0, 1, 3]]);
+    assert_eq!(chunks(&fixture, SortTarget::Mod), [[1, 0, 2, 3]]);
 }
 
 #[test]
 fn sorted_chunks_return_every_key_exactly_once() {
-    let chunks = chunks(&fixture(35));
+    let chunks = chunks(&fixture(35), SortTarget::Value);
     assert_eq!(chunks[0], (0..10).rev().collect::<Vec<_>>());
     assert_eq!(chunks[1], (10..20).rev().collect::<Vec<_>>());
     assert_eq!(chunks[2], (20..30).rev().collect::<Vec<_>>());

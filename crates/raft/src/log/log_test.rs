@@ -33,6 +33,22 @@ fn conflict_search_skips_whole_terms() {
 }
 
 #[test]
+fn append_never_replaces_a_committed_entry() {
+    let mut log = log(&[1, 1, 1], 3);
+    log.commit_to(Index(2));
+    let replacing = |index| AppendSlice {
+        prev: EntryId { term: Term(1), index: Index(index - 1) },
+        entries: entries(index, &[2]),
+    };
+
+    let refusal = crate::Error::CommittedConflict { index: Index(2), committed: Index(2) };
+    assert_eq!(log.maybe_append(replacing(2), Index(2)), Err(refusal));
+    assert_eq!(log.slice(Index(1), Index(4), u64::MAX).unwrap(), entries(1, &[1, 1, 1]));
+
+    assert_eq!(log.maybe_append(replacing(3), Index(2)), Ok(Some(Index(3))));
+}
+
+#[test]
 fn slice_spans_stable_and_unstable_entries_within_the_size_limit() {
     let all = entries(1, &[1; 6]);
     let size = entry_size(&all[0]);
