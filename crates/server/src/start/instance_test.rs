@@ -194,3 +194,16 @@ async fn a_member_that_is_out_of_service_serves_only_operators() {
     assert_eq!(http_get_at(address, "/readyz").unwrap().status, 200);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_passes_the_check_of_peer_connections_once_the_other_voters_have_connected() {
+    let cluster = Cluster::start(3).await;
+    for [client, _] in &cluster.ports {
+        let address = ([127, 0, 0, 1], client.number()).into();
+        until_async("the check passes", async || {
+            http_get_at(address, "/readyz?include=peer_connections").unwrap().status == 200
+        })
+        .await;
+    }
+    cluster.stop().await;
+}
