@@ -7,7 +7,7 @@
 //! is in [`PageFile::live`].
 
 use std::collections::BTreeSet;
-use std::io::{ErrorKind, IoSlice};
+use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -169,7 +169,8 @@ impl PageFile {
     /// The size of the first read of the run at `id`.
     pub(crate) fn estimated_run_bytes(&self, id: PageId, high_water: u64) -> Result<usize> {
         self.check_inside(id, 1, high_water)?;
-        Ok(self.leaf_pages.get().min(high_water - id.0) as usize * self.page_size)
+        let pages = self.leaf_pages.first_read(self.page_size);
+        Ok(pages.min(high_water - id.0) as usize * self.page_size)
     }
 
     /// Fills the buffer from page `id` on, and records whether that needs the device.
@@ -206,9 +207,7 @@ impl PageFile {
     ) -> Result<Bytes> {
         let len = self.run_bytes(self.verified_header(&start, id, high_water)?);
         if start.len() < len {
-            let mut whole = padded(&start, len);
-            self.fill(id, self.offset(id) + start.len() as u64, &mut whole[start.len()..], wait)?;
-            start = whole.into();
+            start = self.extended(&start, id, len, wait)?.into();
         }
         start.truncate(len);
         self.verify_overflow(id, &start)?;
@@ -227,13 +226,29 @@ impl PageFile {
     ) -> Result<usize> {
         let len = self.run_bytes(self.verified_header(buffer, id, high_water)?);
         if buffer.len() < len {
-            *buffer = padded(&buffer[..filled], len);
-        }
-        if filled < len {
+            *buffer = self.extended(&buffer[..filled], id, len, wait)?;
+        } else if filled < len {
             self.fill(id, self.offset(id) + filled as u64, &mut buffer[filled..len], wait)?;
         }
         self.verify_overflow(id, &buffer[..len])?;
         Ok(len)
+    }
+
+    /// Copies `start` into a new buffer, and reads the rest of the `len` bytes from page `id` on.
+    fn extended(&self, start: &[u8], id: PageId, len: usize, wait: Wait) -> Result<Vec<u8>> {
+        let mut run = Vec::with_capacity(len);
+        run.extend_from_slice(start);
+        let offset = self.offset(id) + start.len() as u64;
+        let rest = len - start.len();
+        let read = match wait {
+            Wait::Allowed => self.file.read_to_vec_at(&mut run, rest, offset),
+            Wait::Never => {
+                run.resize(len, 0);
+                self.file.read_cached_at(&mut run[start.len()..], offset)
+            }
+        };
+        self.check_filled(read, id, offset, rest)?;
+        Ok(run)
     }
 
     /// Verifies page `id`, with which `bytes` starts, and checks that its run is inside the file.
@@ -367,9 +382,20 @@ impl PageFile {
             Wait::Allowed => self.file.read_at(buffer, offset),
             Wait::Never => self.file.read_cached_at(buffer, offset),
         };
+        self.check_filled(read, id, offset, buffer.len())
+    }
+
+    /// Checks that a read at `offset` has returned all `len` bytes.
+    fn check_filled(
+        &self,
+        read: io::Result<usize>,
+        id: PageId,
+        offset: u64,
+        len: usize,
+    ) -> Result<()> {
         let read = read.map_err(|source| Error::io(&self.path, READ, source))?;
-        if read < buffer.len() {
-            let expected = format!("{} bytes of page {id}", buffer.len());
+        if read < len {
+            let expected = format!("{len} bytes of page {id}");
             return Err(Fault::new(0, expected, format!("{read}")).at(&self.path, offset));
         }
         Ok(())
@@ -408,12 +434,4 @@ impl PageFile {
     pub(crate) fn len(&self) -> Result<u64> {
         self.file.len().map_err(|source| Error::io(&self.path, "look up the size of", source))
     }
-}
-
-/// A copy of `start` with zeros up to `len`.
-fn padded(start: &[u8], len: usize) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(len);
-    bytes.extend_from_slice(start);
-    bytes.resize(len, 0);
-    bytes
 }

@@ -99,6 +99,13 @@ impl LeafPages {
         self.steps.load(Ordering::Relaxed).div_ceil(Self::STEPS_PER_PAGE).max(1).into()
     }
 
+    /// The pages to read before the size of a run is known. If leaves need a second read anyway,
+    /// more than the header would only be copied to the buffer of that read.
+    pub(crate) fn first_read(&self, page_size: usize) -> u64 {
+        let pages = self.get();
+        if pages as usize * page_size < Self::BYTES_MAX { pages } else { 1 }
+    }
+
     /// Concurrent calls may lose a step.
     pub(crate) fn observe(&self, leaf: &Page, page_size: usize) {
         let pages = (leaf.len().min(Self::BYTES_MAX) / page_size).max(1) as u32;

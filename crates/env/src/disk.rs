@@ -221,6 +221,19 @@ pub trait File: Send + Sync + 'static {
     /// Any OS error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
+    /// Like [`read_at`](Self::read_at), but appends up to `len` bytes to `buffer`. That saves
+    /// zeroing them first.
+    ///
+    /// # Errors
+    /// Any OS error, after which the appended bytes are unspecified.
+    fn read_to_vec_at(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> io::Result<usize> {
+        let start = buffer.len();
+        buffer.resize(start + len, 0);
+        let count = self.read_at(&mut buffer[start..], offset)?;
+        buffer.truncate(start + count);
+        Ok(count)
+    }
+
     /// Writes all buffers contiguously, starting at an offset.
     ///
     /// # Errors

@@ -13,7 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
+use rustix::buffer::spare_capacity;
 use rustix::fs::FlockOperation;
+use rustix::io::pread;
 use types::locked;
 
 use crate::WallTime;
@@ -163,6 +165,20 @@ impl File for RealFile {
             }
         }
         Ok(filled)
+    }
+
+    fn read_to_vec_at(&self, buffer: &mut Vec<u8>, len: usize, offset: u64) -> io::Result<usize> {
+        let start = buffer.len();
+        buffer.reserve_exact(len);
+        while buffer.len() < start + len {
+            let at = offset + (buffer.len() - start) as u64;
+            if retry_on_interrupt(|| pread(&self.file, spare_capacity(buffer), at))? == 0 {
+                break;
+            }
+        }
+        // The capacity may have been larger.
+        buffer.truncate(start + len);
+        Ok(buffer.len() - start)
     }
 
     fn write_vectored_at(&self, buffers: &[IoSlice<'_>], mut offset: u64) -> io::Result<()> {
@@ -331,6 +347,18 @@ mod tests {
             drop(first);
             assert!(second.try_lock(lock).expect("lock after release"));
         }
+        fs::remove_dir_all(dir).expect("clean up");
+    }
+
+    #[test]
+    fn read_to_a_vector_appends_at_most_the_requested_bytes() {
+        let dir = scratch("vector");
+        let file = RealDisk.open(&dir.join("file"), OpenMode::CreateNew).expect("open");
+        file.write_at(b"abcdef", 0).expect("write");
+        let mut back = Vec::with_capacity(100);
+        assert_eq!(file.read_to_vec_at(&mut back, 3, 1).expect("read"), 3);
+        assert_eq!(file.read_to_vec_at(&mut back, 500, 4).expect("read the tail"), 2);
+        assert_eq!(back, b"bcdef");
         fs::remove_dir_all(dir).expect("clean up");
     }
 

@@ -103,6 +103,22 @@ pub fn user_key(record: &[u8]) -> Option<&[u8]> {
     Record::parse(record).map(|record| record.key)
 }
 
+/// The offset at which the value ends in a record that starts with `head`. `None` unless `head` has
+/// only the fields that etcd writes before the value, and then the value's length.
+pub(crate) fn value_end(head: &[u8]) -> Option<usize> {
+    let mut rest = head;
+    loop {
+        let tag = varint::take(&mut rest).ok()?;
+        let number = usize::try_from(varint::take(&mut rest).ok()?).ok()?;
+        match (tag >> 3, tag & 7) {
+            (KEY, WIRE_BYTES) => _ = rest.split_off(..number)?,
+            (CREATE_REVISION | MOD_REVISION | VERSION, WIRE_VARINT) => {}
+            (VALUE, WIRE_BYTES) => return (head.len() - rest.len()).checked_add(number),
+            _ => return None,
+        }
+    }
+}
+
 /// The stored bytes of a tombstone: only the key.
 pub(crate) fn tombstone(key: &[u8]) -> Bytes {
     Record { key, ..Record::default() }.encode()

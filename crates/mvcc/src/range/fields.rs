@@ -2,7 +2,7 @@
 //!
 //! Rows and key-values are kept as far as the budget allows. What is not kept, or is released
 //! later, is selected or read again. Long records are never kept: filling new memory with them costs
-//! more than reading them again from the OS page cache, a part for each chunk.
+//! more than reading a part for each chunk from the OS page cache.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,16 +14,14 @@ use proto::varint;
 use super::draft::Deferred;
 use super::memory::{Kept, ResponseMemory};
 use super::pieces::Pieces;
-use super::rows::{Row, Selected};
+use super::rows::{Content, LONG_BYTES_MIN, Row, Selected};
 use crate::view::read_error;
 use crate::{Error, Result};
 
 /// The size of a block of kept fields, unless one field is larger.
 const BLOCK_BYTES: usize = 256 << 10;
-/// The size from which a field is long.
-const LONG_BYTES_MIN: u32 = 64 << 10;
 /// A kept field of such a size has its own allocation, and is sent without a further copy.
-const SEPARATE_BYTES: Range<u32> = (4 << 10)..LONG_BYTES_MIN;
+const SEPARATE_BYTES: Range<u32> = (16 << 10)..LONG_BYTES_MIN as u32;
 /// The most bytes of a field before its content: the tag and the length.
 const PREFIX_BYTES_MAX: usize = 6;
 
@@ -89,7 +87,7 @@ fn is_separate(row: &Row) -> bool {
 impl Deferred {
     /// Whether a row's field holds a stored record that is read in parts.
     fn is_long_record(&self, row: &Row) -> bool {
-        row.len >= LONG_BYTES_MIN && !self.request.keys_only
+        row.len as usize >= LONG_BYTES_MIN && !self.request.keys_only
     }
 }
 
@@ -120,7 +118,7 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// Reads all key-values once to learn their length, and keeps them in `blocks`. Sets `blocks`
+    /// Learns the length of all key-values, and keeps the short ones in `blocks`. Sets `blocks`
     /// to `None` if the budget has no room. Also returns the range's `more` and `count`.
     pub(super) fn measure(
         (source, tag): (Deferred, u8),
@@ -137,10 +135,12 @@ impl Fields {
         let kept = memory.keep_rows(size_of_val(&rows[..]));
         blocks.take_if(|_| kept.is_none());
         let mut bytes = 0;
-        source.read(&mut rows, &mut |row, kv| {
-            row.len = field_len(kv);
+        source.measure(&mut rows, &mut |row, content| {
+            row.len = field_len(content.len());
             bytes += row.len as usize;
-            if !source.is_long_record(row) {
+            if let Content::Whole(kv) = content
+                && !source.is_long_record(row)
+            {
                 blocks.take_if(|blocks| !blocks.keep(row, tag, kv, memory));
             }
             if bytes > bytes_max { Err(Error::TooMuch) } else { Ok(()) }
@@ -256,8 +256,8 @@ impl Fields {
             return Ok(());
         }
         let window = rows.len().min(memory.window_rows());
-        self.source.read(&mut rows[..window], &mut |row, kv| {
-            row.len = field_len(kv);
+        self.source.measure(&mut rows[..window], &mut |row, content| {
+            row.len = field_len(content.len());
             Ok(())
         })
     }
@@ -278,7 +278,7 @@ fn read_fields(
     }
     let mut prefix = vec![tag];
     source.read(rows, &mut |row, kv| {
-        if field_len(kv) != row.len {
+        if field_len(kv.len()) != row.len {
             let expected = "the record that was read before";
             return Err(source.view.corrupted(row.record_key(), expected, kv));
         }
@@ -291,8 +291,8 @@ fn read_fields(
 }
 
 /// The length of a key-value as a field. The backend limits records to 2 GiB.
-const fn field_len(kv: &[u8]) -> u32 {
-    (1 + varint::len(kv.len() as u64) + kv.len()) as u32
+const fn field_len(kv_len: usize) -> u32 {
+    (1 + varint::len(kv_len as u64) + kv_len) as u32
 }
 
 /// The inverse of [`field_len`].

@@ -1,6 +1,6 @@
 //! A response that is encoded in chunks, so that it need not be in memory as a whole.
 //!
-//! The length of a message is sent before its content, so all key-values are first read once. All
+//! The length of a message is sent before its content, so all key-values are first measured. All
 //! that the response keeps from that pass is a cache, which it can release at any time.
 //!
 //! Invariants: the chunks, concatenated, are the encoding of the response that the request has if

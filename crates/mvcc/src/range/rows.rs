@@ -5,6 +5,7 @@
 
 use std::ops::ControlFlow;
 
+use backend::RecordReader;
 use proto::etcdserverpb::range_request::SortTarget;
 use types::{KeyRange, RecordKey, Revision};
 
@@ -12,10 +13,15 @@ use super::draft::Deferred;
 use super::memory::{ResponseMemory, Working};
 use super::{Order, Selection, field, parsed, unleased_key, without_value};
 use crate::Result;
+use crate::record::{self, Record};
 use crate::view::Found;
 
 /// The memory of a row while it is selected, sorted and read.
 const WORKING_ROW_BYTES: usize = 2 * size_of::<Row>();
+/// The size from which a record is long, and is sent in parts.
+pub(super) const LONG_BYTES_MIN: usize = 64 << 10;
+/// The start of a long record that is searched for the value. It mostly fits the leaf's first page.
+const HEAD_BYTES: usize = 2 << 10;
 
 /// A key of the response.
 #[derive(Clone, Copy)]
@@ -37,6 +43,23 @@ pub(super) struct Selected<'a> {
     pub(super) count: i64,
     /// Covers the rows until they are kept or dropped.
     pub(super) working: Working<'a>,
+}
+
+/// The key-value of a row.
+#[derive(Clone, Copy)]
+pub(super) enum Content<'a> {
+    Whole(&'a [u8]),
+    /// The length of a long record, which was not read.
+    Long(usize),
+}
+
+impl Content<'_> {
+    pub(super) const fn len(self) -> usize {
+        match self {
+            Self::Whole(kv) => kv.len(),
+            Self::Long(len) => len,
+        }
+    }
 }
 
 type Visit<'a> = &'a mut dyn FnMut(&mut Row, &[u8]) -> Result<()>;
@@ -143,14 +166,64 @@ impl Deferred {
         self.read_records(rows, &mut |row, record| visit(row, &without_value(record)))
     }
 
-    fn read_records(&self, rows: &mut [Row], visit: Visit<'_>) -> Result<()> {
-        let all = rows.iter().enumerate().map(|(at, row)| row.rank(at)).collect();
-        self.read_ranked(rows, all, visit)
+    /// Like [`read`](Self::read), for a caller that needs only the length of a long record.
+    pub(super) fn measure(
+        &self,
+        rows: &mut [Row],
+        visit: &mut dyn FnMut(&mut Row, Content<'_>) -> Result<()>,
+    ) -> Result<()> {
+        if self.request.keys_only {
+            return self.read(rows, &mut |row, kv| visit(row, Content::Whole(kv)));
+        }
+
+        // The attempt costs a short record a second read, so it is made only after a long one.
+        let mut follows_long = false;
+        self.visit_ranked(rows, ranks(rows), |reader, row| {
+            if follows_long && let Some(len) = self.long_record_len(row)? {
+                return visit(row, Content::Long(len));
+            }
+            let record = self.record(reader, row)?;
+            follows_long = record.len() >= LONG_BYTES_MIN;
+            visit(row, Content::Whole(record))
+        })
     }
 
-    /// Reads the records of the rows whose [ranks](Row::rank) are in `order`. It reads in revision
-    /// order, so that each page is read once.
-    fn read_ranked(&self, rows: &mut [Row], mut order: Vec<u128>, visit: Visit<'_>) -> Result<()> {
+    /// The length of a long record, of which only the fields around the value are read and checked.
+    /// `None` if the record is short, unusual or malformed.
+    fn long_record_len(&self, row: &Row) -> Result<Option<usize>> {
+        let read = |part| self.view.records.record_part(row.revision, part);
+        let Some(head) = read(0..HEAD_BYTES)? else { return Ok(None) };
+        let len = head.value_len;
+        let Some(value_end) = record::value_end(&head.bytes) else { return Ok(None) };
+        if len < LONG_BYTES_MIN || value_end > len || len - value_end > HEAD_BYTES {
+            return Ok(None);
+        }
+
+        let is_well_formed = value_end == len
+            || read(value_end..len)?.is_some_and(|tail| Record::parse(&tail.bytes).is_some());
+        Ok(is_well_formed.then_some(len))
+    }
+
+    fn read_records(&self, rows: &mut [Row], visit: Visit<'_>) -> Result<()> {
+        self.read_ranked(rows, ranks(rows), visit)
+    }
+
+    /// Reads the records of the rows whose [ranks](Row::rank) are in `order`.
+    fn read_ranked(&self, rows: &mut [Row], order: Vec<u128>, visit: Visit<'_>) -> Result<()> {
+        self.visit_ranked(rows, order, |reader, row| {
+            let record = self.record(reader, row)?;
+            visit(row, record)
+        })
+    }
+
+    /// Visits the rows whose ranks are in `order` by revision, so that the reader needs each page
+    /// once.
+    fn visit_ranked(
+        &self,
+        rows: &mut [Row],
+        mut order: Vec<u128>,
+        mut visit: impl FnMut(&mut RecordReader<'_>, &mut Row) -> Result<()>,
+    ) -> Result<()> {
         order.sort_unstable();
         for of_txn in order.chunk_by_mut(|a, b| a >> 64 == b >> 64) {
             of_txn.sort_unstable_by_key(|ranked| rows[*ranked as u64 as usize].revision.sub);
@@ -158,15 +231,19 @@ impl Deferred {
         let mut reader = self.view.records.reader_for(order.len());
         for (done, ranked) in order.iter().enumerate() {
             reader.expect(order[done..].iter().map(|next| rows[*next as u64 as usize].revision))?;
-            let row = &mut rows[*ranked as u64 as usize];
-            let key = row.record_key();
-            let Some(record) = reader.get(row.revision)? else {
-                return Err(self.view.corrupted(key, "a record for the indexed revision", b""));
-            };
-            self.view.parse(key, record)?;
-            visit(row, record)?;
+            visit(&mut reader, &mut rows[*ranked as u64 as usize])?;
         }
         Ok(())
+    }
+
+    /// Reads and checks the record of a row.
+    fn record<'a>(&self, reader: &'a mut RecordReader<'_>, row: &Row) -> Result<&'a [u8]> {
+        let key = row.record_key();
+        let Some(record) = reader.get(row.revision)? else {
+            return Err(self.view.corrupted(key, "a record for the indexed revision", b""));
+        };
+        self.view.parse(key, record)?;
+        Ok(record)
     }
 
     /// Finds the rows in the index again, which has all that `keys_only` returns except leases.
@@ -210,6 +287,10 @@ impl Row {
     pub(super) const fn record_key(&self) -> RecordKey {
         RecordKey { revision: self.revision, tombstone: false }
     }
+}
+
+fn ranks(rows: &[Row]) -> Vec<u128> {
+    rows.iter().enumerate().map(|(at, row)| row.rank(at)).collect()
 }
 
 /// Rows that sort as equal stay in key order.

@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use env::{Rng, SeededRng};
 use mvcc::{LargeResponse, ResponseMemory};
 use prost::Message;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
+use proto::mvccpb::KeyValue;
+use simenv::Operation;
+use types::{RecordKey, Revision};
 
 use crate::support::Fixture;
 
-const SIZES: [usize; 9] = [700_000, 10, 9000, 30, 30, 70_000, 600_000, 40_000, 5000];
+const SIZES: [usize; 9] = [700_000, 10, 19_000, 30, 30, 70_000, 600_000, 40_000, 17_000];
 
 fn filled() -> Fixture {
     let mut fixture = Fixture::new();
@@ -154,6 +158,58 @@ fn response_fails_if_a_record_is_resized_or_missing_when_it_is_read_again() {
         }
     }
     assert!(missed.is_empty(), "{missed:?}");
+}
+
+/// Lists `k1` and `k2`, whose records are a long one and `second`. Returns the response's length,
+/// and the number of reads from the file.
+fn measure_after_a_long_record(second: &[u8]) -> mvcc::Result<(usize, u64)> {
+    let mut fixture = Fixture::new();
+    for (main, record) in [(2, &long_record("k1", 0)[..]), (3, second)] {
+        let key = RecordKey { revision: Revision::new(main, 0), tombstone: false };
+        fixture.backend.put_record(key, Bytes::copy_from_slice(record));
+    }
+    fixture.commit();
+
+    let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
+    let view = with_puts(&["k1", "k2"], 1).store.view(&fixture.backend);
+    let reads = || fixture.disk.counts().of(Operation::Read);
+    let before = reads();
+    let memory = ResponseMemory::new(8 << 20, 8 << 20);
+    let response = LargeResponse::new(view.draft_range(&all)?, &memory, usize::MAX)?;
+    Ok((response.encoded_len(), reads() - before))
+}
+
+/// Its leaf is too large for the page cache.
+fn long_record(key: &str, lease: i64) -> Vec<u8> {
+    let key = key.to_owned().into();
+    let value = vec![7; 600_000].into();
+    KeyValue { key, create_revision: 2, mod_revision: 2, version: 1, value, lease }.encode_to_vec()
+}
+
+#[test]
+fn long_record_after_another_is_measured_without_reading_its_value() {
+    let (len, reads) = measure_after_a_long_record(&long_record("k2", 0)).unwrap();
+    assert_eq!(measure_after_a_long_record(&long_record("k2", 5)).unwrap().0, len + 2);
+
+    // The value of this record starts too late to be found in its head.
+    let long_key = long_record(&"k".repeat(3002), 0);
+    let (longer, whole_reads) = measure_after_a_long_record(&long_key).unwrap();
+    assert_eq!(longer, len + 3001);
+    assert!(reads < whole_reads, "{reads} {whole_reads}");
+}
+
+#[test]
+fn malformed_long_record_fails_the_response_before_it_is_sent() {
+    let leased = long_record("k2", 1 << 40);
+    let cases = [
+        ("key as a number", [&[0x08][..], &leased[1..]].concat()),
+        ("cut in the value", leased[..500_000].to_vec()),
+        ("cut in the lease", leased[..leased.len() - 1].to_vec()),
+    ];
+    for (name, record) in cases {
+        let error = measure_after_a_long_record(&record).expect_err(name).to_string();
+        assert!(error.contains("an encoded KeyValue"), "{name}: {error}");
+    }
 }
 
 #[test]

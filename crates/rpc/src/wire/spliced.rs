@@ -10,7 +10,7 @@ use proto::raw::{RangeResponse, RangeStreamResponse};
 use proto::varint;
 
 /// Copying a smaller key-value costs less than another buffer to write.
-const KV_BYTES_MIN: usize = 4 << 10;
+const KV_BYTES_MIN: usize = 16 << 10;
 
 /// The field numbers of `RangeStreamResponse.range_response` and `RangeResponse.kvs`.
 const RANGE_RESPONSE: u8 = 1;
@@ -107,8 +107,8 @@ mod tests {
 
     #[test]
     fn chunk_shares_only_large_key_values_that_own_their_memory() {
-        let page = Bytes::from(vec![1; 30_000]);
-        let kvs = vec![vec![2; 9000].into(), "small".into(), page.slice(..9000)];
+        let page = Bytes::from(vec![1; 60_000]);
+        let kvs = vec![vec![2; 20_000].into(), "small".into(), page.slice(..20_000)];
         let chunk = RangeResponse { header: header(), kvs, more: true, count: 300 };
         let response = RangeStreamResponse { range_response: Some(chunk) };
         let kvs = &response.range_response.as_ref().unwrap().kvs;
