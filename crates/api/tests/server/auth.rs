@@ -4,6 +4,7 @@ use proto::authpb::permission::Type;
 use proto::authpb::{Permission, UserAddOptions};
 use proto::error::{Code, Error as EtcdError};
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::request_op::Request::{RequestPut, RequestTxn};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{self as pb, WatchCreateRequest, WatchRequest};
 use proto::v3electionpb::LeaderRequest;
@@ -67,15 +68,19 @@ async fn unauthorized_transaction_is_not_proposed() {
     let put = |key: &str| pb::PutRequest { key: key.to_owned().into(), ..Default::default() };
     member.put(&root, pb::PutRequest { lease: 7, ..put("b") }).await.unwrap();
     let before = raft_index(&member, &root).await;
-    for (op, expected) in [
-        (pb::PutRequest { prev_kv: true, ..put("w") }, Some(EtcdError::PermissionDenied)),
-        (pb::PutRequest { lease: 7, ..put("w") }, Some(EtcdError::PermissionDenied)),
-        (put("w"), None),
-    ] {
-        let op = pb::request_op::Request::RequestPut(op);
+
+    let txn = |op| {
         let success = vec![pb::RequestOp { request: Some(op) }];
-        let txn = pb::TxnRequest { success, ..Default::default() };
-        assert_eq!(refusal(member.txn(&ann, txn).await), expected);
+        pb::TxnRequest { success, ..Default::default() }
+    };
+    let denied = Some(EtcdError::PermissionDenied);
+    for (op, expected) in [
+        (RequestPut(pb::PutRequest { prev_kv: true, ..put("w") }), denied),
+        (RequestPut(pb::PutRequest { lease: 7, ..put("w") }), denied),
+        (RequestTxn(txn(RequestPut(put("b")))), denied),
+        (RequestPut(put("w")), None),
+    ] {
+        assert_eq!(refusal(member.txn(&ann, txn(op)).await), expected);
         assert_eq!(raft_index(&member, &root).await > before, expected.is_none());
     }
 }
