@@ -92,6 +92,9 @@ impl SimConnection {
                 sim.kernel.spawn(sim.machines[to].owner(), Box::pin(respond));
             };
             kernel.after(Duration::ZERO, move |sim| {
+                if change == Some("remove") {
+                    sim.joins.replacing.insert(from);
+                }
                 let delay = change.map(|change| faults::on_change(sim, change, from, to));
                 sim.kernel.after(delay.unwrap_or_default(), deliver);
             });

@@ -37,6 +37,9 @@ pub(crate) struct Joins {
     voters: usize,
     /// The only member that may be wiped until the cluster is complete again.
     pub(crate) victim: Option<usize>,
+    /// The machines that have requested a removal since the cluster was last found complete. An
+    /// initial member that has never run replaces itself without a wipe.
+    replacing: BTreeSet<usize>,
     /// The IDs that data directories have had.
     pub(crate) ids: BTreeSet<MemberId>,
 }
@@ -45,6 +48,7 @@ pub(crate) struct Joins {
 /// and have `--restore-from-backup=auto` if the run has a store.
 pub(crate) fn enable(sim: &mut Sim, initial: usize, voters: usize) {
     (sim.joins.voters, sim.joins.victim) = (voters, None);
+    sim.joins.replacing.clear();
     for number in 0..sim.machines.len() {
         let is_initial = number < initial;
         set_flags(sim, number, voters, is_initial, is_initial.then_some(Policy::Auto));
@@ -116,7 +120,13 @@ pub(crate) fn check_id(sim: &mut Sim, number: usize, id: MemberId) {
 
 /// Wipes a member, if the others are certain to keep a quorum.
 pub(crate) fn wipe_one(sim: &mut Sim, number: usize) {
-    let is_safe = sim.joins.victim.is_none_or(|victim| victim == number) || is_complete(sim);
+    let is_complete = is_complete(sim);
+    if is_complete {
+        sim.joins.replacing.clear();
+    }
+
+    let mut missing = sim.joins.victim.iter().chain(&sim.joins.replacing);
+    let is_safe = is_complete || missing.all(|missing| *missing == number);
     if sim.joins.voters >= 3 && is_safe {
         sim.kernel.event("join: wipe among other faults");
         wipe(sim, number);

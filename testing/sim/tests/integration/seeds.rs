@@ -192,3 +192,11 @@ fn interrupted_wal_repair_is_not_a_first_start() {
     let outcome = run(&Plan { past: None, ..with_equal_settings(148) }, Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
+
+/// An initial member fails its first start and removes itself, which leaves two voters.
+#[test]
+#[ignore = "long run"]
+fn no_voter_is_wiped_while_an_initial_member_replaces_itself() {
+    let outcome = run(&Plan::of(880_037_258), Lines::Last(0));
+    assert_eq!(outcome.violations, Vec::<String>::new());
+}
