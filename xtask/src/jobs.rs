@@ -32,7 +32,8 @@ impl Binaries {
             Self::Optimized(folder) if package == END_TO_END => folder,
             Self::Optimized(_) | Self::Built => &build.binaries,
         };
-        if std::env::var_os("OXETCD_BIN").is_none() {
+        // The tests of `xtask bench` also need `benchmark`, which the packages lack.
+        if package == "xtask" || std::env::var_os("OXETCD_BIN").is_none() {
             command.env("OXETCD_BIN", folder);
         }
         command.env("OXETCD_FAULTY_BIN", &build.binaries);
