@@ -485,3 +485,50 @@ async fn scrub_that_panics_is_reported_and_runs_again() {
     assert_eq!(node.failure(), None);
     cluster.stop_all();
 }
+
+/// Forces member 1 into a cluster of its own, and stops it after a write. The other two then return,
+/// and form a quorum, because no member reports their removal.
+async fn stopped_survivor_beside_removed_majority(name: &str) -> Cluster {
+    let (mut cluster, _) = cluster_with_value(name, 3).await;
+    for number in 1..=3 {
+        cluster.stop(number);
+    }
+
+    cluster.options[0].force_new_cluster = true;
+    cluster.start(1).unwrap();
+    cluster.put(1, "forced", MARKED).await;
+    cluster.put(1, "later", "3").await;
+    cluster.stop(1);
+    cluster.options[0].force_new_cluster = false;
+
+    cluster.start(2).unwrap();
+    cluster.start(3).unwrap();
+    cluster.put(2, "removed", "4").await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn corrupt_wal_is_not_repaired_from_a_removed_member() {
+    let mut cluster = stopped_survivor_beside_removed_majority("removed-source-wal").await;
+    let segment = segments(&cluster, 1).pop().unwrap();
+    let open = std::fs::OpenOptions::new().write(true).open(&segment).unwrap();
+    open.write_all_at(&[7; 200], places(&segment)[0]).unwrap();
+
+    let error = cluster.start(1).unwrap_err().to_string();
+    assert!(error.contains("is corrupted"), "{error}");
+    assert!(!segment.with_extension("wal.damaged").exists());
+    cluster.stop_all();
+}
+
+/// The member rows are unreadable, so only the WAL has the removals.
+#[tokio::test(flavor = "multi_thread")]
+async fn corrupt_database_is_not_repaired_from_a_removed_member() {
+    let mut cluster = stopped_survivor_beside_removed_majority("removed-source-db").await;
+    let database = cluster.options[0].paths.database();
+    let corrupt = vec![7; std::fs::read(&database).unwrap().len()];
+    std::fs::write(&database, &corrupt).unwrap();
+
+    cluster.start(1).unwrap_err();
+    assert!(std::fs::read(&database).unwrap() == corrupt, "the database was replaced");
+    cluster.stop_all();
+}

@@ -200,3 +200,11 @@ fn no_voter_is_wiped_while_an_initial_member_replaces_itself() {
     let outcome = run(&Plan::of(880_037_258), Lines::Last(0));
     assert_eq!(outcome.violations, Vec::<String>::new());
 }
+
+/// The members that a forced cluster removed return while its survivor repairs its WAL.
+#[test]
+#[ignore = "long run"]
+fn repair_takes_no_copy_from_a_removed_majority() {
+    let outcome = run(&Plan::of(834_138_733), Lines::Last(0));
+    assert_eq!(outcome.violations, Vec::<String>::new());
+}

@@ -48,6 +48,7 @@ pub use self::join_version::check_join_version;
 pub(crate) use self::leftovers::discard_leftovers;
 pub use self::remedy::Remedy;
 pub(crate) use self::remedy::log_remedy;
+pub(super) use self::replay::committed_removals;
 pub(crate) use self::restart::BaseSnapshot;
 pub(crate) use self::restored::check_restored_wal;
 pub(crate) use self::running_quorum::check_no_running_quorum;

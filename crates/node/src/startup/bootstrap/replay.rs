@@ -7,7 +7,7 @@ use membership::{Change, Member};
 use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::version::{self, Version};
 use raft::confchange::ConfChangeEntry;
-use types::Index;
+use types::{Index, MemberId};
 use wal::{Contents, Wal};
 
 use crate::error::Error;
@@ -63,6 +63,26 @@ pub(crate) fn has_changes(wal: &Wal, range: Range<Index>) -> Result<bool, Error>
         Ok(())
     })?;
     Ok(found)
+}
+
+/// The members that the committed entries after `snapshot` remove.
+///
+/// # Errors
+/// If the WAL cannot be read.
+pub(crate) fn committed_removals(
+    wal: &Wal,
+    contents: &Contents,
+    snapshot: Index,
+) -> Result<Vec<MemberId>, Error> {
+    let commit = Index(contents.hard_state.commit).min(last_index(contents));
+    let mut removed = Vec::new();
+    each(wal, snapshot.next()..commit.next(), |entry| {
+        if let Some(Change::Remove(id)) = change(entry) {
+            removed.push(id);
+        }
+        Ok(())
+    })?;
+    Ok(removed)
 }
 
 /// Whether the cluster version was above `present` in the snapshot data or after any entry in

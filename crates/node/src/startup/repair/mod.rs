@@ -13,12 +13,16 @@
 //!
 //! A member whose directory was rolled back has forgotten the same, and needs the same kind of copy.
 //!
+//! No copy is taken from a member that the local files record as removed. Members that
+//! `--force-new-cluster` removed keep the cluster's ID, and can form a quorum with other data.
+//!
 //! The corrupt segments are kept as `*.wal.damaged`. If no peer can help, the member does not
 //! start.
 //!
 //! Invariants: existing files are untouched until the copy is complete and durable; a crash at any
 //! point leaves either the corrupt files, which are detected again, or the repaired ones.
 
+mod known_peers;
 mod other_history;
 mod records;
 mod resync;
@@ -31,17 +35,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use apply::snapshot_data;
 use bytes::Bytes;
 use env::{Disk, Monotonic};
 use futures_util::future::join_all;
-use membership::{InitialCluster, Store as Members};
 use proto::raftpb::{ConfState, HardState, Snapshot};
 use proto::walpb;
 use snap::Snapshots;
 use types::{ClusterId, Index, MemberId, Term};
 use wal::{Contents, EntryId, Wal};
 
+use self::known_peers::KnownPeers;
 use crate::environment::Env;
 use crate::error::{Certainty, CorruptFile, Error};
 use crate::options::Options;
@@ -50,8 +53,10 @@ use crate::peer_api::{
     routes,
 };
 use crate::pipeline::wal::{Append, WalTask, WalWriter, record_of};
-use crate::startup::bootstrap::{BaseSnapshot, BootContext, decode_metadata, encode_metadata};
-use crate::{database, snapshot};
+use crate::snapshot;
+use crate::startup::bootstrap::{
+    BaseSnapshot, BootContext, committed_removals, decode_metadata, encode_metadata,
+};
 
 // Timeouts that wait for peers are given for the default election timeout, and scale with it.
 /// How long to wait for a peer to provide a copy before the start fails.
@@ -120,12 +125,9 @@ pub(crate) async fn with_repair<T, F: Future<Output = Result<T, Error>>>(
         let snapshots =
             Snapshots::new(Arc::clone(&env.disk), Arc::clone(&env.clock), &options.paths.snap);
         let boot = BootContext { env, options, snapshots: &snapshots };
-        let client = RepairClient {
-            boot: &boot,
-            peer_urls: known_peer_urls(&boot).await,
-            began: env.clock.now(),
-        };
-        match client.repair(corruption).await {
+        let peers = KnownPeers::read(&boot).await;
+        let client = RepairClient { boot: &boot, peer_urls: peers.urls, began: env.clock.now() };
+        match client.repair(corruption, peers.removed).await {
             Ok(index) => tracing::warn!(index = index.get(), ?corruption, "repaired corrupt data"),
             Err(reason) => {
                 tracing::error!(reason, "no peer can repair the corrupt data");
@@ -179,7 +181,11 @@ struct LocalCopy {
 
 impl RepairClient<'_> {
     /// Replaces the corrupt data. Returns the index of the resulting state.
-    async fn repair(&self, corruption: CorruptFile) -> Result<Index, Reason> {
+    async fn repair(
+        &self,
+        corruption: CorruptFile,
+        mut removed: BTreeSet<MemberId>,
+    ) -> Result<Index, Reason> {
         if self.peer_urls.is_empty() {
             return Err("there is no other member".to_owned());
         }
@@ -192,6 +198,12 @@ impl RepairClient<'_> {
             CorruptFile::Wal => None,
             CorruptFile::Database | CorruptFile::LostEntries => self
                 .open_log()
+                .and_then(|log| {
+                    // A corrupt database may have lost the removals since the snapshot.
+                    let snapshot = Index(log.base.metadata.index);
+                    removed.extend(committed_removals(&log.wal, &log.contents, snapshot)?);
+                    Ok(log)
+                })
                 .inspect_err(|error| tracing::error!(%error, "the WAL is corrupt as well"))
                 .ok(),
         };
@@ -201,7 +213,7 @@ impl RepairClient<'_> {
         };
         let promises = log.as_ref().filter(|_| corruption != CorruptFile::LostEntries);
         let oldest = promises.map(|log| Index(log.base.metadata.index));
-        let (me, copy) = self.find_copy(known, oldest).await?;
+        let (me, copy) = self.find_copy(known, oldest, &removed).await?;
         let index = copy.index;
         self.install(log, me, copy).map_err(|error| error.to_string())?;
         Ok(index)
@@ -275,6 +287,7 @@ impl RepairClient<'_> {
         &self,
         known: Option<(ClusterId, MemberId)>,
         oldest: Option<Index>,
+        removed: &BTreeSet<MemberId>,
     ) -> Result<((ClusterId, MemberId), LocalCopy), Reason> {
         let kind = if oldest.is_some() { CopyKind::Any } else { CopyKind::Settled };
         let mut urls = self.peer_urls.clone();
@@ -291,6 +304,13 @@ impl RepairClient<'_> {
                 else {
                     continue;
                 };
+
+                // The ID decides, because a new member may have a removed member's URL.
+                let peer = members.iter().find(|member| member.peer_urls.contains(&url));
+                if peer.is_some_and(|peer| removed.contains(&peer.id)) {
+                    reason = format!("{url} is a member that was removed");
+                    continue;
+                }
                 has_response = true;
 
                 // Check the cluster before using the peer's members or data. Without readable IDs,
@@ -479,34 +499,6 @@ impl RepairClient<'_> {
         log.run(&mut vec![WalTask::Append(append)])?;
         Ok(log.close()?)
     }
-}
-
-/// Collects the other members' peer URLs from the flags, the newest snapshot and the database.
-async fn known_peer_urls(boot: &BootContext<'_>) -> BTreeSet<String> {
-    let options = boot.options;
-    let mut urls = BTreeSet::new();
-    if let Ok(initial) = options.initial_cluster.parse::<InitialCluster>() {
-        let others = initial.urls.iter().filter(|(name, _)| **name != options.name.trim());
-        urls.extend(others.flat_map(|(_, urls)| urls).map(ToString::to_string));
-    }
-    let metadata = wal::find_metadata(&*boot.env.disk, &options.paths.wal).ok().flatten();
-    let me =
-        metadata.and_then(|metadata| decode_metadata(&metadata).ok()).map(|(_, member)| member);
-    let newest = boot.snapshots.load_newest().ok().and_then(|found| found.snapshot);
-    let of_snapshot = newest.and_then(|found| snapshot_data::decode(&found.data).ok());
-    // The member rows may be intact even if other pages are corrupt.
-    let database = database::open(boot.env, options).await;
-    let of_database = database.ok().and_then(|(backend, _)| Members::open(&backend).ok());
-    for cluster in of_snapshot.iter().chain(of_database.as_ref().map(Members::cluster)) {
-        // Skip this member's own old URL, which another process may be using by now.
-        let is_alone = cluster.members().nth(1).is_none();
-        let others = cluster.members().filter(|member| !is_alone && Some(member.id) != me);
-        urls.extend(others.flat_map(|member| member.peer_urls.clone()));
-    }
-    for own in &options.peer_urls {
-        urls.remove(&own.to_string());
-    }
-    urls
 }
 
 fn is_member(conf_state: &ConfState, id: MemberId) -> bool {
