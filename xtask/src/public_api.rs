@@ -11,8 +11,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The commit of release 0.5.0.
-const LAST_RELEASE: &str = "bbcedc6b";
+/// The commit of release 0.6.0.
+const LAST_RELEASE: &str = "96e3666f";
 
 /// The version of cargo-semver-checks. It must know the JSON format of the workspace's Rust.
 const CHECKER_VERSION: &str = "0.51.0";

@@ -274,6 +274,8 @@ fn opens_members_of_earlier_oxetcd_releases() {
         "oxetcd-395cd38/single-sigkill",
         "oxetcd-bbcedc6/single-sigterm",
         "oxetcd-bbcedc6/single-sigkill",
+        "oxetcd-96e3666/single-sigterm",
+        "oxetcd-96e3666/single-sigkill",
     ] {
         oxetcd::open_single_member(Archive { path, made_by: "3.7" });
     }
@@ -297,6 +299,8 @@ fn opens_clusters_of_earlier_oxetcd_releases() {
         "oxetcd-395cd38/cluster3-sigkill",
         "oxetcd-bbcedc6/cluster3-sigterm",
         "oxetcd-bbcedc6/cluster3-sigkill",
+        "oxetcd-96e3666/cluster3-sigterm",
+        "oxetcd-96e3666/cluster3-sigkill",
     ] {
         oxetcd::open_cluster(Archive { path, made_by: "3.7" });
     }
@@ -325,6 +329,10 @@ fn restores_backups_of_earlier_oxetcd_releases() {
         "oxetcd-bbcedc6/single-sigkill",
         "oxetcd-bbcedc6/cluster3-sigterm",
         "oxetcd-bbcedc6/cluster3-sigkill",
+        "oxetcd-96e3666/single-sigterm",
+        "oxetcd-96e3666/single-sigkill",
+        "oxetcd-96e3666/cluster3-sigterm",
+        "oxetcd-96e3666/cluster3-sigkill",
     ] {
         oxetcd::restore_backup(Archive { path, made_by: "3.7" });
     }
