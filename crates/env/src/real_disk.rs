@@ -197,7 +197,7 @@ impl File for RealFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(retry_on_interrupt(|| self.file.metadata())?.len())
+        retry_on_interrupt(|| os::file_len(&self.file))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

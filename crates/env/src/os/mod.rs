@@ -9,7 +9,7 @@
 mod unix;
 
 pub use unix::raise_descriptor_limit;
-pub(crate) use unix::try_flock;
+pub(crate) use unix::{file_len, try_flock};
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod linux;

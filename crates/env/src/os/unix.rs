@@ -1,7 +1,7 @@
 //! The calls that all supported systems share.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Seek, SeekFrom};
 
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
@@ -29,7 +29,19 @@ pub(crate) fn try_flock(file: &File, operation: FlockOperation) -> io::Result<bo
     }
 }
 
+/// The length of an open file.
+///
+/// On a Windows drive under WSL 2 or Docker Desktop, `fstat` fails once the file has been renamed,
+/// but `lseek` works. It may move the file's position, because all reads and writes name their offset.
+pub(crate) fn file_len(mut file: &File) -> io::Result<u64> {
+    match file.metadata() {
+        Ok(stat) => Ok(stat.len()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => file.seek(SeekFrom::End(0)),
+        Err(error) => Err(error),
+    }
+}
+
 /// Makes a file at least `len` bytes long, without reserving the space.
 pub(super) fn extend(file: &File, len: u64) -> io::Result<()> {
-    if file.metadata()?.len() < len { file.set_len(len) } else { Ok(()) }
+    if file_len(file)? < len { file.set_len(len) } else { Ok(()) }
 }
