@@ -158,6 +158,7 @@ pub(crate) fn health(server: &Server) -> Health {
         alarms: alarms.iter().map(name).collect(),
         has_leader: server.node.expects_leader(),
         outage: server.outage(),
+        has_failed: server.node.failure().is_some(),
         is_learner: server.node.is_learner(),
         is_defragmenting: *server.node.maintenance().reported_defrag().borrow(),
         unconnected_peers: deployment.map(|it| it.unconnected_peers()).unwrap_or_default(),

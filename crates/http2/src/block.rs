@@ -5,8 +5,10 @@
 
 /// `:status: 200` and `content-type: application/grpc`.
 pub const GRPC_HEADERS: &[u8] = b"\x88\x0f\x10\x10application/grpc";
-/// `grpc-status: 0`.
-pub const GRPC_OK: &[u8] = b"\x00\x0bgrpc-status\x010";
+/// The same with `application/grpc+proto`.
+pub const GRPC_PROTO_HEADERS: &[u8] = b"\x88\x0f\x10\x16application/grpc+proto";
+/// `grpc-status: 0` and an empty `grpc-message`, without which Erlang's client misses the status.
+pub const GRPC_OK: &[u8] = b"\x00\x0bgrpc-status\x010\x00\x0cgrpc-message\x00";
 
 /// Appends `:status`, which must be the first field of a response and have three digits.
 pub fn status(block: &mut Vec<u8>, status: u16) {

@@ -43,6 +43,8 @@ pub enum Closed {
     KeepaliveTimeout,
     /// The client pinged more often than the policy allows.
     TooManyPings,
+    /// The server has failed, and cannot complete its responses.
+    ServerFailed,
     /// A connection error.
     Error {
         /// The code of the GOAWAY frame.
@@ -60,6 +62,8 @@ impl Closed {
             Self::KeepaliveTimeout => (ErrorCode::NO_ERROR, "keepalive ping timed out"),
             // gRPC clients know by this text that they must ping less often.
             Self::TooManyPings => (ErrorCode::ENHANCE_YOUR_CALM, "too_many_pings"),
+            // With an error code, some gRPC clients would report `Internal`, and not try another server.
+            Self::ServerFailed => (ErrorCode::NO_ERROR, "the server has failed"),
             Self::Error { code, reason } => (code, reason),
         }
     }
@@ -71,6 +75,7 @@ impl fmt::Display for Closed {
             Self::Drained => formatter.write_str("graceful shutdown"),
             Self::KeepaliveTimeout => formatter.write_str("keepalive ping timed out"),
             Self::TooManyPings => formatter.write_str("got too many pings from the client"),
+            Self::ServerFailed => formatter.write_str("the server has failed"),
             Self::Error { code, reason } => write!(formatter, "HTTP/2 error {}: {reason}", code.0),
         }
     }

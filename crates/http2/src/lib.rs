@@ -9,7 +9,7 @@
 //! - A header is validated and parsed ([`Meaning`]) once, when it enters the HPACK table.
 //! - Response headers use no dynamic table, so they can be constants ([`block`]).
 //! - Small responses are encoded directly into the output buffer. Larger ones wait in their
-//!   stream's queue, by reference, and the streams take turns of one frame each.
+//!   stream's queue, by reference, and the streams take turns of a full frame's bytes.
 //!
 //! Invariants:
 //! - Work is linear in the input, plus at most one pass over the streams per input buffer. Floods

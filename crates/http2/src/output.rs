@@ -131,6 +131,11 @@ impl Output {
         Ok(added)
     }
 
+    /// Keeps the stream's last DATA frame from growing.
+    pub(crate) fn close_data(&mut self, id: u32) {
+        self.open_data.take_if(|(open, _)| *open == id);
+    }
+
     /// Ends a stream without trailers.
     pub(crate) fn end_data(&mut self, id: u32) {
         match self.open_data.take() {

@@ -401,6 +401,8 @@ async fn serve_http1(
         // hyper's header timeout would also close idle keep-alive connections.
         .header_read_timeout(None)
         .keep_alive(keeps_alive)
+        // Go's spelling. Clients in C search the response for such bytes as `X-Etcd-Index`.
+        .title_case_headers(true)
         .max_headers(limits::HTTP1_HEADERS_MAX)
         .max_buf_size(limits::HEADER_BYTES_MAX as usize)
         .serve_connection(TokioIo::new(stream), service)

@@ -18,7 +18,7 @@
 //! | unary call over WebSocket | waits for the end of the input, so never responds | responds to the first request |
 //! | WebSocket for an unknown path | upgrades, then sends the error | 404 |
 //! | end of a WebSocket call | closes the connection | sends a close frame first |
-//! | `Grpc-Metadata-Content-Type` response header | sent | not sent |
+//! | headers of the WebSocket handshake | `Sec-WebSocket-*` | `Sec-Websocket-*` |
 
 mod call;
 mod error;

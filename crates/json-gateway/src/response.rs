@@ -38,8 +38,8 @@ pub(crate) enum Part {
 /// early error determines the HTTP status.
 pub(crate) async fn from_output(route: &Route, output: Result<Output, Error>) -> Response<Body> {
     let mut lines = match output {
-        Ok(Output::Unary(body)) => return json(StatusCode::OK, Content::Whole(body)),
-        Ok(Output::Pieces(pieces)) => return json(StatusCode::OK, Content::Pieces(pieces)),
+        Ok(Output::Unary(body)) => return success(Content::Whole(body)),
+        Ok(Output::Pieces(pieces)) => return success(Content::Pieces(pieces)),
         Ok(Output::Stream(lines)) => lines,
         Err(error) if route.descriptor().is_server_streaming() => return stream_error(&error),
         Err(error) => return unary_error(&error),
@@ -47,10 +47,10 @@ pub(crate) async fn from_output(route: &Route, output: Result<Output, Error>) ->
     match lines.next().await {
         Some(Ok(first)) => {
             let rest = lines.map(|line| line.unwrap_or_else(|error| error::stream_line(&error)));
-            json(StatusCode::OK, Content::Lines(stream::iter([first]).chain(rest).boxed()))
+            success(Content::Lines(stream::iter([first]).chain(rest).boxed()))
         }
         Some(Err(error)) => stream_error(&error),
-        None => Response::new(Body::empty()),
+        None => Response::new(Body(Content::Lines(stream::empty().boxed()))),
     }
 }
 
@@ -65,8 +65,18 @@ pub(crate) fn unary_error(error: &Error) -> Response<Body> {
     response
 }
 
+/// As in Go, even this single line is a chunk, for clients that read every stream by chunks.
 fn stream_error(error: &Error) -> Response<Body> {
-    json(error::http_status(error.code), Content::Whole(error::stream_line(error)))
+    let line = stream::iter([error::stream_line(error)]).boxed();
+    json(error::http_status(error.code), Content::Lines(line))
+}
+
+/// grpc-gateway passes on the headers of the gRPC response, which an early error does not have.
+fn success(content: Content) -> Response<Body> {
+    let mut response = json(StatusCode::OK, content);
+    let content_type = HeaderValue::from_static("application/grpc");
+    response.headers_mut().insert("grpc-metadata-content-type", content_type);
+    response
 }
 
 fn json(status: StatusCode, content: Content) -> Response<Body> {

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http2::{Connection, ErrorCode, Exchange, Stream, block};
+use http2::{Connection, ErrorCode, Exchange, Stream};
 use proto::error::{Code, Error as EtcdError, Status};
 use service::{Kind, Method, Outage, Retry};
 
@@ -16,9 +16,10 @@ use crate::handlers::{self, Channel, Reply, ReplyFuture, ResponseStream};
 use crate::metrics::calls::Call;
 use crate::scope::Scope;
 use crate::wire::codec::PREFIX_BYTES;
+use crate::wire::framing::Framing;
+use crate::wire::go_compat;
 use crate::wire::inbox::Inbox;
-use crate::wire::metadata::{CallHead, Metadata};
-use crate::wire::{go_compat, status};
+use crate::wire::metadata::{CallHead, Library, Metadata};
 
 type Observer = Box<dyn FnOnce(&Status) + Send>;
 
@@ -33,7 +34,7 @@ pub struct GrpcExchange {
     /// The method, if the client is grpc-go.
     go_call: Option<Method>,
     request_bytes: usize,
-    has_sent_headers: bool,
+    framing: Framing,
     observer: Option<Observer>,
 }
 
@@ -54,7 +55,7 @@ impl GrpcExchange {
         head: &CallHead<'_>,
     ) -> Self {
         let timeout = head.timeout;
-        let go_call = method.as_ref().ok().copied().filter(|_| head.is_go_client);
+        let go_call = method.as_ref().ok().copied().filter(|_| head.library() == Library::GrpcGo);
         let state = method.map_or_else(State::Refused, |method| State::Receiving(method, None));
         Self {
             scope,
@@ -64,7 +65,7 @@ impl GrpcExchange {
             go_call,
             request_bytes: 0,
             call: None,
-            has_sent_headers: false,
+            framing: Framing::new(head),
             observer: None,
         }
     }
@@ -110,22 +111,28 @@ impl GrpcExchange {
                             call.waits(timeout);
                         }
                     }
-                    let reply = ready!(reply);
-                    connection.send_headers(stream, block::GRPC_HEADERS, false);
-                    self.has_sent_headers = true;
-                    match reply {
-                        Reply::Stream(responses) => State::Streaming(responses),
+                    match ready!(reply) {
+                        Reply::Stream(responses) => {
+                            self.framing.begin_stream(connection, stream);
+                            State::Streaming(responses)
+                        }
                         Reply::Message(framed) => {
                             traffic.sent.add((framed.len() - PREFIX_BYTES) as u64);
                             self.call.iter().for_each(Call::sent);
+                            self.framing.begin_message(connection, stream);
                             connection.send_shared(stream, framed);
                             return Poll::Ready(Ok(()));
                         }
                     }
                 }
                 State::Streaming(responses) => {
-                    let mut channel =
-                        Channel::new(connection, stream, &mut self.inbox, &self.scope);
+                    let mut channel = Channel::new(
+                        connection,
+                        stream,
+                        &mut self.inbox,
+                        &mut self.framing,
+                        &self.scope,
+                    );
                     let outcome = responses.poll(&mut channel, context);
                     let (received, sent) = channel.finish(context);
                     self.call.iter().for_each(|call| call.count(received, sent));
@@ -133,6 +140,12 @@ impl GrpcExchange {
                 }
             };
         }
+    }
+
+    /// Whether the API has returned a stream, or a message in pieces. The call has then been executed,
+    /// although its headers may still wait for the first message.
+    const fn has_begun_response(&self) -> bool {
+        matches!(self.state, State::Streaming(_))
     }
 
     /// Sends an error in place of a response. Go's client repeats no write after `Unavailable`, so
@@ -153,7 +166,7 @@ impl GrpcExchange {
             Some(method) if method.retry() == Retry::Once => &go_compat::unsent(),
             Some(_) => error,
         };
-        connection.send_headers(stream, &status::trailers(error, false), true);
+        self.framing.send_status(connection, stream, error);
     }
 
     /// Sends and records the status.
@@ -164,9 +177,9 @@ impl GrpcExchange {
         outcome: Result<(), Status>,
     ) {
         match &outcome {
-            Ok(()) => connection.send_trailers(stream, block::GRPC_OK),
-            Err(error) if self.has_sent_headers => {
-                connection.send_trailers(stream, &status::trailers(error, true));
+            Ok(()) => self.framing.send_ok(connection, stream),
+            Err(error) if self.has_begun_response() => {
+                self.framing.send_status(connection, stream, error);
             }
             Err(error) => self.refuse(connection, stream, error),
         }
@@ -225,7 +238,7 @@ impl Exchange for GrpcExchange {
 
     /// A response that has begun is left to the client, which cancels it at the same deadline.
     fn expire(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
-        if !self.has_sent_headers {
+        if !self.has_begun_response() {
             self.finish(connection, stream, Err(EtcdError::ContextDeadlineExceeded.into()));
         }
     }

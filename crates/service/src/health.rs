@@ -11,6 +11,8 @@ pub struct Health {
     pub has_leader: bool,
     /// Why the member is out of service, if it is.
     pub outage: Option<Outage>,
+    /// The member has met a fatal error, and is about to exit or to repair itself.
+    pub has_failed: bool,
     /// The member is a learner.
     pub is_learner: bool,
     /// The member defragments, and clients should prefer other members.

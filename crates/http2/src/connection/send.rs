@@ -73,6 +73,24 @@ impl<M: Meaning> Connection<M> {
         }
     }
 
+    /// As [`send_data`](Self::send_data), for the start of something longer. It waits in the
+    /// stream's queue, so that it shares a frame with the shared data that follows it.
+    pub fn send_start(&mut self, stream: Stream, data: &[u8]) {
+        if self.is_open(stream) {
+            let write = |buffer: &mut Vec<u8>| buffer.extend_from_slice(data);
+            self.enqueue(stream, |backlog| backlog.push_with(data.len(), write));
+        }
+    }
+
+    /// Ends a DATA frame after the data so far, even if that is still queued. Without this, a frame
+    /// takes as much data as it can.
+    pub fn end_frame(&mut self, stream: Stream) {
+        match self.streams.get_mut(stream).and_then(|state| state.backlog.as_mut()) {
+            Some(backlog) => backlog.end_frame(),
+            None => self.output.close_data(stream.id()),
+        }
+    }
+
     /// Ends the response with trailers, after its queued data.
     pub fn send_trailers(&mut self, stream: Stream, block: &[u8]) {
         self.end(stream, Some(block));
@@ -181,20 +199,35 @@ impl<M: Meaning> Connection<M> {
         self.scheduled.push_back(stream);
     }
 
-    /// Moves one frame of a stream's queue to the output.
+    /// Moves a full frame of a stream's queue to the output, or as many bytes in short frames.
+    /// Otherwise a stream of small messages would get almost nothing beside a large response.
     fn take_turn(&mut self, stream: Stream) {
+        let mut moved = 0;
+        while moved < PAYLOAD_BYTES_MAX {
+            match self.send_queued_frame(stream) {
+                0 => break,
+                length => moved += length,
+            }
+        }
+        self.schedule(stream);
+    }
+
+    /// Moves one frame of a stream's queue to the output, and returns its length. That is 0 without
+    /// data or a window.
+    fn send_queued_frame(&mut self, stream: Stream) -> usize {
         let Some(state) = self.streams.get_mut(stream) else {
-            return;
+            return 0;
         };
         let window = frame_window(self.send_window, self.client.initial_window, state);
         let Some(backlog) = &mut state.backlog else {
-            return;
+            return 0;
         };
         backlog.is_scheduled = false;
-        let length = window.min(backlog.len());
+        let length = window.min(backlog.frame_len());
         if length == 0 {
-            return;
+            return 0;
         }
+
         let rest = backlog.len() - length;
         let is_last = rest == 0 && state.has_response_ended;
         let flags = if is_last && backlog.trailers.is_none() { END_STREAM } else { 0 };
@@ -202,6 +235,7 @@ impl<M: Meaning> Connection<M> {
         while backlog.len() > rest {
             self.output.payload(backlog.pop(backlog.len() - rest));
         }
+
         state.send_credit -= length as i64;
         self.send_window -= length as i64;
         self.queued -= length;
@@ -209,14 +243,16 @@ impl<M: Meaning> Connection<M> {
             self.writable.push_back(stream);
         }
         if rest > 0 {
-            return self.schedule(stream);
+            return length;
         }
+
         if let Some(block) = state.backlog.take().and_then(|backlog| backlog.trailers) {
             self.output.headers(stream.id(), &block, true);
         }
         if is_last {
             self.finish(stream);
         }
+        length
     }
 
     fn end(&mut self, stream: Stream, trailers: Option<&[u8]>) {

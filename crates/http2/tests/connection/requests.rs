@@ -38,6 +38,7 @@ fn encoded_blocks_decode_to_their_fields() {
         ":status=200".to_owned(),
         "content-type=application/grpc".to_owned(),
         "grpc-status=0".to_owned(),
+        "grpc-message=".to_owned(),
         ":status=431".to_owned(),
     ];
     for length in [0, 126, 127, 128, 254, 255, 20_000] {

@@ -34,6 +34,59 @@ fn small_sends_share_a_frame() {
     assert_eq!(peer.server.open_streams(), 0);
 }
 
+fn payloads(output: &[u8]) -> Vec<String> {
+    parse(output).into_iter().map(|frame| String::from_utf8(frame.payload).unwrap()).collect()
+}
+
+#[test]
+fn an_ended_frame_takes_no_further_data() {
+    let mut peer = Peer::new();
+    let [stream, other] = [1, 3].map(|id| peer.start(&request(id, POST)));
+    peer.server.end_frame(stream);
+    peer.server.send_data(stream, b"one");
+    peer.server.end_frame(other);
+    peer.server.send_data(stream, b"two");
+    peer.server.end_frame(stream);
+    peer.server.send_data(stream, b"three");
+    assert_eq!(payloads(&peer.read()), ["onetwo", "three"]);
+}
+
+#[test]
+fn ends_of_frames_outlast_a_wait_for_the_window() {
+    let mut peer = Peer::new();
+    peer.send(&initial_window(0));
+    peer.read();
+    let stream = peer.start(&request(1, POST));
+    for message in ["one", "two", "three"] {
+        peer.server.send_start(stream, b"<");
+        peer.server.send_shared(stream, message.into());
+        peer.server.end_frame(stream);
+        // This is how a caller learns that a message has left the queue.
+        peer.server.send_shared(stream, Bytes::new());
+        peer.server.end_frame(stream);
+    }
+    peer.server.send_end(stream);
+
+    peer.send(&window_update(1, 6));
+    assert_eq!(payloads(&peer.read()), ["<one", "<t"]);
+    peer.send(&window_update(1, 100));
+    assert_eq!(payloads(&peer.read()), ["wo", "<three"]);
+    assert_eq!(peer.server.open_streams(), 0);
+}
+
+#[test]
+fn short_frames_get_as_many_bytes_in_a_turn_as_a_full_one() {
+    let mut peer = wide_open();
+    let [large, short] = [1, 3].map(|id| peer.start(&request(id, POST)));
+    peer.server.send_shared(large, vec![1; 2 << 14].into());
+    for _ in 0..32 {
+        peer.server.send_data(short, &[2; 1 << 10]);
+        peer.server.end_frame(short);
+    }
+    let ids: Vec<u32> = parse(&peer.read()).iter().map(|it| it.id).collect();
+    assert_eq!(ids, [vec![1], vec![3; 16]].concat().repeat(2));
+}
+
 #[test]
 fn a_frame_does_not_grow_once_its_write_has_started() {
     let mut peer = Peer::new();

@@ -192,7 +192,11 @@ fn send_body<M: Meaning>(
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(context) else { return };
         match frame.map(|frame| frame.map(http_body::Frame::into_data)) {
             None => return connection.send_end(stream),
-            Some(Ok(Ok(data))) => connection.send_shared(stream, data),
+            Some(Ok(Ok(data))) => {
+                // As in Go, each line of a stream has its own frame, as it has its own chunk in HTTP/1.
+                connection.end_frame(stream);
+                connection.send_shared(stream, data);
+            }
             Some(Ok(Err(trailers))) => {
                 let mut fields = Vec::new();
                 append_fields(&mut fields, &trailers.into_trailers().unwrap_or_default());

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, SendStream};
 use http::{Method, Request, Response};
-use http_body_util::{BodyExt, Full};
+use http_body::Frame;
+use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::service::service_fn;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -44,6 +45,23 @@ impl Handlers {
     }
 }
 
+async fn bind() -> (Listener, SocketAddr) {
+    let any = Address::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+    let listener = Listener::bind(&any).await.unwrap();
+    let Address::Tcp(address) = listener.local().unwrap() else { panic!("no TCP address") };
+    (listener, address)
+}
+
+async fn connect(address: SocketAddr) -> SendRequest<Bytes> {
+    let stream = TcpStream::connect(address).await.unwrap();
+    stream.set_nodelay(true).unwrap();
+    let mut builder = h2::client::Builder::new();
+    let handshake = builder.initial_connection_window_size(1 << 30).handshake(stream);
+    let (client, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    client
+}
+
 /// A server with one connection.
 struct Fixture {
     handlers: Arc<Handlers>,
@@ -53,9 +71,7 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
-        let any = Address::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-        let listener = Listener::bind(&any).await.unwrap();
-        let Address::Tcp(address) = listener.local().unwrap() else { panic!("no TCP address") };
+        let (listener, address) = bind().await;
         let started = Semaphore::new(0);
         let waiting = Semaphore::new(1);
         let handlers = Arc::new(Handlers { started, waiting, large: vec![0; LARGE_BYTES].into() });
@@ -71,13 +87,7 @@ impl Fixture {
         };
         let (stop, stopped) = watch::channel(false);
         tokio::spawn(serve(listener, Security::Plain, service, Limits::default(), stopped));
-        let stream = TcpStream::connect(address).await.unwrap();
-        stream.set_nodelay(true).unwrap();
-        let mut builder = h2::client::Builder::new();
-        let handshake = builder.initial_connection_window_size(1 << 30).handshake(stream);
-        let (client, connection) = handshake.await.unwrap();
-        tokio::spawn(connection);
-        Self { handlers, client, _stop: stop }
+        Self { handlers, client: connect(address).await, _stop: stop }
     }
 
     async fn send(
@@ -156,6 +166,27 @@ async fn request_without_a_body_also_gets_100_continue() {
         assert_eq!(response.await.unwrap().status(), 200);
     })
     .await;
+}
+
+#[tokio::test]
+async fn each_part_of_a_body_has_its_own_frame() {
+    const LINES: [&str; 3] = ["one\n", "two\n", "three\n"];
+    let service = |_| {
+        service_fn(|_| async {
+            let lines = LINES.map(|line| Ok::<_, Infallible>(Frame::data(Bytes::from(line))));
+            Ok::<_, Infallible>(Response::new(StreamBody::new(futures_util::stream::iter(lines))))
+        })
+    };
+    let (listener, address) = bind().await;
+    let (_stop, stopped) = watch::channel(false);
+    tokio::spawn(serve(listener, Security::Plain, service, Limits::default(), stopped));
+
+    let request = Request::get("http://host/").body(()).unwrap();
+    let (response, _) = connect(address).await.send_request(request, true).unwrap();
+    let mut body = response.await.unwrap().into_body();
+    for line in LINES {
+        assert_eq!(body.data().await.unwrap().unwrap(), line);
+    }
 }
 
 #[tokio::test]

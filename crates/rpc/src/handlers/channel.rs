@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use activity::StreamMeter;
 use bytes::Bytes;
-use http2::{Connection, Stream};
+use http2::{Closed, Connection, Stream};
 use prost::{Message, Name};
 use proto::error::Status;
 use service::Share;
@@ -17,6 +17,7 @@ use service::unsent::{SHARED_BYTES_MIN, deduplicate};
 use crate::metrics::traffic::Traffic;
 use crate::scope::Scope;
 use crate::wire::codec::{self, PREFIX_BYTES};
+use crate::wire::framing::Framing;
 use crate::wire::inbox::Inbox;
 use crate::wire::metadata::Metadata;
 use crate::wire::spliced;
@@ -51,6 +52,7 @@ pub(crate) struct Channel<'a> {
     connection: &'a mut Connection<Metadata>,
     stream: Stream,
     inbox: &'a mut Inbox,
+    framing: &'a mut Framing,
     traffic: &'a Traffic,
     meter: StreamMeter<'a>,
     received: Tally,
@@ -62,12 +64,13 @@ impl<'a> Channel<'a> {
         connection: &'a mut Connection<Metadata>,
         stream: Stream,
         inbox: &'a mut Inbox,
+        framing: &'a mut Framing,
         scope: &'a Scope,
     ) -> Self {
         let traffic = &scope.shared.traffic;
         let meter = StreamMeter::new(&scope.source);
         let (received, sent) = Default::default();
-        Self { connection, stream, inbox, traffic, meter, received, sent }
+        Self { connection, stream, inbox, framing, traffic, meter, received, sent }
     }
 
     /// The next request; `None` once the client has half-closed the stream. An error is final, and
@@ -105,10 +108,12 @@ impl<'a> Channel<'a> {
             buffer.extend_from_slice(&prefix);
             response.append_to(buffer);
         };
+
+        self.framing.begin_message(self.connection, self.stream);
         if len >= SHARED_BYTES_MIN
             && let Some(pieces) = spliced::encode(response.as_any())
         {
-            self.connection.send_data(self.stream, &prefix);
+            self.connection.send_start(self.stream, &prefix);
             for piece in pieces {
                 self.connection.send_shared(self.stream, piece);
             }
@@ -117,11 +122,12 @@ impl<'a> Channel<'a> {
             encode(&mut buffer);
             // The cut is counted from the end, since the heads differ in length.
             let cut = WATCH_HEAD_BYTES + buffer.len() % WATCH_HEAD_BYTES;
-            self.connection.send_data(self.stream, &buffer[..cut]);
+            self.connection.send_start(self.stream, &buffer[..cut]);
             self.connection.send_shared(self.stream, deduplicate(Bytes::from(buffer).slice(cut..)));
         } else {
             self.connection.send_with(self.stream, PREFIX_BYTES + len, encode);
         }
+
         self.sent.add(len);
         self.meter.sent(response.as_any(), len);
         Ok(())
@@ -136,7 +142,9 @@ impl<'a> Channel<'a> {
 
     /// Begins a response of `len` bytes, which follow through [`Self::send_piece`].
     pub(super) fn send_prefix(&mut self, len: usize) -> Result<(), Status> {
-        self.connection.send_data(self.stream, &codec::prefix(len)?);
+        let prefix = codec::prefix(len)?;
+        self.framing.begin_message(self.connection, self.stream);
+        self.connection.send_start(self.stream, &prefix);
         self.sent.add(0);
         Ok(())
     }
@@ -144,6 +152,11 @@ impl<'a> Channel<'a> {
     pub(super) fn send_piece(&mut self, piece: Bytes) {
         self.sent.bytes += piece.len();
         self.connection.send_shared(self.stream, piece);
+    }
+
+    /// Closes the whole connection, because the member has failed.
+    pub(super) fn close_connection(&mut self) {
+        self.connection.close(Closed::ServerFailed);
     }
 
     /// Ends the poll. Returns the numbers of messages received and sent.

@@ -95,25 +95,43 @@ struct Pieces {
     stats: Option<Stats>,
 }
 
+impl Pieces {
+    /// Whether the connection must close, now that the message cannot be completed.
+    ///
+    /// After part of a message, grpc-go reports any status as `Internal`, and so would not repeat a
+    /// read at another member. A closed connection is `Unavailable`. But it cuts off the client's other
+    /// calls too, which costs nothing only if the member has failed.
+    fn must_close_connection(&self) -> bool {
+        let has_failed = |stats: &Stats| stats.scope.service().health().has_failed;
+        self.has_begun && self.stats.as_ref().is_some_and(has_failed)
+    }
+}
+
 impl Responses for Pieces {
     fn poll(
         &mut self,
         channel: &mut Channel<'_>,
         context: &mut Context<'_>,
     ) -> Poll<Result<(), Status>> {
-        if !std::mem::replace(&mut self.has_begun, true) {
-            channel.send_prefix(self.message.bytes)?;
-        }
         while channel.has_room() {
-            match ready!(self.message.chunks.poll_next(context)) {
-                Some(piece) => channel.send_piece(self.message.share.attach(piece?)),
-                None => {
-                    if let Some(stats) = self.stats.take() {
-                        stats.succeed(self.message.bytes);
-                    }
-                    return Poll::Ready(Ok(()));
-                }
+            let next = ready!(self.message.chunks.poll_next(context)).transpose();
+            if next.is_err() && self.must_close_connection() {
+                channel.close_connection();
             }
+            let next = next?;
+
+            // The prefix waits for the first piece, so that an error there is an ordinary status.
+            if !std::mem::replace(&mut self.has_begun, true) {
+                channel.send_prefix(self.message.bytes)?;
+            }
+
+            let Some(piece) = next else {
+                if let Some(stats) = self.stats.take() {
+                    stats.succeed(self.message.bytes);
+                }
+                return Poll::Ready(Ok(()));
+            };
+            channel.send_piece(self.message.share.attach(piece));
         }
         Poll::Pending
     }

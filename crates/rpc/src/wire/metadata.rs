@@ -25,9 +25,7 @@ impl std::fmt::Debug for Metadata {
 #[derive(Clone)]
 enum Parsed {
     Path(Method),
-    ContentType {
-        is_grpc: bool,
-    },
+    ContentType(ContentType),
     Encoding {
         is_gzip: bool,
     },
@@ -39,12 +37,55 @@ enum Parsed {
     HasLeader(bool),
     /// A proxy forwarded the call, so the certificate is not the client's.
     Forwarded,
-    /// The user agent is grpc-go.
-    GoClient,
+    UserAgent(Library),
     ClientVersion(Arc<str>, ClientApi),
     /// A value for which a gRPC call is refused.
     Invalid(Box<Status>),
     Other,
+}
+
+/// The `content-type` of a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ContentType {
+    /// `application/grpc+proto`.
+    GrpcProto,
+    /// `application/grpc`, or that with another subtype.
+    Grpc,
+    Other,
+}
+
+impl ContentType {
+    fn parse(value: &[u8]) -> Self {
+        match value.strip_prefix(b"application/grpc") {
+            Some(b"+proto") => Self::GrpcProto,
+            Some([] | [b'+' | b';', ..]) => Self::Grpc,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// The client's gRPC library, by its user agent.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Library {
+    GrpcGo,
+    /// Every release of oxetcd's own client uses it.
+    Tonic,
+    #[default]
+    Other,
+}
+
+impl Library {
+    /// Both libraries put their name after that of the application.
+    fn parse(user_agent: &[u8]) -> Self {
+        let contains = |name: &[u8]| user_agent.windows(name.len()).any(|word| word == name);
+        if contains(b"grpc-go/") {
+            Self::GrpcGo
+        } else if contains(b"tonic/") {
+            Self::Tonic
+        } else {
+            Self::Other
+        }
+    }
 }
 
 impl Meaning for Metadata {
@@ -59,16 +100,13 @@ fn parse(name: &[u8], value: &[u8]) -> Result<Parsed, Status> {
     let token = || String::from_utf8_lossy(value).into();
     Ok(match name {
         b":path" => methods::at_path(value).map_or(Parsed::Other, Parsed::Path),
-        b"content-type" => {
-            let encoding = value.strip_prefix(b"application/grpc");
-            Parsed::ContentType { is_grpc: matches!(encoding, Some([] | [b'+' | b';', ..])) }
-        }
+        b"content-type" => Parsed::ContentType(ContentType::parse(value)),
         b"grpc-encoding" => Parsed::Encoding { is_gzip: go_compat::is_gzip(value)? },
         b"grpc-timeout" => Parsed::Timeout(go_compat::timeout(value)?),
         b"token" => Parsed::Token(token()),
         b"authorization" => Parsed::Authorization(token()),
         b"hasleader" => Parsed::HasLeader(value == b"true"),
-        b"user-agent" if value.windows(8).any(|word| word == b"grpc-go/") => Parsed::GoClient,
+        b"user-agent" => Parsed::UserAgent(Library::parse(value)),
         // Envoy adds this even as a client's sidecar, which holds that client's own certificate.
         b"x-forwarded-proto" => Parsed::Other,
         _ if service::is_proxy_header(name) => Parsed::Forwarded,
@@ -93,10 +131,10 @@ pub(crate) struct CallHead<'a> {
     pub(crate) client_version: Option<&'a Arc<str>>,
     pub(crate) client_api: Option<ClientApi>,
     pub(crate) is_forwarded: bool,
-    pub(crate) is_go_client: bool,
     /// The status for the first invalid value.
     pub(crate) refusal: Option<&'a Status>,
-    is_grpc: Option<bool>,
+    content_type: Option<ContentType>,
+    library: Option<Library>,
     is_gzip: Option<bool>,
     requires_leader: Option<bool>,
     token: Option<&'a str>,
@@ -110,14 +148,14 @@ impl<'a> CallHead<'a> {
         for Metadata(header) in headers {
             match header {
                 Parsed::Path(method) => head.method = Some(*method),
-                Parsed::ContentType { is_grpc } => _ = head.is_grpc.get_or_insert(*is_grpc),
+                Parsed::ContentType(value) => _ = head.content_type.get_or_insert(*value),
                 Parsed::Encoding { is_gzip } => _ = head.is_gzip.get_or_insert(*is_gzip),
                 Parsed::Timeout(timeout) => _ = head.timeout.get_or_insert(*timeout),
                 Parsed::Token(token) => _ = head.token.get_or_insert(token),
                 Parsed::Authorization(token) => _ = head.authorization.get_or_insert(token),
                 Parsed::HasLeader(value) => _ = head.requires_leader.get_or_insert(*value),
                 Parsed::Forwarded => head.is_forwarded = true,
-                Parsed::GoClient => head.is_go_client = true,
+                Parsed::UserAgent(library) => _ = head.library.get_or_insert(*library),
                 Parsed::ClientVersion(version, api) => {
                     head.client_version.get_or_insert(version);
                     head.client_api.get_or_insert(*api);
@@ -126,7 +164,15 @@ impl<'a> CallHead<'a> {
                 Parsed::Other => {}
             }
         }
-        head.is_grpc?.then_some(head)
+        (head.content_type? != ContentType::Other).then_some(head)
+    }
+
+    pub(crate) fn has_proto_subtype(&self) -> bool {
+        self.content_type == Some(ContentType::GrpcProto)
+    }
+
+    pub(crate) fn library(&self) -> Library {
+        self.library.unwrap_or_default()
     }
 
     pub(crate) fn is_gzip(&self) -> bool {

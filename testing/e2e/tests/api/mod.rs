@@ -11,5 +11,6 @@ mod http2_debug;
 mod keys_only;
 mod overload;
 mod sequences;
+mod shapes;
 mod v2;
 mod watch_keys;

@@ -8,6 +8,7 @@ mod golden;
 mod index_file;
 mod interrupted_calls;
 mod kill_rounds;
+mod long_values;
 mod mixed_files;
 mod no_ofd_locks;
 mod operator_directories;

@@ -37,13 +37,22 @@ fn unread_call_does_not_reach_the_quota(method: &str, request: &[u8], logged: Op
         let (response, mut body) = connection.send_request(head, false).unwrap();
         body.send_data(raw::frame(0, request), !method.starts_with("Watch")).unwrap();
         let mut unread = response.await.unwrap().into_body();
-        unread.data().await.unwrap().unwrap();
+        let first = unread.data().await.unwrap().unwrap();
 
         rewrite(api, 0..batches / 2, true).await;
         if let Some(text) = logged {
             poll::until(text, || member.server().log().contains(text));
         }
         rewrite(api, batches / 2..batches, true).await;
+
+        // The member is healthy, so it ends only this call, and keeps the connection.
+        if logged.is_some() {
+            unread.flow_control().release_capacity(first.len()).unwrap();
+            while let Some(data) = unread.data().await {
+                unread.flow_control().release_capacity(data.unwrap().len()).unwrap();
+            }
+            assert_ne!(unread.trailers().await.unwrap().unwrap()["grpc-status"], "0");
+        }
     });
 }
 

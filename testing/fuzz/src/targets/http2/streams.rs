@@ -123,7 +123,11 @@ impl Model {
         if self.server.is_open(call.stream) {
             call.sent.extend_from_slice(&data);
         }
-        match method % 3 {
+        if method > 6 {
+            self.server.end_frame(call.stream);
+        }
+        match method % 4 {
+            3 => self.server.send_start(call.stream, &data),
             0 => self.server.send_data(call.stream, &data),
             1 => self.server.send_shared(call.stream, data.into()),
             _ => self.server.send_with(call.stream, 5, |buffer| buffer.extend_from_slice(&data)),
