@@ -40,7 +40,7 @@ pub fn workflows() -> Result<()> {
     succeed(actionlint)
 }
 
-/// Checks `testing/e2e/clients`: oxlint and tsc, ruff and mypy, Checkstyle and javac.
+/// Checks `testing/e2e/clients`: oxlint and tsc, ruff and mypy, Checkstyle and javac, erlc and Dialyzer.
 pub fn clients() -> Result<()> {
     // The tools write beside the sources, so they get a copy.
     let copy = harness::target_folder().join("tools/lint-clients");
@@ -49,6 +49,8 @@ pub fn clients() -> Result<()> {
         let entry = entry?;
         std::fs::copy(entry.path(), copy.join(entry.file_name()))?;
     }
+
+    let erlang = harness::Erlang::with("erlang-dialyzer")?;
     for (mut command, arguments) in [
         (Command::new("npm"), "ci --ignore-scripts --no-audit"),
         (Command::new("npm"), "run lint"),
@@ -59,6 +61,12 @@ pub fn clients() -> Result<()> {
         ),
         (harness::maven(), "dependency:copy-dependencies checkstyle:check"),
         (Command::new("javac"), "-Xlint:all -Werror -cp jars/* JetcdClient.java"),
+        (erlang.command("erlc")?, "-Werror +warn_missing_spec_all +debug_info eetcd_client.erl"),
+        // Building a table analyzes its modules. It has no library, so their functions are unknown.
+        (
+            erlang.command("dialyzer")?,
+            "--build_plt --output_plt client.plt --get_warnings eetcd_client.beam",
+        ),
     ] {
         command.args(arguments.split(' ')).current_dir(&copy);
         succeed(command)?;

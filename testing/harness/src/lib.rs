@@ -18,6 +18,7 @@
 
 mod both_servers;
 mod cluster;
+mod erlang;
 mod folder;
 pub mod golden;
 mod http;
@@ -46,6 +47,7 @@ mod tools;
 
 pub use both_servers::Etcd;
 pub use cluster::{Cluster, ClusterOptions, Member, Network};
+pub use erlang::Erlang;
 pub use folder::{Folder, target_folder, workspace_folder};
 pub use http::{HttpReply, http_get, http_get_at};
 pub use install::{GO_WITHOUT_DEBUG_INFO, Wheel, conda_package, conda_program, go_tool, maven};
