@@ -36,7 +36,8 @@ impl Default for Condition {
 impl Condition {
     /// Makes the waiters check again, and returns whether there are any. Without one, it takes no lock.
     pub fn notify(&self) -> bool {
-        let has_waiters = self.waiters.load(Ordering::SeqCst) > 0;
+        // A load could pass the caller's store, and miss a waiter whose check has missed that store.
+        let has_waiters = self.waiters.fetch_add(0, Ordering::SeqCst) > 0;
         if has_waiters {
             self.changed.notify_waiters();
         }
@@ -97,6 +98,34 @@ mod tests {
         assert_eq!(checks.take(), [1]);
         assert!(condition.notify() && finishes());
         assert_eq!(checks.take(), [1, 2, 1, 1]);
+    }
+
+    #[test]
+    fn waiter_that_has_missed_a_change_is_seen_by_its_notification() {
+        const CHANGES: usize = 2_000_000;
+        let condition = Condition::default();
+        let state = AtomicUsize::new(0);
+        let change = |value| {
+            state.store(value, Ordering::Release);
+            condition.notify()
+        };
+        // Keeps waiting until the notification of the first unseen change has returned.
+        let check = || {
+            let missed = state.load(Ordering::Acquire) + 1;
+            while missed < CHANGES && state.load(Ordering::Acquire) <= missed {
+                std::hint::spin_loop();
+            }
+            Some(missed)
+        };
+
+        std::thread::scope(|scope| {
+            let notifier = scope.spawn(|| Vec::from_iter((0..=CHANGES).map(change)));
+            let wait = || condition.until(check).now_or_never().filter(|it| *it < CHANGES);
+            let missed: Vec<usize> = std::iter::from_fn(wait).collect();
+
+            let had_waiter = notifier.join().unwrap();
+            assert_eq!(missed.iter().filter(|value| !had_waiter[**value]).count(), 0);
+        });
     }
 
     #[test]
