@@ -120,10 +120,14 @@ pub(crate) async fn hash_kv(
     _: &Principal<'_>,
     request: pb::HashKvRequest,
 ) -> Result<pb::HashKvResponse, Error> {
-    let header = server.header_now();
     let start = server.node.now();
-    let node = server.node.clone();
-    let hash = server.spawn_large_read(move || node.view().read.hash_kv(request.revision)).await?;
+    let reader = server.clone();
+    // A client of etcd 3.5 takes the header's revision for the one that was hashed.
+    let read = move || {
+        let view = reader.node.view();
+        (reader.header_of(&view), view.read.hash_kv(request.revision))
+    };
+    let (header, hash) = server.spawn_large_read(read).await?;
     let hash = hash.map_err(|error| read_error(&server.node, error))?;
     server.node.metrics().store.hashed_history(server.node.now().since(start));
     Ok(pb::HashKvResponse {

@@ -1,6 +1,7 @@
 //! Tests of status, hashes, snapshots and versions.
 
 use env::RealDisk;
+use futures_util::FutureExt;
 use harness::poll::until_async;
 use proto::error::Error as EtcdError;
 use proto::etcdserverpb as pb;
@@ -63,6 +64,26 @@ async fn hashes_reflect_the_stored_data() {
     member.defragment(&anonymous(), pb::DefragmentRequest {}).await.unwrap();
     let before = hash_kv(0).await.unwrap();
     assert_eq!((before.compact_revision, before.hash_revision), (5, 7));
+}
+
+#[test]
+fn header_of_the_current_hash_has_the_hashed_revision() {
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.max_blocking_threads(1).enable_all().build().unwrap().block_on(async {
+        let member = TestMember::start("hash-header").await;
+        let caller = anonymous();
+
+        // The hash waits for the only blocking thread, so a write passes it.
+        let (release, released) = std::sync::mpsc::sync_channel::<()>(0);
+        tokio::task::spawn_blocking(move || released.recv());
+        let mut hash = Box::pin(member.hash_kv(&caller, pb::HashKvRequest { revision: 0 }));
+        assert!(hash.as_mut().now_or_never().is_none());
+        let written = member.set("a", "1").await;
+        drop(release);
+
+        let hash = hash.await.unwrap();
+        assert_eq!((hash.header.unwrap().revision, hash.hash_revision), (written, written));
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
