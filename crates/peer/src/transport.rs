@@ -58,6 +58,14 @@ impl Transport {
         }
     }
 
+    /// Reports a message that the caller has dropped. It counts as a failed send if the peer is not
+    /// connected, because etcd's stock alert on absent members reads that counter.
+    pub fn report_withheld(&self, to: MemberId) {
+        if self.members.peer(to).is_some_and(|peer| peer.active_since().is_none()) {
+            self.shared.metrics.sent_failure(to);
+        }
+    }
+
     /// Adds a peer and connects to it. Does nothing if the peer already exists.
     pub fn add_peer(&self, id: MemberId, urls: &[String]) {
         self.members.add_peer(id, urls);

@@ -118,6 +118,9 @@ pub trait Peers: Send + Sync {
     /// [`Incoming::SnapshotSent`].
     fn send_snapshot(&self, message: Message, database: Database);
 
+    /// Reports a message that was not sent, because the peer's history is unchecked or differs.
+    fn report_withheld(&self, _: MemberId) {}
+
     /// Adds a peer.
     fn add_peer(&self, id: MemberId, urls: &[String]);
 

@@ -237,6 +237,20 @@ async fn undeliverable_messages_report_the_peer_unreachable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn withheld_message_counts_as_a_failure_only_for_an_unconnected_peer() {
+    let one = Member::start(1).await;
+    let two = Member::start(2).await;
+    connect(&[&one, &two]).await;
+    one.transport.add_peer(MemberId(3), &["http://127.0.0.1:1".to_owned()]);
+
+    let failures = [2, 3, 4].map(|to| {
+        one.transport.report_withheld(MemberId(to));
+        one.metric(&format!("etcd_network_peer_sent_failures_total{{To=\"{to}\"}}"))
+    });
+    assert_eq!(failures, [None, Some(1.0), None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn removed_member_learns_of_its_removal_through_its_streams() {
     let (one, mut two) = (Member::start(1).await, Member::start(2).await);
     connect(&[&one, &two]).await;

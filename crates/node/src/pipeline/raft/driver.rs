@@ -151,8 +151,13 @@ impl RaftDriver {
         }
         if !self.messages.is_empty() {
             let fence = self.context.fence();
-            self.messages.retain(|message| fence.sends_to(MemberId(message.to)));
+            let is_withheld = |message: &mut Message| !fence.sends_to(MemberId(message.to));
+            let withheld = Vec::from_iter(self.messages.extract_if(.., is_withheld));
             drop(fence);
+
+            for message in withheld {
+                self.peers.transport().report_withheld(MemberId(message.to));
+            }
             self.peers.transport().send(std::mem::take(&mut self.messages));
         }
     }

@@ -241,6 +241,10 @@ impl Peers for Links {
         self.0.send_snapshot(message, database.size, database.content);
     }
 
+    fn report_withheld(&self, to: MemberId) {
+        self.0.report_withheld(to);
+    }
+
     fn add_peer(&self, id: MemberId, urls: &[String]) {
         self.0.add_peer(id, urls);
     }

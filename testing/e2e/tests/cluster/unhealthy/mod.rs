@@ -5,6 +5,8 @@
 mod metrics;
 mod probes;
 
+use std::net::SocketAddr;
+
 use e2e::clusters::{CatchUp, Unhealthy};
 use harness::{Compared, GoRelease, Pins, poll};
 use proto::etcdserverpb::ResponseHeader;
@@ -60,6 +62,25 @@ states! {
     };
 }
 
+#[test]
+fn sends_fail_to_a_member_that_has_been_down_since_the_start() {
+    let mut cluster = e2e::clusters::started(vec![e2e::server_under_test(); 3], &[]);
+    for position in 0..3 {
+        cluster.member(position).kill().unwrap();
+    }
+    for position in 0..2 {
+        cluster.member(position).spawn().unwrap();
+    }
+    for position in 0..2 {
+        cluster.member(position).wait_ready().unwrap();
+    }
+
+    e2e::runtime().block_on(async {
+        let leader = e2e::clusters::wait_for_leader(&cluster).await;
+        wait_for_rise(cluster.members()[leader].address.client, metrics::SEND_FAILURES, 3.0).await;
+    });
+}
+
 fn write_everywhere(site: &Unhealthy) -> ResponseHeader {
     let last_write = site.write();
     site.wait_until_current();
@@ -71,14 +92,17 @@ fn write_everywhere(site: &Unhealthy) -> ResponseHeader {
 fn wait_for_peer_metrics(site: &Unhealthy) {
     let address = site.subject().address.client;
     e2e::runtime().block_on(async {
-        let before = probes::scrape(address).await;
-        for (name, rise) in [(metrics::ROUND_TRIPS, 1.0), (metrics::SEND_FAILURES, 10.0)] {
-            let wanted = metrics::sum(&before, name, "") + rise;
-            let has_risen =
-                async || metrics::sum(&probes::scrape(address).await, name, "") >= wanted;
-            poll::until_async(name, has_risen).await;
-        }
+        tokio::join!(
+            wait_for_rise(address, metrics::ROUND_TRIPS, 1.0),
+            wait_for_rise(address, metrics::SEND_FAILURES, 10.0),
+        );
     });
+}
+
+async fn wait_for_rise(address: SocketAddr, name: &str, rise: f64) {
+    let value = async || metrics::sum(&probes::scrape(address).await, name, "");
+    let wanted = value().await + rise;
+    poll::until_async(name, async || value().await >= wanted).await;
 }
 
 fn compare(state: &str, flags: &[&str], enter: fn(&mut Unhealthy) -> ResponseHeader) {
