@@ -39,7 +39,7 @@ impl Fixture {
 }
 
 #[test]
-fn only_watchers_of_a_prefix_with_progress_notify_and_prev_kv_are_notified() {
+fn before_any_probe_only_watchers_of_a_prefix_with_progress_notify_and_prev_kv_are_notified() {
     let silent = Create { progress_notify: false, ..pods(0) };
     let of_key = Create { range: KeyRange::Key("pods".into()), ..pods(0) };
     let without_prev_kv = Create { prev_kv: false, ..pods(0) };
@@ -49,9 +49,24 @@ fn only_watchers_of_a_prefix_with_progress_notify_and_prev_kv_are_notified() {
 }
 
 #[test]
+fn watcher_without_prev_kv_is_notified_once_a_probe_has_matched_it() {
+    let nodes = create(KeyRange::Range("nodes/".into(), "nodes0".into()), 0, 0);
+    let mut fixture = Fixture::with_peers([super::pods(0), nodes]);
+    fixture.put(&["other"]);
+    assert_eq!(fixture.probe(), [(0, 2)]);
+    fixture.handle(Event::Create(STREAM, super::pods(0)));
+    assert_eq!(fixture.round_after_write(0), []);
+
+    fixture.request_progress(0);
+    assert_eq!(fixture.round_after_write(10), [(0, 4)]);
+}
+
+#[test]
 fn no_request_stays_in_force_on_a_sole_member() {
-    let mut fixture = Fixture::with_peers([pods(0)]);
+    let mut fixture = Fixture::with_peers([pods(0), super::pods(0)]);
     fixture.hub.set_has_peers(false);
+    fixture.put(&["other"]);
+    assert_eq!(fixture.probe(), [(0, 2), (1, 2)]);
     fixture.request_progress(0);
     assert_eq!(fixture.round_after_write(10), []);
 }

@@ -18,6 +18,8 @@ pub(crate) struct Watcher {
     pub(crate) fragment: bool,
     /// The client requested progress notifications while the watch is idle.
     pub(crate) progress_notify: bool,
+    /// The hub has served a probe for the watcher, so its client reads as Kubernetes does.
+    pub(crate) is_probed: bool,
     /// No event was sent to the watcher since the last progress tick.
     pub(crate) idle: bool,
     /// The first revision not yet sent. For a synced watcher this may be below the hub's revision,
@@ -41,6 +43,7 @@ impl Watcher {
             prev_kv: create.prev_kv,
             fragment: create.fragment,
             progress_notify: create.progress_notify,
+            is_probed: false,
             idle: true,
             next,
             reported: next.saturating_sub(1),

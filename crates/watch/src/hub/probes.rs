@@ -126,7 +126,8 @@ impl<H: History> Hub<H> {
         for (target, read_at, watchers) in self.probes.take(revision) {
             let mut reported = i64::MAX;
             for id in watchers {
-                let watcher = &self.watchers[&id];
+                let watcher = self.watchers.get_mut(&id).expect("a group has only live watchers");
+                watcher.is_probed = true;
                 // A paused watcher is not synced.
                 if watcher.synced && watcher.reported < read_at {
                     self.notify(id, revision, &mut actions);

@@ -6,8 +6,9 @@
 //!
 //! Other clients do not expect that. etcd's `cache` package ignores a notification that is one
 //! revision ahead of the last, and then waits in vain. So the watcher must also have `prev_kv`,
-//! which Kubernetes always sets. And no request stands on a sole member, which gets all probes:
-//! Kubernetes' own tests require there that a cache advances only on request.
+//! which Kubernetes sets before 1.38, or have matched a probe. That package sends no probe: it reads
+//! `K/`, not `K`. And no request stands on a sole member, which gets all probes: Kubernetes' own
+//! tests require there that a cache advances only on request.
 //!
 //! Invariants: a notification follows all events up to its revision, and is above every revision
 //! that its watcher had reached; a round is due only after both a request and a new revision.
@@ -98,7 +99,8 @@ impl<H: History> Hub<H> {
             let Some(stream) = self.streams.get(&stream) else { continue };
             for id in stream.watchers.values() {
                 let watcher = &self.watchers[id];
-                if watcher.prev_kv && target_of(stream.connection, watcher).is_some() {
+                let is_api_server = watcher.prev_kv || watcher.is_probed;
+                if is_api_server && target_of(stream.connection, watcher).is_some() {
                     self.standing.expiries.insert(*id, now + LIFETIME);
                 }
             }
