@@ -117,7 +117,8 @@ fn describe_rustls(error: &rustls::Error) -> String {
             SupportedVersionsExtensionRequired | Tls12NotOffered | Tls12NotOfferedOrEnabled,
         ) => "client offered only unsupported versions",
         E::PeerMisbehaved(PeerMisbehaved::ServerNameMustContainOneHostName) => {
-            "client sent a server name that is not a valid DNS name"
+            "client sent a server name that is not a valid DNS name; \
+             set the client's TLS server name (SNI) to a host name without a port"
         }
         other => return format!("tls: {other}"),
     };

@@ -154,7 +154,7 @@ async fn dial_without_verification_still_checks_the_handshake_signature() {
 }
 
 #[tokio::test]
-async fn server_name_that_is_no_dns_name_is_refused_with_its_cause() {
+async fn server_name_that_is_no_dns_name_is_refused_with_its_cause_and_remedy() {
     let pki = Pki::new();
     let name = "localhost".try_into().unwrap();
     let mut hello = Vec::new();
@@ -165,5 +165,9 @@ async fn server_name_that_is_no_dns_name_is_refused_with_its_cause() {
     let (mut near, far) = pipe();
     near.write_all(&hello).await.unwrap();
     let error = serve(&acceptor(&pki.options("server")), far, None).await.unwrap_err();
-    assert_eq!(error, "tls: client sent a server name that is not a valid DNS name");
+    assert_eq!(
+        error,
+        "tls: client sent a server name that is not a valid DNS name; \
+         set the client's TLS server name (SNI) to a host name without a port"
+    );
 }
