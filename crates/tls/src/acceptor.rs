@@ -103,8 +103,7 @@ impl Acceptor {
     /// Whether a handshake needs a trusted client certificate.
     #[must_use]
     pub fn requires_certificate(&self) -> bool {
-        let options = &self.context.options;
-        options.client_cert_auth || options.trusted_ca_file.is_some()
+        self.context.requires_certificate()
     }
 
     /// Runs the handshake and returns the stream with the client's verified certificate, if one
@@ -149,9 +148,11 @@ impl Acceptor {
         attempt: &mut Attempt<S>,
     ) -> Result<(ServerStream<S>, Option<Certificate>), Failure> {
         let stream = Revocable::new(stream);
-        // Files are read only once a ClientHello has arrived.
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await?;
         attempt.server_name = hello.client_hello().server_name().unwrap_or_default().to_owned();
+
+        // Files are read only once a ClientHello has arrived.
+        self.context.reload_for_listener().await;
         if self.requires_certificate() {
             attempt.verifier = Some(Verifier::for_listener(&self.context));
         }

@@ -60,10 +60,10 @@ fn has_reverse_name(
         if is_listed(&resolve(move || dns_lookup::lookup_addr(&address)).await?) {
             return Ok(true);
         }
+        // A new resolver has no cache: a pod's names change when it becomes ready. It reads files.
+        let build = || TokioResolver::builder_tokio().and_then(|builder| builder.build());
+        let resolver = resolve(move || build().map_err(io::Error::other)).await?;
         let _permit = LOOKUPS.acquire().await.map_err(io::Error::other)?;
-        // A new resolver has no cache: a pod's names change when it becomes ready.
-        let resolver = TokioResolver::builder_tokio().and_then(|builder| builder.build());
-        let resolver = resolver.map_err(io::Error::other)?;
         let found = resolver.reverse_lookup(Name::from(address)).await.map_err(io::Error::other)?;
         let mut records = found.answers().iter();
         Ok(records.any(|it| matches!(&it.data, RData::PTR(name) if is_listed(&name.0.to_ascii()))))

@@ -47,11 +47,13 @@ impl Connector {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (verifier, connector, server_name) = self.prepare(host);
-        let handshake = Box::pin(connector.connect(server_name, stream));
+        let handshake = Box::pin(async {
+            let (verifier, connector, server_name) = self.prepare(host).await;
+            (connector.connect(server_name, stream).await, verifier)
+        });
         let (kind, reason) = match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => {
+            Ok((Ok(stream), _)) => return Ok(stream),
+            Ok((Err(error), verifier)) => {
                 (error.kind(), verifier.refusal().unwrap_or_else(|| describe_io(&error)))
             }
             Err(_) => (io::ErrorKind::TimedOut, "TLS handshake timeout".to_owned()),
@@ -65,7 +67,7 @@ impl Connector {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (verifier, connector, server_name) = self.prepare(host);
+        let (verifier, connector, server_name) = self.prepare(host).await;
         let _ = Box::pin(connector.connect(server_name, stream)).await;
         let expiries = verifier.presented().iter().map(|it| Expiry::of(it, "", false));
         (expiries.collect(), verifier.refusal().is_some())
@@ -75,10 +77,7 @@ impl Connector {
     /// one of the certificate's DNS names leads to that address.
     #[must_use]
     pub fn may_fail_address_check(&self, source: IpAddr) -> bool {
-        let context = &self.context;
-        let Some(identity) = context.client_identity.as_ref().or(context.identity.as_ref()) else {
-            return false;
-        };
+        let Some(identity) = self.context.dial_identity() else { return false };
         let (identity, _) = identity.cached();
         identity.certificates.first().is_some_and(|leaf| {
             let has_names = !leaf.dns_names().is_empty() || !leaf.ip_addresses().is_empty();
@@ -86,7 +85,9 @@ impl Connector {
         })
     }
 
-    fn prepare(&self, host: &str) -> (Arc<Verifier>, TlsConnector, ServerName<'static>) {
+    async fn prepare(&self, host: &str) -> (Arc<Verifier>, TlsConnector, ServerName<'static>) {
+        self.context.reload_for_dial().await;
+
         let host = self.context.options.server_name.as_deref().unwrap_or(host);
         let verifier = Verifier::for_dial(&self.context, host);
         // The verifier matches `host` itself. For an address, rustls sends no server name.

@@ -9,6 +9,7 @@ use rustls::sign::CertifiedKey;
 
 use crate::authorities::Clients;
 use crate::reload::{Content, Reloading};
+use crate::reload_queue::ReloadQueue;
 use crate::revocation::Connections;
 use crate::suites::Protocols;
 use crate::x509::{Certificate, RevocationList, format_serial};
@@ -25,6 +26,8 @@ pub struct Context {
     pub(crate) crl: Option<Reloading<RevocationList, 1>>,
     pub(crate) clients: Clients,
     pub(crate) connections: Connections,
+    listener_reloads: ReloadQueue,
+    dial_reloads: ReloadQueue,
     /// Loaded at first use and never reloaded, as in Go.
     system_roots: OnceLock<Arc<Vec<Certificate>>>,
     /// Replaces an expired certificate. Set for auto-TLS.
@@ -109,6 +112,8 @@ impl Context {
             crl: crl.transpose()?,
             clients: Clients::default(),
             connections: Connections::new(),
+            listener_reloads: ReloadQueue::default(),
+            dial_reloads: ReloadQueue::default(),
             system_roots: OnceLock::new(),
             renewal: OnceLock::new(),
             disk,
@@ -143,7 +148,7 @@ impl Context {
     /// The common name of the certificate that dials present; `None` without a certificate.
     #[must_use]
     pub fn common_name(&self) -> Option<String> {
-        let (identity, _) = self.client_identity.as_ref().or(self.identity.as_ref())?.cached();
+        let (identity, _) = self.dial_identity()?.cached();
         Some(identity.certificates.first()?.common_name().to_owned())
     }
 
@@ -152,27 +157,74 @@ impl Context {
         i64::try_from(self.clock.wall().unix_seconds()).unwrap_or(i64::MAX)
     }
 
-    pub(crate) fn server_key(&self) -> Option<Arc<CertifiedKey>> {
-        self.renew_if_expired();
-        Some(self.identity.as_ref()?.reload(&*self.disk).0.key.clone())
+    /// Whether a listener needs a trusted client certificate.
+    pub(crate) fn requires_certificate(&self) -> bool {
+        self.options.client_cert_auth || self.options.trusted_ca_file.is_some()
     }
 
-    pub(crate) fn client_key(&self) -> Option<Arc<CertifiedKey>> {
-        let identity = self.client_identity.as_ref().or(self.identity.as_ref())?;
-        Some(identity.reload(&*self.disk).0.key.clone())
+    pub(crate) fn dial_identity(&self) -> Option<&Reloading<Identity, 2>> {
+        self.client_identity.as_ref().or(self.identity.as_ref())
     }
 
-    pub(crate) fn trusted_roots(&self) -> Arc<Vec<Certificate>> {
+    /// Reloads the files that a listener's handshake uses.
+    pub(crate) async fn reload_for_listener(self: &Arc<Self>) {
+        let context = Arc::clone(self);
+        let reload = move || {
+            context.renew_if_expired();
+            context.reload(context.identity.as_ref(), context.requires_certificate());
+        };
+        self.listener_reloads.run(reload).await;
+    }
+
+    /// Reloads the files that a dial's handshake uses.
+    pub(crate) async fn reload_for_dial(self: &Arc<Self>) {
+        let context = Arc::clone(self);
+        let verifies = !self.options.insecure_skip_verify;
+        self.dial_reloads.run(move || context.reload(context.dial_identity(), verifies)).await;
+    }
+
+    fn reload(&self, identity: Option<&Reloading<Identity, 2>>, verifies: bool) {
+        if let Some(identity) = identity {
+            identity.reload(&*self.disk);
+        }
+        if verifies {
+            self.reload_roots();
+        }
+        if let Some(crl) = &self.crl {
+            crl.reload(&*self.disk);
+        }
+    }
+
+    /// Blocks on the file system.
+    pub(crate) fn reload_roots(&self) -> Arc<Vec<Certificate>> {
         match &self.roots {
             Some(roots) => roots.reload(&*self.disk).0,
             None => self.system_roots.get_or_init(|| pem_file::system_roots().into()).clone(),
         }
     }
 
+    /// The listeners' key, as last loaded.
+    pub(crate) fn server_key(&self) -> Option<Arc<CertifiedKey>> {
+        Some(self.identity.as_ref()?.cached().0.key.clone())
+    }
+
+    /// The dials' key, as last loaded.
+    pub(crate) fn client_key(&self) -> Option<Arc<CertifiedKey>> {
+        Some(self.dial_identity()?.cached().0.key.clone())
+    }
+
+    /// The roots as last loaded. The system's are missing before the first reload.
+    pub(crate) fn trusted_roots(&self) -> Arc<Vec<Certificate>> {
+        match &self.roots {
+            Some(roots) => roots.cached().0,
+            None => self.system_roots.get().cloned().unwrap_or_default(),
+        }
+    }
+
     /// Fails if any of `presented` is in the last valid list.
     pub(crate) fn check_revocation(&self, presented: &[Certificate]) -> Result<(), String> {
         let Some(crl) = &self.crl else { return Ok(()) };
-        let (list, _) = crl.reload(&*self.disk);
+        let (list, _) = crl.cached();
         match presented.iter().find(|certificate| list.contains(certificate)) {
             Some(revoked) => Err(format!(
                 "transport: certificate serial {} revoked",

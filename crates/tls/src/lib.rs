@@ -7,6 +7,7 @@
 //! Does not know: sockets, HTTP, flags, members or users.
 //!
 //! Invariants: every handshake uses the files as they are on disk, or else the last good ones.
+//! It reads them on a blocking thread, so a stalled file delays no established connection.
 //! No session is resumed, so every connection passes every check. A [`Certificate`] leaves this
 //! crate only after it was verified. No error or log line holds key material.
 #![cfg_attr(not(feature = "server"), allow(dead_code, reason = "listeners share the context"))]
@@ -34,6 +35,7 @@ mod pem_file;
 #[cfg(feature = "server")]
 mod pending;
 mod reload;
+mod reload_queue;
 mod revocation;
 mod suites;
 mod verifier;

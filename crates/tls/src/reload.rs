@@ -1,6 +1,6 @@
 //! Values that are loaded from files and follow their changes.
 //!
-//! Every use reads the files and compares a digest; only changed content is parsed. This detects
+//! Every reload reads the files and compares a digest; only changed content is parsed. This detects
 //! in-place writes, renames and symlink swaps alike, whatever the timestamps say.
 
 use std::io;
@@ -28,13 +28,15 @@ pub struct Reloading<T, const N: usize> {
     parse: fn([Content<'_>; N]) -> Result<T, Error>,
     /// The content came from memory, and `paths` are only labels.
     is_fixed: bool,
+    /// The digest of the content last parsed, successfully or not; `None` after a failed read.
+    /// Locked during a reload, which keeps older content from overwriting newer content.
+    digest: Mutex<Option<Vec<u8>>>,
+    /// Never locked during a read, which may stall.
     state: Mutex<State<T>>,
 }
 
 struct State<T> {
     last_good: Arc<T>,
-    /// The digest of the content last parsed, successfully or not; `None` after a failed read.
-    digest: Option<Vec<u8>>,
     /// Why the files on disk are not the ones in use.
     failure: Option<String>,
     warned_at: Option<Monotonic>,
@@ -48,8 +50,8 @@ impl<T, const N: usize> Reloading<T, N> {
     ) -> Result<Self, Error> {
         let (contents, digest) = read_all(disk, &paths)?;
         let last_good = Arc::new(parse(contents)?);
-        let state = State { last_good, digest: Some(digest), failure: None, warned_at: None };
-        Ok(Self { paths, parse, is_fixed: false, state: Mutex::new(state) })
+        let state = Mutex::new(State { last_good, failure: None, warned_at: None });
+        Ok(Self { paths, parse, is_fixed: false, digest: Mutex::new(Some(digest)), state })
     }
 
     /// A value that is parsed from memory and never reloaded.
@@ -59,8 +61,8 @@ impl<T, const N: usize> Reloading<T, N> {
     ) -> Result<Self, Error> {
         let paths = contents.each_ref().map(|(label, _)| label.to_path_buf());
         let last_good = Arc::new(parse(contents)?);
-        let state = State { last_good, digest: None, failure: None, warned_at: None };
-        Ok(Self { paths, parse, is_fixed: true, state: Mutex::new(state) })
+        let state = Mutex::new(State { last_good, failure: None, warned_at: None });
+        Ok(Self { paths, parse, is_fixed: true, digest: Mutex::new(None), state })
     }
 
     /// The first file, which names the value in logs and metrics.
@@ -68,20 +70,25 @@ impl<T, const N: usize> Reloading<T, N> {
         self.paths.first().expect("N is at least 1")
     }
 
-    /// Reads the files again. Returns the last good value, and the reason if it is not current.
+    /// Reads the files again, which blocks. Returns the last good value, and the reason if it is not
+    /// current.
     pub fn reload(&self, disk: &dyn Disk) -> (Arc<T>, Option<String>) {
-        // Reading under the lock keeps older content from overwriting newer content.
-        let mut state = self.lock();
-        if self.is_fixed {
-            return (state.last_good.clone(), None);
+        if !self.is_fixed {
+            self.parse_if_changed(disk);
         }
+        let state = self.lock();
+        (state.last_good.clone(), state.failure.clone())
+    }
+
+    fn parse_if_changed(&self, disk: &dyn Disk) {
+        let mut last_digest = locked(&self.digest);
         let (digest, parsed) = match read_all(disk, &self.paths) {
-            Ok((_, digest)) if state.digest.as_ref() == Some(&digest) => {
-                return (state.last_good.clone(), state.failure.clone());
-            }
+            Ok((_, digest)) if last_digest.as_ref() == Some(&digest) => return,
             Ok((contents, digest)) => (Some(digest), (self.parse)(contents)),
             Err(error) => (None, Err(error)),
         };
+
+        let mut state = self.lock();
         let path = self.path().display();
         match parsed {
             Ok(value) => {
@@ -98,8 +105,7 @@ impl<T, const N: usize> Reloading<T, N> {
                 state.failure = Some(error);
             }
         }
-        state.digest = digest;
-        (state.last_good.clone(), state.failure.clone())
+        *last_digest = digest;
     }
 
     /// The last good value and whether the last reload failed, without reading.

@@ -107,7 +107,7 @@ impl Context {
     fn close_revoked(&self) {
         let Some(file) = &self.crl else { return };
         let (list, _) = file.reload(&*self.disk);
-        let roots = self.trusted_roots();
+        let roots = self.reload_roots();
         let is_retired = |ca: &Certificate| {
             list.contains(ca) && roots.iter().all(|root| root.raw_subject() != ca.raw_subject())
         };

@@ -1,12 +1,17 @@
 //! Loading and reloading files, expiry warnings, and the files of auto-TLS.
 
+use std::fs::File;
+use std::io::Write;
 use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 
 use env::{Clock, RealClock, RealDisk};
 use harness::pki::{Ca, Profile};
+use harness::poll::DEADLINE;
 use telemetry::Registry;
-use tls::{Acceptor, Context, ListenerKind, Options};
+use tls::{Acceptor, Connector, Context, ListenerKind, Options, Protocol};
 
 use super::support::{
     DAY_SECONDS, Pki, TestClock, acceptor, assert_connects, assert_contains, connect, connect_from,
@@ -119,6 +124,54 @@ async fn symlink_swap_takes_effect_on_the_next_connection() {
     }
     let old = pki.trusting("first/tls", "second/ca");
     connect(&acceptor, &old).await.assert_server_error("unknown authority");
+}
+
+/// Replaces a file with a pipe, whose reader waits until `meanwhile` has returned.
+async fn stall(path: &Path, meanwhile: impl FnOnce()) {
+    let content = std::fs::read(path).unwrap();
+    std::fs::remove_file(path).unwrap();
+    assert!(Command::new("mkfifo").arg(path).status().unwrap().success());
+
+    let (opened, is_read) = tokio::sync::oneshot::channel();
+    let (resume, resumed) = std::sync::mpsc::sync_channel(1);
+    let path = path.to_owned();
+    let writer = tokio::task::spawn_blocking(move || {
+        let mut pipe = File::create(path).unwrap();
+        opened.send(()).unwrap();
+        let outcome = resumed.recv_timeout(DEADLINE);
+        pipe.write_all(&content).unwrap();
+        outcome
+    });
+
+    is_read.await.unwrap();
+    meanwhile();
+    let _ = resume.send(());
+    writer.await.unwrap().expect("the stalled read has blocked the runtime or the metrics");
+}
+
+#[tokio::test]
+async fn stalled_file_delays_neither_other_tasks_nor_the_metrics() {
+    for file in ["server.crt", "ca.crt", "server.crl", "client.crt", "copy.crt", "client.crl"] {
+        let pki = Pki::new();
+        let list = std::fs::read(pki.ca.revoke("list", &[]).unwrap()).unwrap();
+        pki.write("copy.crt", pki.read("ca.crt"));
+        let [server, client] = [("server", "ca"), ("client", "copy")].map(|(name, ca)| {
+            let crl_file = Some(pki.write(&format!("{name}.crl"), &list));
+            load(&Options { crl_file, ..pki.trusting(name, ca) })
+        });
+        let acceptor = Acceptor::new(&server, ListenerKind::Client).unwrap();
+        let connector = Connector::new(&client, Protocol::Http1);
+        let registry = Registry::new();
+        tls::register_metrics(&registry, &[server, client]);
+
+        let path = pki.path(file);
+        let ((), outcome) = tokio::join!(
+            biased;
+            stall(&path, || assert_contains(&registry.render(), file)),
+            connect_from(&acceptor, &connector, "localhost", None),
+        );
+        outcome.assert_accepted();
+    }
 }
 
 #[tokio::test]

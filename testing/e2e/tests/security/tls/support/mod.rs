@@ -4,13 +4,12 @@ pub mod forge;
 pub mod member;
 pub mod raw;
 
-use std::cell::RefCell;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Mutex, Once, Weak};
 
 use env::{Clock, Monotonic, RealClock, RealDisk, WallTime};
 use harness::pki::{Ca, Issued, Profile};
@@ -18,6 +17,7 @@ use harness::{Folder, LogLine};
 use telemetry::{Format, Level, Logger, LoggerOptions, Timestamp};
 use tls::{Acceptor, Certificate, Connector, Context, ListenerKind, Options, Protocol, Version};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio::runtime::{self, Handle};
 
 pub const VERSIONS: [Version; 2] = [Version::Tls12, Version::Tls13];
 pub const DAY_SECONDS: u64 = 24 * 60 * 60;
@@ -169,7 +169,7 @@ pub async fn serve(
     remote: Option<SocketAddr>,
 ) -> Result<Option<Certificate>, String> {
     let Some((mut stream, certificate)) = acceptor.accept(stream, remote).await else {
-        let last = LOG.with_borrow(|log| log.last().map(|line| LogLine::parse(line))).unwrap();
+        let last = LOG.with(|log| LogLine::parse(log.lock().unwrap().last().unwrap()));
         assert!(last.message.starts_with("rejected connection on"), "{last:?}");
         return Err(last.fields["error"].as_str().unwrap().to_owned());
     };
@@ -223,8 +223,18 @@ pub fn read_pem(path: &Path) -> Vec<Vec<u8>> {
     blocks.into_iter().map(pem::Pem::into_contents).collect()
 }
 
+type Lines = Mutex<Vec<String>>;
+
 thread_local! {
-    static LOG: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    static LOG: Arc<Lines> = Arc::default();
+}
+
+/// The log of each test's runtime, which its blocking threads share.
+static RUNTIME_LOGS: Mutex<Vec<(runtime::Id, Weak<Lines>)>> = Mutex::new(Vec::new());
+
+fn runtime_log() -> Option<Arc<Lines>> {
+    let current = Handle::try_current().ok()?.id();
+    RUNTIME_LOGS.lock().unwrap().iter().rfind(|(id, _)| *id == current)?.1.upgrade()
 }
 
 struct ThreadLog;
@@ -232,8 +242,9 @@ struct ThreadLog;
 impl Write for ThreadLog {
     fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
         // The logger is global, so threads of other tests get here too, also while they exit.
-        let _ =
-            LOG.try_with(|log| log.borrow_mut().push(String::from_utf8_lossy(line).into_owned()));
+        if let Some(log) = runtime_log().or_else(|| LOG.try_with(Arc::clone).ok()) {
+            log.lock().unwrap().push(String::from_utf8_lossy(line).into_owned());
+        }
         Ok(line.len())
     }
 
@@ -242,7 +253,7 @@ impl Write for ThreadLog {
     }
 }
 
-/// The lines that this thread has logged since the last call.
+/// The lines that this thread and its runtime have logged since the last call.
 pub fn take_log() -> Vec<LogLine> {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
@@ -255,10 +266,15 @@ pub fn take_log() -> Vec<LogLine> {
         };
         Logger::new(options).install();
     });
-    LOG.take().iter().map(|line| LogLine::parse(line)).collect()
+    if let (Ok(runtime), None) = (Handle::try_current(), runtime_log()) {
+        RUNTIME_LOGS.lock().unwrap().push((runtime.id(), LOG.with(Arc::downgrade)));
+    }
+
+    let lines = LOG.with(|log| std::mem::take(&mut *log.lock().unwrap()));
+    lines.iter().map(|line| LogLine::parse(line)).collect()
 }
 
-/// The messages of the warnings that this thread has logged since the last call.
+/// The messages of the warnings in [`take_log`].
 pub fn take_warnings() -> Vec<String> {
     take_log().into_iter().filter(|line| line.level == "warn").map(|line| line.message).collect()
 }
