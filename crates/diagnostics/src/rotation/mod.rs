@@ -60,13 +60,21 @@ impl RotatingFile {
     /// Appends all of `lines` or, if the disk is full, nothing. A file that was removed or renamed
     /// is created again.
     pub(crate) fn append_whole(&mut self, lines: &[u8]) -> io::Result<()> {
-        let inode = self.file.metadata()?.ino();
-        if !fs::metadata(&self.backups.log).is_ok_and(|named| named.ino() == inode) {
+        let named = fs::metadata(&self.backups.log);
+        if !self.metadata()?.is_some_and(|open| named.is_ok_and(|it| it.ino() == open.ino())) {
             self.file = open_to_append(&self.backups.log)?;
         }
         self.bytes = self.file.metadata()?.len();
         self.make_room(lines.len());
         self.file.write_all(lines).inspect_err(|_| _ = self.file.set_len(self.bytes))
+    }
+
+    /// `None` if the file was renamed or removed on a Windows drive, where `fstat` then fails.
+    fn metadata(&self) -> io::Result<Option<Metadata>> {
+        match self.file.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     fn make_room(&mut self, bytes: usize) {
@@ -82,16 +90,18 @@ impl RotatingFile {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let old = self.file.metadata()?;
+        let old = self.metadata()?;
         // A device or a pipe, such as `/dev/stdout`, must keep its name.
-        if old.is_file() {
+        if old.as_ref().is_none_or(Metadata::is_file) {
             match fs::rename(&self.backups.log, self.backups.next_path()) {
                 // An operator has removed the file, or the last rotation failed after this step.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 renamed => renamed?,
             }
             self.file = open_to_append(&self.backups.log)?;
-            copy_access(&old, &self.file);
+            if let Some(old) = &old {
+                copy_access(old, &self.file);
+            }
             // If the channel is full, a cleanup is already pending.
             let _ = self.cleanup.try_send(());
         }

@@ -17,3 +17,4 @@ mod recovery;
 mod replaced_directory;
 mod rollback;
 mod stored_format;
+mod windows_drive;
