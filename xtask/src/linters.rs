@@ -40,6 +40,19 @@ pub fn workflows() -> Result<()> {
     succeed(actionlint)
 }
 
+/// Checks C libraries that tests preload, with Cppcheck and the compiler's warnings.
+pub fn c_libraries() -> Result<()> {
+    const SOURCES: [&str; 1] = ["testing/e2e/tests/storage/windows_drive.c"];
+    for (mut command, arguments) in [
+        (tool("cppcheck", "2.20")?, "--quiet --error-exitcode=1 --enable=warning,portability"),
+        (Command::new("cc"), "-fsyntax-only -Wall -Wextra -Werror"),
+    ] {
+        command.args(arguments.split(' ')).args(SOURCES).current_dir(crate::workspace::root());
+        succeed(command)?;
+    }
+    Ok(())
+}
+
 /// Checks `testing/e2e/clients`: oxlint and tsc, ruff and mypy, Checkstyle and javac, erlc and Dialyzer.
 pub fn clients() -> Result<()> {
     // The tools write beside the sources, so they get a copy.

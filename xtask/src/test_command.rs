@@ -175,6 +175,7 @@ impl Run<'_> {
             self.check("lint::actionlint", linters::workflows);
             self.check("lint::manual", crate::manual::build);
             self.check("lint::test-clients", linters::clients);
+            self.check("lint::c", linters::c_libraries);
             self.step("reference", harness::reference);
             if !filter.starts_with("lint::") {
                 for release in tier.go_releases() {
