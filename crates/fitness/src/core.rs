@@ -114,7 +114,11 @@ impl Core {
 
     /// A voter that is down forwards no renewal, so it counts as out of service.
     fn pause_leases(&mut self, step: &mut Step<'_>) {
-        let applies = step.own.leads_in.is_some() && step.own.outage.is_some();
+        // The other voters disconnect from a removed leader, and go on serving. It cannot commit the
+        // expiry of a lease without them.
+        let is_removed = step.own.outage == Some(Outage::Removed)
+            && step.peers.all.iter().any(|peer| peer.is_voter);
+        let applies = step.own.leads_in.is_some() && step.own.outage.is_some() && !is_removed;
         let Some(since) = self.leads_out_of_service.update(step.now, applies) else { return };
         step.poll_every(FAST_POLL);
         let peers = step.survey(since);

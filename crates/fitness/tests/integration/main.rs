@@ -4,4 +4,5 @@
 
 mod cluster;
 mod model;
+mod removed_leader;
 mod scenarios;
