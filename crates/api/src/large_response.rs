@@ -3,14 +3,16 @@
 //! A response whose client pauses returns its share of the cache. It follows the newest view until
 //! its revision is compacted, and then pins the last view that has it.
 //!
-//! Invariant: a response fails for a compaction only after [`PINNED_IDLE_MAX`] without progress,
-//! or after a shorter pause if the database needs the pinned pages.
+//! Invariants: a response fails for a compaction only after [`PINNED_IDLE_MAX`] without progress,
+//! or after a shorter pause if the database needs the pinned pages; a chunk does not wait for reads
+//! that have not begun; no turn is held while waiting for the client.
 
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use flow::Permit;
 use mvcc::{Draft, LargeResponse, ReadView};
 use prost::Message;
 use proto::error::{Code, Error as EtcdError};
@@ -84,7 +86,8 @@ impl Server {
         let connection = caller.connection;
         let mut place = self.responses.try_place(connection);
         loop {
-            let turn = self.turn_following(Some(caller), |view| draft.follow(view)).await;
+            let turn =
+                self.turn_following(self.turn(Some(caller)), |view| draft.follow(view)).await;
             let server = self.clone();
             let copy = Draft::clone(&draft);
             let measure = move || server.measure(connection, copy, place, Origin::Write);
@@ -116,7 +119,8 @@ impl Server {
         match outcome {
             Outcome::Whole(response, _) => Ok(response),
             Outcome::Large(response, ..) => {
-                let (_, mut pieces) = Box::pin(self.next_chunk(response, usize::MAX)).await?;
+                let all = self.next_chunk(response, usize::MAX, self.turn(None));
+                let (_, mut pieces) = Box::pin(all).await?;
                 let encoded =
                     if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() };
                 T::decode(encoded).map_err(|error| Error::new(Code::Internal, error.to_string()))
@@ -168,7 +172,8 @@ impl Server {
             let cached = response.next_cached_chunk(CHUNK_BYTES);
             let mut chunk = cached.map_err(|error| read_error(&self.node, error))?;
             if chunk.is_empty() {
-                (response, chunk) = self.next_chunk(response, CHUNK_BYTES).await?;
+                let turn = self.chunk_reads.acquire(None, 1);
+                (response, chunk) = self.next_chunk(response, CHUNK_BYTES, turn).await?;
             }
             slot.send(Ok(chunk));
         }
@@ -180,8 +185,9 @@ impl Server {
         &self,
         mut response: Box<LargeResponse>,
         bytes: usize,
+        turn: impl Future<Output = Permit>,
     ) -> Result<(Box<LargeResponse>, Vec<Bytes>), Error> {
-        let turn = self.turn_following(None, |view| response.follow(view)).await;
+        let turn = self.turn_following(turn, |view| response.follow(view)).await;
         let take = move || response.next_chunk(bytes).map(|chunk| (response, chunk));
         let taken = run_holding(&self.node, turn, take).await?;
         taken.map_err(|error| read_error(&self.node, error))
@@ -191,10 +197,10 @@ impl Server {
     /// in the queue would pin other write buffers.
     async fn turn_following(
         &self,
-        caller: Option<&Caller>,
+        turn: impl Future<Output = Permit>,
         mut follow: impl FnMut(&ReadView) -> bool,
-    ) -> flow::Permit {
-        let mut turn = pin!(self.turn(caller));
+    ) -> Permit {
+        let mut turn = pin!(turn);
         loop {
             if let Ok(turn) = timeout(FOLLOW_INTERVAL, &mut turn).await {
                 return turn;

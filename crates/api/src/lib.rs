@@ -72,6 +72,8 @@ pub struct Server {
     settings: Settings,
     /// Limits the reads that are too large for the network threads.
     large_reads: Arc<Pool>,
+    /// Limits the reads of the chunks of responses that have begun.
+    chunk_reads: Arc<Pool>,
     /// Limits the reads of a single key that wait for the disk.
     key_reads: Arc<Pool>,
     /// The memory for responses that are not sent yet.
@@ -112,6 +114,7 @@ impl Server {
         Self {
             settings,
             large_reads: read::large_reads(plan),
+            chunk_reads: read::chunk_reads(plan),
             key_reads: plan.pool(None, Capacity::of(read::KEY_READS_MAX)),
             responses: Arc::new(ResponseBudget::new(plan)),
             chunk_bytes_max: settings.request_bytes_max,

@@ -40,6 +40,13 @@ pub(crate) fn large_reads(plan: &MemoryPlan) -> Arc<Pool> {
     plan.pool(Some(Budget::PinnedBuffers), capacity)
 }
 
+/// The pool of the running reads of a large response's chunks. In the pool of [`large_reads`], each
+/// chunk would wait for a whole scan, even at the head of the queue. A chunk pins no further view,
+/// since its response already holds one.
+pub(crate) fn chunk_reads(plan: &MemoryPlan) -> Arc<Pool> {
+    plan.pool(None, Capacity::of((plan.bytes(Budget::PinnedBuffers) / PINNED_BYTES).max(1)))
+}
+
 /// A read-only request. Both ways to execute it also return the store's operation counts.
 pub(crate) trait Query: Send + Sync + 'static {
     type Response: Message + 'static;

@@ -112,6 +112,46 @@ async fn connection_is_served_while_others_hold_the_whole_budget() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn chunks_wait_neither_for_new_reads_nor_for_stalled_readers() {
+    let member = TestMember::start("chunk-turns").await;
+    for number in 0..40 {
+        member.set(&format!("k{number}"), &"v".repeat(30_000)).await;
+    }
+    let request = || RangeRequest { serializable: true, ..range("k", "l") };
+    let mut stalled = Vec::new();
+    for _ in 0..21 {
+        stalled.push(chunked(member.range_chunked(&connect(), request()).await));
+    }
+    let list = stalled.pop().unwrap();
+
+    // Without its cache, a response reads each chunk on a blocking thread.
+    until_async("the caches are returned", async || member.response_cache_bytes() == 0).await;
+    for response in &mut stalled {
+        let mut bytes = 0;
+        while bytes < response.bytes / 3 {
+            let piece = timeout(DEADLINE, response.chunks.next()).await.unwrap();
+            bytes += piece.unwrap().unwrap().len();
+        }
+    }
+
+    // A read that is not polled again keeps its turn. These are more than the pool has.
+    let callers = Vec::from_iter((0..32).map(|_| connect()));
+    let mut reads = Vec::new();
+    for caller in &callers {
+        let mut read = Box::pin(member.range_chunked(caller, request()));
+        if (&mut read).now_or_never().is_none() {
+            reads.push(read);
+        }
+    }
+    let received = timeout(DEADLINE, receive::<raw::RangeResponse>(list)).await.unwrap();
+    assert_eq!(received.kvs.len(), 40);
+
+    drop(reads);
+    let next = timeout(DEADLINE, member.range_chunked(&connect(), request())).await.unwrap();
+    assert!(timeout(DEADLINE, receive::<raw::RangeResponse>(chunked(next))).await == Ok(received));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unread_values_are_in_memory_only_as_far_as_the_budget_allows() {
     let (member, _) = filled("unread-gets").await;
     let (server, caller) = (api::Server::clone(&member).with_memory(0), connect());
