@@ -23,7 +23,8 @@ pub async fn warn_if_ignored(config: Config, node: Node) {
     }
 
     let hint = "To join the configured cluster, stop this member, move its data and WAL directories \
-                aside, and start it again. Its present keys are not carried over.";
+                aside, and start it again. Its present keys are not carried over. If the other \
+                members are to join this one, start them instead.";
     for flag in flags {
         tracing::warn!(flag, "data-dir" = %config.data_dir.display(), hint,
             "ignoring a bootstrap flag: the data directory holds a cluster without those members");

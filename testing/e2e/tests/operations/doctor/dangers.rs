@@ -60,6 +60,7 @@ fn join_flag_on_a_cluster_of_one_is_critical_unless_it_was_restored() {
     member.start();
     both_find(&member.endpoint(), "join-ignored", "critical");
     wait_for_warning(&member, "--join");
+    assert!(member.server().log().contains("are to join this one, start them instead"));
     member.terminate();
 
     let database = member.options.data_dir.join("member/snap/db");
