@@ -1,9 +1,10 @@
 //! Finds the TLS files that fail the next start or the next handshake, while open connections work.
 
+use std::fmt;
 use std::path::Path;
 
 use crate::Context;
-use crate::x509::{Invalid, Purpose, format_time, verify_chain};
+use crate::x509::{Certificate, Invalid, Purpose, format_time, verify_chain};
 
 /// What is wrong with a TLS file.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -14,6 +15,26 @@ pub struct Defect {
     pub reason: String,
     /// False if the last good content stays in use.
     pub fails_handshakes: bool,
+    /// The only defect of the certificate is that the local CA file lacks its issuer. A remote side
+    /// with another CA file may accept it.
+    pub only_lacks_issuer: bool,
+}
+
+impl Defect {
+    fn new(path: &Path, reason: String, fails_handshakes: bool) -> Self {
+        Self {
+            file: path.display().to_string(),
+            reason,
+            fails_handshakes,
+            only_lacks_issuer: false,
+        }
+    }
+}
+
+impl fmt::Display for Defect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.file, self.reason)
+    }
 }
 
 impl Context {
@@ -22,34 +43,61 @@ impl Context {
     #[must_use]
     pub fn defects(&self, is_mutual: bool) -> Vec<Defect> {
         let mut defects = Vec::new();
-        let mut add = |path: &Path, reason: Option<String>, fails_handshakes| {
-            let file = path.display().to_string();
-            defects.extend(reason.map(|reason| Defect { file, reason, fails_handshakes }));
-        };
         let mut trusted = None;
         if let Some(file) = &self.roots {
             let (roots, failure) = file.reload(&*self.disk);
-            add(file.path(), failure, false);
+            defects.extend(failure.map(|reason| Defect::new(file.path(), reason, false)));
             trusted = is_mutual.then_some(roots);
         }
         if let Some(file) = &self.crl {
-            add(file.path(), file.reload(&*self.disk).1, false);
+            let (_, failure) = file.reload(&*self.disk);
+            defects.extend(failure.map(|reason| Defect::new(file.path(), reason, false)));
         }
         let served = self.identity.iter().map(|file| (file, Purpose::Server));
         let dialing = self.client_identity.iter().map(|file| (file, Purpose::Client));
         for (file, purpose) in served.chain(dialing) {
             let (identity, failure) = file.reload(&*self.disk);
-            add(file.path(), failure, false);
+            defects.extend(failure.map(|reason| Defect::new(file.path(), reason, false)));
             let Some((leaf, others)) = identity.certificates.split_first() else { continue };
             if self.now() < leaf.not_before() {
                 let start = format_time(leaf.not_before());
-                add(file.path(), Some(format!("not valid before {start}")), true);
+                defects.push(Defect::new(file.path(), format!("not valid before {start}"), true));
             } else if let Some(roots) = &trusted {
-                let error = verify_chain(leaf, others, roots, purpose, self.now()).err();
-                let error = error.filter(|error| !matches!(error, Invalid::Expired(_)));
-                add(file.path(), error.map(|error| error.to_string()), true);
+                defects.extend(self.chain_defect(file.path(), leaf, others, roots, purpose));
             }
         }
         defects
+    }
+
+    fn chain_defect(
+        &self,
+        path: &Path,
+        leaf: &Certificate,
+        intermediates: &[Certificate],
+        roots: &[Certificate],
+        purpose: Purpose,
+    ) -> Option<Defect> {
+        let error = verify_chain(leaf, intermediates, roots, purpose, self.now()).err()?;
+        let lacks_issuer = match &error {
+            Invalid::Expired(_) => return None,
+            // With a hint, a CA of the issuer's name was rejected, for example because of SHA-1.
+            // Self-signed certificates often share one name.
+            Invalid::UnknownAuthority(hint) => {
+                hint.is_empty() || leaf.raw_issuer() == leaf.raw_subject()
+            }
+            Invalid::Rule(_) => false,
+        };
+
+        // The missing issuer hides a defect that any CA file would show, such as a wrong key usage.
+        if lacks_issuer
+            && let Err(hidden) =
+                verify_chain(leaf, &[], std::slice::from_ref(leaf), purpose, self.now())
+        {
+            return Some(Defect::new(path, hidden.to_string(), true));
+        }
+        Some(Defect {
+            only_lacks_issuer: lacks_issuer,
+            ..Defect::new(path, error.to_string(), true)
+        })
     }
 }

@@ -101,11 +101,11 @@ impl TransportSecurity {
     }
 
     /// Why peers that trust the same CAs would refuse the certificates, although they load.
-    pub fn peer_defects(&self, config: &Config) -> Vec<String> {
+    pub fn peer_defects(&self, config: &Config) -> Vec<tls::Defect> {
         if !config.listen_peer_urls.iter().any(Url::is_tls) {
             return Vec::new();
         }
-        self.peer.defects(true).iter().map(|it| format!("{}: {}", it.file, it.reason)).collect()
+        self.peer.defects(true)
     }
 
     /// One sentence for each file in use whose expiry fails all new connections.

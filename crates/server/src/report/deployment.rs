@@ -8,6 +8,7 @@ use config::Config;
 use data_dir::Paths;
 use env::Disk;
 use httpd::{Address, Security};
+use membership::Url;
 use offline::restore::note;
 use proto::oxetcd::v1::listener::Kind;
 use proto::oxetcd::v1::{
@@ -93,12 +94,19 @@ impl Deployment {
         self.contexts.iter().flat_map(|it| it.expiries()).collect()
     }
 
-    fn tls_defects(&self) -> Vec<TlsDefect> {
+    fn tls_defects(&self, dials: &[Dial]) -> Vec<TlsDefect> {
         let Some((peer, others)) = self.contexts.split_last() else { return Vec::new() };
         let is_mutual = self.listeners.iter().any(|it| it.kind() == Kind::Peer && it.tls);
         let defects = others.iter().flat_map(|context| context.defects(false));
-        let defects: BTreeSet<_> = defects.chain(peer.defects(is_mutual)).collect();
-        let to_wire = |tls::Defect { file, reason, fails_handshakes }| TlsDefect {
+        let mut defects: BTreeSet<_> = defects.chain(peer.defects(is_mutual)).collect();
+
+        // The members need not trust the same CAs. The dials show any other peer that refuses.
+        let is_tls = |dial: &Dial| dial.url.parse().is_ok_and(|url: Url| url.is_tls());
+        if dials.iter().any(|dial| dial.error.is_empty() && is_tls(dial)) {
+            defects.retain(|defect| !defect.only_lacks_issuer);
+        }
+
+        let to_wire = |tls::Defect { file, reason, fails_handshakes, .. }| TlsDefect {
             file: absolute(Path::new(&file)),
             reason,
             fails_handshakes,
@@ -154,13 +162,13 @@ impl api::Deployment for Deployment {
             self.contexts.iter().map(|context| crate::report::trial::authorities(context));
         trial.peer_authorities = sides.next_back();
         trial.client_authorities = sides.next();
+        check.tls_defects = self.tls_defects(&trial.dials);
 
         check.audit_log = self.features.audit_log.as_deref().map(AuditLog::report);
         check.restored = note::load(&*self.disk, self.paths.member()).unwrap_or_default();
         check.data_dir = absolute(&self.paths.data);
         check.database_volume = Some(self.volume(&self.paths.snap));
         check.wal_volume = Some(self.volume(&self.paths.wal));
-        check.tls_defects = self.tls_defects();
         check.force_new_cluster = self.force_new_cluster;
         check.config_file.clone_from(&self.config_file);
         check.unsafe_no_fsync = self.unsafe_no_fsync;

@@ -78,7 +78,14 @@ fn check_member(validation: &mut Validation, config: &Config) -> Vec<String> {
             context.refresh();
         }
         for defect in security.peer_defects(config) {
-            hazards.push(format!("peers may refuse {defect}"));
+            if defect.only_lacks_issuer {
+                // The peers' CA files decide, and this check does not see them.
+                tracing::warn!(
+                    "peers may refuse {defect}; check that their CA files have its issuer"
+                );
+            } else {
+                hazards.push(format!("peers may refuse {defect}"));
+            }
         }
         hazards.extend(security.expired_files(config));
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use config::{Config, Quota};
 use env::Disk;
+use membership::Url;
 use node::Node;
 
 use crate::listen::listeners;
@@ -35,7 +36,12 @@ pub fn try_next(running: &Config, disk: &Arc<dyn Disk>, node: &Node) -> NextStar
 
     let mut errors = data_errors(running, &**disk, node);
     errors.extend(validation.errors.iter().map(ToString::to_string));
-    errors.extend(loaded.security.iter().flat_map(|it| it.peer_defects(&config)));
+    for defect in loaded.security.iter().flat_map(|it| it.peer_defects(&config)) {
+        // The running member's new connections show whether the peers accept the files in use.
+        if !defect.only_lacks_issuer || !uses_peer_certificates_of(running, &config) {
+            errors.push(defect.to_string());
+        }
+    }
     errors.extend(log_errors(with_files));
     errors.extend(address_errors(&config));
     errors.extend(version_error(&config, node));
@@ -69,6 +75,16 @@ pub fn keeps_members(next: &Config, disk: &dyn Disk, node: &Node) -> bool {
     // A sole member takes over again. Its files do not show that it is alone while it locks them.
     let has_peers = node.view().cluster.members().count() > 1;
     has_peers && (next.has_stale_takeover_flags || ignores_force_flags(next, disk))
+}
+
+/// Whether the `running` member already serves its peers with the certificates and CAs of `next`.
+fn uses_peer_certificates_of(running: &Config, next: &Config) -> bool {
+    let now = &running.peer_tls.options;
+    let next = &next.peer_tls.options;
+    running.listen_peer_urls.iter().any(Url::is_tls)
+        && now.cert_file == next.cert_file
+        && now.client_cert_file == next.client_cert_file
+        && now.trusted_ca_file == next.trusted_ca_file
 }
 
 fn reread(running: &Config, disk: &dyn Disk) -> Result<Config, String> {

@@ -20,6 +20,7 @@ mod migration;
 mod moved;
 mod old_directories;
 mod outages;
+mod own_issuer;
 mod promise;
 mod quotas;
 mod recovered;

@@ -1,6 +1,6 @@
 //! Settings with which a member starts, but does harm.
 
-use harness::pki::{Ca, Profile};
+use harness::pki::{Ca, Profile, Usage};
 use harness::poll;
 
 use super::Host;
@@ -21,7 +21,9 @@ fn expect_verdict(host: &Host, start: &str, part: &str) {
 #[test]
 fn a_hazard_fails_the_check_only_beside_a_running_member() {
     let host = Host::new();
-    Ca::new(host.folder.path(), "other").unwrap();
+    let other = Ca::new(host.folder.path(), "other").unwrap();
+    other.issue("client", &Profile::loopback("client").usage(Usage::Client)).unwrap();
+    Ca::with(host.folder.path(), "namesake", &Profile::new("ca")).unwrap();
     Ca::with(host.folder.path(), "old", &Profile::new("old").valid_days(-2, -1)).unwrap();
     let tls = |side: &str, pair: &str, ca: &str| {
         format!(
@@ -36,7 +38,9 @@ fn a_hazard_fails_the_check_only_beside_a_running_member() {
         ("--max-cluster-version=3.6", "", "closes the way back"),
         ("", "max_cluster_version: 3.6", "closes the way back"),
         ("", "wal-dir: moved", "would start without data"),
-        ("", &tls("peer", "a", "other"), "peers may refuse"),
+        ("", &tls("peer", "client", "other"), "peers may refuse"),
+        ("", &tls("peer", "client", "ca"), "incompatible key usage"),
+        ("", &tls("peer", "a", "namesake"), "peers may refuse"),
         ("", &tls("peer", "expired", "ca"), "expired.crt has expired"),
         ("", &tls("client", "a", "old"), "old.crt has expired"),
     ];
@@ -57,6 +61,8 @@ fn a_hazard_fails_the_check_only_beside_a_running_member() {
     expect_all(REFUSED);
     host.configure(&tls("peer", "a", "ca"));
     host.expect_check(0, "is valid");
+    host.configure(&tls("peer", "a", "other"));
+    host.expect_check(0, "Warning: peers may refuse");
 
     drop(member);
     expect_all(0);
