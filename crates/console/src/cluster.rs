@@ -245,8 +245,14 @@ impl<S: Source> Probe for Visit<'_, S> {
     }
 
     async fn metrics(&self) -> Result<Metrics, String> {
-        let url = &self.member.link()?.url;
-        let request = client::fetch_metrics(url, tls_for(self.cluster.source, url));
+        let Cluster { source, caller, .. } = *self.cluster;
+        let url = match self.member.link() {
+            Ok(link) => link.url.clone(),
+            Err(error) => {
+                source.client_urls(caller, self.info()).into_iter().next().ok_or(error)?
+            }
+        };
+        let request = client::fetch_metrics(&url, tls_for(source, &url));
         let text = timeout(REPORT_TIMEOUT, request).await.map_err(|_| "timed out")?;
         let text = text.map_err(|error| line(error.to_string()))?;
         Ok(Metrics(String::from_utf8_lossy(&text).into_owned()))

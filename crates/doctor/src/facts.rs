@@ -99,6 +99,8 @@ pub enum Cause {
     Untrusted,
     /// It refuses every request, as during a repair.
     OutOfService(Outage),
+    /// It has stopped, and waits for a directory that was replaced or removed.
+    WaitsForDirectory,
     /// It served one of the caller's requests, and failed another.
     Slow,
     /// Its URLs are meant for its own machine: they are local, and other voters advertise them too.
@@ -290,6 +292,7 @@ impl Member {
     pub(crate) fn outage(&self) -> Option<Outage> {
         match self.state {
             State::Unreachable(Cause::OutOfService(outage), _) => Some(outage),
+            State::Unreachable(Cause::WaitsForDirectory, _) => Some(Outage::Repairing),
             _ => self.observation()?.outage(),
         }
     }

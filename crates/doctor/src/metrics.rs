@@ -1,6 +1,9 @@
 //! Reads samples from the Prometheus text of a member's `/metrics`.
 
+use proto::outage::Outage;
 use proto::oxetcd::v1::Latency;
+
+use crate::Cause;
 
 /// The body of a `/metrics` response. Malformed lines are ignored.
 #[derive(Clone, Debug)]
@@ -49,11 +52,15 @@ impl Metrics {
         self.value("etcd_server_quota_backend_bytes").map(|bytes| bytes as i64)
     }
 
-    /// Whether the member waits to join, and so has no ID yet.
+    /// Set if the member waits to join or for its directory, and so reports no ID.
     #[must_use]
-    pub fn is_waiting(&self) -> bool {
-        let joining = proto::outage::Outage::Joining.name();
-        self.series("oxetcd_out_of_service", "reason").contains(&(joining, 1.0))
+    pub fn waiting(&self) -> Option<Cause> {
+        if self.value("oxetcd_waiting_for_directory") == Some(1.0) {
+            return Some(Cause::WaitsForDirectory);
+        }
+        let outages = self.series("oxetcd_out_of_service", "reason");
+        let is_joining = outages.contains(&(Outage::Joining.name(), 1.0));
+        is_joining.then_some(Cause::OutOfService(Outage::Joining))
     }
 
     /// The ID of the member that served the metrics.

@@ -44,4 +44,4 @@ pub use listener::{Address, Listener, Stream};
 pub use multiplex::RequestBody;
 pub use reply::Reply;
 pub use serve::{Limits, PingPolicy, serve, serve_with_exchanges};
-pub use unopened::reply_while_unopened;
+pub use unopened::{Unopened, reply_while_unopened};

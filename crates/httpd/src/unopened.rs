@@ -1,5 +1,4 @@
-//! The responses of a member that waits to join or is repairing its data, and so has no store to
-//! serve from.
+//! The responses of a member that has no store to serve from.
 //!
 //! Invariant: all texts are fixed, since no caller can be authenticated.
 
@@ -15,10 +14,47 @@ use crate::reply::{self, Reply};
 /// The gRPC metadata key by which `client` tells a waiting member from a starting one.
 const JOINING: &str = "oxetcd-joining";
 
+/// Why a member has no store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unopened {
+    /// It waits until it can join, bootstrap or restore its cluster.
+    Joining,
+    /// It is replacing its data with another member's.
+    Repairing,
+    /// Its directory was replaced or removed, and it waits for a complete one.
+    WaitingForDirectory,
+}
+
+impl Unopened {
+    /// The reason that clients get. They leave a member only for a reason that their release knows.
+    #[must_use]
+    pub const fn outage(self) -> Outage {
+        match self {
+            Self::Joining => Outage::Joining,
+            Self::Repairing | Self::WaitingForDirectory => Outage::Repairing,
+        }
+    }
+
+    /// The body of `/metrics`.
+    #[must_use]
+    pub fn metrics(self) -> String {
+        let mut text = format!("oxetcd_out_of_service{{reason=\"{}\"}} 1\n", self.outage().name());
+        if self == Self::WaitingForDirectory {
+            text.push_str("oxetcd_waiting_for_directory 1\n");
+        }
+        if self != Self::Repairing {
+            // All members may be waiting, which must raise a critical alert.
+            text.push_str("etcd_server_has_leader 0\n");
+        }
+        text
+    }
+}
+
 /// Passes liveness probes, because a restart would begin a repair or a restore again. Every other
 /// request that the listener lets through gets the reason.
 #[must_use]
-pub fn reply_while_unopened(outage: Outage, request: &Parts) -> Reply {
+pub fn reply_while_unopened(state: Unopened, request: &Parts) -> Reply {
+    let outage = state.outage();
     let kind = request.headers.get(CONTENT_TYPE);
     if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
         return grpc_refusal(outage);
@@ -32,7 +68,7 @@ pub fn reply_while_unopened(outage: Outage, request: &Parts) -> Reply {
         "/health" => {
             reply::error(StatusCode::SERVICE_UNAVAILABLE, &health::body(Some(outage.text())))
         }
-        "/metrics" => reply::text(metrics(outage)),
+        "/metrics" => reply::text(state.metrics()),
         _ => reply::out_of_service(&outage.into()),
     }
 }
@@ -51,15 +87,6 @@ fn grpc_refusal(mut outage: Outage) -> Reply {
     reply
 }
 
-fn metrics(outage: Outage) -> String {
-    let mut text = format!("oxetcd_out_of_service{{reason=\"{}\"}} 1\n", outage.name());
-    if outage == Outage::Joining {
-        // All members may be waiting, which must raise a critical alert.
-        text.push_str("etcd_server_has_leader 0\n");
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -68,7 +95,7 @@ mod tests {
     fn waiting_member_refuses_calls_with_a_text_that_older_clients_know() {
         let request = http::Request::builder().header(CONTENT_TYPE, "application/grpc");
         let (request, ()) = request.body(()).unwrap().into_parts();
-        let reply = reply_while_unopened(Outage::Joining, &request);
+        let reply = reply_while_unopened(Unopened::Joining, &request);
         assert_eq!(reply.headers()["grpc-message"], Outage::NotReady.text());
         assert!(reply.headers().contains_key(JOINING));
     }

@@ -113,6 +113,20 @@ impl Endpoints {
     }
 }
 
+/// The members of the cluster at `urls`, from a linearizable read. Changes nothing.
+///
+/// # Errors
+/// Why a join would wait or fail: no quorum responds, or the credentials are unusable.
+pub async fn confirmed_members(urls: Vec<Url>, host: Box<dyn Host>) -> Result<Vec<Member>, Error> {
+    host.read_credentials().map_err(Error)?;
+    let endpoints = Endpoints { urls, host };
+    match endpoints.survey().await?.view {
+        View::Members(members) => Ok(members),
+        View::Silent(cause) => Err(Error(format!("no member responds ({cause})"))),
+        View::NoQuorum(cause) => Err(Error(format!("it has no quorum ({cause})"))),
+    }
+}
+
 /// The fatal error for a request that the cluster refused because of the credentials.
 pub fn denial(error: &CallError) -> Option<Error> {
     use EtcdError::{AuthFailed, PermissionDenied, UserEmpty, UserNotFound};

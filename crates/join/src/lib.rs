@@ -38,6 +38,7 @@ mod restorer;
 mod waiting;
 
 pub use self::backup::{Backup, BackupStore, Built, Policy};
+pub use endpoints::confirmed_members;
 pub use host::{Call, CallError, Connection, Host, Login, Settings};
 pub use joiner::{Joiner, REPORT_PATH};
 

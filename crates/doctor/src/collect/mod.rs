@@ -181,6 +181,12 @@ async fn without_report<P: Probe>(
 /// Finds out why a member's client URLs fail.
 async fn unreachable<P: Probe>(probe: &P, Refusal { kind, mut reason }: Refusal) -> Seen {
     match kind {
+        RefusalKind::OutOfService(Outage::Repairing) => {
+            // A member that waits for its directory refuses calls with this text too.
+            let waiting = probe.metrics().await.ok().and_then(|it| it.waiting());
+            let cause = waiting.unwrap_or(Cause::OutOfService(Outage::Repairing));
+            return Seen::unreachable(cause, reason);
+        }
         RefusalKind::OutOfService(outage) => {
             return Seen::unreachable(Cause::OutOfService(outage), reason);
         }

@@ -136,7 +136,7 @@ pub trait Probe: Sync {
     /// `Maintenance.HashKV`.
     fn hash(&self, revision: i64) -> impl Future<Output = Result<HashKvResponse, Refusal>> + Send;
 
-    /// `/metrics`.
+    /// `/metrics`, also of a member that was not [found](Self::found) because it refuses calls.
     fn metrics(&self) -> impl Future<Output = Result<Metrics, String>> + Send;
 
     /// Connects to the member's client URLs without a login. Returns the certificates of each, and

@@ -58,7 +58,10 @@ fn why_down(facts: &Facts, member: &Member) -> Option<(Down, String)> {
         !is_silent && views().any(|it| it.connected && (is_dialed || it.round_trip_us.is_some()));
     let is_connected = views().any(|peer| peer.connected);
     let (down, why) = match &member.state {
-        State::Unreachable(Cause::OutOfService(Outage::Joining), why) => (Down::Waits, &**why),
+        State::Unreachable(
+            Cause::OutOfService(Outage::Joining) | Cause::WaitsForDirectory,
+            why,
+        ) => (Down::Waits, &**why),
         State::Unreachable(Cause::OutOfService(_) | Cause::Slow, _) => return None,
         // Without the metrics of a Go member, nothing is known about its peers.
         State::Unreachable(Cause::LocalUrls | Cause::Hidden, _) if !knows_peers(facts) => {
@@ -152,7 +155,7 @@ impl Voters {
 }
 
 impl Facts {
-    /// Whether `member` has stopped, hangs or waits to join. One that is cut off is not down.
+    /// Whether `member` has stopped, hangs or waits for data. One that is cut off is not down.
     #[must_use]
     pub fn is_down(&self, member: &Member) -> bool {
         matches!(why_down(self, member), Some((Down::Stopped | Down::Hangs | Down::Waits, _)))
@@ -339,6 +342,8 @@ pub fn member_unreachable(facts: &Facts) -> Finding {
 pub fn member_out_of_service(facts: &Facts) -> Finding {
     let line = |member: &Member| Some(format!("{}: {}", member.label(), member.outage()?.text()));
     let with_data = facts.members.iter().filter(|member| !waiting::is_waiting(member));
+    let outages = Vec::from_iter(with_data.clone().filter_map(Member::outage));
+    let first = Outage::ALL.iter().copied().find(|outage| outages.contains(outage));
     let mut evidence: Vec<String> = with_data.filter_map(line).collect();
     if !evidence.is_empty() {
         evidence.extend(super::decisions::reasons(facts, Subject::Outage));
@@ -351,10 +356,44 @@ pub fn member_out_of_service(facts: &Facts) -> Finding {
         severity: Severity::critical_if(none_serves),
         summary: "A member runs, but serves no clients.".to_owned(),
         evidence,
-        advice: "Follow the other findings, or read its log. It returns to service once the cause \
-                 is gone.",
+        advice: outage_advice(first),
         command: facts.etcdctl("endpoint status --cluster -w table"),
         last_resort: None,
+    }
+}
+
+/// Each text names the state that it is for, because other members may have other outages.
+const fn outage_advice(outage: Option<Outage>) -> &'static str {
+    match outage {
+        Some(Outage::Repairing) => {
+            "A repair copies another member's data. If it does not finish, check that the other \
+             voters run and that the member reaches their peer URLs. Its log says what it waits for."
+        }
+        Some(Outage::Removed) => {
+            "A removed member exits by itself. If it keeps running, read its log, and compare the \
+             member lists of its peers."
+        }
+        Some(Outage::Superseded) => {
+            "A member with another history stays out of service until it is resynced. Decide first \
+             which history to keep: follow history-mismatch, or read its log."
+        }
+        Some(Outage::Diverged) => {
+            "A member with other data stays out of service until it is resynced. Decide first \
+             which data to keep: follow data-mismatch, or read its log."
+        }
+        Some(Outage::DiskFull) => {
+            "Free space on the full disk, but delete none of the member's files. The member returns \
+             once it has room and has caught up."
+        }
+        Some(Outage::NotReady) => {
+            "A starting member serves once it has caught up with a quorum. If that lasts, check \
+             that the other voters run and that it reaches their peer URLs."
+        }
+        Some(Outage::Unconfirmed) => {
+            "A new or restored member serves once a quorum holds the same data. If that lasts, \
+             check that the other voters run, and follow the other findings."
+        }
+        _ => "Follow the other findings, or read its log.",
     }
 }
 

@@ -65,6 +65,7 @@ const RULES: &[fn(&Facts) -> Finding] = &[
     links::peer_link_broken,
     restart::restart_fails,
     history::restore_incomplete,
+    waiting::directory_missing,
     waiting::member_waiting,
     availability::member_down,
     availability::no_leader,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::Config;
+use httpd::Unopened;
 use node::{Failure, Member};
 use service::Outage;
 use tokio::sync::SetOnce;
@@ -101,9 +102,13 @@ impl Instance {
         }
     }
 
+    pub fn member_id(&self) -> types::MemberId {
+        self.member.node().ids().1
+    }
+
     /// The member's ID, unless it has been ready.
     pub fn unready_member(&self) -> Option<types::MemberId> {
-        (!self.ready.initialized()).then(|| self.member.node().ids().1)
+        (!self.ready.initialized()).then(|| self.member_id())
     }
 
     /// Transfers leadership, sends GOAWAY, lets calls in flight finish, and stops the member.
@@ -156,8 +161,14 @@ impl Instance {
             self.abort().await;
             wait.await
         });
-        // Released clients and tools know this reason, and count such a member as absent.
-        unopened::serve(work, Outage::Repairing, None, &sockets.clients, &sockets.metrics).await
+        unopened::serve(
+            work,
+            Unopened::WaitingForDirectory,
+            None,
+            &sockets.clients,
+            &sockets.metrics,
+        )
+        .await
     }
 
     /// Aborts all connections and joins the threads of the member.

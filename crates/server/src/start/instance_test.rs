@@ -13,6 +13,9 @@ use proto::grpc::health::v1::HealthCheckRequest;
 
 use super::*;
 
+#[path = "outages_test.rs"]
+mod outages;
+
 struct Cluster {
     instances: Vec<Instance>,
     /// The client port and the peer port of each member.

@@ -6,6 +6,7 @@
 //! while `replaced_directory` delays an exit.
 
 mod bootstrap_defrag;
+mod deleted_mount;
 pub mod error;
 pub mod features;
 pub mod instance;

@@ -1,32 +1,142 @@
 //! Delays the exit of a member whose directory was replaced or removed. A service manager restarts
 //! the member at once, and inside an unfinished copy it would bootstrap an empty store.
 //!
+//! The wait also ends if a new start would repair the member, or if no copy can reach it.
+//!
 //! Invariant: no file is changed or locked.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use data_dir::Paths;
+use config::{Config, Join};
+use data_dir::{Paths, RESTORING_EXTENSION};
 use env::{Disk, Inode, Metadata};
 use tokio::task::block_in_place;
+use types::MemberId;
 
+use super::{deleted_mount, joining};
 use crate::go_error_text;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of consecutive checks without a change after which a copy counts as finished.
 const UNCHANGED_CHECKS_MIN: u32 = 10;
+/// The number of consecutive checks without any file, beyond which no copy is expected.
+const EMPTY_CHECKS_MAX: u32 = 30;
+/// The checks from one query of the other members to the next. Each may hash a password.
+const CHECKS_PER_QUERY: u32 = 5;
+/// The same as [`EMPTY_CHECKS_MAX`] for a deleted mount. It leaves time for a restore on the host,
+/// which the next container would otherwise start in.
+const UNREACHABLE_CHECKS_MAX: u32 = 60;
+/// How deep empty directories are searched. A deeper one counts as a file.
+const DEPTH_MAX: usize = 8;
 
-/// Waits until the directories have a database and a WAL, and have stopped changing.
-pub async fn wait_until_complete(disk: &dyn Disk, paths: &Paths) {
-    let mut progress = CopyProgress::default();
-    let mut logged = String::new();
-    while let Err(reason) = block_in_place(|| progress.check(disk, paths)) {
-        if reason != logged {
-            tracing::warn!(reason, "waiting for the new data directory");
-            logged = reason;
+/// Why the wait has finished.
+#[derive(PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// The directories have a database and a WAL, and have stopped changing.
+    Complete,
+    /// No copy can reach the directories, for this reason.
+    Unreachable(String),
+    /// The directories have stayed empty, and a start would join the cluster again.
+    Rejoin,
+}
+
+/// Waits for the directories of the stopped `member`. Without `join`, it never rejoins.
+pub async fn wait(
+    config: &Config,
+    join: Option<&Join>,
+    disk: &Arc<dyn Disk>,
+    member: MemberId,
+) -> Outcome {
+    let paths = config.paths();
+    let mut checks = Checks::default();
+    let mut logged_reason = String::new();
+    let mut logged_obstacle = String::new();
+    loop {
+        match block_in_place(|| checks.check(&**disk, &paths, deleted_mount::find(&paths))) {
+            Ok(outcome) => return outcome,
+            Err(reason) if reason == logged_reason => {}
+            Err(reason) => {
+                tracing::warn!(reason, "waiting for the new data directory");
+                logged_reason = reason;
+            }
         }
+
+        if let Some(join) = join.filter(|_| checks.is_query_due()) {
+            match joining::check_replacement(config, join, disk, member).await {
+                // A copy may have begun during the query.
+                Ok(()) if block_in_place(|| are_empty(&**disk, &paths)) => return Outcome::Rejoin,
+                Err(reason) if reason != logged_obstacle => {
+                    tracing::warn!(reason, "this member does not join its cluster again yet");
+                    logged_obstacle = reason;
+                }
+                _ => {}
+            }
+        }
+
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// How long each state that ends the wait has lasted.
+#[derive(Default)]
+struct Checks {
+    copy: CopyProgress,
+    empty: u32,
+    unreachable: u32,
+}
+
+impl Checks {
+    /// Fails with the reason to wait.
+    fn check(
+        &mut self,
+        disk: &dyn Disk,
+        paths: &Paths,
+        deleted_mount: Option<PathBuf>,
+    ) -> Result<Outcome, String> {
+        if let Some(point) = deleted_mount {
+            self.empty = 0;
+            self.unreachable += 1;
+            let reason = format!(
+                "the source of the mount at {} was deleted, so no copy can reach it; a restart \
+                 must mount it again",
+                point.display()
+            );
+            let has_lasted = self.unreachable > UNREACHABLE_CHECKS_MAX;
+            return if has_lasted { Ok(Outcome::Unreachable(reason)) } else { Err(reason) };
+        }
+
+        self.unreachable = 0;
+        self.empty = if are_empty(disk, paths) { self.empty + 1 } else { 0 };
+        self.copy.check(disk, paths).map(|()| Outcome::Complete)
+    }
+
+    /// Whether to find out now if the member could join again.
+    fn is_query_due(&self) -> bool {
+        let beyond = self.empty.checked_sub(EMPTY_CHECKS_MAX + 1);
+        beyond.is_some_and(|checks| checks.is_multiple_of(CHECKS_PER_QUERY))
+    }
+}
+
+/// Whether neither a copy nor a restore has stored a file.
+fn are_empty(disk: &dyn Disk, paths: &Paths) -> bool {
+    [paths.member(), &paths.wal].into_iter().all(|dir| {
+        holds_no_file(disk, dir, DEPTH_MAX)
+            && holds_no_file(disk, &dir.with_added_extension(RESTORING_EXTENSION), DEPTH_MAX)
+    })
+}
+
+fn holds_no_file(disk: &dyn Disk, dir: &Path, depth: usize) -> bool {
+    let entries = match disk.list(dir) {
+        Ok(entries) => entries,
+        // A copy by another user may be unreadable until it is finished.
+        Err(error) => return error.kind() == ErrorKind::NotFound,
+    };
+    // The root of a volume has this directory, which only root can read.
+    let mut entries = entries.iter().filter(|entry| entry.name != "lost+found");
+    entries.all(|it| it.is_dir && depth > 0 && holds_no_file(disk, &dir.join(&it.name), depth - 1))
 }
 
 /// What the previous checks have found.
@@ -125,5 +235,58 @@ mod tests {
             assert_waits("changing");
         }
         assert_eq!(progress.check(&RealDisk, &paths), Ok(()));
+    }
+
+    /// The first of 100 checks after which the member would query its cluster.
+    fn first_query(checks: &mut Checks, paths: &Paths) -> Option<u32> {
+        (0..100).find(|_| checks.check(&RealDisk, paths, None).is_err() && checks.is_query_due())
+    }
+
+    #[test]
+    fn any_file_of_a_copy_or_a_restore_postpones_a_join() {
+        let folder = harness::Folder::new("slow-copy").unwrap();
+        let paths = Paths::new(&folder.path().join("data"), Some(&folder.path().join("wal")));
+        let mut checks = Checks::default();
+        assert_eq!(first_query(&mut checks, &paths), Some(EMPTY_CHECKS_MAX));
+        assert_eq!(first_query(&mut checks, &paths), Some(CHECKS_PER_QUERY - 1));
+
+        for name in [
+            "data/member/join",
+            "data/member/snap/.db.partial",
+            "data/member.restoring/snap/db",
+            "wal/.partial",
+            "wal/restoring/0.tmp",
+            "wal.restoring/0.tmp",
+        ] {
+            let file = folder.path().join(name);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(&file, "").unwrap();
+            assert_eq!(first_query(&mut checks, &paths), None, "{name}");
+
+            fs::remove_file(&file).unwrap();
+            assert_eq!(first_query(&mut checks, &paths), Some(EMPTY_CHECKS_MAX), "{name}");
+        }
+
+        // A listing that fails for another reason than a missing directory.
+        fs::remove_dir_all(&paths.wal).unwrap();
+        fs::write(&paths.wal, "").unwrap();
+        assert_eq!(first_query(&mut checks, &paths), None);
+    }
+
+    #[test]
+    fn only_a_deleted_mount_ends_the_wait_for_a_missing_directory() {
+        let folder = harness::Folder::new("deleted-mount").unwrap();
+        let paths = Paths::new(&folder.path().join("missing"), None);
+        let mut checks = Checks::default();
+        for _ in 0..2 * UNREACHABLE_CHECKS_MAX {
+            checks.check(&RealDisk, &paths, deleted_mount::find(&paths)).unwrap_err();
+        }
+
+        for _ in 0..UNREACHABLE_CHECKS_MAX {
+            checks.check(&RealDisk, &paths, Some(paths.data.clone())).unwrap_err();
+            assert!(!checks.is_query_due(), "a join could store no file");
+        }
+        let outcome = checks.check(&RealDisk, &paths, Some(paths.data.clone()));
+        assert!(matches!(outcome, Ok(Outcome::Unreachable(_))), "{outcome:?}");
     }
 }

@@ -1,5 +1,6 @@
 //! The thread that owns a server: it runs one [`Instance`] after another until one exits for a
-//! reason other than corruption that a peer can repair, or a replacement that `--join` can undo.
+//! reason other than corruption that a peer can repair, or a replacement or a lost directory that `--join`
+//! can undo.
 //!
 //! Invariant: an instance has joined its threads and dropped its runtimes, and with them its files
 //! and sockets, before the next one starts.
@@ -17,9 +18,10 @@ use tokio::sync::{SetOnce, watch};
 use crate::handle::Status;
 use crate::proxy::{self, Role};
 use crate::start::instance::{ExitReason, Instance};
+use crate::start::replaced_directory::{self, Outcome};
 use crate::start::runtimes::Runtimes;
 use crate::start::startup_log::log_identity;
-use crate::start::{replaced_directory, takeover_flags};
+use crate::start::takeover_flags;
 use crate::{Environment, Error, Handle, StartError};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
@@ -190,7 +192,8 @@ impl Supervisor {
                 return next;
             }
             ExitReason::LostDirectory(failure) => {
-                return instance.abort_and_wait(self.exit_after_replacement(failure)).await;
+                let wait = self.wait_for_directory(failure, instance.member_id());
+                return instance.abort_and_wait(wait).await;
             }
             ExitReason::Failed(Failure::Repair(reason)) if may_restart(&self.config) => {
                 tracing::error!(error = %reason,
@@ -215,16 +218,32 @@ impl Supervisor {
         Next::Restart
     }
 
-    async fn exit_after_replacement(&self, failure: Failure) -> Next {
-        tracing::error!(error = %failure, hint = "If no copy is coming, restart the member.",
+    async fn wait_for_directory(&self, failure: Failure, member: types::MemberId) -> Next {
+        let config = &self.config;
+        let hint = "If no copy is coming, replace the member, or restore a backup if no member has \
+                    the data. Without --join, a restart on an empty directory can serve an empty \
+                    store.";
+        tracing::error!(error = %failure, hint,
             "the member has stopped, because its directory was replaced or removed; the process \
              exits on a signal, or once the new directory is complete");
-        let paths = self.config.paths();
-        tokio::select! {
+
+        let join = config.join.as_ref().filter(|_| may_restart(config));
+        let wait = replaced_directory::wait(config, join, &self.environment.disk, member);
+        let outcome = tokio::select! {
             biased;
-            () = self.stop_requested() => Next::Exit,
-            () = replaced_directory::wait_until_complete(&*self.environment.disk, &paths) => {
-                self.fail(Error::Fatal(failure.to_string()))
+            () = self.stop_requested() => return Next::Exit,
+            outcome = Box::pin(wait) => outcome,
+        };
+
+        match outcome {
+            Outcome::Complete => self.fail(Error::Fatal(failure.to_string())),
+            Outcome::Unreachable(reason) => self.fail(Error::Fatal(reason)),
+            // Not an exit, because a service manager may not restart the process after an error.
+            Outcome::Rejoin => {
+                tracing::warn!("data-dir" = %config.data_dir.display(),
+                    "the directory has stayed empty, and the other members have a quorum; \
+                     restarting to join them again");
+                Next::Restart
             }
         }
     }

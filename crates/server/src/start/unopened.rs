@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Request;
-use httpd::{Availability, Limits, RequestBody, reply_while_unopened};
+use httpd::{Availability, Limits, RequestBody, Unopened, reply_while_unopened};
 use hyper::service::service_fn;
-use service::Outage;
 use tls::ListenerKind;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
@@ -32,16 +31,16 @@ pub async fn serve_during<T>(
     let start = Box::pin(start);
     if is_joining {
         // Joining members query each other, so no connection may stay in their backlog.
-        serve(start, Outage::Joining, None, clients, metrics).await
+        serve(start, Unopened::Joining, None, clients, metrics).await
     } else {
-        serve(start, Outage::Repairing, Some(repair_began), clients, metrics).await
+        serve(start, Unopened::Repairing, Some(repair_began), clients, metrics).await
     }
 }
 
 /// Serves the listeners until `work` finishes. With `repair_began`, waits for that first.
 pub async fn serve<T>(
     work: impl Future<Output = T>,
-    outage: Outage,
+    state: Unopened,
     repair_began: Option<&Arc<SetOnce<()>>>,
     clients: &ClientListeners,
     metrics: &Listeners,
@@ -53,7 +52,7 @@ pub async fn serve<T>(
     let mut tasks = JoinSet::new();
     for (bound, descriptors) in clients.chain(metrics.0.iter().map(|bound| (bound, &for_metrics))) {
         let descriptors = Some(descriptors.clone());
-        let availability = Availability::new(watch::channel(Some(outage)).1, is_data_path);
+        let availability = Availability::new(watch::channel(Some(state.outage())).1, is_data_path);
         let limits =
             Limits { availability, descriptors, drain_timeout: DRAIN_TIMEOUT, ..Limits::default() };
         let listener = Arc::clone(&bound.listener);
@@ -68,7 +67,7 @@ pub async fn serve<T>(
                 }
             };
             let reply = move |request: Request<RequestBody>| {
-                ready(Ok::<_, Infallible>(reply_while_unopened(outage, &request.into_parts().0)))
+                ready(Ok::<_, Infallible>(reply_while_unopened(state, &request.into_parts().0)))
             };
             if unless_stopped(finished.clone(), is_due).await {
                 httpd::serve(listener, security, move |_| service_fn(reply), limits, finished)

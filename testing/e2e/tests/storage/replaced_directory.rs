@@ -12,6 +12,8 @@ fn assert_waits(member: &Member, reason: &str) {
     until(reason, || member.server().log().contains(reason));
     assert_eq!(http_get(member.client_port(), "/livez").unwrap().status, 200);
     assert_eq!(http_get(member.client_port(), "/readyz").unwrap().status, 503);
+    let metrics = http_get(member.client_port(), "/metrics").unwrap().body;
+    assert!(metrics.contains("etcd_server_has_leader 0"), "{metrics}");
     until("the peer port closes", || {
         TcpStream::connect(("127.0.0.1", member.peer_port())).is_err()
     });
@@ -54,4 +56,30 @@ fn member_that_fails_without_its_directory_waits_for_a_signal() {
 
     assert_eq!(member.terminate(), clean_exit);
     assert!(!member.options.data_dir.exists());
+}
+
+#[test]
+#[ignore = "needs root, and waits for a minute"]
+fn member_exits_if_the_source_of_its_mount_is_deleted() {
+    let mut member = Member::new("deleted-volume", server_under_test(), &["--snapshot-count=2"]);
+    let source = member.folder().join("source");
+    for dir in [&source, &member.options.data_dir] {
+        fs::create_dir(dir).unwrap();
+    }
+    let script = format!(
+        "#!/bin/sh\nexec unshare --mount sh -ec 'mount --bind {} {}; exec {} \"$@\"' sh \"$@\"\n",
+        source.display(),
+        member.options.data_dir.display(),
+        member.options.program.display()
+    );
+    member.options.program = e2e::script(&member.folder().join("container"), &script);
+    member.start();
+
+    runtime().block_on(async {
+        let api = member.api().await;
+        until_async("the source is deleted", async || fs::remove_dir_all(&source).is_ok()).await;
+        until_async("a put fails", async || api.put(b"key", b"value").await.is_err()).await;
+    });
+    assert_waits(&member, "no copy can reach it");
+    assert_eq!(member.wait(2 * DEADLINE), 1);
 }

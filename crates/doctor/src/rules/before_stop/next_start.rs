@@ -3,6 +3,7 @@
 use crate::migration::{Pages, command_line};
 use crate::rules::host::volumes;
 use crate::rules::tolerance::can_dial;
+use crate::rules::waiting::waits_for_directory;
 use crate::{Member, Observation, Unchecked};
 
 const TEXT_CHARS_MAX: usize = 1000;
@@ -12,6 +13,10 @@ const UNSAFE_CHANGES: [&str; 4] = ["data-dir", "wal-dir", "work-dir", "force-new
 
 /// The first reason for which `member` would not rejoin the `voters`, or would do harm.
 pub fn obstacle(member: &Member, voters: &[&Member], pages: Option<&Pages>) -> Option<String> {
+    if waits_for_directory(member) {
+        return Some("its directory is missing or incomplete; follow directory-missing".to_owned());
+    }
+
     let observation = member.observation()?;
     if let Some(error) = start_errors(observation).first() {
         return Some(format!("it would not return: {}", display::line(error, TEXT_CHARS_MAX)));

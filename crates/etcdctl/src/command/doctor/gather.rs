@@ -161,7 +161,12 @@ impl Probe for Remote<'_> {
     }
 
     async fn metrics(&self) -> Result<Metrics, String> {
-        metrics(self.context, &self.link().map_err(|it| it.reason)?.endpoint).await
+        let refusal = match self.link() {
+            Ok(link) => return metrics(self.context, &link.endpoint).await,
+            Err(refusal) => refusal,
+        };
+        let pages = self.member.info.client_urls.iter().map(|url| metrics(self.context, url));
+        join_all(pages).await.into_iter().flatten().next().ok_or(refusal.reason)
     }
 
     async fn handshakes(&self) -> Vec<(Presented, Cause)> {

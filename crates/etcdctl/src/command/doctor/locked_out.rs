@@ -1,5 +1,6 @@
 //! What can be found out when the problem itself hides the member list: a certificate has expired,
-//! the members wait to join, or auth is on and there is no leader for a login.
+//! the members wait to join or for their directories, or auth is on and there is no leader for a
+//! login.
 
 use cli::failure::Failure;
 use doctor::{
@@ -7,7 +8,6 @@ use doctor::{
 };
 use futures_util::future::{join, join_all};
 use proto::etcdserverpb::{self as pb, StatusResponse};
-use proto::outage::Outage;
 use std::collections::BTreeMap;
 
 use super::endpoints::{contact, now_unix, presented};
@@ -34,17 +34,16 @@ pub async fn report(
     }
 }
 
-/// The critical finding `name`, without the findings that lack their facts.
-fn only(facts: &Facts, name: &str, reason: &str) -> Option<Report> {
-    let mut findings = doctor::examine(facts).findings.into_iter();
-    let finding = findings.find(|it| it.name == name && it.severity == Severity::Critical)?;
+/// The critical findings with these `names`, without the findings that lack their facts.
+fn only(facts: &Facts, names: &[&str], reason: &str) -> Option<Report> {
+    let mut findings = doctor::examine(facts).findings;
+    findings.retain(|it| names.contains(&it.name) && it.severity == Severity::Critical);
+    if findings.is_empty() {
+        return None;
+    }
+
     let rest = Unchecked { what: "everything else".to_owned(), reason: reason.to_owned() };
-    Some(Report {
-        findings: vec![finding],
-        unchecked: vec![rest],
-        is_incomplete: true,
-        ..Report::default()
-    })
+    Some(Report { findings, unchecked: vec![rest], is_incomplete: true, ..Report::default() })
 }
 
 async fn expired(context: &Context) -> Option<Report> {
@@ -56,7 +55,7 @@ async fn expired(context: &Context) -> Option<Report> {
     let all = servers.chain(own.map(|own| presented("etcdctl".to_owned(), "", own)));
     let presented = all.filter(Presented::has_expired).collect();
     let facts = Facts { presented, ..Facts::new(Vec::new()) };
-    only(&facts, "certificate-expiring", "no endpoint returned the member list")
+    only(&facts, &["certificate-expiring"], "no endpoint returned the member list")
 }
 
 async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
@@ -64,10 +63,12 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     let results = join_all(endpoints.iter().map(|url| metrics(context, url))).await;
     let results = || endpoints.iter().zip(&results);
     let up: Vec<_> = results().filter_map(|(url, it)| Some((url, it.as_ref().ok()?))).collect();
-    let (waiting, up): (Vec<_>, Vec<_>) = up.into_iter().partition(|(_, it)| it.is_waiting());
+    let waiting = up.iter().filter_map(|(url, it)| Some(waiting_member(url, it.waiting()?)));
+    let waiting = Facts::new(waiting.collect());
+    let up = Vec::from_iter(up.into_iter().filter(|(_, it)| it.waiting().is_none()));
     if up.is_empty() {
-        let facts = Facts::new(waiting.iter().map(|(url, _)| waiting_member(url)).collect());
-        let mut report = only(&facts, "member-waiting", "no endpoint has a member list yet")?;
+        let names = ["directory-missing", "member-waiting"];
+        let mut report = only(&waiting, &names, "no endpoint has a member list yet")?;
         let silent = results().filter(|(_, result)| result.is_err());
         report.findings[0].evidence.extend(silent.map(describe));
         return Some(report);
@@ -91,8 +92,11 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
     }
     members.extend(up.iter().map(|(_, it)| survivor(it)).map(|member| (member.info.id, member)));
     let facts = Facts::new(members.into_values().collect());
-    let mut report = only(&facts, "no-leader", "logging in needs a leader")?;
+    let mut report = only(&facts, &["no-leader"], "logging in needs a leader")?;
     report.findings[0].evidence.extend(results().map(describe));
+    if let Some(missing) = only(&waiting, &["directory-missing"], "") {
+        report.findings.splice(..0, missing.findings);
+    }
     Some(report)
 }
 
@@ -100,16 +104,19 @@ async fn leaderless(context: &Context, dialer: &Dialer) -> Option<Report> {
 fn describe((url, metrics): (&String, &Result<Metrics, String>)) -> String {
     let url = display::name(url);
     match metrics {
-        Ok(it) if it.is_waiting() => format!("{url} is waiting to join"),
+        Ok(it) if it.waiting() == Some(Cause::WaitsForDirectory) => {
+            format!("{url} is waiting for its directory")
+        }
+        Ok(it) if it.waiting().is_some() => format!("{url} is waiting to join"),
         Ok(it) => format!("{url} is member {:x}", it.member_id().unwrap_or(0)),
         Err(error) => format!("{url} does not respond: {error}"),
     }
 }
 
-/// A member that waits to join. It is known only by its URL.
-fn waiting_member(url: &str) -> Member {
+/// A member that waits without data. It is known only by its URL.
+fn waiting_member(url: &str, cause: Cause) -> Member {
     let info = pb::Member { name: url.to_owned(), ..pb::Member::default() };
-    Member { info, state: State::Unreachable(Cause::OutOfService(Outage::Joining), String::new()) }
+    Member { info, state: State::Unreachable(cause, String::new()) }
 }
 
 /// A member without a leader, as its metrics describe it.

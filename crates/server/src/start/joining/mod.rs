@@ -91,6 +91,24 @@ pub async fn rejoins(config: &Config, disk: &Arc<dyn Disk>, removed: MemberId) -
     })
 }
 
+/// Checks that a start without data would replace the `former` member, and so repair it.
+pub async fn check_replacement(
+    config: &Config,
+    join: &Join,
+    disk: &Arc<dyn Disk>,
+    former: MemberId,
+) -> Result<(), String> {
+    let host = Box::new(GrpcHost::new(config, join, disk));
+    let members = Box::pin(join::confirmed_members(join.urls.clone(), host)).await;
+    let members = members.map_err(|error| error.to_string())?;
+
+    // A join would undo the removal of a member that is being retired, or enter another cluster.
+    if !members.iter().any(|member| member.id == former) {
+        return Err("the cluster no longer lists this member; to add it, restart it".to_owned());
+    }
+    Ok(())
+}
+
 /// Waits until a member without a WAL has joined, may bootstrap, or has restored the backup. Then sets
 /// its identity in `options`.
 pub async fn prepare(

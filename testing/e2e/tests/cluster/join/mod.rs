@@ -4,6 +4,7 @@ mod bootstrap;
 mod forks;
 mod recover;
 mod refusals;
+mod removed_directory;
 mod replace;
 mod restore;
 mod secure;

@@ -9,6 +9,7 @@ mod certificates;
 mod choices;
 mod dangers;
 mod decisions;
+mod directories;
 mod disk_guard;
 mod downgrade;
 mod findings;
