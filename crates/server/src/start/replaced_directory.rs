@@ -278,9 +278,10 @@ mod tests {
         let folder = harness::Folder::new("deleted-mount").unwrap();
         let paths = Paths::new(&folder.path().join("missing"), None);
         let mut checks = Checks::default();
-        for _ in 0..2 * UNREACHABLE_CHECKS_MAX {
+        for _ in 0..=2 * UNREACHABLE_CHECKS_MAX {
             checks.check(&RealDisk, &paths, deleted_mount::find(&paths)).unwrap_err();
         }
+        assert!(checks.is_query_due());
 
         for _ in 0..UNREACHABLE_CHECKS_MAX {
             checks.check(&RealDisk, &paths, Some(paths.data.clone())).unwrap_err();
