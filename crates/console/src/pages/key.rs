@@ -2,7 +2,7 @@
 
 use audit::{Authors, author_name, author_time};
 use bytes::Bytes;
-use display::kubernetes::Secrets;
+use display::kubernetes::{Secrets, may_be_secret};
 use http::StatusCode;
 use maud::{Markup, html};
 use service::{Caller, KeyHistory, KeyRevision};
@@ -146,7 +146,7 @@ fn value_card(key: &[u8], entry: &KeyRevision, value: Option<&[u8]>, secrets: Se
                 @if let Some(value) = value {
                     (value::object_badges(value))
                     span.end {}
-                    @if value::is_secret(value) { (secret_switch(key, entry.revision, secrets)) }
+                    @if may_be_secret(value) { (secret_switch(key, entry.revision, secrets)) }
                     a.button href=(link::key(link::DOWNLOAD, key, entry.revision)) { "Download" }
                 }
             }

@@ -30,10 +30,6 @@ pub(crate) fn object_badges(value: &[u8]) -> Markup {
     }
 }
 
-pub(crate) fn is_secret(value: &[u8]) -> bool {
-    Object::parse(value).is_some_and(|object| object.is_secret())
-}
-
 pub(crate) fn value(value: &[u8], secrets: Secrets) -> Markup {
     if value.is_empty() {
         return super::empty("The value is empty.");

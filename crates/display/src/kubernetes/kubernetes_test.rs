@@ -111,3 +111,24 @@ fn only_objects_are_recognized() {
         assert!(Object::parse(value).is_none() && encryption_provider(value).is_none());
     }
 }
+
+#[test]
+fn secret_after_the_compression_header_is_hidden() {
+    for plain in secrets("hunter2") {
+        let stored = [b"\0k8s\0", &plain[..]].concat();
+        for secrets in [Secrets::Hidden, Secrets::Shown] {
+            assert_eq!(text(&stored, secrets), text(&plain, secrets));
+        }
+    }
+}
+
+#[test]
+fn compressed_value_is_hidden_since_it_may_be_a_secret() {
+    // Deflate copies the bytes that do not shrink.
+    for value in [&b"\0k8s\x01\xffhunter2"[..], b"\0k8s\x02hunter2", b"\0k8s\0\xffhunter2"] {
+        let hidden = text(value, Secrets::Hidden).unwrap();
+        assert!(hidden.contains("hidden") && !hidden.contains("hunter"), "{hidden}");
+        assert_eq!(text(value, Secrets::Shown), None);
+        assert!(may_be_secret(value));
+    }
+}

@@ -15,6 +15,10 @@ use std::collections::BTreeMap;
 use wire::Value;
 
 const PROVIDER_BYTES_MAX: usize = 32;
+/// With storage compression, a value starts with this header and the number of an algorithm.
+const COMPRESSION_HEADER: &[u8] = b"\0k8s";
+/// The same with the algorithm 0, which leaves the object as it is.
+const UNCOMPRESSED_HEADER: &[u8] = b"\0k8s\0";
 
 /// Whether a text has the data of a Secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,6 +65,16 @@ pub fn encryption_provider(value: &[u8]) -> Option<&[u8]> {
     Some(&rest[..rest.iter().take(PROVIDER_BYTES_MAX).position(|byte| *byte == b':')?])
 }
 
+/// Whether [`Secrets`] makes a difference. The kind of a compressed object is unknown, and its
+/// bytes can include a Secret's data as it is.
+#[must_use]
+pub fn may_be_secret(value: &[u8]) -> bool {
+    match Object::parse(value) {
+        Some(object) => object.is_secret(),
+        None => value.starts_with(COMPRESSION_HEADER),
+    }
+}
+
 /// A value as text that is not escaped yet: an object's fields, or any other value that is text.
 #[must_use]
 pub fn text(value: &[u8], secrets: Secrets) -> Option<String> {
@@ -77,6 +91,10 @@ pub fn texts(old: &[u8], new: &[u8], secrets: Secrets) -> Option<(String, String
 
 fn render(value: &[u8], secrets: Secrets, mask: &mut Mask) -> Option<String> {
     let Some(object) = Object::parse(value) else {
+        if value.starts_with(COMPRESSION_HEADER) && secrets == Secrets::Hidden {
+            let hidden = mask.hide("compressed", b"", value);
+            return Some(format!("compressed by Kubernetes, and may be a Secret {hidden}"));
+        }
         return crate::as_text(value).map(str::to_owned);
     };
     let mask = (object.is_secret() && secrets == Secrets::Hidden).then_some(mask);
@@ -87,9 +105,10 @@ fn render(value: &[u8], secrets: Secrets, mask: &mut Mask) -> Option<String> {
 }
 
 impl<'a> Object<'a> {
-    /// `None` if the value is not an object, or is encrypted.
+    /// `None` if the value is not an object, or is encrypted or compressed.
     #[must_use]
     pub fn parse(value: &'a [u8]) -> Option<Self> {
+        let value = value.strip_prefix(UNCOMPRESSED_HEADER).unwrap_or(value);
         let object = if let Some(unknown) = value.strip_prefix(b"k8s\0") {
             let meta = wire::bytes_of(unknown, 1)?;
             let text = |number| Some(str::from_utf8(wire::bytes_of(meta, number)?).ok()?.into());
@@ -104,9 +123,7 @@ impl<'a> Object<'a> {
         (!object.kind.is_empty()).then_some(object)
     }
 
-    /// Whether [`Secrets`] makes a difference.
-    #[must_use]
-    pub fn is_secret(&self) -> bool {
+    fn is_secret(&self) -> bool {
         self.kind == "Secret"
     }
 }
