@@ -4,6 +4,7 @@
 //! where the file system has one. Every operation runs on a blocking thread, since a mount can hang.
 
 mod listing;
+mod replacement;
 
 use std::fs::{self, DirBuilder, File};
 use std::hash::{BuildHasher as _, RandomState};
@@ -73,22 +74,10 @@ fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Where a file is while it is replaced in two steps.
-fn aside(path: &Path) -> PathBuf {
-    format!("{}#0", path.display()).into()
-}
-
-fn open(path: &Path) -> io::Result<File> {
-    match if_present(File::open(path))? {
-        Some(file) => Ok(file),
-        None => File::open(aside(path)).or_else(|_| File::open(path)),
-    }
-}
-
 impl Backend for Directory {
     fn get<'a>(&'a self, path: &'a str, offset: u64) -> Call<'a, Body> {
         blocking(self.0.join(path), move |path| {
-            let mut file = open(path)?;
+            let mut file = replacement::open(path)?;
             let path = path.to_owned();
             let metadata = file.metadata()?;
             if metadata.is_dir() {
@@ -203,20 +192,7 @@ impl Staged {
         }
         // Some file systems upload a file when it is closed, and only then report an error.
         nix::unistd::close(file)?;
-        match fs::rename(&self.temporary, &self.path) {
-            // SFTP and some SMB servers do not replace a file.
-            Err(error)
-                if self.path.is_file()
-                    && matches!(Errno::from_io_error(&error), Some(Errno::EXIST | Errno::PERM)) =>
-            {
-                let aside = aside(&self.path);
-                if_present(fs::remove_file(&aside))?;
-                fs::rename(&self.path, &aside)?;
-                fs::rename(&self.temporary, &self.path)?;
-                if_present(fs::remove_file(&aside))?;
-            }
-            renamed => renamed?,
-        }
+        replacement::put_in_place(&self.temporary, &self.path)?;
         RealDisk.sync_dir_if_permitted(self.dir())
     }
 

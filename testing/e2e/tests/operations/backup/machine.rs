@@ -77,8 +77,19 @@ fn start_with_a_clock_that_is_days_ahead_leaves_the_points_before_and_after_it()
 #[test]
 #[ignore = "needs a C compiler"]
 fn directory_needs_no_chmod_no_sync_and_no_rename_over_a_file() {
+    assert_backs_up_to("share");
+}
+
+#[test]
+#[ignore = "needs a C compiler"]
+fn head_on_an_smb_share_is_replaced_while_another_member_reads_it() {
+    assert_backs_up_to("smb");
+}
+
+/// `mount` selects the behavior in `machine.c`.
+fn assert_backs_up_to(mount: &str) {
     let folder = Folder::new("mount").unwrap();
-    let url = format!("file://{}/share/etcd", folder.path().display());
+    let url = format!("file://{}/{mount}/etcd", folder.path().display());
     let access = Access { url, variables: Vec::new() };
     let mut member = preloaded(&folder, &access).member(&[]);
     let revision = back_up_put(&member.endpoint());
