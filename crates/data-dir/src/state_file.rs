@@ -52,6 +52,8 @@ pub enum StateFile {
     TakenOver,
     /// Marks the operator's consent to complete an old database from the WAL.
     ReplayWal,
+    /// The URL and the timeline that the member has last backed up to.
+    BackupTimeline,
 }
 
 impl StateFile {
@@ -76,6 +78,7 @@ impl StateFile {
             Self::Takeover => "takeover",
             Self::TakenOver => "taken-over",
             Self::ReplayWal => "replay-wal",
+            Self::BackupTimeline => "backup-timeline",
         }
     }
 }

@@ -16,6 +16,7 @@ mod forks;
 mod handover;
 mod heartbeat;
 mod job;
+mod last_timeline;
 mod log;
 mod marks;
 mod removal;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use apply::Quota;
 use backend::Committed;
+use data_dir::state_file::StateFiles;
 use env::{Clock, Disk, Monotonic};
 use node::Node;
 use proto::etcdserverpb::{AlarmRequest, InternalRaftRequest};
@@ -20,6 +21,7 @@ use wal::{CommittedReader, EntryId};
 
 use super::Settings;
 use super::clock::{Reading, SteadyClock};
+use super::last_timeline::Place;
 use super::marks::{Marks, Sample};
 use super::status::Status;
 use crate::layout::{Link, Stamp};
@@ -46,6 +48,7 @@ pub struct Source {
     pub(super) clock: Arc<dyn Clock>,
     disk: Arc<dyn Disk>,
     wal_dir: PathBuf,
+    record_place: Option<Place>,
     marks: Mutex<Marks>,
     steady: Mutex<SteadyClock>,
     status: Mutex<Status>,
@@ -75,12 +78,24 @@ impl Source {
             clock,
             disk,
             wal_dir,
+            record_place: None,
             marks,
             steady,
             status,
             current_at,
             pinned_at_bytes,
         }
+    }
+
+    /// Keeps the timeline at `url` on record in `member_dir`, to report if the store loses it.
+    #[must_use]
+    pub fn recording_in(self, member_dir: PathBuf, url: String) -> Self {
+        Self { record_place: Some(Place { member_dir, url }), ..self }
+    }
+
+    pub(super) fn record_place(&self) -> Option<(&Place, StateFiles<'_>)> {
+        let place = self.record_place.as_ref()?;
+        Some((place, StateFiles::new(&*self.disk, &place.member_dir)))
     }
 
     /// The state of the backup now, without its URL.

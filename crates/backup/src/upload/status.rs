@@ -52,6 +52,10 @@ pub struct Status {
     has_plain_full: bool,
     /// The result of the last listing.
     pub(super) standing: Standing,
+    /// Why the last listing gave no such result. A restore reads the same objects.
+    comparison_error: Option<String>,
+    /// Why the store may not be the one that the member has backed up to.
+    pub(super) loss: Option<String>,
     /// When and from which point the cluster was restored.
     pub(super) restored: Option<String>,
     /// Why the member's last attempt at any part of the backup failed.
@@ -79,6 +83,26 @@ impl Status {
         };
     }
 
+    /// Logs a lost timeline when it appears and when it ends.
+    pub(super) fn observe_loss(&mut self, loss: Option<String>) {
+        match &loss {
+            _ if loss == self.loss => {}
+            Some(error) => tracing::warn!(error, "the backup may be in the wrong place"),
+            None => tracing::info!("no backup timeline is missing any more"),
+        }
+        self.loss = loss;
+    }
+
+    /// Logs only the first of several failures in a row.
+    pub(super) fn observe_comparison_error(&mut self, error: &std::io::Error) {
+        let error = format!("read the store's timelines, as a restore would: {error}");
+        if self.comparison_error.is_none() {
+            tracing::warn!(error, "backup failed; retrying");
+        }
+        self.failures += 1;
+        self.comparison_error = Some(error);
+    }
+
     /// Logs a fork when it appears and when it ends.
     pub(super) fn observe_standing(&mut self, timeline: Timeline, standing: Standing) {
         let kind = |it: &Standing| it.fork.as_ref().map(|fork| (fork.is_replacement, fork.other));
@@ -94,6 +118,7 @@ impl Status {
         }
         self.timeline = Some(timeline);
         self.standing = standing;
+        self.comparison_error = None;
     }
 
     pub fn observe(&mut self, timeline: Timeline, head: &Head, now: Monotonic) {
@@ -118,8 +143,8 @@ impl Status {
         let age_max = GRACE.max(settings.log_interval * STALE_INTERVALS);
         backup.stale = Duration::from_millis(backup.age_ms) > age_max
             || Duration::from_millis(backup.full_age_ms) > settings.full_interval * 2 + age_max;
-        backup.error =
-            self.error.as_ref().or(self.key_problem.as_ref()).cloned().unwrap_or_default();
+        let problems = [&self.error, &self.loss, &self.comparison_error, &self.key_problem];
+        backup.error = problems.into_iter().find_map(Option::clone).unwrap_or_default();
         backup.encrypted = settings.recipients.encrypts() && !self.has_plain_full;
         backup.restored = self.restored.clone().unwrap_or_default();
         if let Some(Fork { is_replacement, other, evidence }) = self.standing.fork.clone() {

@@ -8,13 +8,14 @@ use std::io;
 
 use super::Context;
 use super::forks::{Forks, Own};
+use super::last_timeline::LastTimeline;
 use super::marks::Sample;
 use crate::layout::{Ages, Head, Ledger, Link, Scan, Timeline};
 use crate::store::Failure;
 
 /// The rounds between two searches for a newer timeline of the same history.
 const SEARCH_ROUNDS: u32 = 12;
-/// The same while a fork is reported or could not be checked, so that its end shows soon.
+/// The same while a fork, a failed comparison or a lost timeline is reported, so that its end shows soon.
 const FORK_SEARCH_ROUNDS: u32 = 2;
 
 /// The result of looking for the member's timeline.
@@ -49,6 +50,7 @@ pub struct Finder {
     /// does not cost a raft entry per round.
     refused: Option<Root>,
     forks: Forks,
+    pub last_timeline: LastTimeline,
 }
 
 /// The start of a sequence of logs.
@@ -89,6 +91,8 @@ impl Finder {
             }
         }
         let listed = Timeline::list(&*context.store)?;
+        self.last_timeline.check(&context.source, &listed);
+
         let mut timelines = listed.clone();
         self.newest = timelines.last().copied();
         if self.excluded.is_none() {
@@ -118,12 +122,20 @@ impl Finder {
 
     /// Returns the rounds until the next look. A failure must not hold up the uploads.
     fn look_for_forks(&mut self, context: &Context, listed: &[Timeline], own: &Own) -> u32 {
-        let Ok(standing) = self.forks.compare(&*context.store, listed, own) else {
-            return FORK_SEARCH_ROUNDS;
-        };
-        let rounds = if standing.fork.is_some() { FORK_SEARCH_ROUNDS } else { SEARCH_ROUNDS };
-        context.source.status().observe_standing(own.timeline, standing);
-        rounds
+        let compared = self.forks.compare(&*context.store, listed, own);
+
+        let mut status = context.source.status();
+        match compared {
+            Ok(standing) => {
+                let has_problem = standing.fork.is_some() || status.loss.is_some();
+                status.observe_standing(own.timeline, standing);
+                if has_problem { FORK_SEARCH_ROUNDS } else { SEARCH_ROUNDS }
+            }
+            Err(error) => {
+                status.observe_comparison_error(&error);
+                FORK_SEARCH_ROUNDS
+            }
+        }
     }
 
     fn examine(&mut self, context: &mut Context, timeline: Timeline) -> io::Result<Found> {

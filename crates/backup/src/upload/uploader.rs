@@ -671,6 +671,10 @@ impl Uploader {
         self.unrecorded.take_if(|logs| logs.added_to(timeline, *head).is_none());
         self.context.source.node.disk_guard().keep_wal_from(types::Index(head.link.index));
         self.context.source.marks().forget_through(head.link.index);
+        if head.full.is_some() {
+            self.finder.last_timeline.record(&self.context.source, timeline);
+        }
+
         let source = &self.context.source;
         let ledger = &self.finder.ledger;
         let now = self.now();

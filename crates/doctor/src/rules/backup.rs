@@ -19,7 +19,7 @@ const TEXT_CHARS_MAX: usize = 1000;
 pub enum BackupState {
     /// Another history has replaced the cluster's.
     Replaced,
-    /// The last attempt failed.
+    /// The last attempt failed, or the store has a problem that endangers a restore.
     Failing,
     /// The newest point is too old.
     Stale,
@@ -163,7 +163,8 @@ pub fn auto_restore_blocked(facts: &Facts) -> Finding {
                  have --join. To leave a restore to the operator, set --restore-from-backup=wait.",
         command: shell::lines(restarts),
         last_resort: backup.filter(|it| !it.timeline.is_empty()).map(|backup| Remedy {
-            advice: "If the cause is another timeline, record that this cluster's is the one to restore.",
+            advice: "If the cause is another timeline, first check that this cluster has the data to \
+                     keep, and is not a copy. Then record that its timeline is the one to restore.",
             command: keep_command(backup, &backup.timeline),
         }),
     }
@@ -206,7 +207,7 @@ pub fn backup_failing(facts: &Facts) -> Finding {
     Finding {
         name: "backup-failing",
         severity: Severity::Warning,
-        summary: "A member's last attempt to back up failed.".to_owned(),
+        summary: "A member's backup fails, or may not be restorable.".to_owned(),
         evidence,
         advice: "Check that the member reaches the store, that its credentials are valid, that the \
                  store has room, and that all members have the same --backup-recipient. A \
@@ -233,8 +234,9 @@ pub fn backup_not_restored(facts: &Facts) -> Finding {
         evidence,
         advice: "To get the old data back, stop all members, move their data directories aside, and \
                  start them with --restore-from-backup=wait, and with --join if there are several: \
-                 they log the command that restores a timeline. To keep the new cluster, restart \
-                 each member once with --restore-from-backup=never.",
+                 they log the command that restores a timeline. That leaves out the writes since \
+                 the empty start. To keep the new cluster, restart each member once with \
+                 --restore-from-backup=never.",
         command,
         last_resort: None,
     }

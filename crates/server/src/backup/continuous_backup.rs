@@ -122,7 +122,8 @@ pub fn start(
         "starting continuous backup");
     let clock = Arc::new(RealClock::new());
     let disk = Arc::clone(disk);
-    let source = Source::new(member.node().clone(), settings, clock, disk, config.wal_path());
+    let source = Source::new(member.node().clone(), settings, clock, disk, config.wal_path())
+        .recording_in(resolve(&config.member_dir()), location.to_string());
     match Service::start(source, location) {
         Ok(service) => {
             service.monitor().register(registry);

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use data_dir::state_file::StateFile;
 use env::Clock as _;
 use proto::oxetcd::v1;
 use simenv::{SimClock, SimDisk};
@@ -16,6 +17,7 @@ use crate::upload::job::Kind;
 use crate::upload::{Context, Job, Settings, Source, Uploader};
 use crate::{Catalog, Target};
 
+pub const URL: &str = "file:///mnt/my backup";
 pub const INTERVAL: Duration = Duration::from_secs(8);
 pub const HOUR: Duration = Duration::from_hours(1);
 pub const MILLI: Duration = Duration::from_millis(1);
@@ -60,7 +62,7 @@ impl Backup {
         let disk = Arc::new(member.disk.clone());
         let source =
             Source::new(member.node.clone(), settings, Arc::new(clock.clone()), disk, paths().wal);
-        let source = Arc::new(source);
+        let source = Arc::new(source.recording_in(paths().member().to_owned(), URL.to_owned()));
         let uploader = Uploader::new(context(&member, &store, &source));
         Self { member, store, clock, source, uploader }
     }
@@ -127,6 +129,11 @@ impl Backup {
         let (reply, outcome) = oneshot::channel();
         self.uploader.request_full(reply);
         outcome
+    }
+
+    /// The operator's step after emptying the store on purpose.
+    pub fn delete_record(&self) {
+        paths().state_files(&self.member.disk).remove(StateFile::BackupTimeline).unwrap();
     }
 
     pub fn time_ms(&self) -> u64 {

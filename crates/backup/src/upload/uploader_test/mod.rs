@@ -8,6 +8,7 @@ mod forks;
 mod handover;
 mod jobs;
 mod listings;
+mod lost_store;
 mod member;
 mod month;
 mod retention;

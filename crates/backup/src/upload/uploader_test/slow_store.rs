@@ -148,6 +148,7 @@ fn logs_of_a_refused_head_are_not_added_to_another_timeline() {
     put_while_the_head_is_refused(&mut backup);
 
     backup.store.objects.borrow_mut().clear();
+    backup.delete_record();
     backup.after(INTERVAL);
 
     assert_eq!(backup.head().log, None);

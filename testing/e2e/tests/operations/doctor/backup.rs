@@ -3,7 +3,9 @@
 use e2e::Member;
 use harness::{Folder, poll};
 
-use super::{diagnose, etcdctl, finding, follow, go, json, named, oxetcd, page_with, succeed};
+use super::{
+    diagnose, diagnose_texts, etcdctl, finding, follow, go, json, named, oxetcd, page_with, succeed,
+};
 
 #[test]
 fn failing_backup_is_reported_until_its_store_works() {
@@ -44,4 +46,37 @@ fn members_without_a_backup_say_so() {
     let (status, now) = (etcdctl(&endpoints, "backup status"), etcdctl(&endpoints, "backup now"));
     assert_eq!((status.code, status.out().matches(": no backup\n").count()), (1, 2));
     assert!(now.code == 1 && now.err().contains("--backup-url"), "{}", now.err());
+}
+
+fn wait_until_ok(endpoint: &str) {
+    poll::until("the backup is ok", || {
+        let status = etcdctl(endpoint, "backup status").out();
+        status.contains(": ok\n").then_some(()).ok_or(status)
+    });
+}
+
+#[test]
+fn start_without_the_backups_volume_is_reported_until_the_record_is_deleted() {
+    let folder = Folder::new("backup-volume").unwrap();
+    let mount = folder.path().join("mount");
+    let url = format!("--backup-url=file://{}/etcd", mount.display());
+    let flags = ["--unsafe-no-fsync", "--backup-log-interval=200ms", &url];
+    let mut member = Member::started("backup-volume", oxetcd(), &flags);
+    let endpoint = &member.endpoint();
+    wait_until_ok(endpoint);
+
+    member.terminate();
+    std::fs::remove_dir_all(mount).unwrap();
+    member.start();
+    poll::until("the backup goes on", || etcdctl(endpoint, "backup now").code == 0);
+
+    let record = member.options.data_dir.canonicalize().unwrap().join("member/backup-timeline");
+    let status = etcdctl(endpoint, "backup status");
+    assert!(status.code == 1 && status.out().contains("lacks timeline"), "{}", status.out());
+    diagnose_texts(endpoint, "", &[("backup-failing", &format!("delete {}", record.display()))]);
+    let log = std::fs::read_to_string(&member.options.log).unwrap();
+    assert_eq!(log.matches("lacks timeline").count(), 1, "{log}");
+
+    std::fs::remove_file(record).unwrap();
+    wait_until_ok(endpoint);
 }
