@@ -7,6 +7,7 @@
 
 mod client_urls;
 mod commands;
+mod no_data;
 mod survivor;
 
 use std::collections::BTreeSet;
@@ -48,7 +49,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         let shown = quote(dir.to_string_lossy().as_bytes());
         match Survivor::read(&dir, arguments.get(TIMEOUT)) {
             Ok(Some(survivor)) => survivors.push(survivor),
-            Ok(None) => empty.push_str(&format!("{shown} has no data.\n")),
+            Ok(None) => empty.push_str(&no_data::describe(&dir)),
             Err(error) => {
                 let cause = error.message();
                 return Err(failure(format!(
@@ -60,7 +61,11 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     }
     survivors.sort_by_key(|survivor| (survivor.doubt, std::cmp::Reverse(survivor.last())));
     let Some(best) = survivors.first() else {
-        return Err(failure("no directory has a member's data; restore a backup instead"));
+        return Err(failure(format!(
+            "no directory has a member's data\n{empty}\
+             Check each member's --data-dir, and that its volume is mounted. Only if no member has \
+             data, restore a backup instead."
+        )));
     };
     if let Some(other) = survivors.iter().find(|other| other.cluster_id != best.cluster_id) {
         let one = best.dir.display();

@@ -41,6 +41,25 @@ fn files_that_do_not_belong_together_are_refused() {
 }
 
 #[test]
+fn a_path_beside_the_data_directory_leads_to_it() {
+    let mut cluster = Etcd::Oxetcd37.cluster(1);
+    cluster.start().unwrap();
+    cluster.member(0).terminate().unwrap();
+    let dir = cluster.members()[0].options.data_dir.canonicalize().unwrap();
+    let parent = dir.parent().unwrap();
+
+    let hint = format!("Did you mean the data directory {:?}?", text(&dir));
+    for wrong in [parent, &dir.join("member"), &dir.join("member/wal")] {
+        let missing = format!("no entries in \"{}/member/wal\"", text(wrong));
+        let refused = etcdutl(&["recover", "plan", text(wrong)]);
+        assert_failed(&refused, 1, &[&missing, &hint, "Only if no member has data"]);
+    }
+
+    let plan = succeeded(etcdutl(&["recover", "plan", text(&dir), text(parent)])).out();
+    assert!(plan.contains(&hint), "{plan}");
+}
+
+#[test]
 fn an_unconfirmed_member_ranks_before_a_superseded_one_and_promises_nothing() {
     let mut cluster = Etcd::Oxetcd37.cluster(1);
     cluster.start().unwrap();
