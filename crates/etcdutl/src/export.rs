@@ -7,6 +7,7 @@ use cli::{Arguments, Spec, flags};
 use key_file::export::{Export, REV, VALUES_ONLY, revision};
 use kv_cli::range::prefix_range;
 use mvcc::RangeStream;
+use offline::continuous::point::Offer;
 use offline::error::Result;
 use offline::progress::check_interrupt;
 use proto::etcdserverpb::RangeRequest;
@@ -33,7 +34,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         return Err(Failure::arguments("export command needs a source and a prefix"));
     };
     let revision = revision(arguments)?;
-    let (database, view) = open(source, &mut arguments.clone(), revision)?;
+    // `etcdctl export` shows this command's errors, and has the same flag.
+    let offer = Offer::Revision(REV.spec().name);
+    let (database, view) = open(source, &mut arguments.clone(), revision, offer)?;
     let revision = if revision == 0 { view.revision() } else { revision };
     let (key, range_end) = prefix_range(prefix);
     let range = RangeRequest { key, range_end, revision, ..RangeRequest::default() };

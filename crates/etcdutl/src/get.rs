@@ -10,6 +10,7 @@ use data_dir::MemberDir;
 use kv_cli::{HEX, RangeWriter};
 use mvcc::{RangeStream, ReadView, Store};
 use offline::continuous::Restore;
+use offline::continuous::point::Offer;
 use offline::database::Database;
 use offline::error::{Result, failure};
 use offline::member_dir::open_with_checksums;
@@ -60,15 +61,22 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         Some(Format::Table) => return Err(kv_cli::unsupported("table")),
         Some(format) => kv_cli::get::range_format(&arguments, format)?,
     };
-    let (_database, view) = open(&source, &mut arguments, request.revision)?;
+    // `etcdctl revert` shows this command's errors, and has the same flag.
+    let offer = Offer::Revision(TO_REVISION.spec().name);
+    let (_database, view) = open(&source, &mut arguments, request.revision, offer)?;
     let header = ResponseHeader { revision: view.revision(), ..ResponseHeader::default() };
     print(&view, request, RangeWriter::new(Stdout, format, arguments.get(HEX), header)?)
 }
 
 /// Opens and verifies a source, which must have the revision `wanted` unless that is 0.
-pub fn open(source: &[u8], arguments: &mut Arguments, wanted: i64) -> Result<(Database, ReadView)> {
+pub fn open(
+    source: &[u8],
+    arguments: &mut Arguments,
+    wanted: i64,
+    offer: Offer,
+) -> Result<(Database, ReadView)> {
     let database = if continuous::is_url(source) {
-        open_url(source, arguments, wanted)?
+        open_url(source, arguments, wanted, offer)?
     } else {
         continuous::refuse_flags(arguments)?;
         open_file(&database_path(path_of(source))?, arguments.get(TIMEOUT))?
@@ -86,7 +94,12 @@ pub fn open(source: &[u8], arguments: &mut Arguments, wanted: i64) -> Result<(Da
 }
 
 /// Restores a point of a continuous backup. `revision` is that of `--rev`, or 0.
-fn open_url(url: &[u8], arguments: &mut Arguments, revision: i64) -> Result<Database> {
+fn open_url(
+    url: &[u8],
+    arguments: &mut Arguments,
+    revision: i64,
+    offer: Offer,
+) -> Result<Database> {
     let has_point = flags![TO_REVISION, TO_TIME, TO_INDEX].iter().any(|it| arguments.changed(*it));
     // The newest point may have compacted the revision.
     if revision > 0 && !has_point {
@@ -104,6 +117,7 @@ fn open_url(url: &[u8], arguments: &mut Arguments, revision: i64) -> Result<Data
         catalogs.retain(|catalog| catalog.timeline == current);
     }
     let mut restore = Restore::new(source, catalogs, target)?;
+    restore.offer = offer;
     build(|member| restore.build(&member.database()).map(drop))
 }
 

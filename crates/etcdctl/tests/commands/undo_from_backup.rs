@@ -190,6 +190,28 @@ fn revert_reads_a_continuous_backup_at_a_time() {
 }
 
 #[test]
+fn commands_accept_the_flags_that_they_offer_for_the_nearest_point() {
+    let store = Folder::new("nearest-store").unwrap();
+    let url = format!("file://{}", store.path().display());
+    let flags = [&format!("--backup-url={url}"), "--backup-log-interval=100ms"];
+    let member = Member::with_flags(program("etcd"), &flags);
+    let etcdctl = |line: &str| run(member.command(&program("etcdctl"), line));
+    member.ok("put a first");
+    poll::until("the backup has the key", || {
+        etcdutl(&format!("get {url} a --print-value-only")).out() == "first\n"
+    });
+
+    for name in ["revert", "export"] {
+        for time in ["2001-01-01T00:00:00Z", "2201-01-01T00:00:00Z"] {
+            let line = format!("{name} a --from={url}");
+            let error = etcdctl(&format!("{line} --to-time={time}")).err();
+            let offer = error.lines().find(|it| it.contains("nearest restorable")).unwrap();
+            ok(etcdctl(&format!("{line} {}", offer.rsplit_once(": ").unwrap().1)));
+        }
+    }
+}
+
+#[test]
 fn revert_deletes_nothing_if_etcdutl_fails_midway() {
     let member = Member::oxetcd();
     script(&member, "put a/1 1; put a/2 2");

@@ -101,7 +101,9 @@ fn verify(source: &Source, catalog: &mut Catalog) -> Result<Option<StateHash>> {
         problems.push(point::why_unrestorable(source, catalog, Target::Newest));
     }
     if !problems.is_empty() {
-        return Err(point::with_nearest(source, catalog, Target::Newest, &problems.join("\n")));
+        let problem = problems.join("\n");
+        let offer = point::Offer::Index;
+        return Err(point::with_nearest(source, catalog, Target::Newest, &problem, offer));
     }
     let Ok(Head { hash: Some(recorded), link, .. }) = catalog.head else { return Ok(None) };
     // No request follows the head's link up to the hash.

@@ -23,6 +23,26 @@ pub fn flags_for(catalog: &Catalog, point: Point) -> String {
     format!("--timeline={} --to-index={}", catalog.timeline, point.index)
 }
 
+/// The flag with which an error offers another point. The running command must accept it.
+#[derive(Clone, Copy)]
+pub enum Offer {
+    /// `--to-index`, which also fixes the leases, users and roles.
+    Index,
+    /// The flag of this name, which takes a revision. That suffices to read keys.
+    Revision(&'static str),
+}
+
+impl Offer {
+    fn flags(self, catalog: &Catalog, point: Point) -> String {
+        match self {
+            Self::Index => flags_for(catalog, point),
+            Self::Revision(flag) => {
+                format!("--timeline={} --{flag}={}", catalog.timeline, point.revision)
+            }
+        }
+    }
+}
+
 /// The only timeline that spans the target. If none does, the closest one, on which planning fails.
 pub fn timeline(source: &Source, catalogs: Vec<Catalog>, target: Target) -> Result<Catalog> {
     let (mut fitting, others): (Vec<_>, Vec<_>) =
@@ -88,6 +108,7 @@ pub fn with_nearest(
     catalog: &mut Catalog,
     target: Target,
     problem: &str,
+    offer: Offer,
 ) -> Failure {
     let has_keys = catalog.objects().any(|object| object.encrypted);
     while let Some(point) = catalog.nearest(target) {
@@ -104,7 +125,7 @@ pub fn with_nearest(
                 catalog.discard(&[unusable.object]);
             }
             None => {
-                let flags = flags_for(catalog, point);
+                let flags = offer.flags(catalog, point);
                 return failure(format!(
                     "{problem}\nThe nearest restorable point is {point}: {flags}"
                 ));

@@ -8,7 +8,7 @@ use membership::Member;
 use std::path::Path;
 use std::time::Duration;
 
-use super::point;
+use super::point::{self, Offer};
 use super::replay::{self, Replayed};
 use super::source::{Source, Unusable};
 use crate::database::{Database, Summary};
@@ -22,6 +22,8 @@ pub struct Restore {
     source: Source,
     catalog: Catalog,
     target: Target,
+    /// How a failure names the nearest point.
+    pub offer: Offer,
     /// The old cluster's members, once the database is built.
     pub members: Vec<Member>,
 }
@@ -44,7 +46,7 @@ impl Restore {
         if catalog.plan(target).is_none() {
             source.list(|store| catalog.add_all_logs(store, target))?;
         }
-        Ok(Self { source, catalog, target, members: Vec::new() })
+        Ok(Self { source, catalog, target, offer: Offer::Index, members: Vec::new() })
     }
 
     /// The backup's URL.
@@ -55,7 +57,7 @@ impl Restore {
     /// Writes the database, without syncing it. Goes around unusable objects where others hold the
     /// same history.
     pub fn build(&mut self, database: &Path) -> Result<Point> {
-        let Self { source, catalog, target, members } = self;
+        let Self { source, catalog, target, offer, members } = self;
         let mut first_problem = None;
         while let Some(plan) = catalog.plan(*target) {
             source.list(|store| catalog.add_sizes(store, &plan))?;
@@ -82,7 +84,7 @@ impl Restore {
         }
         let problem =
             first_problem.unwrap_or_else(|| point::why_unrestorable(source, catalog, *target));
-        Err(point::with_nearest(source, catalog, *target, &problem))
+        Err(point::with_nearest(source, catalog, *target, &problem, *offer))
     }
 
     /// Builds and verifies the database of a staged member, and records its timeline there.
