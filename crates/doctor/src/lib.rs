@@ -30,7 +30,7 @@ pub use observation::{DiskShortage, NoCheck, Observation, disk_free, disk_shorta
 pub use report::{Finding, Note, Remedy, Report, Severity, Unchecked};
 pub use rules::{
     BackupState, QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, backup_facts, backups_are_split,
-    examine, lacks_quorum, percent, split_evidence,
+    examine, is_at_connection_limit, lacks_quorum, percent, split_evidence,
 };
 pub use rules::{Downtime, StopSafety, StopVerdict, before_stop};
 pub use rules::{QUOTA_COLUMNS, RotationStep, is_safe_to_rotate, quota_cells, quota_notes};

@@ -18,6 +18,7 @@ use types::locked;
 use crate::command::password;
 use crate::global::Globals;
 use crate::hints;
+use crate::metrics::connection_limit;
 use crate::print::{self, Reply};
 
 /// The default request size limit, in bytes (the same as clientv3's).
@@ -238,6 +239,11 @@ impl Context {
                 _ => ("failed to connect", ""),
             };
             warn(message, endpoint, &format!("{problem}{hint}"));
+        }
+        for endpoint in endpoints.iter().filter(|it| problems.iter().all(|(at, _)| at != *it)) {
+            if let Some(limit) = Box::pin(connection_limit(endpoint, &self.globals)).await {
+                warn("request failed", endpoint, &limit);
+            }
         }
         // The endpoints have recovered, or only the request was slow.
         let passed = error.filter(|error| problems.is_empty() && error.known().is_none());

@@ -68,8 +68,8 @@ new --initial-cluster-token for each restore, and use it for all members.
 --bump-revision counts from the backup's revision. If the cluster was restored since the backup was
 made, add the amounts of those restores too.",
         examples: &[
-            "etcdutl snapshot restore backup.db --initial-cluster-token=restored-$(date +%s) --bump-revision=1000000000 --mark-compacted",
-            "etcdutl snapshot restore file:///mnt/backup/etcd --initial-cluster-token=restored-$(date +%s) --to-time=15m",
+            "etcdutl snapshot restore backup.db --initial-cluster-token=restored-2027-01-31 --bump-revision=1000000000 --mark-compacted",
+            "etcdutl snapshot restore file:///mnt/backup/etcd --initial-cluster-token=restored-2027-01-31 --to-time=15m",
         ],
         flags: [
             flags![

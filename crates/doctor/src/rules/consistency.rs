@@ -13,6 +13,18 @@ use crate::{
     label,
 };
 
+/// The advice for separate clusters, after the check for a cause that needs no choice among them.
+macro_rules! after_token_check {
+    ($advice:literal) => {
+        concat!(
+            "If all members were just restored or bootstrapped, check first that they got the same \
+             --initial-cluster-token and --initial-cluster. If not, repeat that step with equal \
+             values for each member that has had no leader since. For any other cause: ",
+            $advice
+        )
+    };
+}
+
 /// Whether two processes have one member ID. Members with equal flags, as in containers, derive
 /// equal IDs.
 fn is_twin(own: &View, other: &View) -> bool {
@@ -79,10 +91,12 @@ fn member_in_other_cluster(facts: &Facts, mut finding: Finding) -> Finding {
     Finding {
         summary: "Another cluster runs at a member's URLs, so clients may see different data."
             .to_owned(),
-        advice: "Keep every data directory, and save a snapshot of each cluster, because their data \
-                 cannot be merged. If that member was recovered or restored, the others run on \
-                 outdated directories: stop them now, and have them join it with new directories, as \
-                 etcdutl recover plan prints. If it was started by mistake, stop it instead.",
+        advice: after_token_check!(
+            "Keep every data directory, and save a snapshot of each cluster, because their data \
+             cannot be merged. If that member was recovered or restored, the others run on \
+             outdated directories: stop them now, and have them join it with new directories, as \
+             etcdutl recover plan prints. If it was started by mistake, stop it instead."
+        ),
         ..finding
     }
 }
@@ -133,10 +147,12 @@ pub fn separate_clusters(facts: &Facts) -> Finding {
         }
         .to_owned(),
         evidence: evidence.into_iter().chain(twin_evidence(facts)).chain(addressed).collect(),
-        advice: "If the servers should be one cluster, save a snapshot of each, because their data \
-                 cannot be merged. Point the clients at the one to keep, and add the others to it \
-                 with empty data directories. Otherwise stop the other cluster's members, or remove \
-                 this member from their list. The other findings cover only one of the clusters.",
+        advice: after_token_check!(
+            "If the servers should be one cluster, save a snapshot of each, because their data \
+             cannot be merged. Point the clients at the one to keep, and add the others to it \
+             with empty data directories. Otherwise stop the other cluster's members, or remove \
+             this member from their list. The other findings cover only one of the clusters."
+        ),
         command: facts.etcdctl_at(endpoints.as_deref(), "endpoint status -w table"),
         last_resort: None,
     };
@@ -164,8 +180,8 @@ pub fn alarm_corrupt(facts: &Facts) -> Finding {
         advice: if agreement::mismatch(facts).is_some() {
             "Follow the advice for data-mismatch. Then disarm the alarm."
         } else {
-            "If a member's data still differs, remove that member, and add it again with an empty \
-             data directory. Then disarm the alarm."
+            "If a member's data still differs from a majority's, remove that member, move its data \
+             directory aside, and add it again. Then disarm the alarm."
         },
         command: facts.etcdctl("alarm disarm"),
         last_resort: None,

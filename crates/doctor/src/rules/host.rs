@@ -101,17 +101,27 @@ pub fn limit_lowered(facts: &Facts) -> Finding {
     }
 }
 
+/// Whether a member with `open` of `max` file descriptors has about as many as its clients may use.
+#[must_use]
+pub const fn is_at_connection_limit(open: u64, max: u64) -> bool {
+    /// What oxetcd and Go etcd keep for their files and peers. Neither starts with a lower limit.
+    const RESERVED: u64 = 150;
+
+    max > RESERVED && open >= max - RESERVED
+}
+
 pub fn open_files_nearly_used(facts: &Facts) -> Finding {
     let evidence = facts.evidence(|Observation { check, .. }| {
         let open = check.open_files;
         let max = check.open_files_max;
-        (open.saturating_mul(100).checked_div(max)? >= OPEN_FILES_WARNING_PERCENT)
+        let percent = open.saturating_mul(100).checked_div(max)?;
+        (percent >= OPEN_FILES_WARNING_PERCENT || is_at_connection_limit(open, max))
             .then(|| format!("{} of {} file descriptors are open", count(open), count(max)))
     });
     Finding {
         name: "open-files-nearly-used",
         severity: Severity::Warning,
-        summary: "A member will soon be unable to accept connections.".to_owned(),
+        summary: "A member refuses new connections, or will soon.".to_owned(),
         evidence,
         advice: "Find the clients that open many connections, or restart the member with a higher \
                  limit (LimitNOFILE in systemd).",

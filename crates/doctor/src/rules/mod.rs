@@ -36,6 +36,7 @@ pub use backup::{BackupState, backup_facts, backups_are_split};
 pub use before_stop::{Downtime, StopSafety, StopVerdict, before_stop};
 pub use compaction::{RETENTION_PERIOD_MAX, RETENTION_REVISIONS_MAX};
 pub use consistency::split_evidence;
+pub use host::is_at_connection_limit;
 pub use quotas::{QUOTA_COLUMNS, quota_cells, quota_notes};
 pub use rotation::{RotationStep, is_safe_to_rotate};
 pub use space::{QUOTA_CRITICAL_PERCENT, QUOTA_WARNING_PERCENT, lacks_quorum, percent};

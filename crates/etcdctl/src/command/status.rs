@@ -14,6 +14,7 @@ use super::endpoint::IMPLIED_CLUSTER;
 use super::top::{table, wrap};
 use crate::context::Context;
 use crate::members::{self, Link, Member};
+use crate::metrics::connection_limit;
 use crate::print::json::{Object, array};
 use crate::split;
 
@@ -143,7 +144,10 @@ impl Row {
             }
             Err(error) if error.is_unimplemented() => row.product = "Go etcd",
             Err(error) if members::needs_root(&error) => row.needs_root = true,
-            Err(error) => row.errors.push(members::describe(&error)),
+            Err(error) => {
+                row.errors.push(members::describe(&error));
+                row.errors.extend(Box::pin(connection_limit(endpoint, &context.globals)).await);
+            }
         }
         row
     }

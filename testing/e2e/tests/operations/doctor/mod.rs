@@ -7,6 +7,7 @@ mod backup;
 mod before_stop;
 mod certificates;
 mod choices;
+mod connection_limit;
 mod dangers;
 mod decisions;
 mod directories;
@@ -30,6 +31,7 @@ mod serving;
 mod shell;
 mod space;
 mod takeover_flags;
+mod tokens;
 mod trial;
 mod usage;
 
