@@ -63,9 +63,9 @@ impl<'a> Restorer<'a> {
                 holding
             }
             Err(cause) => Holding::Blocked(format!(
-                "cannot tell whether {url} holds a backup: {cause}; mount or create the directory \
-                 or bucket that all members share, or for a new cluster set \
-                 --restore-from-backup=never"
+                "cannot tell whether {url} holds a backup: {cause}; check that the directory \
+                 that all members share is mounted, or that the bucket is the right one. Only for \
+                 a new cluster, create it or set --restore-from-backup=never"
             )),
         }
     }

@@ -18,6 +18,9 @@ const REJOIN: &str = "run `etcdctl member remove` and `etcdctl member add`, then
                       empty data directory and --initial-cluster-state=existing; or only empty the \
                       data directory and start it with --join";
 
+/// Precedes [`REJOIN`] for a member without files, which may only be looking in the wrong place.
+const CHECK_PATH: &str = "check --data-dir, and that its volume is mounted. If the data is lost,";
+
 /// Why a member cannot start.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)]
@@ -44,9 +47,11 @@ pub enum Error {
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error("error setting up initial cluster: {0}")]
     InitialClusterText(membership::UrlError),
-    #[error("member {member} has already been bootstrapped, and its data is not here: {REJOIN}")]
+    #[error(
+        "member {member} has already been bootstrapped, and its data is not here: {CHECK_PATH} {REJOIN}"
+    )]
     AlreadyBootstrapped { member: MemberId },
-    #[error("member {member} was started before, and its data is not here: {REJOIN}")]
+    #[error("member {member} was started before, and its data is not here: {CHECK_PATH} {REJOIN}")]
     LostData { member: MemberId },
     #[error(
         "the data directory is an old copy: it lacks entries that this member has acknowledged. It \

@@ -66,6 +66,7 @@ async fn a_member_that_joined_and_lost_its_data_is_refused() {
     std::fs::remove_dir_all(&cluster.options[learner - 1].paths.data).unwrap();
     let refused = cluster.start(learner).err().unwrap().to_string();
     assert!(refused.contains("was started before, and its data is not here"), "{refused}");
+    assert!(refused.contains("its volume is mounted. If the data is lost, run"), "{refused}");
     cluster.stop_all();
 }
 

@@ -125,6 +125,7 @@ fn a_sole_member_restores_itself_each_time_with_new_ids_and_a_higher_revision() 
     fs::rename(folder.join("backup"), folder.join("unmounted")).unwrap();
     spawn(cluster.member(0));
     wait_for_log(cluster.member(0), "cannot tell whether");
+    wait_for_log(cluster.member(0), "Only for a new cluster, create it");
     fs::rename(folder.join("unmounted"), folder.join("backup")).unwrap();
     wait_for_log(cluster.member(0), "the restore failed: read --backup-identity-file");
     fs::write(folder.join("identity"), IDENTITY).unwrap();
