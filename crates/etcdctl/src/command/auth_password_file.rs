@@ -10,6 +10,9 @@
 //! Invariants: a run disables only the authentication that it has enabled itself; each step accepts
 //! the result of an interrupted run.
 
+use std::fs::File;
+use std::io::{self, Read as _};
+
 use cli::failure::{ERROR, Failure};
 use client::{Client, Error, Safety, User};
 use go_format::quote;
@@ -18,7 +21,7 @@ use proto::etcdserverpb::AuthenticateRequest;
 use proto::oxetcd::v1::CheckRootPasswordRequest;
 
 use super::auth_root::{ROOT, RUN_AGAIN, add_root, grant_and_enable, is_worth_repeating};
-use crate::command::password::warn_of_hidden_character;
+use crate::command::password::{PASSWORD_BYTES_MAX, check_size, warn_of_hidden_character};
 use crate::context::{Context, Dialer};
 
 const TEMPORARY_USER: &str = "etcdctl-auth-enable";
@@ -26,11 +29,11 @@ const TEMPORARY_USER: &str = "etcdctl-auth-enable";
 /// Reads the password in a file, without the line break that may end it.
 ///
 /// # Errors
-/// If the file cannot be read, is not UTF-8, or has no password.
+/// If the file cannot be read, is too large, is not UTF-8, or has no password.
 pub fn read_password(path: &str) -> Result<String, Failure> {
     let refuse =
         |cause: &str| Failure::arguments(format!("--root-password-file {}: {cause}", quote(path)));
-    let text = std::fs::read_to_string(path).map_err(|error| refuse(&error.to_string()))?;
+    let text = read_file(path).map_err(|error| refuse(&error.to_string()))?;
     match text.trim_end_matches(['\r', '\n']) {
         "" => Err(refuse("the file has no password")),
         password => {
@@ -38,6 +41,13 @@ pub fn read_password(path: &str) -> Result<String, Failure> {
             Ok(password.to_owned())
         }
     }
+}
+
+fn read_file(path: &str) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(PASSWORD_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    check_size(bytes.len())?;
+    io::read_to_string(&bytes[..])
 }
 
 /// Succeeds once authentication is on and root has `password`.

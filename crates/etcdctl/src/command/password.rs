@@ -13,6 +13,9 @@ use std::io::{self, BufRead, BufReader, IsTerminal as _, Write};
 use std::os::fd::AsFd;
 use std::sync::OnceLock;
 
+/// Far above any password. An endless input, such as a device, must not fill the memory.
+pub const PASSWORD_BYTES_MAX: u64 = 1 << 20;
+
 /// Tells from the next line of standard input whether it is the command's data.
 static IS_DATA: OnceLock<fn(&[u8]) -> bool> = OnceLock::new();
 
@@ -87,6 +90,9 @@ pub fn read_word() -> Result<String, Failure> {
     if words.next().is_some() {
         errln!("Warning: only the first word of the line is used as the password.");
     }
+    if password.is_empty() {
+        errln!("Warning: standard input has no password, so the password is empty.");
+    }
     warn_of_hidden_character(password);
     Ok(password.to_owned())
 }
@@ -129,8 +135,22 @@ fn read_hidden(
     line
 }
 
-fn read_line(mut input: impl BufRead) -> io::Result<String> {
+/// Checks the size of a password's input.
+///
+/// # Errors
+/// If it exceeds [`PASSWORD_BYTES_MAX`].
+pub fn check_size(bytes: usize) -> io::Result<()> {
+    if bytes as u64 <= PASSWORD_BYTES_MAX {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "the password is longer than {}",
+        display::size(PASSWORD_BYTES_MAX)
+    )))
+}
+
+fn read_line(input: impl BufRead) -> io::Result<String> {
     let mut line = String::new();
-    input.read_line(&mut line)?;
+    check_size(input.take(PASSWORD_BYTES_MAX + 1).read_line(&mut line)?)?;
     Ok(line.trim_end_matches(['\n', '\r']).to_owned())
 }

@@ -3,10 +3,10 @@
 use std::io::Write as _;
 use std::path::Path;
 
-use crate::fixture::{Member, TIMEOUTS, command};
+use crate::fixture::{Member, TIMEOUTS, command, run};
 use crate::running::{Running, program};
 use crate::undo::script;
-use crate::undo_from_backup::ok;
+use crate::undo_from_backup::{assert_fails, ok, path};
 
 fn member_with_auth() -> Member {
     let member = Member::go();
@@ -59,4 +59,32 @@ fn terminal_gives_the_password_while_the_data_is_in_a_pipe() {
     assert!(!terminal.out().contains("secret"), "{}", terminal.out());
     let values = member.ok("get b/ --prefix --print-value-only --user=root:secret");
     assert_eq!(values, "one\ntwo\nthree\n");
+}
+
+#[test]
+fn empty_password_from_standard_input_is_set_with_a_warning() {
+    let member = Member::oxetcd();
+    for (line, input) in [("add ann", ""), ("passwd ann", " \n"), ("passwd ann", "secret\n")] {
+        let line = format!("user {line} --interactive=false");
+        let finished =
+            harness::finish_with_input(member.command(&program("etcdctl"), &line), input);
+        assert_eq!(finished.err().contains("the password is empty"), input.trim().is_empty());
+        ok(finished);
+    }
+}
+
+#[test]
+fn oversized_password_is_refused() {
+    let member = Member::oxetcd();
+    let file = path(&member, "password");
+    let password = "x".repeat((1 << 20) + 1);
+    std::fs::write(&file, &password).unwrap();
+    let etcdctl = |line: &str| member.command(&program("etcdctl"), line);
+
+    let from_file = run(etcdctl(&format!("auth enable --root-password-file={file}")));
+    assert_fails(from_file, 128, "the password is longer than");
+
+    let from_input =
+        harness::finish_with_input(etcdctl("user add a --interactive=false"), password);
+    assert_fails(from_input, 128, "the password is longer than");
 }
