@@ -80,14 +80,7 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
     if !spec.examples.is_empty() {
         out.push_str(&format!("\nExamples:\n  {}\n", spec.examples.join("\n  ")));
     }
-    if !spec.commands.is_empty() {
-        out.push_str("\nAvailable Commands:\n");
-        let names = spec.commands.iter().map(|command| command.name.len());
-        let width = names.max().unwrap_or(0).max(11);
-        for command in &spec.commands {
-            out.push_str(&format!("  {:<width$} {}\n", command.name, command.summary));
-        }
-    }
+    out.push_str(&command_lists(spec));
     let mut flags = spec.flags.clone();
     if !path.is_empty() || !has_options_command(root) {
         flags.push(HELP);
@@ -102,6 +95,26 @@ pub fn usage(root: &Spec, path: &[&str]) -> String {
     }
     if !spec.commands.is_empty() {
         out.push_str(&format!("\nUse \"{full} [command] --help\" for more about a command.\n"));
+    }
+    out
+}
+
+/// The subcommands under their headings, and then those that have none.
+fn command_lists(spec: &Spec) -> String {
+    let names = || spec.commands.iter().map(|command| command.name);
+    let width = names().map(str::len).max().unwrap_or(0).max(11);
+    let has_heading = |name: &&str| spec.headings.iter().any(|(_, names)| names.contains(name));
+    let rest = Vec::from_iter(names().filter(|name| !has_heading(name)));
+    let last = if spec.headings.is_empty() { "Available Commands" } else { "Other Commands" };
+
+    let mut out = String::new();
+    for (heading, names) in spec.headings.iter().copied().chain([(last, &rest[..])]) {
+        if !names.is_empty() {
+            out.push_str(&format!("\n{heading}:\n"));
+        }
+        for command in names.iter().filter_map(|name| spec.command(name)) {
+            out.push_str(&format!("  {:<width$} {}\n", command.name, command.summary));
+        }
     }
     out
 }

@@ -28,6 +28,8 @@ pub struct Spec {
     pub inherited: Vec<FlagSpec>,
     /// The subcommands of a group.
     pub commands: Vec<Spec>,
+    /// The headings in the help, each with the names of its subcommands.
+    pub headings: &'static [(&'static str, &'static [&'static str])],
     /// Whether an unknown subcommand is a failure. Go's groups print their help and exit with 0.
     pub is_strict: bool,
     /// Words that a user may take for subcommands, each with the command line that does the job.

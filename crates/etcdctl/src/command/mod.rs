@@ -77,6 +77,16 @@ Each of these flags also has a variable, such as ETCDCTL_ENDPOINTS."
             ("restore", "etcdutl snapshot restore"),
             ("set", "etcdctl put"),
         ],
+        headings: &[
+            ("Keys", &["get", "put", "del", "txn", "watch", "history", "revert"]),
+            ("Copies of Keys", &["export", "diff", "import", "make-mirror"]),
+            ("Leases and Locks", &["lease", "lock", "elect"]),
+            ("Diagnosis", &["status", "doctor", "top", "endpoint", "check"]),
+            ("Members", &["member", "move-leader", "downgrade"]),
+            ("Backup", &["backup", "snapshot"]),
+            ("Space", &["space", "compaction", "defrag", "alarm"]),
+            ("Access", &["auth", "user", "role"]),
+        ],
         commands: vec![
             alarm::spec(),
             auth::spec(),

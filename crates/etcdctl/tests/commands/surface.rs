@@ -57,3 +57,19 @@ fn every_command_and_flag_exists_with_its_default() {
     }
     assert!(checked > 150, "{checked}");
 }
+
+#[test]
+fn help_lists_each_command_once_under_its_task() {
+    let help = run(command(&etcdctl(), "--help")).out();
+    let mut headings = BTreeMap::new();
+    for list in help.split("\n\n").filter(|it| !it.starts_with("Usage:")) {
+        let Some((heading, rows)) = list.split_once(":\n") else { continue };
+        for name in rows.lines().filter_map(|row| row.split_whitespace().next()) {
+            assert_eq!(headings.insert(name, heading), None, "{name}");
+        }
+    }
+
+    assert_eq!([headings["put"], headings["snapshot"]], ["Keys", "Backup"]);
+    headings.retain(|_, heading| *heading == "Other Commands");
+    assert_eq!(Vec::from_iter(headings.into_keys()), ["completion", "help", "options", "version"]);
+}
