@@ -10,6 +10,8 @@ use telemetry::{Format, Level, Logger, LoggerOptions, Record, Sink, Timestamp};
 
 const LINE_CHARS_MAX: usize = 2000;
 const VALID: &str = "The configuration is valid. Ports, peers and data were not checked.\n";
+const VALID_UNLESS_RESTART: &str = "The configuration is valid only for a first start or a \
+    recovery. Ports, peers and data were not checked.\n";
 const HARMFUL_RESTART: &str = "a member runs on this directory, and such a restart would do harm. \
     Correct the settings. If you intend them, stop the member first; this check then only warns";
 /// The manual's restart loop stops at this line, because the member may be down already.
@@ -31,6 +33,7 @@ pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Di
         }
     }
 
+    let mut verdict = VALID;
     let errors = match &parsed {
         Err(error @ Error::ConflictingVariable { name }) => vec![format!("{name}: {error}")],
         Err(error) => vec![error.to_string()],
@@ -47,6 +50,7 @@ pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Di
                     print("Warning", hazard);
                 }
                 print("Warning", HARMFUL_IF_RESTART);
+                verdict = VALID_UNLESS_RESTART;
             }
             check.errors
         }
@@ -59,7 +63,7 @@ pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Di
     }
 
     // The exit code has the verdict too.
-    let _ = stdio::Stdout.write_all(VALID.as_bytes());
+    let _ = stdio::Stdout.write_all(verdict.as_bytes());
     ExitCode::SUCCESS
 }
 

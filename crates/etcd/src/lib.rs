@@ -112,13 +112,10 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     }
 }
 
-/// Logs Go's warning as information, since tools may search for its text. On a shared port, Go
-/// serves gRPC through its general HTTP server. oxetcd serves it in the same way on every port.
+/// Logs the first sentence of Go's warning, since tools may search for it. Go's advice against a
+/// shared port does not apply: oxetcd serves gRPC in the same way on every port.
 fn log_single_port() {
-    tracing::info!(
-        hint = "This advice is for Go etcd. oxetcd needs no separate port.",
-        "Running http and grpc server on single port. This is not recommended for production."
-    );
+    tracing::info!("Running http and grpc server on single port.");
 }
 
 /// Logs invalid flags and returns the exit code.

@@ -59,7 +59,8 @@ pub fn without<'a>(
         if !confirm_member_list(facts, &[&voters[..], &[stopped]].concat()) {
             return Err("the voters do not confirm the member list".to_owned());
         }
-        let summary = format!("{summary}; the cluster is down until it returns");
+        let summary =
+            "as --accept-downtime allows, the cluster is down until it returns".to_owned();
         return Ok(Remaining { voters, summary });
     }
 

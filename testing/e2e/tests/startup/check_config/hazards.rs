@@ -51,7 +51,11 @@ fn a_hazard_fails_the_check_only_beside_a_running_member() {
                 host.run(&format!("etcd --config-file=etcd.yaml --check-config {flag}"));
             println!("{text}");
             let has_way_on = text.contains("stop the member first");
-            code != expected || text.matches(part).count() != 1 || has_way_on != (code == 1)
+            let has_caveat = text.contains("valid only for a first start or a recovery");
+            has_caveat != text.contains("Warning: unless this is a first start")
+                || code != expected
+                || text.matches(part).count() != 1
+                || has_way_on != (code == 1)
         }));
         assert!(wrong.is_empty(), "{wrong:#?}");
     };
@@ -77,7 +81,7 @@ fn a_full_member_may_restart_unless_its_quota_is_lowered() {
         host.etcdctl("put key value");
         host.run("etcd --config-file=etcd.yaml --check-config").0 == 0
     });
-    expect_verdict(&host, "Safe to stop", "down until it returns");
+    expect_verdict(&host, "Safe to stop", "allows, the cluster is down until it returns");
 
     host.configure("quota-backend-bytes: 9000");
     expect_verdict(&host, "Safe to stop", "new quota-backend-bytes");

@@ -99,6 +99,7 @@ fn a_single_client_port_is_logged_without_a_warning() {
         log.lines().find(|line| line.contains("grpc server on single port")).map(str::to_owned)
     });
     assert!(line.contains(r#""level":"info""#), "{line}");
+    assert!(!line.contains("not recommended"), "{line}");
 }
 
 /// Edits that fail a start, each with a part of its error.
