@@ -19,7 +19,7 @@ use crate::scope::Scope;
 use crate::wire::codec::{self, PREFIX_BYTES};
 use crate::wire::framing::Framing;
 use crate::wire::inbox::Inbox;
-use crate::wire::metadata::Metadata;
+use crate::wire::metadata::{Library, Metadata};
 use crate::wire::spliced;
 
 /// The cost after which a poll handles no further message in the same direction.
@@ -154,9 +154,14 @@ impl<'a> Channel<'a> {
         self.connection.send_shared(self.stream, piece);
     }
 
-    /// Closes the whole connection, because the member has failed.
-    pub(super) fn close_connection(&mut self) {
-        self.connection.close(Closed::ServerFailed);
+    /// Makes the client see `Unavailable`, although a failed member has sent only part of a message.
+    ///
+    /// grpc-go then reports any status as `Internal`, and would not repeat a read at another member. So
+    /// its connection is closed. Other libraries report the status, which also passes a proxy.
+    pub(super) fn abandon_message(&mut self) {
+        if self.framing.library == Library::GrpcGo {
+            self.connection.close(Closed::ServerFailed);
+        }
     }
 
     /// Ends the poll. Returns the numbers of messages received and sent.

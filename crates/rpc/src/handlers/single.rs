@@ -96,14 +96,8 @@ struct Pieces {
 }
 
 impl Pieces {
-    /// Whether the connection must close, now that the message cannot be completed.
-    ///
-    /// After part of a message, grpc-go reports any status as `Internal`, and so would not repeat a
-    /// read at another member. A closed connection is `Unavailable`. But it cuts off the client's other
-    /// calls too, which costs nothing only if the member has failed.
-    fn must_close_connection(&self) -> bool {
-        let has_failed = |stats: &Stats| stats.scope.service().health().has_failed;
-        self.has_begun && self.stats.as_ref().is_some_and(has_failed)
+    fn has_member_failed(&self) -> bool {
+        self.stats.as_ref().is_some_and(|stats| stats.scope.service().health().has_failed)
     }
 }
 
@@ -115,8 +109,9 @@ impl Responses for Pieces {
     ) -> Poll<Result<(), Status>> {
         while channel.has_room() {
             let next = ready!(self.message.chunks.poll_next(context)).transpose();
-            if next.is_err() && self.must_close_connection() {
-                channel.close_connection();
+            // A healthy member must not cut off the client's other calls.
+            if next.is_err() && self.has_begun && self.has_member_failed() {
+                channel.abandon_message();
             }
             let next = next?;
 

@@ -16,9 +16,7 @@ const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 pub(crate) struct Framing {
     /// The header block, until it has been sent.
     headers: Option<&'static [u8]>,
-    /// The client's library is known to accept any layout, so its messages share frames. That is
-    /// cheaper, and tonic needs it: h2 closes a connection on which many small frames lie unread.
-    is_tolerant: bool,
+    pub(crate) library: Library,
 }
 
 impl Framing {
@@ -28,13 +26,14 @@ impl Framing {
         } else {
             block::GRPC_HEADERS
         };
-        Self { headers: Some(headers), is_tolerant: request.library() != Library::Other }
+        Self { headers: Some(headers), library: request.library() }
     }
 
-    /// Go holds a stream's headers back until its first message. Tolerant clients get them at once,
-    /// because a call of tonic returns only with the headers, and programs may rely on that return.
+    /// Go holds a stream's headers back until its first message, and unknown clients may expect that.
+    /// The others get them at once: a call of tonic returns only with the headers, and nginx counts a
+    /// member as down if they take too long.
     pub(crate) fn begin_stream(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
-        if self.is_tolerant {
+        if self.library != Library::Other {
             self.send_headers(connection, stream);
         }
     }
@@ -42,7 +41,10 @@ impl Framing {
     /// Must precede the first byte of each message.
     pub(crate) fn begin_message(&mut self, connection: &mut Connection<Metadata>, stream: Stream) {
         self.send_headers(connection, stream);
-        if !self.is_tolerant {
+
+        // Shared frames are cheaper, and tonic needs them: h2 closes a connection on which many small
+        // frames lie unread.
+        if !matches!(self.library, Library::GrpcGo | Library::Tonic) {
             connection.end_frame(stream);
         }
     }

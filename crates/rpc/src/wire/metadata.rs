@@ -70,18 +70,22 @@ pub(crate) enum Library {
     GrpcGo,
     /// Every release of oxetcd's own client uses it.
     Tonic,
+    /// The gRPC project's own for C (with Python, Ruby and PHP), Java and Node.
+    Official,
     #[default]
     Other,
 }
 
 impl Library {
-    /// Both libraries put their name after that of the application.
+    /// These libraries put their name after that of the application.
     fn parse(user_agent: &[u8]) -> Self {
         let contains = |name: &[u8]| user_agent.windows(name.len()).any(|word| word == name);
         if contains(b"grpc-go/") {
             Self::GrpcGo
         } else if contains(b"tonic/") {
             Self::Tonic
+        } else if contains(b"grpc-c/") || contains(b"grpc-java-") || contains(b"grpc-node-js/") {
+            Self::Official
         } else {
             Self::Other
         }

@@ -3,8 +3,11 @@
 use std::os::unix::fs::FileExt as _;
 
 use client::Keys;
+use e2e::bad_input::raw::{Raw, send};
 use e2e::gateway_client::put;
 use harness::{Cluster, oxetcd};
+use prost::Message as _;
+use proto::etcdserverpb::RangeRequest;
 
 const VALUES: usize = 20;
 /// Values of this size are read in parts while they are sent.
@@ -69,4 +72,15 @@ async fn oxetcds_client_repeats_the_list() {
 
     assert!(listed.kvs.iter().map(|kv| &kv.value).eq(&Vec::from_iter((0..VALUES).map(value))));
     assert_was_repaired(&cluster);
+}
+
+/// Behind nginx, a closed connection would reach these clients as `Internal`.
+#[tokio::test]
+async fn other_clients_get_the_status() {
+    let cluster = cluster_with_corrupt_value();
+    let list = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
+    let call = Raw::call("/etcdserverpb.KV/Range", &list.encode_to_vec());
+
+    let status = send(&cluster.members()[VICTIM].endpoint(), &call).await;
+    assert!(status.starts_with("14: ") && status.contains("is corrupted"), "{status}");
 }

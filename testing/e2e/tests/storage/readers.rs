@@ -32,7 +32,8 @@ fn unread_call_does_not_reach_the_quota(method: &str, request: &[u8], logged: Op
         let api = &mut Api::connect(&endpoint, None).await;
         rewrite(api, 0..batches, false).await;
         let head = http::Request::post(format!("http://{endpoint}/etcdserverpb.{method}"));
-        let head = head.header("content-type", "application/grpc").body(()).unwrap();
+        let head = head.header("content-type", "application/grpc");
+        let head = head.header("user-agent", "grpc-go/1.82.1").body(()).unwrap();
         let mut connection = raw::open(&endpoint).await.unwrap();
         let (response, mut body) = connection.send_request(head, false).unwrap();
         body.send_data(raw::frame(0, request), !method.starts_with("Watch")).unwrap();

@@ -195,21 +195,23 @@ fn range_streams_have_gos_shape() {
 }
 
 #[test]
-fn only_grpc_go_and_tonic_get_joined_messages_and_early_headers() {
+fn user_agent_decides_on_early_headers_and_joined_messages() {
     e2e::require_oxetcd("Go etcd treats all clients alike");
     let member = Member::started("agents", server_under_test(), &[]);
-    for (agent, is_tolerant) in [
-        ("grpc-go/1.82.1", true),
-        ("kube-apiserver grpc-go/1.82.1", true),
-        ("tonic/0.14.2", true),
-        ("my-program tonic/0.9.0", true),
-        ("grpc-elixir/0.5.0", false),
-        ("grpc-python/1.60.0 grpc-c/37.0.0 (linux; chttp2)", false),
+    for (agent, has_early_headers, is_joined) in [
+        ("grpc-go/1.82.1", true, true),
+        ("kube-apiserver grpc-go/1.82.1", true, true),
+        ("tonic/0.14.2", true, true),
+        ("my-program tonic/0.9.0", true, true),
+        ("grpc-python/1.60.0 grpc-c/37.0.0 (linux; chttp2)", true, false),
+        ("grpc-java-netty/1.60.0", true, false),
+        ("grpc-node-js/1.9.0", true, false),
+        ("grpc-elixir/0.5.0", false, false),
     ] {
         let mut call = Call::open(&member.endpoint(), KEEP_ALIVE, &[("user-agent", agent)]);
-        assert_eq!(call.shape().starts_with("headers"), is_tolerant, "{agent}");
+        assert_eq!(call.shape().starts_with("headers"), has_early_headers, "{agent}");
 
         call.send(&[LeaseKeepAliveRequest { id: LEASE }; BURST]).read_messages(BURST);
-        assert_eq!(call.shape().contains("in the same frame"), is_tolerant, "{agent}");
+        assert_eq!(call.shape().contains("in the same frame"), is_joined, "{agent}");
     }
 }
