@@ -44,8 +44,9 @@ pub(crate) fn start(sim: &mut Sim, number: usize) {
         origin.configure(&mut settings);
     }
     let (clock, disk) = (Arc::new(machine.clock.clone()), Arc::new(machine.disk.clone()));
-    let source =
-        Source::new(node.clone(), settings, clock, disk, machine.options.paths.wal.clone());
+    let paths = &machine.options.paths;
+    let source = Source::new(node.clone(), settings, clock, disk, paths.wal.clone())
+        .recording_in(paths.member().to_owned(), "s3://simulated".to_owned());
     let tasks = Arc::new(SimTasks::new(sim.kernel.clone(), machine.owner(), machine.clocks));
     let process = Process { source: Arc::new(source), bucket, tasks, wake: Arc::default() };
     let source = Arc::downgrade(&process.source);
