@@ -292,11 +292,13 @@ fn log_removal(config: &Config) {
     let hint = match config.join {
         Some(_) => {
             "To add it again, start it with empty data and WAL directories. In Kubernetes, delete \
-             its volume claim and then its pod."
+             its volume claim and then its pod. If a takeover removed it, keep a copy first: it \
+             may have writes that the others lack."
         }
         None => {
             "To add it again, start it with empty data and WAL directories, and with --join or the \
-             settings that `etcdctl member add` prints."
+             settings that `etcdctl member add` prints. If a takeover removed it, keep a copy \
+             first: it may have writes that the others lack."
         }
     };
     tracing::warn!("data-dir" = %config.data_dir.display(), hint,
