@@ -43,15 +43,30 @@ pub enum Outcome {
     Rejoin,
 }
 
-/// Waits for the directories of the stopped `member`. Without `join`, it never rejoins.
+/// The file systems on which the data and the WAL directories are, or would be created.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Volumes([Option<u64>; 2]);
+
+impl Volumes {
+    pub fn of(disk: &dyn Disk, paths: &Paths) -> Self {
+        Self([paths.member(), &paths.wal].map(|dir| {
+            let dir = std::path::absolute(dir).ok()?;
+            dir.ancestors().find_map(|it| disk.volume(it).ok()).map(|volume| volume.id)
+        }))
+    }
+}
+
+/// Waits for the directories of the stopped `member`, which were on `volumes`. Without `join`, it never
+/// rejoins.
 pub async fn wait(
     config: &Config,
     join: Option<&Join>,
     disk: &Arc<dyn Disk>,
     member: MemberId,
+    volumes: Volumes,
 ) -> Outcome {
     let paths = config.paths();
-    let mut checks = Checks::default();
+    let mut checks = Checks::new(volumes);
     let mut logged_reason = String::new();
     let mut logged_obstacle = String::new();
     loop {
@@ -81,14 +96,19 @@ pub async fn wait(
 }
 
 /// How long each state that ends the wait has lasted.
-#[derive(Default)]
 struct Checks {
+    /// Where the directories were while the member ran.
+    volumes: Volumes,
     copy: CopyProgress,
     empty: u32,
     unreachable: u32,
 }
 
 impl Checks {
+    fn new(volumes: Volumes) -> Self {
+        Self { volumes, copy: CopyProgress::default(), empty: 0, unreachable: 0 }
+    }
+
     /// Fails with the reason to wait.
     fn check(
         &mut self,
@@ -109,7 +129,9 @@ impl Checks {
         }
 
         self.unreachable = 0;
-        self.empty = if are_empty(disk, paths) { self.empty + 1 } else { 0 };
+        // After an unmount, a join would store the data on the disk below the mount point.
+        let may_join = are_empty(disk, paths) && Volumes::of(disk, paths) == self.volumes;
+        self.empty = if may_join { self.empty + 1 } else { 0 };
         self.copy.check(disk, paths).map(|()| Outcome::Complete)
     }
 
@@ -246,7 +268,7 @@ mod tests {
     fn any_file_of_a_copy_or_a_restore_postpones_a_join() {
         let folder = harness::Folder::new("slow-copy").unwrap();
         let paths = Paths::new(&folder.path().join("data"), Some(&folder.path().join("wal")));
-        let mut checks = Checks::default();
+        let mut checks = Checks::new(Volumes::of(&RealDisk, &paths));
         assert_eq!(first_query(&mut checks, &paths), Some(EMPTY_CHECKS_MAX));
         assert_eq!(first_query(&mut checks, &paths), Some(CHECKS_PER_QUERY - 1));
 
@@ -274,10 +296,24 @@ mod tests {
     }
 
     #[test]
+    fn directory_on_another_volume_prevents_a_join() {
+        let folder = harness::Folder::new("unmounted").unwrap();
+        let paths = Paths::new(&folder.path().join("missing"), None);
+        let elsewhere = Path::new("/dev");
+
+        for former in
+            [Paths::new(elsewhere, Some(&paths.wal)), Paths::new(&paths.data, Some(elsewhere))]
+        {
+            let mut checks = Checks::new(Volumes::of(&RealDisk, &former));
+            assert_eq!(first_query(&mut checks, &paths), None);
+        }
+    }
+
+    #[test]
     fn only_a_deleted_mount_ends_the_wait_for_a_missing_directory() {
         let folder = harness::Folder::new("deleted-mount").unwrap();
         let paths = Paths::new(&folder.path().join("missing"), None);
-        let mut checks = Checks::default();
+        let mut checks = Checks::new(Volumes::of(&RealDisk, &paths));
         for _ in 0..=2 * UNREACHABLE_CHECKS_MAX {
             checks.check(&RealDisk, &paths, deleted_mount::find(&paths)).unwrap_err();
         }

@@ -18,7 +18,7 @@ use tokio::sync::{SetOnce, watch};
 use crate::handle::Status;
 use crate::proxy::{self, Role};
 use crate::start::instance::{ExitReason, Instance};
-use crate::start::replaced_directory::{self, Outcome};
+use crate::start::replaced_directory::{self, Outcome, Volumes};
 use crate::start::runtimes::Runtimes;
 use crate::start::startup_log::log_identity;
 use crate::start::takeover_flags;
@@ -162,6 +162,7 @@ impl Supervisor {
             Err(error) => return self.fail(error),
         };
         takeover_flags::forget_if_removed(&self.config, &*self.environment.disk);
+        let volumes = Volumes::of(&*self.environment.disk, &self.config.paths());
 
         // Only the first instance has a receiver.
         let _ = self.started.try_send(());
@@ -192,7 +193,7 @@ impl Supervisor {
                 return next;
             }
             ExitReason::LostDirectory(failure) => {
-                let wait = self.wait_for_directory(failure, instance.member_id());
+                let wait = self.wait_for_directory(failure, instance.member_id(), volumes);
                 return instance.abort_and_wait(wait).await;
             }
             ExitReason::Failed(Failure::Repair(reason)) if may_restart(&self.config) => {
@@ -218,17 +219,22 @@ impl Supervisor {
         Next::Restart
     }
 
-    async fn wait_for_directory(&self, failure: Failure, member: types::MemberId) -> Next {
+    async fn wait_for_directory(
+        &self,
+        failure: Failure,
+        member: types::MemberId,
+        volumes: Volumes,
+    ) -> Next {
         let config = &self.config;
-        let hint = "If no copy is coming, replace the member, or restore a backup if no member has \
-                    the data. Without --join, a restart on an empty directory can serve an empty \
-                    store.";
+        let hint = "With --join, the member can join again once its directories have been empty \
+                    for 30 s. If it keeps waiting and no copy is coming, replace it, or restore a \
+                    backup if no member has the data. A plain restart can serve an empty store.";
         tracing::error!(error = %failure, hint,
             "the member has stopped, because its directory was replaced or removed; the process \
              exits on a signal, or once the new directory is complete");
 
         let join = config.join.as_ref().filter(|_| may_restart(config));
-        let wait = replaced_directory::wait(config, join, &self.environment.disk, member);
+        let wait = replaced_directory::wait(config, join, &self.environment.disk, member, volumes);
         let outcome = tokio::select! {
             biased;
             () = self.stop_requested() => return Next::Exit,
