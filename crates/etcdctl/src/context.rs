@@ -7,6 +7,7 @@ use cli::{Arguments, Format, errln, write_out};
 use client::{
     Client, Config, Options, Problem, Safety, Security, Tls, TlsOptions, UnaryRequest, User,
 };
+use futures_util::future::join_all;
 use prost::Message;
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -240,11 +241,16 @@ impl Context {
             };
             warn(message, endpoint, &format!("{problem}{hint}"));
         }
-        for endpoint in endpoints.iter().filter(|it| problems.iter().all(|(at, _)| at != *it)) {
-            if let Some(limit) = Box::pin(connection_limit(endpoint, &self.globals)).await {
+
+        // The checks run together, because each can take its whole timeout.
+        let unexplained = endpoints.iter().filter(|it| problems.iter().all(|(at, _)| at != *it));
+        let checks = unexplained.clone().map(|endpoint| connection_limit(endpoint, &self.globals));
+        for (endpoint, limit) in unexplained.zip(join_all(checks).await) {
+            if let Some(limit) = limit {
                 warn("request failed", endpoint, &limit);
             }
         }
+
         // The endpoints have recovered, or only the request was slow.
         let passed = error.filter(|error| problems.is_empty() && error.known().is_none());
         if let Some(problem) = passed.and_then(Problem::of) {
