@@ -18,8 +18,9 @@ macro_rules! after_token_check {
     ($advice:literal) => {
         concat!(
             "If all members were just restored or bootstrapped, check first that they got the same \
-             --initial-cluster-token and --initial-cluster. If not, repeat that step with equal \
-             values for each member that has had no leader since. For any other cause: ",
+             --initial-cluster-token and --initial-cluster. If not, stop the members that have \
+             had no leader since, move their data directories aside, and restore or bootstrap them \
+             again with equal values. For any other cause: ",
             $advice
         )
     };

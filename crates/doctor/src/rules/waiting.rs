@@ -19,9 +19,11 @@ pub const fn waits_for_directory(member: &Member) -> bool {
 /// The command that shows why `member` waits. Only its log tells, since the reason can name the
 /// backup's store or a path, and such a member authenticates no caller.
 pub fn show_reason(member: &Member) -> Commands {
-    let awaited =
-        if waits_for_directory(member) { "for the new data directory" } else { "to join" };
-    member.on_host(&format!("journalctl -u etcd | grep 'waiting {awaited}' | tail -1"))
+    if waits_for_directory(member) {
+        let lines = "waiting for the new data directory|does not join its cluster again";
+        return member.on_host(&format!("journalctl -u etcd | grep -E '{lines}' | tail -2"));
+    }
+    member.on_host("journalctl -u etcd | grep 'waiting to join' | tail -1")
 }
 
 fn severity(facts: &Facts) -> Severity {
@@ -39,9 +41,10 @@ pub fn directory_missing(facts: &Facts) -> Finding {
         summary: "A member has stopped serving, and waits for its directory.".to_owned(),
         evidence: waiting().map(line).collect(),
         advice: "Put the directory back, or finish the copy. The member then exits: start it again. \
-                 If no copy is coming, a member with --join replaces itself while the others have a \
-                 quorum. Any other can serve an empty store after a restart: stop it and replace \
-                 it, or restore a backup if no member has the data. Its log names the directory.",
+                 With --join, it can also join again once its directories have been empty for 30 s. \
+                 If it keeps waiting and no copy is coming, stop it and replace it, or restore a \
+                 backup if no member has the data. A plain restart can serve an empty store. Its \
+                 log names the directory, and any obstacle to a join.",
         command: shell::lines(waiting().map(show_reason)),
         last_resort: None,
     }

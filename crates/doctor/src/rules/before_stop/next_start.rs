@@ -14,7 +14,9 @@ const UNSAFE_CHANGES: [&str; 4] = ["data-dir", "wal-dir", "work-dir", "force-new
 /// The first reason for which `member` would not rejoin the `voters`, or would do harm.
 pub fn obstacle(member: &Member, voters: &[&Member], pages: Option<&Pages>) -> Option<String> {
     if waits_for_directory(member) {
-        return Some("its directory is missing or incomplete; follow directory-missing".to_owned());
+        let reason = "its directory is missing or incomplete, so a restart can serve an empty store. \
+                      Stop it only to replace or restore it, as directory-missing advises";
+        return Some(reason.to_owned());
     }
 
     let observation = member.observation()?;

@@ -43,7 +43,7 @@ fn commands_that_time_out_at_the_connection_limit_name_it() {
 
 /// A connection without a request would be closed.
 fn leak(member: &Member) -> TcpStream {
-    let mut stream = TcpStream::connect(("127.0.0.1", member.client_port())).unwrap();
+    let mut stream = e2e::gateway_client::connect(member);
     stream.write_all(b"GET /version HTTP/1.1\r\nHost: member\r\n\r\n").unwrap();
     stream.read_exact(&mut [0]).unwrap();
     stream

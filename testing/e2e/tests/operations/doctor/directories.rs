@@ -3,6 +3,7 @@
 use std::fs;
 
 use e2e::clusters::started;
+use harness::poll;
 
 use super::{diagnose_texts, etcdctl, oxetcd};
 
@@ -20,7 +21,8 @@ fn member_that_waits_for_its_directory_is_named_and_counts_for_no_quorum() {
 
     empty_directory(2);
     let expected = [(FINDING, "m3: "), ("no-failure-tolerated", "voters up: 2 of 3")];
-    assert_eq!(diagnose_texts(&endpoints[0], "", &expected).0, 10);
+    // An election between the other two makes a report critical.
+    poll::until("doctor only warns", || diagnose_texts(&endpoints[0], "", &expected).0 == 10);
     let verdict = etcdctl(&endpoints[0], "doctor --before-stop=m3").out();
     assert!(verdict.starts_with("Do not stop") && verdict.contains("directory"), "{verdict}");
 
