@@ -56,7 +56,9 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 /// Opens a bare HTTP/2 connection, because tonic's client would enforce the deadline itself.
 pub async fn open(endpoint: &str) -> Result<h2::client::SendRequest<Bytes>, Failure> {
     let stream = tokio::net::TcpStream::connect(endpoint).await?;
-    let (client, connection) = h2::client::handshake(stream).await?;
+    // Each message has its own frame, as from Go etcd. By default h2 allows only 100 small unread ones.
+    let mut builder = h2::client::Builder::new();
+    let (client, connection) = builder.data_frame_budget(usize::MAX).handshake(stream).await?;
     tokio::spawn(connection);
     Ok(client.ready().await?)
 }

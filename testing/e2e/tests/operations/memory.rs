@@ -20,7 +20,6 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest,
 };
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -89,10 +88,7 @@ fn framed(is_compressed: bool, message: &[u8]) -> Bytes {
 }
 
 async fn connect(endpoint: &str) -> SendRequest<Bytes> {
-    let socket = TcpStream::connect(endpoint).await.unwrap();
-    let (sender, connection) = h2::client::handshake(socket).await.unwrap();
-    tokio::spawn(connection);
-    sender
+    e2e::bad_input::raw::open(endpoint).await.unwrap()
 }
 
 async fn send(connection: &SendRequest<Bytes>, path: &str, body: Bytes) -> ResponseFuture {

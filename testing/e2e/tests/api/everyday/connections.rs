@@ -24,9 +24,10 @@ struct RawClient(SendRequest<Bytes>);
 impl RawClient {
     async fn connect(endpoint: &str) -> Self {
         let stream = tokio::net::TcpStream::connect(endpoint).await.unwrap();
-        // grpc-go never lets unread responses block the connection. With its default window, h2
-        // would also close the connection after 100 small ones.
+        // grpc-go never lets unread responses block the connection, or close it as h2 does if they
+        // are many and small.
         let mut builder = h2::client::Builder::new();
+        builder.data_frame_budget(usize::MAX);
         let handshake = builder.initial_connection_window_size(16 << 20).handshake(stream);
         let (sender, connection) = handshake.await.unwrap();
         tokio::spawn(connection);
