@@ -177,7 +177,8 @@ impl Call {
                 }
             }
             (DATA, CALL) => self.record_data(&payload),
-            (RST_STREAM, CALL) => {
+            // A reset follows the trailers if they overtook the end of the request, which is a race.
+            (RST_STREAM, CALL) if !self.is_finished => {
                 self.lines.push(format!("reset with code {}", payload[3]));
                 self.is_finished = true;
             }
