@@ -295,18 +295,19 @@ enum Next {
 
 /// Says how a removed member can return, since a restart on the same data only exits again.
 fn log_removal(config: &Config) {
-    let hint = match config.join {
+    let steps = match config.join {
         Some(_) => {
             "To add it again, start it with empty data and WAL directories. In Kubernetes, delete \
-             its volume claim and then its pod. If a takeover removed it, keep a copy first: it \
-             may have writes that the others lack."
+             its volume claim and then its pod."
         }
         None => {
             "To add it again, start it with empty data and WAL directories, and with --join or the \
-             settings that `etcdctl member add` prints. If a takeover removed it, keep a copy \
-             first: it may have writes that the others lack."
+             settings that `etcdctl member add` prints."
         }
     };
+    let hint = format!(
+        "{steps} If a takeover removed it, keep a copy first: it may have writes that the others lack."
+    );
     tracing::warn!("data-dir" = %config.data_dir.display(), hint,
         "this member was removed, and exits at every start with this data");
 }
