@@ -160,12 +160,17 @@ fn revert_reads_a_snapshot() {
     assert_eq!(member.ok("get a c"), format!("{old}a/lock\nholder\nb\n1\n"));
 }
 
+/// A member that backs up to `store`, and the URL of that backup.
+fn member_with_backup(store: &Folder) -> (Member, String) {
+    let url = format!("file://{}", store.path().display());
+    let flags = [&format!("--backup-url={url}"), "--backup-log-interval=100ms"];
+    (Member::with_flags(program("etcd"), &flags), url)
+}
+
 #[test]
 fn revert_reads_a_continuous_backup_at_a_time() {
     let store = Folder::new("revert-store").unwrap();
-    let url = format!("file://{}", store.path().display());
-    let flags = [&format!("--backup-url={url}"), "--backup-log-interval=100ms"];
-    let member = Member::with_flags(program("etcd"), &flags);
+    let (member, url) = member_with_backup(&store);
     let has = |flags: &str, value: &str| {
         poll::until("the backup has the point", || {
             let found = etcdutl(&format!("get {url} a --print-value-only {flags}"));
@@ -192,9 +197,7 @@ fn revert_reads_a_continuous_backup_at_a_time() {
 #[test]
 fn commands_accept_the_flags_that_they_offer_for_the_nearest_point() {
     let store = Folder::new("nearest-store").unwrap();
-    let url = format!("file://{}", store.path().display());
-    let flags = [&format!("--backup-url={url}"), "--backup-log-interval=100ms"];
-    let member = Member::with_flags(program("etcd"), &flags);
+    let (member, url) = member_with_backup(&store);
     let etcdctl = |line: &str| run(member.command(&program("etcdctl"), line));
     member.ok("put a first");
     poll::until("the backup has the key", || {
