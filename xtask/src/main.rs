@@ -10,6 +10,7 @@ mod layers;
 mod links;
 mod linters;
 mod manual;
+mod mutants;
 mod outcome;
 mod process;
 mod programs;
@@ -49,6 +50,8 @@ const USAGE: &str = "Usage: cargo xtask <command>
                checks the version of the tag, the chart and the changelog, and prints the release's notes
   manual       builds the manual as a web site in target/manual/book; needs micromamba
   hunt         plants each known bug, or the named ones, and reports how soon it is found
+  mutants CRATE [--own-tests] [FLAGS]
+               runs cargo-mutants with FLAGS on a crate, and tests each change with the packages that test that crate
   tidy         checks layers, unused dependencies, module cycles, sizes, headers, calls reserved for `env`, and the manual's links
   reference    installs Go etcd 3.5.16 under target/ if it is missing, and prints its directory
 ";
@@ -84,6 +87,7 @@ fn command(arguments: &[&str]) -> Result<()> {
         ["release-notes"] => dist::notes::print(None),
         ["release-notes", tag] => dist::notes::print(Some(tag)),
         ["hunt", bugs @ ..] => hunt::run(bugs),
+        ["mutants", name, arguments @ ..] => mutants::run(name, arguments),
         ["manual"] => manual::build(),
         ["tidy"] => tidy::run(),
         ["reference"] => {

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 
 /// Packages without a library that together depend on every crate. Selected beside one package,
 /// they give its dependencies the features of the whole build, so that cargo reuses that build.
-const TOP_PACKAGES: [&str; 5] = ["benchmark", "etcdctl", "etcdutl", "smoke", "xtask"];
+pub const TOP_PACKAGES: [&str; 5] = ["benchmark", "etcdctl", "etcdutl", "smoke", "xtask"];
 
 /// The jobs whose names start with `filter`. If it names a package, only that package is built.
 pub fn jobs(filter: &str, features: &[&str]) -> Result<Vec<Job>> {
