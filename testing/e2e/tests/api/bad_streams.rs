@@ -289,14 +289,17 @@ fn a_flood_of_logins_does_not_block_authenticated_clients() {
             }
         };
         timeout(DEADLINE, serve).await.expect("a client with a token is served");
-        let mut refused = 0;
-        while refused < 900 {
+
+        let mut is_any_refused = false;
+        for _ in 0..900 {
             let status = timeout(DEADLINE, logins.join_next()).await.unwrap().unwrap().unwrap();
             let wrong = "etcdserver: authentication failed, invalid user ID or password";
-            let texts = [wrong, "etcdserver: too many requests"];
-            assert!(texts.contains(&status.message()), "{status:?}");
-            refused += 1;
+            let refused = "etcdserver: too many requests";
+            assert!([wrong, refused].contains(&status.message()), "{status:?}");
+            is_any_refused |= status.message() == refused;
         }
+        assert!(is_any_refused, "the server checked every password");
+
         logins.shutdown().await;
         let again = async || timeout(DEADLINE, auth.authenticate(login("right"))).await.unwrap();
         poll::until_async("a login is possible again", again).await;
