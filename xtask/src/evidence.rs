@@ -1,8 +1,8 @@
-//! Checks the architecture's invariants and the manual's tables of known data faults and of
-//! advisories: each entry links to tests that exist, or says that it has none.
+//! Checks the architecture's invariants, and the tables of verdicts, known data faults and
+//! advisories: each entry links to tests that exist. All but a verdict may say that they have none.
 
 use crate::links::{prose, read};
-use crate::source::blank;
+use crate::source::{blank, production_lines};
 use anyhow::Result;
 use std::path::Path;
 
@@ -17,9 +17,16 @@ const INVARIANTS_HEADING: &str = "## Invariants";
 const ADVISORIES_PAGE: &str = "docs/security.md";
 const ADVISORIES_HEADING: &str = "## Go etcd's advisories";
 
+const VERDICTS_PAGE: &str = "docs/dev/testing.md";
+const VERDICTS_HEADING: &str = "## Verdicts";
+
 /// The violations, one line each.
 pub fn check(root: &Path) -> Result<Vec<String>> {
-    Ok([check_invariants(root)?, check_faults(root)?, check_advisories(root)?].concat())
+    let mut violations = check_invariants(root)?;
+    violations.extend(check_verdicts(root)?);
+    violations.extend(check_faults(root)?);
+    violations.extend(check_advisories(root)?);
+    Ok(violations)
 }
 
 /// An invariant is a list item. Each item nested in it is a test, or [`NO_TEST`].
@@ -48,6 +55,34 @@ fn check_invariants(root: &Path) -> Result<Vec<String>> {
     Ok(violations)
 }
 
+/// Each row names a function and a test that exist. The test is not ignored, so that the quick tier
+/// runs it.
+fn check_verdicts(root: &Path) -> Result<Vec<String>> {
+    let page = root.join(VERDICTS_PAGE);
+    let text = read(&page)?;
+    let rows: Vec<_> = table_rows(&text, VERDICTS_HEADING).collect();
+    if rows.is_empty() {
+        return Ok(vec![format!("{VERDICTS_PAGE}: no table under {VERDICTS_HEADING:?}")]);
+    }
+
+    let mut violations = Vec::new();
+    for (number, cells) in rows {
+        let place = format!("{VERDICTS_PAGE}:{number}");
+        let [_verdict, function, _truth, test] = cells[..] else {
+            violations.push(format!("{place}: the row does not have four cells"));
+            continue;
+        };
+
+        if !has_function(&page, function) {
+            violations.push(format!("{place}: not a link to an existing function: {function}"));
+        }
+        if find_test(&page, test).is_none_or(|found| found.is_ignored) {
+            violations.push(format!("{place}: the test is missing or ignored: {test}"));
+        }
+    }
+    Ok(violations)
+}
+
 fn check_faults(root: &Path) -> Result<Vec<String>> {
     check_table(root, PAGE, HEADING, TESTED_ROWS_MIN)
 }
@@ -61,7 +96,11 @@ fn check_table(root: &Path, name: &str, heading: &str, rows_min: usize) -> Resul
     let page = root.join(name);
     let mut violations = Vec::new();
     let mut tested_rows = 0;
-    for (number, cell) in last_cells(&read(&page)?, heading).filter(|(_, cell)| *cell != NO_TEST) {
+    for (number, cells) in table_rows(&read(&page)?, heading) {
+        let cell = cells.last().copied().unwrap_or_default();
+        if cell == NO_TEST {
+            continue;
+        }
         if find_test(&page, cell).is_some() {
             tested_rows += 1;
         } else {
@@ -74,16 +113,32 @@ fn check_table(root: &Path, name: &str, heading: &str, rows_min: usize) -> Resul
     Ok(violations)
 }
 
-/// The last cell of each row below the table's header, with its line number.
-fn last_cells<'a>(text: &'a str, heading: &str) -> impl Iterator<Item = (usize, &'a str)> {
+/// The cells of each row of the first table under `heading`, with the row's line number.
+fn table_rows<'a>(text: &'a str, heading: &str) -> impl Iterator<Item = (usize, Vec<&'a str>)> {
     let section = prose(text).skip_while(move |(_, line)| *line != heading);
     let body = section.skip_while(|(_, line)| !line.starts_with("|-")).skip(1);
-    body.map_while(|(number, row)| Some((number, row.rsplit('|').nth(1)?.trim())))
+    body.map_while(|(number, row)| {
+        let inner = row.strip_prefix('|')?.trim_end().trim_end_matches('|');
+        Some((number, inner.split('|').map(str::trim).collect()))
+    })
 }
 
 /// The name and the file in a cell of the form ``[`name`](file)``.
-fn linked_test(cell: &str) -> Option<(&str, &str)> {
+fn linked_name(cell: &str) -> Option<(&str, &str)> {
     cell.strip_prefix("[`")?.strip_suffix(')')?.split_once("`](")
+}
+
+/// Whether the file that a link on `page` names has that function, outside its tests.
+fn has_function(page: &Path, link: &str) -> bool {
+    let Some((path, file)) = linked_name(link) else { return false };
+    let Ok(source) = read(&page.with_file_name(file)) else { return false };
+
+    // A method may be written with its type.
+    let name = path.rsplit("::").next().unwrap_or(path);
+    let signatures = [format!("fn {name}("), format!("fn {name}<")];
+    let code = blank(&source);
+    let mut lines = code.lines().take(production_lines(&source));
+    lines.any(|line| signatures.iter().any(|signature| line.contains(signature)))
 }
 
 struct Test {
@@ -92,7 +147,7 @@ struct Test {
 
 /// The test that a link on `page` names.
 fn find_test(page: &Path, link: &str) -> Option<Test> {
-    let (name, file) = linked_test(link)?;
+    let (name, file) = linked_name(link)?;
     let source = read(&page.with_file_name(file)).ok()?;
 
     let code = blank(&source).replace("#[tokio::test", "#[test");
@@ -140,6 +195,31 @@ mod tests {
             let page = format!("{INVARIANTS_HEADING}\n\n{list}\n\n## Next\n\n- Another list.\n");
             std::fs::write(root.join(INVARIANTS_PAGE), page).unwrap();
             assert_eq!(check_invariants(root).unwrap().len(), expected, "{list}");
+        }
+    }
+
+    #[test]
+    fn each_verdict_names_an_existing_function_and_a_test_of_the_quick_tier() {
+        let folder = harness::Folder::new("verdicts").unwrap();
+        let root = folder.path();
+        std::fs::create_dir_all(root.join("docs/dev")).unwrap();
+        std::fs::write(root.join("docs/dev/a.rs"), SOURCE).unwrap();
+
+        for (row, expected) in [
+            ("| safe | [`helper`](a.rs) | a model | [`awaits`](a.rs) |", 0),
+            ("| safe | [`Type::helper`](a.rs) | a model | [`awaits`](a.rs) |", 0),
+            ("| safe | [`help`](a.rs) | a model | [`awaits`](a.rs) |", 1),
+            ("| safe | [`disabled`](a.rs) | a model | [`awaits`](a.rs) |", 1),
+            ("| safe | [`helper`](a.rs) | a model | [`helper`](a.rs) |", 1),
+            ("| safe | [`helper`](a.rs) | a model | [`plain`](a.rs) |", 1),
+            ("| safe | [`helper`](a.rs) | a model | not tested |", 1),
+            ("| safe | [`helper`](a.rs) | [`awaits`](a.rs) |", 1),
+            ("", 1),
+        ] {
+            let page =
+                format!("{VERDICTS_HEADING}\n\n| a | b | c | d |\n|---|---|---|---|\n{row}\n");
+            std::fs::write(root.join(VERDICTS_PAGE), page).unwrap();
+            assert_eq!(check_verdicts(root).unwrap().len(), expected, "{row}");
         }
     }
 

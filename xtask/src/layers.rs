@@ -1,4 +1,4 @@
-//! The allowed dependencies between crates: the layer table of `ARCHITECTURE.md`, and its check.
+//! The layers of the crates, and the check of their dependencies.
 
 use crate::workspace::{DependencyKind, Package};
 

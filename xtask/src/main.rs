@@ -2,6 +2,7 @@
 
 mod bench;
 mod compiler;
+mod crate_table;
 mod dist;
 mod evidence;
 mod hunt;

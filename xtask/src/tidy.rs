@@ -46,6 +46,7 @@ pub fn run() -> Result<()> {
 pub fn check() -> Result<Vec<String>> {
     let packages = workspace::packages()?;
     let mut violations = layers::check(&packages);
+    violations.extend(crate::crate_table::check(&packages)?);
     violations.extend(crate::unused::check(&packages)?);
     violations.extend(crate::structure::check()?);
     violations.extend(crate::links::check(&workspace::root())?);
