@@ -218,7 +218,11 @@ fn a_go_member_is_swapped_for_oxetcd_and_back() {
     fixture.check("1");
     let real = Fixture::version(PORTS[0]);
     assert_eq!(fixture.stop(0).code, 143);
-    let oxetcd = fixture.start(&commands.swap);
+    let mut swap = commands.swap;
+    if e2e::reference_is_under_test() {
+        swap = swap.replace(" --max-cluster-version=3.5", "");
+    }
+    let oxetcd = fixture.start(&swap);
     fixture.wait_ready();
     fixture.check("2");
     if !e2e::reference_is_under_test() {
