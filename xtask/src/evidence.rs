@@ -6,7 +6,7 @@ use crate::source::{blank, production_lines};
 use anyhow::Result;
 use std::path::Path;
 
-const PAGE: &str = "docs/tested.md";
+const PAGE: &str = "docs/dev/known-faults.md";
 const HEADING: &str = "## Known ways to lose or misreport data";
 const NO_TEST: &str = "not tested";
 const TESTED_ROWS_MIN: usize = 20;
@@ -14,8 +14,7 @@ const TESTED_ROWS_MIN: usize = 20;
 const INVARIANTS_PAGE: &str = "ARCHITECTURE.md";
 const INVARIANTS_HEADING: &str = "## Invariants";
 
-const ADVISORIES_PAGE: &str = "docs/security.md";
-const ADVISORIES_HEADING: &str = "## Go etcd's advisories";
+const ADVISORIES_HEADING: &str = "## Advisories";
 
 const VERDICTS_PAGE: &str = "docs/dev/testing.md";
 const VERDICTS_HEADING: &str = "## Verdicts";
@@ -88,7 +87,7 @@ fn check_faults(root: &Path) -> Result<Vec<String>> {
 }
 
 fn check_advisories(root: &Path) -> Result<Vec<String>> {
-    check_table(root, ADVISORIES_PAGE, ADVISORIES_HEADING, 1)
+    check_table(root, PAGE, ADVISORIES_HEADING, 1)
 }
 
 /// Each row of the table under `heading` ends in a test, or in [`NO_TEST`].
@@ -172,9 +171,9 @@ mod tests {
         let root = folder.path();
         let rows = "| a crash | [`plain`](../a.rs) |\n".repeat(valid_rows);
         let page = format!("{HEADING}\n\n| trigger | test |\n|---|---|\n{rows}| x | {cell} |\n");
-        std::fs::create_dir(root.join("docs")).unwrap();
+        std::fs::create_dir_all(root.join("docs/dev")).unwrap();
         std::fs::write(root.join(PAGE), page).unwrap();
-        std::fs::write(root.join("a.rs"), SOURCE).unwrap();
+        std::fs::write(root.join("docs/a.rs"), SOURCE).unwrap();
         check_faults(root).unwrap()
     }
 

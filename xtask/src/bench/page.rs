@@ -23,9 +23,19 @@ const README: &str = "README.md";
 const FOLDER: &str = "docs/performance";
 const RESULTS: &str = "results.tsv";
 const END_MARKER: &str = "<!-- /bench -->";
-/// The tables that the manual leaves out. The first describes neither server, the median latency
-/// follows from the throughput, and the others only guard against regressions.
-const REPORT_ONLY: [&str; 6] = ["generator", "p50", "growth", "clients", "regressions", "values"];
+/// The tables that the manual leaves out. The first describes neither server, the latencies follow
+/// from the throughput, and the others are special cases or only guard against regressions.
+const REPORT_ONLY: &[&str] = &[
+    "generator",
+    "p50",
+    "p99",
+    "journaled",
+    "resumed",
+    "growth",
+    "clients",
+    "regressions",
+    "values",
+];
 
 /// Files and their contents.
 type Files = Vec<(PathBuf, String)>;
@@ -95,7 +105,7 @@ fn with_tables(mut page: String, medians: &Medians) -> Result<String> {
             text += &format!("\n![{description}](performance/{}.svg)\n", section.name);
         }
         if !section.lines.is_empty() {
-            text += &format!("\n{}\n", table::figures_only(section, REFERENCE_VERSION));
+            text += &format!("\n{}\n", table::figures_only(&section, REFERENCE_VERSION));
         }
         page.replace_range(place, &text);
     }
@@ -150,7 +160,7 @@ mod tests {
         let changed = before.lines().zip(after.lines()).filter(|(old, new)| old != new);
         let changed: Vec<&str> = changed.map(|(_, new)| new).collect();
         assert_eq!(changed.len(), 1);
-        assert!(changed[0].contains("| `million` | 80.0 | 40.0 | 8.00 | 0.100 |"), "{changed:?}");
+        assert!(changed[0].contains("| count, median ms | 80.0 | 40.0 | 8.00 |"), "{changed:?}");
     }
 
     #[test]
@@ -161,7 +171,7 @@ mod tests {
         let (others, incidents) = after.split_once("## Incidents").unwrap();
         assert!(read(&file).unwrap().starts_with(others));
         assert!(
-            incidents.contains("| `leader-killed` | 7,000 | 700 | 70.0 | 0.010 |"),
+            incidents.contains("| leader killed: longest gap | 7,000 | 700 | 70.0 |"),
             "{incidents}"
         );
         assert!(incidents.contains("](performance/incidents.svg)"), "{incidents}");

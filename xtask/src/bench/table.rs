@@ -4,27 +4,29 @@ use super::layout::{self, Floor, Line, Section};
 use super::results::{LATEST_VERSION, Medians, shown, shown_count};
 
 const COLUMNS: usize = 10;
+/// The positions of the load and of the three servers.
+const FIGURE_COLUMNS: [usize; 4] = [0, 2, 3, 4];
 
 /// All tables that have results, and how many floors hold. `version` is the reference's.
 pub fn report(medians: &Medians, version: &str) -> String {
     let sections = layout::sections(medians);
     let tables = sections.iter().filter(|section| !section.lines.is_empty());
-    let tables: String = tables.map(|section| markdown(section, version) + "\n").collect();
+    let columns = Vec::from_iter(0..COLUMNS);
+    let tables: String =
+        tables.map(|section| markdown(section, version, &columns) + "\n").collect();
+
     let floors = sections.iter().flat_map(|section| &section.lines).filter_map(Line::is_met);
     let held = floors.clone().filter(|is_met| *is_met).count();
     format!("{tables}{held} of {} floors hold.\n", floors.count())
 }
 
-/// A table for the manual, which shows no floors or aims.
-pub fn figures_only(mut section: Section, version: &str) -> String {
-    for line in &mut section.lines {
-        (line.floor, line.aim) = (None, None);
-    }
-    markdown(&section, version)
+/// A table for the manual, which shows only the load and each server's figure.
+pub fn figures_only(section: &Section, version: &str) -> String {
+    markdown(section, version, &FIGURE_COLUMNS)
 }
 
-/// A table with its title. Columns that would be empty are left out.
-fn markdown(section: &Section, version: &str) -> String {
+/// A table with its title. Of `columns`, those that would be empty are left out.
+fn markdown(section: &Section, version: &str, columns: &[usize]) -> String {
     let reference = format!("Go {version}");
     let (latest, to_latest) =
         (format!("Go {LATEST_VERSION}"), format!("ratio to {LATEST_VERSION}"));
@@ -32,8 +34,8 @@ fn markdown(section: &Section, version: &str) -> String {
         ["load", "row", &reference, &latest, "oxetcd", "ratio", &to_latest, "floor", "met", "aim"];
     let lines: Vec<[String; COLUMNS]> = section.lines.iter().map(cells).collect();
     let join = |cells: [&str; COLUMNS]| -> String {
-        let used = (0..cells.len()).filter(|at| lines.iter().any(|line| !line[*at].is_empty()));
-        format!("| {} |\n", used.map(|at| cells[at]).collect::<Vec<_>>().join(" | "))
+        let used = columns.iter().filter(|at| lines.iter().any(|line| !line[**at].is_empty()));
+        format!("| {} |\n", used.map(|at| cells[*at]).collect::<Vec<_>>().join(" | "))
     };
     let alignments = ["---", "---", "--:", "--:", "--:", "--:", "--:", "--:", "---", "--:"];
     let body: String = lines.iter().map(|line| join(line.each_ref().map(String::as_str))).collect();
