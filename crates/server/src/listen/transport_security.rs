@@ -62,7 +62,7 @@ impl TransportSecurity {
             effective_options(config, &**disk, run, "peer", &config.peer_tls, peer_urls)?;
         // Only a first start takes its peers from DNS.
         peer.server_name = discovery::peer_server_name(config)
-            .filter(|_| crate::start::member::is_first_start(config, &**disk));
+            .filter(|_| crate::options::is_first_start(config, &**disk));
         check_peer_urls(&peer, peer_urls)?;
         log_settings("peer", &peer, run);
         let peer = load(peer, "peer", &config.peer_tls, peer_urls)?;

@@ -21,7 +21,6 @@ use tokio::task::JoinSet;
 
 use super::bootstrap_defrag;
 use super::joining::{Rehearsal, promote};
-use super::member::api_settings;
 use super::root_password::warn_if_auth_is_off;
 use crate::audit_log::AuditLog;
 use crate::backup::continuous_backup::{self, BackupFlags};
@@ -29,6 +28,7 @@ use crate::backup::restored_alarms::disarm_when_ready;
 use crate::backup::unrestored::Unrestored;
 use crate::listen::router::OptionalHandlers;
 use crate::listen::transport_security::TransportSecurity;
+use crate::options::api_settings;
 use crate::quota_file::QuotaFile;
 use crate::report::console_source::console;
 use crate::report::deployment::FeatureReports;

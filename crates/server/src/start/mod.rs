@@ -7,19 +7,15 @@
 
 mod bootstrap_defrag;
 mod deleted_mount;
-pub mod error;
 pub mod features;
 pub mod instance;
 pub mod joining;
-pub mod member;
-pub mod memory;
+mod member;
 mod replaced_directory;
 pub mod root_password;
 pub mod runtimes;
-pub mod start_error;
 pub mod startup_log;
 mod steps;
 pub mod supervisor;
 mod takeover_flags;
-pub mod threads;
 pub mod unopened;

@@ -28,7 +28,7 @@ impl Runtimes {
     pub fn start(memory_bytes: u64) -> io::Result<Self> {
         Ok(Self {
             clients: Builder::new_multi_thread()
-                .worker_threads(crate::start::threads::client_threads(memory_bytes)?)
+                .worker_threads(crate::threads::client_threads(memory_bytes)?)
                 .thread_stack_size(node::THREAD_STACK_BYTES)
                 .event_interval(EVENT_INTERVAL)
                 .enable_all()

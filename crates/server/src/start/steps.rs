@@ -25,7 +25,7 @@ use crate::listen::transport_security::TransportSecurity;
 use crate::report::deployment::{self, Deployment, Sources};
 use crate::report::metrics;
 use crate::report::trial::Trials;
-use crate::{Environment, StartError, validation};
+use crate::{Environment, StartError, options, validation};
 
 /// A start whose flags and files are valid.
 pub struct Startup<'a> {
@@ -137,7 +137,7 @@ impl<'a> Startup<'a> {
         let disk = &environment.disk;
         let connector = Arc::new(security.peer_connector(config));
         let joiner = joining::joiner(config, disk)?;
-        let is_first_start = member::is_first_start(config, &**disk);
+        let is_first_start = options::is_first_start(config, &**disk);
         let bound = deployment::describe_listeners(clients, &peers, metrics);
 
         // A join, a restore or a repair can take minutes, so the listeners respond meanwhile.
@@ -173,7 +173,7 @@ impl<'a> Startup<'a> {
             peer_connections: PeerConnections::new(node, &transport),
             features: features.reports(config, network, node),
         };
-        let api = api::Server::new(node.clone(), member::api_settings(config))
+        let api = api::Server::new(node.clone(), options::api_settings(config))
             .with_quotas(features.start_quotas(node, &registry))
             .with_deployment(Deployment::new(config, disk, &security, sources));
         let api = Arc::new(api);

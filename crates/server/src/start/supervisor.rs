@@ -122,7 +122,7 @@ impl Supervisor {
     }
 
     fn run_instance(&self) -> Next {
-        let memory_bytes = crate::start::memory::planned_bytes(self.config.max_memory_bytes);
+        let memory_bytes = crate::memory::planned_bytes(self.config.max_memory_bytes);
         let runtimes = match Runtimes::start(memory_bytes) {
             Ok(runtimes) => runtimes,
             Err(error) => return self.fail(Error::Fatal(format!("start the runtime: {error}"))),

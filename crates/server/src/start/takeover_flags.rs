@@ -6,11 +6,11 @@ use config::Config;
 use data_dir::state_file::StateFile;
 use env::Disk;
 
-use super::member;
+use crate::options::options;
 
 /// Clears both flags if they are stale. Must precede every other use of `config`.
 pub fn clear_if_stale(config: &mut Config, disk: &dyn Disk) -> Result<(), node::Error> {
-    if !node::has_stale_takeover_flags(disk, &member::options(config))? {
+    if !node::has_stale_takeover_flags(disk, &options(config))? {
         return Ok(());
     }
     let hint = format!(
@@ -31,7 +31,7 @@ pub fn clear_if_stale(config: &mut Config, disk: &dyn Disk) -> Result<(), node::
 
 /// Removes the record of a takeover once the member has started without its flags.
 pub fn forget_if_removed(config: &Config, disk: &dyn Disk) {
-    if config.has_stale_takeover_flags || member::options(config).is_takeover() {
+    if config.has_stale_takeover_flags || options(config).is_takeover() {
         return;
     }
     if let Err(error) = config.paths().state_files(disk).remove(StateFile::TakenOver) {

@@ -14,11 +14,10 @@ use join::Host as _;
 use membership::{InitialCluster, Url};
 
 use super::{Run, Validation, access, check_ports, hazards, refusal};
-use crate::StartError;
 use crate::listen::descriptors;
 use crate::proxy::{self, Role};
 use crate::start::joining::{GrpcHost, check_keys};
-use crate::start::{member, memory, threads};
+use crate::{StartError, memory, options, threads};
 
 /// The result of [`check_config`].
 #[derive(Debug)]
@@ -92,7 +91,7 @@ fn check_member(validation: &mut Validation, config: &Config) -> Vec<String> {
     validation.step(|_| Ok(descriptors::client_connections_max()?));
     validation.step(|_| check_data_access(config).map_err(refusal));
 
-    let is_first_start = member::is_first_start(config, &*validation.disk);
+    let is_first_start = options::is_first_start(config, &*validation.disk);
     if is_first_start && config.discovery.is_none() && config.join.is_none() {
         validation.step(|_| Ok(check_initial_cluster(config)?));
     }

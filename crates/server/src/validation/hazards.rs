@@ -11,12 +11,12 @@ use data_dir::Paths;
 use env::Disk;
 use node::next_start::{is_wal_in_use, size_unless_full};
 
-use crate::start::member;
+use crate::options::{is_first_start, options};
 
 /// The hazards that depend on the member's data. Logs the force flags that a start would ignore.
 pub fn of_data(config: &Config, disk: &dyn Disk) -> Vec<String> {
     let mut hazards = Vec::new();
-    if member::is_first_start(config, disk) {
+    if is_first_start(config, disk) {
         let dir = config.wal_path();
         hazards
             .push(format!("{} has no WAL, so the member would start without data", dir.display()));
@@ -38,7 +38,7 @@ pub fn of_data(config: &Config, disk: &dyn Disk) -> Vec<String> {
 
 /// Whether the flags are those of a finished takeover. False in any doubt.
 pub fn ignores_force_flags(config: &Config, disk: &dyn Disk) -> bool {
-    node::has_stale_takeover_flags(disk, &member::options(config)).unwrap_or(false)
+    node::has_stale_takeover_flags(disk, &options(config)).unwrap_or(false)
 }
 
 /// Describes a quota that leaves no room in a database of `size` bytes.

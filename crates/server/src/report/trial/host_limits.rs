@@ -11,7 +11,7 @@
 
 use config::Config;
 
-use crate::start::memory;
+use crate::memory;
 
 /// A smaller loss of memory fits the budgets' headroom. A virtual machine's total can vary by itself.
 const MEMORY_LOSS_PERCENT_MIN: u64 = 10;

@@ -10,7 +10,7 @@ use membership::Url;
 use node::Node;
 
 use crate::listen::listeners;
-use crate::start::member::max_cluster_version;
+use crate::options::max_cluster_version;
 use crate::validation::access::{check_writable, describe, log_errors};
 use crate::validation::hazards::{exceeded_quota, ignores_force_flags};
 use crate::validation::{Validation, refusal};
