@@ -16,40 +16,105 @@ const PANIC_EXIT_CODE: u8 = 101;
 
 static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 
-/// Runs the server until it exits. With the server's `Supervisor::serve`, which chooses between member
-/// and proxy, this is Go's `startEtcdOrProxyV2`.
+/// Starts the server, and runs it until a signal, a fatal error or its removal.
+///
+/// This is the process's half of Go's `startEtcdOrProxyV2`. The other half, which chooses between
+/// member and proxy, is `Supervisor::serve` on the server's thread.
 pub fn run(config: Config, environment: Environment, signals: StopSignals) -> ExitCode {
     if let Err(reason) = server::check_backup_flags(&config) {
         return crate::refuse(&[], &reason);
     }
+
+    record_panics();
+    if config.memory_mlock {
+        crate::mlock::lock_memory();
+    }
+    // The server has its own runtimes. This one only waits for the signals and for the server.
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_io().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            let error = Error::Fatal(format!("start the runtime: {error}"));
+            return report_failure(&config, error, None);
+        }
+    };
+
+    let progress = StartProgress::report(&config);
+    let server = match Server::start_with_cause(config.clone(), environment) {
+        Ok(server) => server,
+        Err(StartError { error, cause, .. }) => {
+            drop(progress);
+            return report_failure(&config, error, cause);
+        }
+    };
+
+    let exit = runtime.block_on(wait_for_exit(&server, &config, progress, signals));
+    let cause = server.start_cause();
+    drop(server);
+    match exit {
+        Ok(Some(signal)) => signal.exit(),
+        // The member was removed from its cluster.
+        Ok(None) => ExitCode::SUCCESS,
+        Err(error) => report_failure(&config, error, cause),
+    }
+}
+
+/// Makes a panic on any thread set [`HAS_PANICKED`].
+fn record_panics() {
     let print_panic = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         HAS_PANICKED.store(true, Ordering::SeqCst);
         print_panic(panic);
     }));
-    match serve(&config, environment, signals) {
-        Ok(Some(signal)) => signal.exit(),
-        // The member was removed from its cluster.
-        Ok(None) => ExitCode::SUCCESS,
-        Err(StartError { error, cause, .. }) => {
-            let message = match error {
-                // Go's text for every failed start, whether or not discovery is involved.
-                Error::Start(_) => "discovery failed",
-                Error::Discovery(cause) => {
-                    discovery::log_failure(&config, &cause);
-                    return ExitCode::FAILURE;
-                }
-                Error::Fatal(_) | Error::Stopped => "the server has to stop",
+}
+
+/// Waits until the server has stopped or failed. Returns the signal that stopped it, if any.
+async fn wait_for_exit(
+    server: &Handle,
+    config: &Config,
+    progress: Option<StartProgress>,
+    signals: StopSignals,
+) -> Result<Option<Signal>, Error> {
+    let signal = tokio::select! {
+        biased;
+        signal = signals.wait() => signal,
+        failure = supervise(server, config, progress) => {
+            return match failure {
+                Some(error) => Err(error),
+                None => Ok(None),
             };
-            let message = cause.and_then(own_message).unwrap_or(message);
-            let hint = cause.and_then(hint);
-            tracing::error!("zap-level" = "fatal", %error, hint, "{message}");
-            terminal::print_failure(&error, hint);
-            match HAS_PANICKED.load(Ordering::SeqCst) {
-                true => ExitCode::from(PANIC_EXIT_CODE),
-                false => ExitCode::FAILURE,
-            }
         }
+    };
+    let signal = signal.map_err(|error| Error::Fatal(format!("wait for signals: {error}")))?;
+
+    tracing::info!(signal = signal.name(), "received signal; shutting down");
+    // Unlike the future of `stop`, `errors` does not wait for a failed disk, which may never
+    // respond.
+    drop(server.stop());
+    match server.errors().await {
+        Some(error) => Err(error),
+        None => Ok(Some(signal)),
+    }
+}
+
+/// Logs a fatal error, and returns the exit code.
+fn report_failure(config: &Config, error: Error, cause: Option<StartCause>) -> ExitCode {
+    let message = match error {
+        // Go's text for every failed start, whether or not discovery is involved.
+        Error::Start(_) => "discovery failed",
+        Error::Discovery(cause) => {
+            discovery::log_failure(config, &cause);
+            return ExitCode::FAILURE;
+        }
+        Error::Fatal(_) | Error::Stopped => "the server has to stop",
+    };
+    let message = cause.and_then(own_message).unwrap_or(message);
+    let hint = cause.and_then(hint);
+    tracing::error!("zap-level" = "fatal", %error, hint, "{message}");
+    terminal::print_failure(&error, hint);
+
+    match HAS_PANICKED.load(Ordering::SeqCst) {
+        true => ExitCode::from(PANIC_EXIT_CODE),
+        false => ExitCode::FAILURE,
     }
 }
 
@@ -82,38 +147,6 @@ const fn hint(cause: StartCause) -> Option<&'static str> {
             "Correct that TLS setting or file. `etcdutl init` writes a complete set for a new cluster."
         }
         _ => return None,
-    })
-}
-
-/// Returns the signal that stopped the server, if there was one.
-fn serve(
-    config: &Config,
-    environment: Environment,
-    signals: StopSignals,
-) -> Result<Option<Signal>, StartError> {
-    if config.memory_mlock {
-        crate::mlock::lock_memory();
-    }
-    let fatal = |action, error| Error::Fatal(format!("{action}: {error}"));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build();
-    let runtime = runtime.map_err(|error| fatal("start the runtime", error))?;
-    let progress = StartProgress::report(config);
-    let server = Server::start_with_cause(config.clone(), environment)?;
-    let served = runtime.block_on(async {
-        // `errors` does not wait for a failed disk, which may never respond.
-        let signal = tokio::select! {
-            biased;
-            signal = signals.wait() => signal.map_err(|error| fatal("wait for signals", error))?,
-            error = supervise(&server, config, progress) => return error.map_or(Ok(None), Err),
-        };
-        tracing::info!(signal = signal.name(), "received signal; shutting down");
-        drop(server.stop());
-        server.errors().await.map_or(Ok(Some(signal)), Err)
-    });
-    served.map_err(|error: Error| {
-        let mut failed = StartError::from(error);
-        failed.cause = server.start_cause();
-        failed
     })
 }
 

@@ -11,7 +11,7 @@ use tokio::task::block_in_place;
 
 use super::features::Features;
 use super::steps::{Sockets, Started, Startup, Tasks};
-use super::unopened;
+use super::unopened::{self, UnopenedListeners};
 use crate::listen::listeners::{ClientListeners, Listeners};
 use crate::{Environment, Error, StartError};
 
@@ -106,9 +106,8 @@ impl Instance {
         self.member.node().ids().1
     }
 
-    /// The member's ID, unless it has been ready.
-    pub fn unready_member(&self) -> Option<types::MemberId> {
-        (!self.ready.initialized()).then(|| self.member_id())
+    pub fn has_been_ready(&self) -> bool {
+        self.ready.initialized()
     }
 
     /// Transfers leadership, sends GOAWAY, lets calls in flight finish, and stops the member.
@@ -157,18 +156,14 @@ impl Instance {
     /// Like [`abort`](Self::abort), but passes liveness probes until `wait` has finished.
     pub async fn abort_and_wait<T>(mut self, wait: impl Future<Output = T>) -> T {
         let sockets = self.probe_sockets.take().expect("the listeners are open");
-        let work = Box::pin(async {
-            self.abort().await;
-            wait.await
-        });
-        unopened::serve(
-            work,
-            Unopened::WaitingForDirectory,
-            None,
-            &sockets.clients,
-            &sockets.metrics,
-        )
-        .await
+        let state = Unopened::WaitingForDirectory;
+        let listeners = UnopenedListeners::serve(state, None, &sockets.clients, &sockets.metrics);
+
+        Box::pin(self.abort()).await;
+        let output = wait.await;
+
+        listeners.close().await;
+        output
     }
 
     /// Aborts all connections and joins the threads of the member.

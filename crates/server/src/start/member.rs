@@ -5,8 +5,8 @@ use std::sync::Arc;
 use config::{Config, Discovery};
 use env::{Disk, RealClock};
 use membership::InitialCluster;
+use node::Member;
 use node::peer_api::Network;
-use node::{Member, Options};
 use peer::Transport;
 use snap::Snapshots;
 use telemetry::Registry;
@@ -59,32 +59,15 @@ pub async fn start(
         joining::prepare(joiner, disk, &network, &mut options).await?;
     }
 
-    let member = open(config, disk, clock, &network, registry, options).await?;
-    if let Some(Err(error)) = joiner.map(join::Joiner::started) {
-        tokio::task::block_in_place(|| member.stop());
-        return Err(error.into());
-    }
-    let transport = peer_network.attach(member.node());
-    Ok((member, transport, network))
-}
-
-/// Opens the member. No other function of the server does.
-async fn open(
-    config: &Config,
-    disk: &Arc<dyn Disk>,
-    clock: Arc<RealClock>,
-    network: &Arc<dyn Network>,
-    registry: &Registry,
-    mut options: Options,
-) -> Result<Member, StartError> {
-    let mut opened = node::open(disk.clone(), clock.clone(), network, registry, &options).await;
+    // Go's `NewServer`: opens the backend, chooses the start mode, and starts the transport.
+    let mut opened = node::open(disk.clone(), clock.clone(), &network, registry, &options).await;
 
     // An empty WAL is left by an interrupted first start, which has not stored the cluster. The
     // discovery service still has it.
     let has_empty_wal = matches!(opened, Err(node::Error::OtherBeginning { .. }));
     if has_empty_wal && config.discovery.is_some() {
         options.initial_cluster = Box::pin(discovery::rejoin(config)).await?.to_string();
-        opened = node::open(disk.clone(), clock, network, registry, &options).await;
+        opened = node::open(disk.clone(), clock, &network, registry, &options).await;
     }
 
     if let Err(error) = &opened
@@ -92,7 +75,17 @@ async fn open(
     {
         tracing::error!(%error, "bootstrap failed");
     }
-    Ok(opened?)
+    let member = opened?;
+
+    if let Some(joiner) = joiner
+        && let Err(error) = joiner.started()
+    {
+        tokio::task::block_in_place(|| member.stop());
+        return Err(error.into());
+    }
+
+    let transport = peer_network.attach(member.node());
+    Ok((member, transport, network))
 }
 
 /// The initial cluster by discovery. A member with a WAL knows its cluster and contacts no service.

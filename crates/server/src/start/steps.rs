@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::Config;
 use env::RealClock;
-use httpd::{Availability, Limits};
+use httpd::{Availability, Limits, Unopened};
 use node::{JobSpec, Jobs, Member, Node};
 use peer::Transport;
 use service::Outage;
@@ -16,7 +16,8 @@ use tokio::task::JoinSet;
 
 use super::features::{FeatureFlags, Features};
 use super::runtimes::within;
-use super::{joining, member, unopened};
+use super::unopened::UnopenedListeners;
+use super::{joining, member};
 use crate::listen::data_requests::is_data_path;
 use crate::listen::listeners::{self, ClientListeners, Listeners, START_GRACE, unless_stopped};
 use crate::listen::peers::{PeerConnections, StartingPeers};
@@ -144,20 +145,34 @@ impl<'a> Startup<'a> {
         let (close, closed) = watch::channel(false);
         let mut listeners =
             StartingPeers::new(config, peers, joiner.clone(), closed, peer_runtime, &jobs);
-        // This future leads to `node::open`. It runs only when `during` awaits it.
-        let start = member::start(
-            config,
-            disk,
-            connector,
-            &registry,
-            peer_runtime,
-            joiner.as_deref(),
-            repair_began,
-        );
-        let is_joining = is_first_start && joiner.is_some();
-        let start = unopened::serve_during(start, is_joining, repair_began, clients, metrics);
-        let (member, transport, network) =
-            listeners.during(Box::pin(start), is_first_start).await?;
+        let handle_peers = listeners.while_starting(is_first_start);
+        let unopened = if is_first_start && joiner.is_some() {
+            // Joining members query each other, so no connection may stay in their backlog.
+            UnopenedListeners::serve(Unopened::Joining, None, clients, metrics)
+        } else {
+            UnopenedListeners::serve(Unopened::Repairing, Some(repair_began), clients, metrics)
+        };
+
+        let start = async {
+            let joiner = joiner.as_deref();
+            let start = member::start(
+                config,
+                disk,
+                connector,
+                &registry,
+                peer_runtime,
+                joiner,
+                repair_began,
+            );
+            let started = Box::pin(start).await;
+            unopened.close().await;
+            started
+        };
+        let (member, transport, network) = tokio::select! {
+            biased;
+            started = start => started?,
+            never = handle_peers => match never {},
+        };
 
         let (member, mut features) =
             features.attach(member, config, disk, &registry, joiner, is_first_start)?;

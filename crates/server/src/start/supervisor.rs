@@ -22,7 +22,7 @@ use crate::start::replaced_directory::{self, Outcome, Volumes};
 use crate::start::runtimes::Runtimes;
 use crate::start::startup_log::log_identity;
 use crate::start::takeover_flags;
-use crate::{Environment, Error, Handle, StartError};
+use crate::{Environment, Error, Handle, StartError, memory};
 
 /// The supervisor bootstraps the member, so it gets the stack of a main thread.
 const STACK_BYTES: usize = 8 << 20;
@@ -107,6 +107,7 @@ struct Supervisor {
 }
 
 impl Supervisor {
+    /// The server's thread. Serves one instance after another, each in new runtimes.
     fn run(mut self) {
         if let Err(error) =
             takeover_flags::clear_if_stale(&mut self.config, &*self.environment.disk)
@@ -115,24 +116,28 @@ impl Supervisor {
             return;
         }
 
-        let instances = AssertUnwindSafe(|| while self.run_instance() == Next::Restart {});
-        if catch_unwind(instances).is_err() {
+        let instances = || {
+            loop {
+                let memory_bytes = memory::planned_bytes(self.config.max_memory_bytes);
+                let runtimes = match Runtimes::start(memory_bytes) {
+                    Ok(runtimes) => runtimes,
+                    Err(error) => {
+                        self.fail(Error::Fatal(format!("start the runtime: {error}")));
+                        break;
+                    }
+                };
+
+                let next = runtimes.clients.block_on(self.serve(&runtimes));
+                if next == Next::Exit {
+                    runtimes.shut_down(STOP_TASKS_TIMEOUT);
+                    break;
+                }
+                runtimes.shut_down(REPAIR_TASKS_TIMEOUT);
+            }
+        };
+        if catch_unwind(AssertUnwindSafe(instances)).is_err() {
             self.fail(Error::Fatal("the server's thread panicked".to_owned()));
         }
-    }
-
-    fn run_instance(&self) -> Next {
-        let memory_bytes = crate::memory::planned_bytes(self.config.max_memory_bytes);
-        let runtimes = match Runtimes::start(memory_bytes) {
-            Ok(runtimes) => runtimes,
-            Err(error) => return self.fail(Error::Fatal(format!("start the runtime: {error}"))),
-        };
-        let next = runtimes.clients.block_on(self.serve(&runtimes));
-        runtimes.shut_down(match next {
-            Next::Restart => REPAIR_TASKS_TIMEOUT,
-            Next::Exit => STOP_TASKS_TIMEOUT,
-        });
-        next
     }
 
     /// Starts a member or a proxy, like Go's `startEtcdOrProxyV2`, and runs it until it has to exit or
@@ -170,27 +175,20 @@ impl Supervisor {
         let reason = instance.run(self.stop_requested(), || set_ready(true)).await;
         set_ready(false);
 
+        Box::pin(self.stop_instance(instance, reason, volumes)).await
+    }
+
+    /// Stops an instance in the way that the `reason` allows, and decides whether another follows.
+    async fn stop_instance(
+        &self,
+        mut instance: Instance,
+        reason: ExitReason,
+        volumes: Volumes,
+    ) -> Next {
         let next = match reason {
             ExitReason::Requested if self.is_aborted.load(Ordering::SeqCst) => Next::Exit,
             ExitReason::Requested | ExitReason::Removed => {
-                // A member that has served was removed on purpose.
-                let removed =
-                    instance.unready_member().filter(|_| matches!(reason, ExitReason::Removed));
-                log_identity(&self.config, "closing etcd server");
-                let stopped = instance.stop_gracefully(&reason).await;
-                log_identity(&self.config, "closed etcd server");
-
-                let next = match (stopped, removed) {
-                    (Err(error), _) => self.fail(error),
-                    (Ok(()), Some(removed)) if may_restart(&self.config) => {
-                        self.rejoin(removed).await
-                    }
-                    (Ok(()), _) => Next::Exit,
-                };
-                if matches!((reason, &next), (ExitReason::Removed, Next::Exit)) {
-                    log_removal(&self.config);
-                }
-                return next;
+                return Box::pin(self.stop_gracefully(instance, reason)).await;
             }
             ExitReason::LostDirectory(failure) => {
                 let wait = self.wait_for_directory(failure, instance.member_id(), volumes);
@@ -210,6 +208,28 @@ impl Supervisor {
             }
         };
         instance.abort().await;
+        next
+    }
+
+    /// Stops an instance on request, or after its member's removal.
+    async fn stop_gracefully(&self, instance: Instance, reason: ExitReason) -> Next {
+        let is_removed = matches!(reason, ExitReason::Removed);
+        // A member that has served was removed on purpose. Any other may have been replaced.
+        let may_rejoin = is_removed && !instance.has_been_ready() && may_restart(&self.config);
+        let member = instance.member_id();
+
+        log_identity(&self.config, "closing etcd server");
+        let stopped = instance.stop_gracefully(&reason).await;
+        log_identity(&self.config, "closed etcd server");
+
+        let next = match stopped {
+            Err(error) => self.fail(error),
+            Ok(()) if may_rejoin => self.rejoin(member).await,
+            Ok(()) => Next::Exit,
+        };
+        if is_removed && next == Next::Exit {
+            log_removal(&self.config);
+        }
         next
     }
 
@@ -272,7 +292,10 @@ impl Supervisor {
             proxy::serve(&self.config, &self.environment.disk, self.stop.clone(), on_ready);
         let served = Box::pin(served).await;
         self.status.send_modify(|status| status.is_ready = false);
-        served.map_or_else(|error| self.fail(error), |()| Next::Exit)
+        match served {
+            Ok(()) => Next::Exit,
+            Err(error) => self.fail(error),
+        }
     }
 
     async fn stop_requested(&self) {

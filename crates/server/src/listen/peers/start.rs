@@ -1,5 +1,6 @@
 //! The peer listeners while the member starts.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use config::Config;
@@ -47,23 +48,22 @@ impl StartingPeers {
         }
     }
 
-    /// Awaits the member's `start`. New members query each other before they serve, and a query
-    /// that is left in the backlog would wait for its timeout. So a first start closes each peer
-    /// connection. With `--join` it serves its report instead.
-    pub async fn during<T>(&mut self, start: impl Future<Output = T>, is_first_start: bool) -> T {
+    /// Handles the peers' connections during the member's start, until the result is dropped.
+    ///
+    /// New members query each other before they serve, and a query that is left in the backlog
+    /// would wait for its timeout. So a first start closes each peer connection. With `--join` it
+    /// serves its report instead. A restart leaves the connections in the backlog.
+    pub fn while_starting(&mut self, is_first_start: bool) -> impl Future<Output = Infallible> {
+        // Not in the future, because the start may block its thread before that is polled.
         if is_first_start && self.service.has_joiner() {
             self.spawn();
         }
-        let refuse = async {
+
+        async move {
             match &self.listeners {
-                Some(peers) => peers.refuse_connections().await,
-                None => std::future::pending().await,
+                Some(peers) if is_first_start => peers.refuse_connections().await,
+                _ => std::future::pending().await,
             }
-        };
-        tokio::select! {
-            biased;
-            started = start => started,
-            never = refuse, if is_first_start => match never {},
         }
     }
 
