@@ -13,6 +13,12 @@ pub fn is_first_start(config: &Config, disk: &dyn Disk) -> bool {
     node::is_first_start(disk, &config.paths())
 }
 
+/// Whether the server may start its member again. A restart reuses the configuration, so
+/// `--force-new-cluster` would remove all peers again.
+pub const fn may_restart(config: &Config) -> bool {
+    !config.force_new_cluster
+}
+
 /// The flags that the API layer needs.
 pub fn api_settings(config: &Config) -> api::Settings {
     api::Settings {
@@ -124,6 +130,12 @@ fn settings(config: &Config) -> Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_that_forced_a_new_cluster_is_not_restarted() {
+        assert!(may_restart(&config::from_flags(["--name=a"]).unwrap()));
+        assert!(!may_restart(&config::from_flags(["--force-new-cluster"]).unwrap()));
+    }
 
     #[test]
     fn default_options_match_default_flags() {

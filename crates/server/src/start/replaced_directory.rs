@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{Config, Join};
+use config::Config;
 use data_dir::{Paths, RESTORING_EXTENSION};
 use env::{Disk, Inode, Metadata};
 use tokio::task::block_in_place;
@@ -18,6 +18,7 @@ use types::MemberId;
 
 use super::{deleted_mount, joining};
 use crate::go_error_text;
+use crate::options::may_restart;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of consecutive checks without a change after which a copy counts as finished.
@@ -56,42 +57,82 @@ impl Volumes {
     }
 }
 
-/// Waits for the directories of the stopped `member`, which were on `volumes`. Without `join`, it never
-/// rejoins.
-pub async fn wait(
-    config: &Config,
-    join: Option<&Join>,
-    disk: &Arc<dyn Disk>,
+/// The wait for the directories of a stopped member.
+pub struct DirectoryWait<'a> {
+    config: &'a Config,
+    disk: &'a Arc<dyn Disk>,
     member: MemberId,
-    volumes: Volumes,
-) -> Outcome {
-    let paths = config.paths();
-    let mut checks = Checks::new(volumes);
-    let mut logged_reason = String::new();
-    let mut logged_obstacle = String::new();
-    loop {
-        match block_in_place(|| checks.check(&**disk, &paths, deleted_mount::find(&paths))) {
-            Ok(outcome) => return outcome,
-            Err(reason) if reason == logged_reason => {}
+    paths: Paths,
+    checks: Checks,
+    /// The last logged reason to wait.
+    logged_reason: String,
+    /// The last logged reason not to join.
+    logged_obstacle: String,
+}
+
+impl<'a> DirectoryWait<'a> {
+    /// `volumes` held the directories while the `member` ran.
+    pub fn new(
+        config: &'a Config,
+        disk: &'a Arc<dyn Disk>,
+        member: MemberId,
+        volumes: Volumes,
+    ) -> Self {
+        Self {
+            config,
+            disk,
+            member,
+            paths: config.paths(),
+            checks: Checks::new(volumes),
+            logged_reason: String::new(),
+            logged_obstacle: String::new(),
+        }
+    }
+
+    /// Checks the directories at each interval, until there is an outcome.
+    pub async fn run(mut self) -> Outcome {
+        loop {
+            if let Some(outcome) = self.step().await {
+                return outcome;
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn step(&mut self) -> Option<Outcome> {
+        let checked = block_in_place(|| {
+            self.checks.check(&**self.disk, &self.paths, deleted_mount::find(&self.paths))
+        });
+        match checked {
+            Ok(outcome) => return Some(outcome),
+            Err(reason) if reason == self.logged_reason => {}
             Err(reason) => {
                 tracing::warn!(reason, "waiting for the new data directory");
-                logged_reason = reason;
+                self.logged_reason = reason;
             }
         }
 
-        if let Some(join) = join.filter(|_| checks.is_query_due()) {
-            match joining::check_replacement(config, join, disk, member).await {
-                // A copy may have begun during the query.
-                Ok(()) if block_in_place(|| are_empty(&**disk, &paths)) => return Outcome::Rejoin,
-                Err(reason) if reason != logged_obstacle => {
-                    tracing::warn!(reason, "this member does not join its cluster again yet");
-                    logged_obstacle = reason;
-                }
-                _ => {}
-            }
+        if self.may_rejoin().await { Some(Outcome::Rejoin) } else { None }
+    }
+
+    /// Whether a new start would replace the member in its cluster, and disturb no copy.
+    async fn may_rejoin(&mut self) -> bool {
+        let Some(join) = &self.config.join else { return false };
+        if !may_restart(self.config) || !self.checks.is_query_due() {
+            return false;
         }
 
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        let query = joining::check_replacement(self.config, join, self.disk, self.member);
+        if let Err(reason) = query.await {
+            if reason != self.logged_obstacle {
+                tracing::warn!(reason, "this member does not join its cluster again yet");
+                self.logged_obstacle = reason;
+            }
+            return false;
+        }
+
+        // A copy may have begun during the query.
+        block_in_place(|| are_empty(&**self.disk, &self.paths))
     }
 }
 

@@ -16,9 +16,10 @@ use node::Failure;
 use tokio::sync::{SetOnce, watch};
 
 use crate::handle::Status;
+use crate::options::may_restart;
 use crate::proxy::{self, Role};
 use crate::start::instance::{ExitReason, Instance};
-use crate::start::replaced_directory::{self, Outcome, Volumes};
+use crate::start::replaced_directory::{DirectoryWait, Outcome, Volumes};
 use crate::start::runtimes::Runtimes;
 use crate::start::startup_log::log_identity;
 use crate::start::takeover_flags;
@@ -253,8 +254,7 @@ impl Supervisor {
             "the member has stopped, because its directory was replaced or removed; the process \
              exits on a signal, or once the new directory is complete");
 
-        let join = config.join.as_ref().filter(|_| may_restart(config));
-        let wait = replaced_directory::wait(config, join, &self.environment.disk, member, volumes);
+        let wait = DirectoryWait::new(config, &self.environment.disk, member, volumes).run();
         let outcome = tokio::select! {
             biased;
             () = self.stop_requested() => return Next::Exit,
@@ -333,20 +333,4 @@ fn log_removal(config: &Config) {
     );
     tracing::warn!("data-dir" = %config.data_dir.display(), hint,
         "this member was removed, and exits at every start with this data");
-}
-
-/// A restart reuses the configuration, so `--force-new-cluster` would remove all peers again.
-const fn may_restart(config: &Config) -> bool {
-    !config.force_new_cluster
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_member_that_forced_a_new_cluster_is_not_restarted() {
-        assert!(may_restart(&config::from_flags(["--name=a"]).unwrap()));
-        assert!(!may_restart(&config::from_flags(["--force-new-cluster"]).unwrap()));
-    }
 }
