@@ -95,3 +95,54 @@ impl Handle {
         met.unwrap_or_else(|_| self.status.borrow().clone())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture_test::Asleep;
+
+    #[test]
+    fn each_change_of_the_status_wakes_the_callers_that_wait_for_it() {
+        let fatal = || Error::Fatal("disk".to_owned());
+        // Whether the server has been ready, and its error.
+        for (is_ready, error) in
+            [(true, None), (false, None), (false, Some(fatal())), (true, Some(fatal()))]
+        {
+            let (supervisor, status) = watch::channel(Status::default());
+            let handle = Handle {
+                status,
+                stop: watch::Sender::new(false),
+                is_aborted: Arc::default(),
+                thread: None,
+            };
+            let mut ready = Asleep::new(handle.ready());
+            let mut errors = Asleep::new(handle.errors());
+            let mut stopped = Asleep::new(handle.stopped());
+
+            if is_ready {
+                supervisor.send_modify(|status| status.is_ready = true);
+                assert_eq!(ready.output(), Some(Ok(())));
+                assert_eq!(errors.output(), None);
+            }
+
+            // A failure is reported at once, though the disk may delay the stop for ever.
+            if error.is_some() {
+                supervisor.send_replace(Status { error: error.clone(), ..Status::default() });
+                assert_eq!(errors.output(), Some(Some(fatal())));
+                if !is_ready {
+                    assert_eq!(ready.output(), Some(Err(fatal())));
+                }
+            }
+            assert_eq!(stopped.output(), None);
+
+            drop(supervisor);
+            assert_eq!(stopped.output().map(Result::err), Some(error.clone()));
+            if error.is_none() {
+                assert_eq!(errors.output(), Some(None));
+                if !is_ready {
+                    assert_eq!(ready.output(), Some(Err(Error::Stopped)));
+                }
+            }
+        }
+    }
+}

@@ -21,6 +21,8 @@ mod backup;
 mod config_file;
 mod environment;
 mod error;
+#[cfg(test)]
+mod fixture_test;
 mod handle;
 mod listen;
 mod memory;

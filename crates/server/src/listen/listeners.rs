@@ -378,6 +378,20 @@ fn choose(found: impl Iterator<Item = SocketAddr>) -> Option<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixture_test::Asleep;
+
+    #[test]
+    fn stop_and_a_dropped_sender_both_wake_a_waiting_task() {
+        let (stop, stopped) = watch::channel(false);
+        let mut waiting = Asleep::new(unless_stopped(stopped, std::future::pending::<()>()));
+        stop.send_replace(true);
+        assert_eq!(waiting.output(), Some(false));
+
+        let (stop, stopped) = watch::channel(false);
+        let mut waiting = Asleep::new(unless_stopped(stopped, std::future::pending::<()>()));
+        drop(stop);
+        assert_eq!(waiting.output(), Some(false));
+    }
 
     #[test]
     fn flag_limits_the_streams_of_a_connection() {

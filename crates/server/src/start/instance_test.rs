@@ -15,6 +15,8 @@ use super::*;
 
 #[path = "outages_test.rs"]
 mod outages;
+#[path = "ready_test.rs"]
+mod ready;
 
 struct Cluster {
     instances: Vec<Instance>,

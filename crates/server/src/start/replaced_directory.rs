@@ -263,6 +263,10 @@ fn file_states(disk: &dyn Disk, dir: &Path) -> Result<Vec<FileState>, String> {
 }
 
 #[cfg(test)]
+#[path = "rejoin_test.rs"]
+mod rejoin_tests;
+
+#[cfg(test)]
 mod tests {
     use std::fs;
 

@@ -241,7 +241,7 @@ fn client_limits(config: &Config, node: &Node) -> Limits {
 
 /// Sets `ready` once the member has `started`, and its data is confirmed.
 /// Runs `serve` from then on, or after [`START_GRACE`].
-async fn serve_when_ready(
+pub async fn serve_when_ready(
     node: Node,
     started: impl Future<Output = ()>,
     serve: impl Future<Output = ()>,

@@ -81,3 +81,46 @@ impl UnopenedListeners {
         while self.tasks.join_next().await.is_some() {}
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use harness::http_get;
+    use harness::poll::{DEADLINE, until_async};
+
+    use super::*;
+    use crate::fixture_test::Fixture;
+    use crate::listen::transport_security::TransportSecurity;
+    use crate::validation::Run;
+
+    #[tokio::test]
+    async fn repair_and_close_both_wake_the_waiting_listeners() {
+        let fixture = Fixture::new();
+        let config = fixture.config();
+        let disk = crate::Environment::default().disk;
+        let security = TransportSecurity::load(&config, &disk, Run::Real).unwrap();
+        let clients = ClientListeners::bind(&config, &security).await.unwrap();
+        let metrics = Listeners(Vec::new());
+        let port = fixture.client_port.number();
+
+        for is_repaired in [false, true] {
+            let repair_began = Arc::default();
+            let listeners = UnopenedListeners::serve(
+                Unopened::Repairing,
+                Some(&repair_began),
+                &clients,
+                &metrics,
+            );
+            // The runtime has one thread, so this runs the tasks until they wait.
+            tokio::task::yield_now().await;
+
+            if is_repaired {
+                repair_began.set(()).unwrap();
+                let probe = async || {
+                    tokio::task::spawn_blocking(move || http_get(port, "/livez")).await.unwrap()
+                };
+                assert_eq!(until_async("a probe", probe).await.status, 200);
+            }
+            tokio::time::timeout(DEADLINE, listeners.close()).await.unwrap();
+        }
+    }
+}

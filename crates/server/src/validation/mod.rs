@@ -157,3 +157,5 @@ fn check_data_dir(config: &Config, disk: &dyn Disk) -> Result<(), StartError> {
 
 #[cfg(test)]
 mod dry_run_test;
+#[cfg(test)]
+mod restart_test;
