@@ -82,9 +82,10 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         Outcome::Refused { notices, reason, .. } if is_check => {
             check_config::run(Err(reason), &notices, &disk)
         }
-        Outcome::Start { mut config, notices } if is_check => {
-            check_config::run(config.enter_work_dir().map(|()| &*config), &notices, &disk)
-        }
+        Outcome::Start { mut config, notices } if is_check => match config.enter_work_dir() {
+            Ok(()) => check_config::run(Ok(&config), &notices, &disk),
+            Err(reason) => check_config::run(Err(reason), &notices, &disk),
+        },
         Outcome::Refused { logging, notices, reason } => match logs::install(&logging) {
             Ok(()) => refuse(&notices, &reason),
             Err(error) => refuse_log(&notices, &error),

@@ -63,7 +63,9 @@ pub fn install(logging: &Logging) -> Result<(), Error> {
     QUEUES.get_or_init(|| queues);
     let print_directly = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        print_panic(panic).unwrap_or_else(|_| print_directly(panic));
+        if print_panic(panic).is_err() {
+            print_directly(panic);
+        }
     }));
     // As in Go. journald has its own rate limit.
     if logging.outputs != [LogOutput::Journal] {

@@ -48,10 +48,12 @@ fn summary(config: &Config) -> String {
         .map(|urls| Vec::from_iter(urls.iter().map(ToString::to_string)).join(", "));
     let data = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
     let mut http = config.listen_client_http_urls.iter().chain(&config.listen_client_urls);
-    let console = match http.next().filter(|_| config.enable_ui) {
+    let console_url = if config.enable_ui { http.next() } else { None };
+    let console = match console_url {
         // A browser does not open the address that stands for all addresses.
         Some(url) if matches!(url.hostname(), "0.0.0.0" | "::") => {
-            format!("http{}://localhost:{}/ui/", if url.is_tls() { "s" } else { "" }, url.port())
+            let scheme = if url.is_tls() { "https" } else { "http" };
+            format!("{scheme}://localhost:{}/ui/", url.port())
         }
         Some(url) => format!("{url}/ui/"),
         None if config.file.is_some() => {

@@ -48,15 +48,19 @@ impl Unrestored {
         let location = Location::parse(&config.backup_url).ok()?;
         let disk = Arc::clone(disk);
         let member_dir = config.member_dir();
-        let is_new =
-            joiner.map_or(config.cluster_state == ClusterState::New, Joiner::has_bootstrapped);
+        let is_new = match joiner {
+            Some(joiner) => joiner.has_bootstrapped(),
+            None => config.cluster_state == ClusterState::New,
+        };
         if is_first_start && is_new && config.restore_from_backup == RestoreFromBackup::Unset {
             let origin = Origin::Empty(RealClock::new().wall().0 / 1_000_000);
             if let Err(error) = origin.store(&*disk, &member_dir) {
                 tracing::warn!(%error, "failed to record that the cluster started empty");
             }
         }
-        let Origin::Empty(start_ms) = Origin::load(&*disk, &member_dir).ok()?? else { return None };
+        let Ok(Some(Origin::Empty(start_ms))) = Origin::load(&*disk, &member_dir) else {
+            return None;
+        };
         let watch =
             Self { disk, member_dir, location, monitor, start_ms, timelines: Mutex::default() };
         if config.restore_from_backup == RestoreFromBackup::Never {

@@ -302,16 +302,22 @@ impl Router {
         if let Some(refusal) = httpd::head::refuse_malformed(head) {
             return Some(refusal);
         }
-        let deny = |reply: &Reply| {
-            finish_audit(self.audit("HTTP", head).1, reply.status(), reply.status())
+
+        let refusal = if self.connection.is_tls {
+            let expects_certificate_auth = matches!(call, Call::Gateway { path, .. } if path != "/v3")
+                && self.remote.common_name().is_some_and(|name| !name.is_empty())
+                && self.handlers.api.is_auth_enabled();
+            if !expects_certificate_auth {
+                return None;
+            }
+            access::refuse_common_name()
+        } else {
+            self.handlers.access.refuse_host(head)?
         };
-        if !self.connection.is_tls {
-            return self.handlers.access.refuse_host(head).inspect(deny);
-        }
-        let expects_certificate_auth = matches!(call, Call::Gateway { path, .. } if path != "/v3")
-            && self.remote.common_name().is_some_and(|name| !name.is_empty())
-            && self.handlers.api.is_auth_enabled();
-        expects_certificate_auth.then(access::refuse_common_name).inspect(deny)
+
+        let (_, audit) = self.audit("HTTP", head);
+        finish_audit(audit, refusal.status(), refusal.status());
+        Some(refusal)
     }
 }
 

@@ -74,9 +74,10 @@ impl TransportSecurity {
         log_settings("client", &client, run);
         let common_names_are_users = client.client_cert_auth;
         let is_used = client_urls.iter().chain(&config.listen_metrics_urls).any(Url::is_tls);
-        let client = is_used
-            .then(|| load(client, "client", &config.client_tls, &client_urls))
-            .transpose()?;
+        let client = match is_used {
+            true => Some(load(client, "client", &config.client_tls, &client_urls)?),
+            false => None,
+        };
         Ok(Self { peer, client, common_names_are_users, denials: None })
     }
 
@@ -89,10 +90,13 @@ impl TransportSecurity {
             ListenerKind::Peer => Some(&self.peer),
             ListenerKind::Client | ListenerKind::Metrics => self.client.as_ref(),
         };
-        let context = context.filter(|_| url.is_tls());
-        let acceptor = context.map(|context| Acceptor::new(context, kind)).transpose()?;
-        let denials = self.denials.clone().filter(|_| kind == ListenerKind::Client);
-        Ok(acceptor.map(|acceptor| acceptor.with_denials(denials)))
+        let Some(context) = context else { return Ok(None) };
+        if !url.is_tls() {
+            return Ok(None);
+        }
+
+        let denials = if kind == ListenerKind::Client { self.denials.clone() } else { None };
+        Ok(Some(Acceptor::new(context, kind)?.with_denials(denials)))
     }
 
     /// Dials peers.
@@ -117,7 +121,9 @@ impl TransportSecurity {
         if is_given(&config.peer_tls) && config.listen_peer_urls.iter().any(Url::is_tls) {
             files.extend(self.peer.expired_files());
         }
-        if let Some(client) = self.client.as_ref().filter(|_| is_given(&config.client_tls)) {
+        if is_given(&config.client_tls)
+            && let Some(client) = &self.client
+        {
             files.extend(client.expired_files());
         }
         let describe =

@@ -178,8 +178,8 @@ impl Checks {
 
     /// Whether to find out now if the member could join again.
     fn is_query_due(&self) -> bool {
-        let beyond = self.empty.checked_sub(EMPTY_CHECKS_MAX + 1);
-        beyond.is_some_and(|checks| checks.is_multiple_of(CHECKS_PER_QUERY))
+        let first_due = EMPTY_CHECKS_MAX + 1;
+        self.empty >= first_due && (self.empty - first_due).is_multiple_of(CHECKS_PER_QUERY)
     }
 }
 

@@ -19,11 +19,15 @@ pub fn log_errors(config: &Config) -> Vec<String> {
             LogOutput::Journal => check_existing(diagnostics::JOURNAL_SOCKET.as_ref()),
             LogOutput::Stderr | LogOutput::Stdout | LogOutput::Nowhere => Ok(()),
         };
-        errors.extend(result.err().map(|error| format!("--log-outputs: {error}")));
+        if let Err(error) = result {
+            errors.push(format!("--log-outputs: {error}"));
+        }
     }
-    if let Some(file) = config.audit.as_ref().and_then(|audit| audit.file.as_ref()) {
-        let result = check_file(file, check_directory);
-        errors.extend(result.err().map(|error| format!("--audit-log: {error}")));
+    if let Some(audit) = &config.audit
+        && let Some(file) = &audit.file
+        && let Err(error) = check_file(file, check_directory)
+    {
+        errors.push(format!("--audit-log: {error}"));
     }
     errors
 }

@@ -54,11 +54,15 @@ pub fn check_config(config: &Config, disk: &Arc<dyn Disk>) -> ConfigCheck {
     };
     errors.extend(validation.errors.iter().map(ToString::to_string));
 
-    let is_restart_harmful = !hazards.is_empty()
-        && hazards::is_member_running(config, &*validation.disk).unwrap_or_else(|error| {
-            tracing::warn!("cannot find out whether a member runs on the directory: {error}");
-            false
-        });
+    let mut is_restart_harmful = false;
+    if !hazards.is_empty() {
+        match hazards::is_member_running(config, &*validation.disk) {
+            Ok(is_running) => is_restart_harmful = is_running,
+            Err(error) => {
+                tracing::warn!("cannot find out whether a member runs on the directory: {error}");
+            }
+        }
+    }
     ConfigCheck { errors, pipes: validation.pipes(), hazards, is_restart_harmful }
 }
 

@@ -105,7 +105,13 @@ impl Validation {
         if self.pipes().len() > pipes_before {
             return None;
         }
-        result.map_err(|error| self.errors.push(error)).ok()
+        match result {
+            Ok(value) => Some(value),
+            Err(error) => {
+                self.errors.push(error);
+                None
+            }
+        }
     }
 
     fn pipes(&self) -> Vec<String> {

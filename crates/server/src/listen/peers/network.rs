@@ -141,9 +141,9 @@ fn incoming(event: Event) -> Incoming {
 }
 
 impl Network for PeerNetwork {
-    fn request(&self, question: PeerRequest) -> ResponseFuture {
+    fn request(&self, request: PeerRequest) -> ResponseFuture {
         let client = self.client.clone();
-        Box::pin(async move { ask(&client, question).await })
+        Box::pin(async move { send_request(&client, request).await })
     }
 
     fn resolve(&self, host: &str) -> ResolveFuture {
@@ -190,42 +190,42 @@ fn lookup_failure(name: &str, error: &str) -> String {
     format!("lookup {name}: {reason}")
 }
 
-async fn ask(client: &Client, question: PeerRequest) -> Result<PeerResponse, String> {
-    let url = question.url.parse().map_err(|error: peer::UrlError| error.to_string())?;
+async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerResponse, String> {
+    let url = request.url.parse().map_err(|error: peer::UrlError| error.to_string())?;
     let mut headers = HeaderMap::new();
     let value = |text: &str| HeaderValue::from_str(text).map_err(|error| error.to_string());
-    if let Some(cluster) = question.cluster {
+    if let Some(cluster) = request.cluster {
         headers.insert(CLUSTER_ID, value(&cluster.to_string())?);
     }
-    if let Some(token) = &question.token {
+    if let Some(token) = &request.token {
         let mut token = value(token)?;
         token.set_sensitive(true);
         headers.insert(AUTHORIZATION, token);
     }
-    let (content_type, body) = question.body.unzip();
+    let (content_type, body) = request.body.unzip();
     if let Some(content_type) = content_type {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     }
-    let request = Request {
-        method: match question.method {
+    let http_request = Request {
+        method: match request.method {
             Method::Get => http::Method::GET,
             Method::Post => http::Method::POST,
         },
         url: &url,
-        path: &question.path,
+        path: &request.path,
         headers,
         body: body.unwrap_or_default(),
-        timeout: question.timeout,
+        timeout: request.timeout,
         response_bytes_max: RESPONSE_BYTES_MAX,
     };
-    let answer = client.send(request).await.map_err(|error| error.to_string())?;
-    let header = |name| answer.headers.get(name).and_then(|value| value.to_str().ok());
+    let response = client.send(http_request).await.map_err(|error| error.to_string())?;
+    let header = |name| response.headers.get(name).and_then(|value| value.to_str().ok());
     let cluster = header(CLUSTER_ID);
     Ok(PeerResponse {
-        status: answer.status.as_u16(),
+        status: response.status.as_u16(),
         cluster: cluster.and_then(membership::ids::parse).map(ClusterId),
         content_type: None,
-        body: answer.body,
+        body: response.body,
     })
 }
 

@@ -93,15 +93,16 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
             Ok(path) => path,
             Err(reply) => return Box::pin(ready(Ok(reply.map(PeerBody::Whole)))),
         };
-        let whole = |status, line: &str| ready(Ok(reply::error(status, line).map(PeerBody::Whole)));
+        let text_reply =
+            |status, line: &str| ready(Ok(reply::error(status, line).map(PeerBody::Whole)));
         if path == join::REPORT_PATH
             && parts.method == http::Method::GET
             && let Some(report) = self.service.joiner.as_deref().and_then(Joiner::report)
         {
-            return Box::pin(whole(StatusCode::OK, &report));
+            return Box::pin(text_reply(StatusCode::OK, &report));
         }
         let Some((node, transport)) = self.service.member.get() else {
-            return Box::pin(whole(
+            return Box::pin(text_reply(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "this member has not joined yet",
             ));
@@ -133,7 +134,8 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
 /// Reports a raft request of another cluster, which the transport rejects, to the node.
 fn note_foreign_sender(node: &Node, headers: &http::HeaderMap) {
     let id = |name| membership::ids::parse(headers.get(name)?.to_str().ok()?);
-    if let Some((cluster, member)) = id(CLUSTER_ID).zip(id("x-server-from"))
+    if let Some(cluster) = id(CLUSTER_ID)
+        && let Some(member) = id("x-server-from")
         && cluster != node.ids().0.get()
     {
         node.agreement().note_foreign_request(ClusterId(cluster), types::MemberId(member));

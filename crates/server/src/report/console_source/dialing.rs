@@ -23,8 +23,11 @@ pub fn tls(config: &Config) -> Option<Tls> {
         options.insecure_skip_verify = true;
     } else {
         // The allowed names are those of clients.
-        let (allowed_common_names, allowed_hostnames) = Default::default();
-        options = TlsOptions { allowed_common_names, allowed_hostnames, ..given.clone() };
+        options = TlsOptions {
+            allowed_common_names: Vec::new(),
+            allowed_hostnames: Vec::new(),
+            ..given.clone()
+        };
     }
     Tls::load(options).ok()
 }

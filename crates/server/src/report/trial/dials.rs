@@ -32,8 +32,12 @@ pub async fn dial_peers(
                 dial(connector, &url, cluster.0, member_id, timeout),
                 client::contact::look_up(&url, timeout)
             );
-            let error = dialed.err().map(|error| lookup.err().map_or(error, |it| it.to_string()));
-            Dial { member_id, url, error: error.unwrap_or_default() }
+            let error = match (dialed, lookup) {
+                (Ok(()), _) => String::new(),
+                (Err(_), Err(failed_lookup)) => failed_lookup.to_string(),
+                (Err(error), Ok(_)) => error,
+            };
+            Dial { member_id, url, error }
         }));
     }
     join_all(dials).await

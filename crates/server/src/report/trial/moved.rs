@@ -43,8 +43,11 @@ pub async fn warn_if_moved(config: Config, node: Node) {
 
 /// The advertised peer URLs if the member seems to have moved, and otherwise none.
 pub fn new_urls(config: &Config, node: &Node) -> Vec<String> {
-    let has_moved = has_moved(config, &Url::parse_all(&registered(node)).unwrap_or_default());
-    config.advertise_peer_urls.iter().filter(|_| has_moved).map(Url::to_string).collect()
+    let registered = Url::parse_all(&registered(node)).unwrap_or_default();
+    if !has_moved(config, &registered) {
+        return Vec::new();
+    }
+    config.advertise_peer_urls.iter().map(Url::to_string).collect()
 }
 
 fn registered(node: &Node) -> Vec<String> {

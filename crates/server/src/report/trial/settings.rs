@@ -48,12 +48,13 @@ pub fn shared(config: &Config, tokens: &str) -> BTreeMap<String, String> {
 
 /// The names of the settings that differ and that decide whether a member finds its data, its peers
 /// and its clients. Each configuration comes with the description of its token provider.
-pub fn changes(now: (&Config, &str), next: (&Config, &str)) -> Vec<String> {
-    let shared_now = shared(now.0, now.1);
-    let shared_next = shared(next.0, next.1);
+pub fn changes(
+    (now, tokens_now): (&Config, &str),
+    (next, tokens_next): (&Config, &str),
+) -> Vec<String> {
+    let shared_now = shared(now, tokens_now);
+    let shared_next = shared(next, tokens_next);
     let shared = shared_now.iter().map(|(name, it)| (&**name, shared_next.get(name) != Some(it)));
-    let now = now.0;
-    let next = next.0;
     let is_forced = now.force_new_cluster || now.has_stale_takeover_flags;
     let own = [
         ("work-dir", now.work_dir != next.work_dir),

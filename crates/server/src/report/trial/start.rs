@@ -115,9 +115,14 @@ fn data_errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
     let paths = config.paths();
     let mut errors = Vec::new();
     for path in [&paths.data, &config.member_dir(), &paths.snap, &paths.wal, &paths.database()] {
-        // An embedding program may provide a disk that the OS does not know.
-        let access = check_writable(path).err().filter(|it| it.kind() != ErrorKind::NotFound);
-        errors.extend(disk.metadata(path).err().or(access).map(|error| describe(path, &error)));
+        let access = check_writable(path);
+        match (disk.metadata(path), access) {
+            (Err(error), _) => errors.push(describe(path, &error)),
+            // An embedding program may provide a disk that the OS does not know.
+            (Ok(_), Err(error)) if error.kind() == ErrorKind::NotFound => {}
+            (Ok(_), Err(error)) => errors.push(describe(path, &error)),
+            (Ok(_), Ok(())) => {}
+        }
     }
     let version = node.view().cluster.version();
     errors.extend(node::next_start::wal_error(disk, &paths, version));
@@ -127,9 +132,10 @@ fn data_errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
 fn address_errors(config: &Config) -> Vec<String> {
     let mut errors = Vec::new();
     for url in listeners::urls(config) {
-        if let (false, Ok(address)) = (url.is_unix(), url.hostname().parse::<IpAddr>())
-            && UdpSocket::bind((address, 0))
-                .is_err_and(|it| it.kind() == ErrorKind::AddrNotAvailable)
+        if !url.is_unix()
+            && let Ok(address) = url.hostname().parse::<IpAddr>()
+            && let Err(error) = UdpSocket::bind((address, 0))
+            && error.kind() == ErrorKind::AddrNotAvailable
         {
             errors.push(format!("cannot listen at {url}: the machine has lost this address"));
         }

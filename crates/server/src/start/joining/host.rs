@@ -58,8 +58,11 @@ impl GrpcHost {
 impl Host for GrpcHost {
     fn read_credentials(&self) -> Result<(), String> {
         let has_tls = self.join.urls.iter().any(Url::is_tls) || self.join.tls != Default::default();
-        let tls = has_tls.then(|| Tls::load(self.join.tls.clone())).transpose();
-        let tls = tls.map_err(|error| error.to_string())?;
+        let mut tls = None;
+        if has_tls {
+            tls = Some(Tls::load(self.join.tls.clone()).map_err(|error| error.to_string())?);
+        }
+
         let mut user = None;
         if let Some((name, path)) = &self.join.user {
             let password = self.read_password(path).map_err(|error| {

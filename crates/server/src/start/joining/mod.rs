@@ -46,8 +46,12 @@ pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner
         RestoreFromBackup::Wait => Some(Policy::Wait),
         _ => None,
     };
-    let sole = || policy.and_then(|_| as_sole_member(config));
-    let Some(join) = &config.join.clone().or_else(sole) else { return Ok(None) };
+    let join = match &config.join {
+        Some(join) => Some(join.clone()),
+        None if policy.is_some() => as_sole_member(config),
+        None => None,
+    };
+    let Some(join) = &join else { return Ok(None) };
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
     let host = GrpcHost::new(config, join, disk);
     let token = config.initial_cluster_token.clone();
