@@ -2,6 +2,7 @@
 
 use client::EtcdError;
 use env::RealDisk;
+use harness::pki::{Ca, Profile, Usage};
 use harness::poll::until;
 use harness::{Port, http_get};
 use proto::oxetcd::v1::Trial;
@@ -217,9 +218,80 @@ async fn trial_reports_only_what_it_can_know_and_a_restart_would_change() {
     // The file is relative to a working directory that the member has not entered.
     fixture.edit("work-dir=$ quota-file=quotas");
     assert_eq!(trial(&fixture).await.start_errors, [""; 0]);
+    fixture.edit("work-dir= quota-file=");
+
+    let database = fixture.config().paths().database();
+    let moved = fixture.folder.path().join("moved");
+    std::fs::rename(&database, &moved).unwrap();
+    assert!(trial(&fixture).await.start_errors.concat().contains("snap/db"));
+    std::fs::rename(&moved, &database).unwrap();
 
     fixture.edit("snapshot-count=secret");
     let errors = trial(&fixture).await.start_errors.concat();
     assert!(errors.contains("no longer a valid") && !errors.contains("secret"), "{errors}");
+    server.abort();
+}
+
+/// The setting for peers of a member with this certificate, this CA and any `further` keys.
+fn peer_tls(certificate: &str, ca: &str, further: &str) -> String {
+    format!(
+        "peer-transport-security={{cert-file:%$/{certificate}.crt,%key-file:%$/{certificate}.key,\
+         %trusted-ca-file:%$/{ca}.crt{further}}}"
+    )
+}
+
+#[tokio::test]
+async fn trial_reports_the_files_that_the_running_member_has_not_proven() {
+    let mut fixture = Fixture::new();
+    let [issuer, _, _] =
+        ["issuer", "ca", "other-ca"].map(|name| Ca::new(fixture.folder.path(), name).unwrap());
+    for (name, usage) in [("used", Usage::Both), ("new", Usage::Both), ("bad", Usage::Client)] {
+        issuer.issue(name, &Profile::loopback(name).usage(usage)).unwrap();
+    }
+    let quota_file = fixture.folder.path().join("quotas");
+    std::fs::write(&quota_file, "[]").unwrap();
+    let has_error = async |fixture: &Fixture, text: &str| {
+        trial(fixture).await.start_errors.concat().contains(text)
+    };
+
+    // The member's CA file lacks its own issuer. Only connections over TLS can show that its peers
+    // accept the certificate anyway.
+    let used = peer_tls("used", "ca", "");
+    fixture.edit(&format!("{used} quota-file=$/quotas"));
+    let mut server = fixture.start().await.unwrap();
+    let https = fixture.peer_port.url().replace("http", "https");
+    fixture.edit(&format!("listen-peer-urls={https}"));
+    assert!(has_error(&fixture, "unknown authority").await);
+    server.abort();
+
+    server = fixture.start().await.unwrap();
+    let dials_with_new = ",%client-cert-file:%$/new.crt,%client-key-file:%$/new.key";
+    for (edit, is_reported) in [
+        (peer_tls("used", "ca", ",%client-cert-auth:%true"), false),
+        (peer_tls("new", "ca", ""), true),
+        (peer_tls("used", "other-ca", ""), true),
+        (peer_tls("used", "ca", dials_with_new), true),
+    ] {
+        fixture.edit(&edit);
+        assert_eq!(has_error(&fixture, "unknown authority").await, is_reported, "{edit}");
+    }
+    fixture.edit(&peer_tls("bad", "issuer", ""));
+    assert!(has_error(&fixture, "incompatible key usage").await);
+
+    // The member reports the files that it reloads by itself, unless their settings change.
+    fixture.edit(&used);
+    std::fs::remove_file(&quota_file).unwrap();
+    std::fs::remove_file(fixture.folder.path().join("used.key")).unwrap();
+    assert_eq!(trial(&fixture).await.start_errors, [""; 0]);
+    let metrics = Port::take().unwrap();
+    for (key, value) in [
+        ("client-transport-security", "{auto-tls:%true}"),
+        ("self-signed-cert-validity", "2"),
+        ("listen-metrics-urls", &metrics.url()),
+    ] {
+        fixture.edit(&format!("{key}={value}"));
+        assert!(has_error(&fixture, "used.key").await, "{key}");
+        fixture.edit(&format!("{key}="));
+    }
     server.abort();
 }
