@@ -341,6 +341,16 @@ mod tests {
     }
 
     #[test]
+    fn directory_below_the_searched_depth_counts_as_a_file() {
+        let folder = harness::Folder::new("deep").unwrap();
+        let paths = Paths::new(folder.path(), None);
+        for (depth, is_empty) in [(DEPTH_MAX, true), (DEPTH_MAX + 1, false)] {
+            fs::create_dir_all(paths.member().join("d/".repeat(depth))).unwrap();
+            assert_eq!(are_empty(&RealDisk, &paths), is_empty);
+        }
+    }
+
+    #[test]
     fn directory_on_another_volume_prevents_a_join() {
         let folder = harness::Folder::new("unmounted").unwrap();
         let paths = Paths::new(&folder.path().join("missing"), None);

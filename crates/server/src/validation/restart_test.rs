@@ -78,7 +78,8 @@ async fn restart(fixture: &Fixture) -> Effect {
 #[tokio::test]
 async fn restart_is_called_harmful_exactly_if_the_real_one_does_harm() {
     for (layout, edit, effect) in [
-        ("", "quota-backend-bytes=100000000", Effect::Harmless),
+        // Only a first start requires the name to be in `initial-cluster`.
+        ("", "quota-backend-bytes=100000000 name=renamed", Effect::Harmless),
         ("", "quota-backend-bytes=1000", Effect::RejectsPuts),
         ("", "force-new-cluster=true", Effect::RemovesMembers),
         ("", "data-dir=$/other", Effect::LosesKeys),

@@ -1,7 +1,8 @@
 //! Whether a running member's next start would find its configuration, its data and its addresses.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, UdpSocket};
+use std::path::Path;
 use std::sync::Arc;
 
 use config::{Config, Quota};
@@ -115,18 +116,23 @@ fn data_errors(config: &Config, disk: &dyn Disk, node: &Node) -> Vec<String> {
     let paths = config.paths();
     let mut errors = Vec::new();
     for path in [&paths.data, &config.member_dir(), &paths.snap, &paths.wal, &paths.database()] {
-        let access = check_writable(path);
-        match (disk.metadata(path), access) {
-            (Err(error), _) => errors.push(describe(path, &error)),
-            // An embedding program may provide a disk that the OS does not know.
-            (Ok(_), Err(error)) if error.kind() == ErrorKind::NotFound => {}
-            (Ok(_), Err(error)) => errors.push(describe(path, &error)),
-            (Ok(_), Ok(())) => {}
+        if let Err(error) = check_access(disk, path) {
+            errors.push(describe(path, &error));
         }
     }
     let version = node.view().cluster.version();
     errors.extend(node::next_start::wal_error(disk, &paths, version));
     errors
+}
+
+/// Checks that a file or a directory exists and is writable.
+fn check_access(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    disk.metadata(path)?;
+    match check_writable(path) {
+        // An embedding program may provide a disk that the OS does not know.
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        checked => checked,
+    }
 }
 
 fn address_errors(config: &Config) -> Vec<String> {
@@ -141,4 +147,23 @@ fn address_errors(config: &Config) -> Vec<String> {
         }
     }
     errors
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_refusal_of_the_os_counts_except_that_it_does_not_know_the_disk() {
+        let folder = harness::Folder::new("trial-access").unwrap();
+        std::fs::write(folder.path().join("file"), "").unwrap();
+        let disk = simenv::SimDisk::new();
+
+        // Unlike a missing permission, a path below a file also stops root.
+        for (name, expected) in [("unknown", Ok(())), ("file/dir", Err(ErrorKind::NotADirectory))] {
+            let path = folder.path().join(name);
+            disk.create_dir_all(&path).unwrap();
+            assert_eq!(check_access(&disk, &path).map_err(|error| error.kind()), expected);
+        }
+    }
 }
