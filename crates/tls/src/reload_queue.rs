@@ -77,6 +77,24 @@ mod tests {
         assert_eq!(Vec::from_iter(starts.try_iter()), ["second"]);
     }
 
+    #[tokio::test]
+    async fn reload_wakes_its_waiting_handshake_also_by_a_panic() {
+        for panics in [false, true] {
+            let (resume, resumed) = sync_channel(1);
+            let reload = move || {
+                resumed.recv().unwrap();
+                assert!(!panics, "a failed reload");
+            };
+            let handshake = tokio::spawn(async { ReloadQueue::default().run(reload).await });
+            // The runtime has one thread, so this runs the task until it waits.
+            tokio::task::yield_now().await;
+            assert!(!handshake.is_finished());
+
+            resume.send(()).unwrap();
+            handshake.await.unwrap();
+        }
+    }
+
     #[test]
     fn reloads_continue_after_a_cancellation_and_after_a_panic() {
         let queue = ReloadQueue::default();

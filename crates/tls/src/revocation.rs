@@ -222,3 +222,39 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Revocable<S> {
         self.get_mut().usable(task)?.poll_shutdown(task)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::task::{Wake, Waker};
+
+    use super::*;
+
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::SeqCst);
+        }
+    }
+
+    #[test]
+    fn revocation_wakes_and_fails_a_read_of_an_idle_connection() {
+        let (socket, _client) = tokio::io::duplex(1);
+        let (close, closed) = oneshot::channel();
+        let mut stream = Revocable { socket, state: State::Watched(closed) };
+        let woken = Arc::new(Woken::default());
+        let waker = Waker::from(Arc::clone(&woken));
+        let mut read = || {
+            let mut task = task::Context::from_waker(&waker);
+            let read = Pin::new(&mut stream).poll_read(&mut task, &mut ReadBuf::new(&mut [0]));
+            read.map_err(|error| error.kind())
+        };
+        assert_eq!(read(), Poll::Pending);
+
+        close.send(()).unwrap();
+        assert!(woken.0.load(Ordering::SeqCst));
+        assert_eq!(read(), Poll::Ready(Err(io::ErrorKind::PermissionDenied)));
+    }
+}
