@@ -228,6 +228,34 @@ mod tests {
     }
 
     #[test]
+    fn result_and_panic_of_a_lookup_both_wake_all_waiting_callers() {
+        static GATE: Mutex<()> = Mutex::new(());
+        static GATED: Lookups = Lookups::new(
+            |host| {
+                drop(GATE.lock());
+                assert_eq!(host, "known");
+                Ok(vec![SocketAddr::from(([10, 0, 0, 1], 0))])
+            },
+            || CLOCK.now(),
+        );
+
+        let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+        for host in ["known", "panics"] {
+            let gate = GATE.lock().unwrap();
+            let callers = [1, 2].map(|port| runtime.spawn(GATED.find(host, port)));
+            runtime.block_on(poll::until_async("both callers wait", async || {
+                GATED.hosts().get(host).is_some_and(|lookup| lookup.result.receiver_count() == 2)
+            }));
+
+            drop(gate);
+            for caller in callers {
+                let found = runtime.block_on(async { timeout(poll::DEADLINE, caller).await });
+                assert_eq!(found.unwrap().unwrap().is_ok(), host == "known");
+            }
+        }
+    }
+
+    #[test]
     fn hanging_lookup_does_not_block_other_hosts() {
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
         let silence = SILENCE.lock().unwrap();
