@@ -161,6 +161,26 @@ mod tests {
     }
 
     #[test]
+    fn line_wakes_the_idle_thread_and_its_write_wakes_a_waiting_flush() {
+        let (sender, written) = sync_channel(0);
+        let mut queue = LogQueue::start(Box::new(Levels(sender))).unwrap();
+
+        for _ in 0..10 {
+            queue.write_record(Record { level: Level::Info, caller: "", line: "text" });
+            harness::poll::until("the thread has the line", || queue.lock().lines.is_empty());
+
+            // The thread needs the lock to finish the line, and gets it only once this waits.
+            let state = queue.lock();
+            assert_eq!(written.recv(), Ok(Level::Info));
+            let (state, wait) =
+                queue.0.written.wait_timeout(state, harness::poll::DEADLINE).unwrap();
+            assert!(!wait.timed_out());
+            drop(state);
+            queue.flush(harness::poll::DEADLINE);
+        }
+    }
+
+    #[test]
     fn stalled_output_drops_and_counts_lines_but_has_room_for_errors() {
         use Level::{Error, Fatal, Info, Warn};
         let (sender, written) = sync_channel(0);
