@@ -132,8 +132,10 @@ impl V3Discovery {
 }
 
 fn endpoints(flags: &Flags) -> Vec<String> {
-    let given = Some(flags.discovery_endpoints.clone()).filter(|items| items != &[""]);
-    given.iter().flatten().map(|endpoint| endpoint.trim().to_owned()).collect()
+    if flags.discovery_endpoints == [""] {
+        return Vec::new();
+    }
+    flags.discovery_endpoints.iter().map(|endpoint| endpoint.trim().to_owned()).collect()
 }
 
 fn credentials(flags: &Flags) -> (String, String) {

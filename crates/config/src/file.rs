@@ -259,8 +259,8 @@ pub fn intended(path: &str) -> Option<Intended> {
     let name = path.rsplit('.').next().unwrap_or_default().trim_start_matches('-');
     let name = name.strip_prefix("etcd-").unwrap_or(name);
     let is_peer = path.starts_with("peer-transport-security.");
-    let as_peer_flag = format!("peer-{name}");
-    let flag = flag::named(&as_peer_flag).filter(|_| is_peer).or_else(|| flag::named(name));
+    let peer_flag = if is_peer { flag::named(&format!("peer-{name}")) } else { None };
+    let flag = peer_flag.or_else(|| flag::named(name));
     if let Some(flag) = flag.filter(|flag| flag.status != Status::Ignored) {
         return Some(key_of(flag).map_or(Intended::FlagWithoutKey(flag.name), Intended::Key));
     }
@@ -273,9 +273,11 @@ pub fn intended(path: &str) -> Option<Intended> {
 
 /// The key of a flag, with its sections.
 pub fn key_of(flag: &Flag) -> Option<&'static str> {
-    let key_path =
-        KEY_PATHS.iter().find(|(_, name)| *name == flag.name).map(|(key_path, _)| *key_path);
-    key_path.or_else(|| (!NO_KEYS.contains(&flag.name)).then_some(flag.name))
+    match KEY_PATHS.iter().find(|(_, name)| *name == flag.name) {
+        Some((key_path, _)) => Some(key_path),
+        None if NO_KEYS.contains(&flag.name) => None,
+        None => Some(flag.name),
+    }
 }
 
 /// The flag that a key path sets.

@@ -31,15 +31,17 @@ pub fn beside_file(
             ignored.push(describe(&format!("--{}", flag.name), flag));
         }
         // The packaged unit always sets these two variables.
-        let is_expected =
-            flag.name == Flag::name.name || flag.name == Flag::data_dir.name && file.is_set(flag);
+        if flag.name == Flag::name.name || (flag.name == Flag::data_dir.name && file.is_set(flag)) {
+            continue;
+        }
         let name = flag.variable();
-        let value =
-            environment::value(variables, &name).filter(|it| !it.is_empty() && !is_expected);
-        if value.is_some_and(|it| {
-            from_variables.set(flag, it).is_err() || differs(flag, &from_variables)
-        }) {
-            ignored.push(describe(&name, flag));
+        if let Some(value) = environment::value(variables, &name)
+            && !value.is_empty()
+        {
+            let is_invalid = from_variables.set(flag, value).is_err();
+            if is_invalid || differs(flag, &from_variables) {
+                ignored.push(describe(&name, flag));
+            }
         }
     }
     ignored

@@ -50,8 +50,12 @@ pub(crate) fn has_credentials(url: &Url) -> bool {
 
 /// No login uses the credentials in a URL, but the member's reports would repeat them.
 fn without_credentials(url: &Url) -> Url {
-    let bare = has_credentials(url).then(|| url.with_host(url.host()).ok()).flatten();
-    bare.unwrap_or_else(|| url.clone())
+    if has_credentials(url)
+        && let Ok(bare) = url.with_host(url.host())
+    {
+        return bare;
+    }
+    url.clone()
 }
 
 /// `--initial-cluster`, if it is given for a new cluster and lists this member.
@@ -98,8 +102,11 @@ pub(crate) fn check(flags: &Flags) -> Result<(), Error> {
             _ => None,
         }
     };
-    let fault = fault.or_else(|| restore_fault(flags));
-    fault.map_or(Ok(()), |fault| Err(Error::Invalid(fault.to_owned())))
+
+    match fault.or_else(|| restore_fault(flags)) {
+        Some(fault) => Err(Error::Invalid(fault.to_owned())),
+        None => Ok(()),
+    }
 }
 
 /// Why `--restore-from-backup` could not do what it says.

@@ -85,15 +85,19 @@ impl Logging {
         let names = &flags.log_outputs;
         let files = names.iter().filter(|name| !OTHER_OUTPUTS.contains(&name.as_str())).count();
         let rotates = flags.enable_log_rotation;
-        if rotates && files != 1 && (files > 1 || flags.audit_log.is_none()) {
+        let has_nothing_to_rotate = files == 0 && flags.audit_log.is_none();
+        if rotates && (files > 1 || has_nothing_to_rotate) {
             return refuse(
                 "--log-outputs requires a single file path when --log-rotate-config-json is defined",
                 &names.join(","),
                 "exactly one file",
             );
         }
-        let rotation = rotates.then(|| rotation::parse(&flags.log_rotation_config_json));
-        Ok(Self { level, format, outputs: outputs(names, rotation.transpose()?)? })
+        let mut rotation = None;
+        if rotates {
+            rotation = Some(rotation::parse(&flags.log_rotation_config_json)?);
+        }
+        Ok(Self { level, format, outputs: outputs(names, rotation)? })
     }
 }
 

@@ -320,21 +320,18 @@ fn warn_of_deprecated_flags(flags: &Flags, notices: &mut Vec<Notice>) {
 /// Fills in the derived values: advertised host, initial cluster and data directory.
 fn complete(config: &mut Config, context: &ParseContext<'_>, notices: &mut Vec<Notice>) {
     if let Some(host) = &context.default_host {
-        let pairs = [
-            (&config.listen_peer_urls, &mut config.advertise_peer_urls, "http://localhost:2380"),
-            (
-                &config.listen_client_urls,
-                &mut config.advertise_client_urls,
-                "http://localhost:2379",
-            ),
-        ];
         // The default name keeps the default initial cluster, which the peer URL has to match.
         let keeps_peer_url =
             config.name == DEFAULT_NAME && config.initial_cluster == DEFAULT_INITIAL_CLUSTER;
         let mut used = false;
-        for (listen, advertise, default) in pairs.into_iter().skip(usize::from(keeps_peer_url)) {
-            used |= advertise_host(listen, advertise, default, host);
+        if !keeps_peer_url {
+            let advertised = &mut config.advertise_peer_urls;
+            used |=
+                advertise_host(&config.listen_peer_urls, advertised, "http://localhost:2380", host);
         }
+        let advertised = &mut config.advertise_client_urls;
+        used |=
+            advertise_host(&config.listen_client_urls, advertised, "http://localhost:2379", host);
         if used {
             notices.push(Notice::DefaultHost { host: host.clone() });
         }
@@ -362,7 +359,9 @@ fn advertise_host(listen: &[Url], advertise: &mut [Url], default: &str, host: &s
     match (wildcard, advertise) {
         (Some(listen), [url]) if url.to_string() == default => {
             let advertised = url.with_host(&format!("{host}:{}", listen.port()));
-            advertised.map(|advertised| *url = advertised).is_ok()
+            let Ok(advertised) = advertised else { return false };
+            *url = advertised;
+            true
         }
         _ => false,
     }

@@ -61,7 +61,10 @@ fn parse_entry(entry: &Node, source: &str) -> Result<Quota, String> {
     let mut limits = Limits::default();
     for (key, node) in fields {
         let name = display::name(&key.value);
-        let text = yaml::spelling(node, source).filter(|_| !matches!(node.value, Value::Null));
+        let text = match node.value {
+            Value::Null => None,
+            _ => yaml::spelling(node, source),
+        };
         let limit = |parse: fn(&str) -> Option<u64>, form| {
             let text = text.as_deref().unwrap_or_default();
             let cause = || format!("{name} is \"{}\", expected {form}", display::name(text));
@@ -81,8 +84,8 @@ fn parse_entry(entry: &Node, source: &str) -> Result<Quota, String> {
             }
         }
     }
-    let quota =
-        Quota { prefix: prefix.ok_or_else(|| at(entry, "the entry needs a prefix"))?, limits };
+    let prefix = prefix.ok_or_else(|| at(entry, "the entry needs a prefix"))?;
+    let quota = Quota { prefix, limits };
     let cause = if quota.prefix.len() > PREFIX_BYTES_MAX {
         format!("the prefix is longer than {PREFIX_BYTES_MAX} bytes")
     } else if !quota.is_well_formed() {

@@ -81,12 +81,13 @@ pub fn check(
 }
 
 fn check_backup(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
-    let intervals = [
-        (Flag::backup_full_interval, flags.backup_full_interval),
-        (Flag::backup_log_interval, flags.backup_log_interval),
+    let need_url = [
+        Flag::backup_full_interval,
+        Flag::backup_log_interval,
+        Flag::backup_retention,
+        Flag::backup_recipient,
     ];
-    for flag in [&intervals[0].0, &intervals[1].0, &Flag::backup_retention, &Flag::backup_recipient]
-    {
+    for flag in &need_url {
         if flags.is_set(flag) && flags.backup_url.is_empty() {
             let name = flag.name;
             let text =
@@ -94,10 +95,14 @@ fn check_backup(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
             notices.push(Notice::Warning(text));
         }
     }
-    for (Flag { name, .. }, read) in intervals {
-        if read.0 != 0 && read.or_zero() < BACKUP_INTERVAL_MIN {
+    let intervals = [
+        (Flag::backup_full_interval, flags.backup_full_interval),
+        (Flag::backup_log_interval, flags.backup_log_interval),
+    ];
+    for (Flag { name, .. }, interval) in intervals {
+        if interval.0 != 0 && interval.or_zero() < BACKUP_INTERVAL_MIN {
             let expected = "0 or at least 10ms";
-            return refuse(format!("--{name} is too short"), &read.to_string(), expected);
+            return refuse(format!("--{name} is too short"), &interval.to_string(), expected);
         }
     }
     let retention = flags.backup_retention;
@@ -127,9 +132,9 @@ fn check_urls(flags: &Flags) -> Result<(), Error> {
         Error::Invalid(format!("--advertise-client-urls {urls} {form} ({fault})"))
     })?;
     check_split(flags)?;
-    let mut metrics = flags.listen_metrics_urls.iter();
     let has_certificate = flags.auto_tls || flags.cert_file.is_some() || flags.key_file.is_some();
-    if let Some(url) = metrics.find(|url| url.is_tls()).filter(|_| !has_certificate) {
+    if !has_certificate && let Some(url) = flags.listen_metrics_urls.iter().find(|url| url.is_tls())
+    {
         let message =
             "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url";
         return refuse(message, &url.to_string(), "a plain-text URL, or a certificate");

@@ -79,18 +79,19 @@ impl Flags {
                 return Err(FlagError::Usage(explain(message, "", &kind.expected())));
             }
         };
-        let earlier_gates = (kind == Kind::Gates).then(|| {
+        // As in Go, a further `--feature-gates` adds to the earlier ones, and does not replace them.
+        let mut earlier_gates = Vec::new();
+        if kind == Kind::Gates {
             self.given.remove(flag.name);
-            std::mem::take(&mut self.feature_gates)
-        });
+            earlier_gates = std::mem::take(&mut self.feature_gates);
+        }
         let between = if kind.is_switch() { "for" } else { "for flag" };
         self.set(flag, text).map_err(|error| {
             let shown = redact_setting(flag.name, text);
             let message = format!("invalid {label} {} {between} -{name}: {error}", quote(&shown));
             FlagError::Usage(explain(message, &shown, &kind.expected()))
         })?;
-        // As in Go, a further `--feature-gates` adds to the earlier ones.
-        self.feature_gates.splice(..0, earlier_gates.unwrap_or_default());
+        self.feature_gates.splice(..0, earlier_gates);
         Ok(rest)
     }
 
@@ -120,8 +121,8 @@ impl Flags {
                 self.overridden.insert(alias);
             }
         } else if flag.kind != Kind::Urls || !text.is_empty() {
-            let earlier =
-                (self.is_set(flag) && !self.replaced.contains(flag.name)).then(|| self.clone());
+            let may_replace = self.is_set(flag) && !self.replaced.contains(flag.name);
+            let earlier = may_replace.then(|| self.clone());
             (flag.store)(self, text)?;
             if earlier.is_some_and(|earlier| !(flag.is_equal)(&earlier, self)) {
                 self.replaced.insert(flag.name);

@@ -28,7 +28,8 @@ pub fn parse(json: &str) -> Result<Rotation, Error> {
     };
     let switch = |key| match find(key) {
         None => Ok(false),
-        Some(value) => value.as_bool().map_or_else(|| invalid(key, value, "true or false"), Ok),
+        Some(Value::Bool(is_on)) => Ok(*is_on),
+        Some(value) => invalid(key, value, "true or false"),
     };
     // Zero and negative numbers mean no limit.
     let limit = |key| match find(key) {
@@ -36,7 +37,9 @@ pub fn parse(json: &str) -> Result<Rotation, Error> {
         value => Ok(value.and_then(Value::as_u64).filter(|limit| *limit > 0)),
     };
     // Go accepts a negative size and then drops every line.
-    if let Some(size) = find("maxsize").filter(|size| size.as_i64().is_some_and(i64::is_negative)) {
+    if let Some(size) = find("maxsize")
+        && size.as_i64().is_some_and(i64::is_negative)
+    {
         return invalid("maxsize", size, "0 or more megabytes");
     }
     Ok(Rotation {
