@@ -80,8 +80,8 @@ impl HttpClient {
             None => self.connect(uri).await?,
             Some(proxy) if is_https(uri) => {
                 let stream = self.connect(proxy).await?;
-                self.secure(uri, http1::tunnel(stream, &address(uri), authorization(proxy)).await?)
-                    .await?
+                let tunnel = http1::tunnel(stream, &address(uri), authorization(proxy)).await?;
+                self.secure(uri, tunnel).await?
             }
             Some(proxy) => {
                 request = request.uri(format!("{}{path}", origin(uri)));
@@ -148,7 +148,9 @@ fn port(uri: &Uri) -> u16 {
 fn authorization(proxy: &Uri) -> Option<HeaderValue> {
     let (user, _) = proxy.authority()?.as_str().rsplit_once('@')?;
     let mut credentials: Vec<u8> = percent_encoding::percent_decode_str(user).collect();
-    credentials.extend((!user.contains(':')).then_some(b':'));
+    if !user.contains(':') {
+        credentials.push(b':');
+    }
     format!("Basic {}", STANDARD.encode(credentials)).try_into().ok()
 }
 

@@ -114,9 +114,10 @@ pub async fn find<R: Registry>(
             tracing::info!("found-peers" = found, "found all needed peers from {}", R::NAME);
             return to_cluster(&members, R::INVALID_URL);
         }
-        if last_revision.replace(revision) == Some(revision) {
+        if last_revision == Some(revision) {
             tokio::time::sleep(IDLE_PAUSE).await;
         }
+        last_revision = Some(revision);
         let needed = size - found;
         tracing::info!(
             clusterSize = size,

@@ -48,10 +48,14 @@ impl Token {
             user: (!name.is_empty() && !password.is_empty()).then_some(User { name, password }),
         };
         // Loaded here for an https endpoint too, since it records why a handshake fails.
-        let is_required =
-            |first: &String| client::Security::of(first) == client::Security::Required;
-        let by_scheme = settings.endpoints.first().is_some_and(is_required).then(Default::default);
-        let tls = settings.tls.clone().or(by_scheme).map(Tls::load).transpose();
+        let mut options = settings.tls.clone();
+        if options.is_none()
+            && let Some(first) = settings.endpoints.first()
+            && client::Security::of(first) == client::Security::Required
+        {
+            options = Some(tls::Options::default());
+        }
+        let tls = options.map(Tls::load).transpose();
         let tls = tls.map_err(|error| ServiceError::Other(error.to_string()))?;
         let client = match &tls {
             Some(tls) => Client::with_tls(config, tls.clone()).await,
