@@ -160,8 +160,10 @@ impl Acceptor {
         let mut stream =
             hello.into_stream(config).into_fallible().await.map_err(|(error, stream)| {
                 attempt.refused = Some(stream);
-                let refusal = attempt.verifier.as_ref().and_then(|verifier| verifier.refusal());
-                refusal.map_or_else(|| error.into(), Failure::Refused)
+                match attempt.verifier.as_ref().and_then(|verifier| verifier.refusal()) {
+                    Some(refusal) => Failure::Refused(refusal),
+                    None => error.into(),
+                }
             })?;
         if let Err(reason) = self.check_client(attempt.presented(), attempt.remote).await {
             // Without close_notify the client would report a truncated stream.
@@ -175,7 +177,9 @@ impl Acceptor {
             self.context.close_on_revocation(stream.get_mut().0, attempt.remote, presented, roots);
         }
         let leaf = attempt.presented().first();
-        if let Some(leaf) = leaf.filter(|_| self.kind != ListenerKind::Peer) {
+        if self.kind != ListenerKind::Peer
+            && let Some(leaf) = leaf
+        {
             self.context.clients.add(leaf, attempt.remote.map(|remote| remote.ip()));
         }
         Ok((stream, leaf.cloned()))

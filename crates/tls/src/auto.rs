@@ -53,7 +53,9 @@ pub fn self_signed(
             "renewing the expired self-signed certificate"
         );
         // The expired certificate still serves peers, which do not verify it.
-        create(disk, clock, dir, hosts, years).unwrap_or_else(|error| warn_of_failure(&error));
+        if let Err(error) = create(disk, clock, dir, hosts, years) {
+            warn_of_failure(&error);
+        }
     }
     Ok(options)
 }

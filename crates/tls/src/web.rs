@@ -30,13 +30,12 @@ impl WebTrust {
     /// Trusts the system's roots.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
-        let (added, system) = Default::default();
         let provider = Arc::new(aws_lc_rs::default_provider());
         Self {
             uses_system_roots: true,
             insecure_skip_verify: false,
-            added,
-            system,
+            added: Vec::new(),
+            system: OnceLock::new(),
             provider,
             clock,
         }
@@ -47,7 +46,9 @@ impl WebTrust {
     /// # Errors
     /// If it holds no usable certificate.
     pub fn add_roots(&mut self, pem: &[u8]) -> Result<(), String> {
-        pem_file::roots(pem).map(|(roots, _)| self.added.extend(roots))
+        let (roots, _) = pem_file::roots(pem)?;
+        self.added.extend(roots);
+        Ok(())
     }
 
     /// Whether an error's text reports a certificate that this verifier has refused. rustls and the

@@ -59,7 +59,10 @@ impl Certificate {
     pub(crate) fn parse(der: &[u8]) -> Result<Self, Malformed> {
         let malformed = Malformed("malformed certificate");
         let mut input = Reader(der);
-        let mut outer = input.sequence().filter(|_| input.is_empty()).ok_or(malformed)?;
+        let mut outer = input.sequence().ok_or(malformed)?;
+        if !input.is_empty() {
+            return Err(malformed);
+        }
         let signed = outer.element(SEQUENCE).ok_or(Malformed("malformed tbs certificate"))?;
         let mut tbs = Reader(signed).sequence().ok_or(malformed)?;
         let version = read_version(&mut tbs).ok_or(Malformed("malformed version"))?;
@@ -114,8 +117,10 @@ impl Certificate {
 
     /// Applies this certificate's name constraints to the names of `issued`.
     pub(crate) fn check_constraints_on(&self, issued: &Self) -> Result<(), String> {
-        let constraints = self.0.extensions.name_constraints.as_ref();
-        constraints.map_or(Ok(()), |constraints| constraints.check(&issued.0.extensions.names))
+        match &self.0.extensions.name_constraints {
+            Some(constraints) => constraints.check(&issued.0.extensions.names),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn downgrade(&self) -> WeakCertificate {

@@ -105,7 +105,7 @@ impl Subtrees {
 }
 
 fn require(is_well_formed: bool) -> Result<(), &'static str> {
-    is_well_formed.then_some(()).ok_or("cannot be matched against constraints")
+    if is_well_formed { Ok(()) } else { Err("cannot be matched against constraints") }
 }
 
 fn apply<T>(
@@ -194,15 +194,20 @@ pub fn uri_authority(uri: &str) -> Option<&str> {
     let rest = match uri.split_once(':').filter(|(head, _)| !head.contains(['/', '?', '#'])) {
         Some((scheme, rest)) => {
             let starts_with_letter = scheme.starts_with(|it: char| it.is_ascii_alphabetic());
-            (starts_with_letter && consists_of(scheme, "+-.")).then_some(rest)?
+            if !starts_with_letter || !consists_of(scheme, "+-.") {
+                return None;
+            }
+            rest
         }
         None => uri,
     };
     let Some(rest) = rest.strip_prefix("//") else { return Some("") };
     let authority = rest.split(['/', '?', '#']).next()?;
     let (user, authority) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let (host, port) =
-        authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).unwrap_or((authority, ""));
+    let (host, port) = match authority.rsplit_once(':') {
+        Some(parts) if !authority.ends_with(']') => parts,
+        _ => (authority, ""),
+    };
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(literal) => literal.parse::<std::net::Ipv6Addr>().is_ok(),
         None => consists_of(host, "-._~!$&'()*+,;="),

@@ -139,9 +139,11 @@ impl<'a> Reader<'a> {
                 else {
                     return None;
                 };
+                let offset = i64::from(hours) * 60 + i64::from(minutes);
                 // Go accepts an offset of zero only as `Z`.
-                let offset =
-                    Some(i64::from(hours) * 60 + i64::from(minutes)).filter(|&it| it > 0)?;
+                if offset == 0 {
+                    return None;
+                }
                 (digits, if sign == b'+' { offset } else { -offset })
             }
             _ => return None,
@@ -151,7 +153,9 @@ impl<'a> Reader<'a> {
         if tag == UTC_TIME {
             numbers.insert(0, if *numbers.first()? >= 50 { 19 } else { 20 });
             // Seconds are optional in this form.
-            numbers.resize(numbers.len() + usize::from(numbers.len() == 6), 0);
+            if numbers.len() == 6 {
+                numbers.push(0);
+            }
         } else if tag != GENERALIZED_TIME {
             return None;
         }

@@ -92,8 +92,9 @@ impl Extensions {
                 }
                 Some(&[number]) => extensions.add(number, value)?,
                 _ if oid == AUTHORITY_INFO_ACCESS => {
-                    let checked = check_authority_access(value).filter(|()| !is_critical);
-                    checked.ok_or(Malformed("invalid authority info access"))?;
+                    if check_authority_access(value).is_none() || is_critical {
+                        return Err(Malformed("invalid authority info access"));
+                    }
                     true
                 }
                 _ => false,
@@ -117,7 +118,9 @@ impl Extensions {
             30 => {
                 let constraints = NameConstraints::parse(value)
                     .ok_or(Malformed("invalid NameConstraints extension"))?;
-                return Ok(!self.name_constraints.insert(constraints).has_unknown_form);
+                let is_understood = !constraints.has_unknown_form;
+                self.name_constraints = Some(constraints);
+                return Ok(is_understood);
             }
             31 => (check_distribution_points(value), "invalid CRL distribution points"),
             32 => (self.policies.add_oids(value), "invalid certificate policies"),
