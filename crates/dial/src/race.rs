@@ -49,11 +49,11 @@ async fn first_connection(
         let Ok(attempt) = tokio::time::timeout(DIAL_STAGGER, attempts.join_next()).await else {
             continue;
         };
-        match attempt.map(|attempt| attempt.map_err(io::Error::other).flatten()) {
-            Some(Ok(stream)) => return Ok(stream),
-            Some(Err(_)) if failure.kind() == io::ErrorKind::ConnectionRefused => {}
-            Some(Err(error)) => failure = error,
-            None => return Err(failure),
+        let Some(attempt) = attempt else { return Err(failure) };
+        match attempt.map_err(io::Error::other).flatten() {
+            Ok(stream) => return Ok(stream),
+            Err(_) if failure.kind() == io::ErrorKind::ConnectionRefused => {}
+            Err(error) => failure = error,
         }
     }
 }
