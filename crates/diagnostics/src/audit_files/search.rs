@@ -83,13 +83,19 @@ impl AuditSearch {
             let index = self.index.entry(lines.identity.clone()).or_default();
             for hit in index.search(&mut lines, &wanted)?.into_iter().rev() {
                 match hit {
-                    Hit::Author(it) => authors.extend(wanted.remove(&it.revision).then_some(it)),
+                    Hit::Author(author) => {
+                        if wanted.remove(&author.revision) {
+                            authors.push(author);
+                        }
+                    }
                     Hit::Start(revision) => wanted.retain(|it| *it <= revision),
                 }
             }
             // The few lines of a new file may all be late ones.
-            let highest = index.blocks.iter().filter_map(|it| Some(it.revisions?.1)).max();
-            let highest = highest.filter(|_| index.is_complete).unwrap_or(i64::MAX);
+            let highest = match index.blocks.iter().filter_map(|it| Some(it.revisions?.1)).max() {
+                Some(highest) if index.is_complete => highest,
+                _ => i64::MAX,
+            };
             if wanted.first().is_none_or(|lowest| *lowest > highest) {
                 break;
             }
@@ -135,7 +141,10 @@ impl FileIndex {
     fn search(&mut self, lines: &mut Lines, wanted: &BTreeSet<i64>) -> io::Result<Vec<Hit>> {
         let mut hits = Vec::new();
         // The last block may have grown.
-        let tail = (!self.is_complete).then(|| self.blocks.pop().unwrap_or_default().start);
+        let mut tail = None;
+        if !self.is_complete {
+            tail = Some(self.blocks.pop().unwrap_or_default().start);
+        }
         for block in &self.blocks {
             let is_wanted = |(low, high): (i64, i64)| wanted.range(low..=high).next().is_some();
             if block.has_start || block.revisions.is_some_and(is_wanted) {
@@ -177,15 +186,20 @@ struct Lines {
 impl Lines {
     /// `None` for a missing file, a pipe or a device.
     fn open(path: &Path, form: Form) -> Option<io::Result<Self>> {
-        let open = || {
+        if !path.is_file() {
+            return None;
+        }
+
+        let open = || -> io::Result<Self> {
             let file = File::open(path)?;
             let mut identity = Vec::new();
             reader(&file, form, 0)?.take(IDENTITY_BYTES as u64).read_until(b'\n', &mut identity)?;
             Ok(Self { reader: reader(&file, form, 0)?, file, form, offset: 0, identity })
         };
-        let opened: io::Result<Self> = path.is_file().then(open)?;
-        let is_removed = opened.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::NotFound);
-        (!is_removed).then_some(opened)
+        match open() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            opened => Some(opened),
+        }
     }
 
     /// Opens an earlier file, which may have been compressed since it was listed.

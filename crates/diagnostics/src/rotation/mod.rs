@@ -61,12 +61,21 @@ impl RotatingFile {
     /// is created again.
     pub(crate) fn append_whole(&mut self, lines: &[u8]) -> io::Result<()> {
         let named = fs::metadata(&self.backups.log);
-        if !self.metadata()?.is_some_and(|open| named.is_ok_and(|it| it.ino() == open.ino())) {
+        let is_still_named = match (self.metadata()?, named) {
+            (Some(open), Ok(named)) => open.ino() == named.ino(),
+            _ => false,
+        };
+        if !is_still_named {
             self.file = open_to_append(&self.backups.log)?;
         }
+
         self.bytes = self.file.metadata()?.len();
         self.make_room(lines.len());
-        self.file.write_all(lines).inspect_err(|_| _ = self.file.set_len(self.bytes))
+        let written = self.file.write_all(lines);
+        if written.is_err() {
+            let _ = self.file.set_len(self.bytes);
+        }
+        written
     }
 
     /// `None` if the file was renamed or removed on a Windows drive, where `fstat` then fails.
@@ -80,7 +89,9 @@ impl RotatingFile {
     fn make_room(&mut self, bytes: usize) {
         if self.bytes > 0 && self.bytes + bytes as u64 > self.backups.settings.bytes_max {
             let rotated = self.rotate();
-            if let (Err(error), false) = (&rotated, self.is_failing) {
+            if !self.is_failing
+                && let Err(error) = &rotated
+            {
                 // This runs inside the logger, which cannot be reentered.
                 let path = self.backups.log.display();
                 let _ = writeln!(stdio::Stderr, "failed to rotate log file {path}: {error}");
