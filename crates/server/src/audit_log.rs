@@ -43,6 +43,7 @@ impl AuditLog {
         let file = audit.file.as_deref();
         let destination = file.map_or_else(|| "stdout".to_owned(), |it| it.display().to_string());
         let log = Log::new(Arc::new(env::RealClock::new()), &config.name, &audit.reads);
+
         let data = [config.member_dir(), config.wal_path()];
         let check = Box::new(move |file: &Path| check_room(file, &data));
         let job = jobs.get(JobSpec::periodic("audit-log"));
@@ -51,6 +52,7 @@ impl AuditLog {
                 let reason = format!("--audit-log: {destination}: {}", go_error_text(&error));
                 StartCause::AuditLog.of(Error::Start(reason))
             })?;
+
         security.denials = Some(Arc::new(Handshakes(Arc::clone(&log))));
         let counted = Arc::clone(&log);
         registry.counter_fn(
@@ -58,6 +60,7 @@ impl AuditLog {
             "The number of audit log lines that the destination did not take.",
             move || counted.report().lost_lines as f64,
         );
+
         let search =
             file.map(|file| Arc::new(Mutex::new(AuditSearch::new(&log, file, audit.rotation))));
         Ok(Some(Arc::new(Self { log, destination, writer, search })))

@@ -12,7 +12,7 @@ use harness::{Folder, Port};
 
 use crate::{Error, Handle, Server};
 
-/// The folder, the ports and the settings of a member, which is alone unless an edit says otherwise.
+/// The folder, the ports and the settings of a member. It is alone unless an edit adds peers.
 pub struct Fixture {
     pub folder: Folder,
     pub client_port: Port,

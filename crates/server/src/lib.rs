@@ -10,8 +10,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! The start-up sequence is `Instance::start` in `start/instance.rs`. Each server has its own threads,
-//! runtimes and metrics, so one process can run several, from any runtime or from none.
+//! `start/mod.rs` lists the steps of a start. Each server has its own threads, runtimes and
+//! metrics, so one process can run several, from any runtime or from none.
 //!
 //! The library leaves the process to its caller: it reads no arguments, installs no logger (it logs
 //! through `tracing`), catches no signals and never exits.

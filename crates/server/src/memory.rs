@@ -75,6 +75,8 @@ fn limit_in_mount(mount: &str, groups: &str, read: ReadFile<'_>) -> Option<u64> 
         ["cgroup", _, options] if has(options, "memory") => ("memory", &["memory.limit_in_bytes"]),
         _ => return None,
     };
+
+    // The fourth and fifth fields are the mount's root within the hierarchy, and its mount point.
     let mut place = place.split(' ').skip(3);
     let root = place.next()?;
     let mount_point = Path::new(place.next()?);
@@ -82,6 +84,7 @@ fn limit_in_mount(mount: &str, groups: &str, read: ReadFile<'_>) -> Option<u64> 
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         has(controllers, controller).then_some(Path::new(path))
     })?;
+
     // A container often has only its own cgroup mounted.
     let below_root = group.strip_prefix(root).unwrap_or(Path::new(""));
     let groups = below_root.ancestors().map(|group| mount_point.join(group));

@@ -36,6 +36,7 @@ pub fn options(config: &Config) -> Options {
     let gate = |gate| config.feature_gates.is_on(gate);
     let defaults = Options::default();
     let unless_zero = |count, default| if count == 0 { default } else { count };
+
     Options {
         name: config.name.clone(),
         paths: config.paths(),

@@ -8,7 +8,8 @@ use std::num::NonZero;
 const VARIABLE: &str = "TOKIO_WORKER_THREADS";
 
 /// The memory that allows one client thread. The allocator keeps pages for each thread and size of
-/// block, so a thread that has served values of mixed sizes holds several MiB that no budget counts.
+/// block, so a thread that has served values of mixed sizes holds several MiB that no budget
+/// counts.
 const MEMORY_BYTES_PER_THREAD: u64 = 64 << 20;
 
 /// The number of threads that serve clients in a process with this much memory.

@@ -31,6 +31,7 @@ impl BackupFlags {
         if config.backup_url.is_empty() {
             return Ok(None);
         }
+
         let location =
             Location::parse(&config.backup_url).map_err(|reason| invalid("backup-url", reason))?;
         if let Location::Directory(path) = &location {
@@ -44,6 +45,7 @@ impl BackupFlags {
                 }
             }
         }
+
         let settings = Settings {
             full_interval: or_seconds(config.backup_full_interval, 6 * 3600),
             log_interval: log_interval(config),
@@ -67,7 +69,7 @@ pub fn log_interval(config: &Config) -> Duration {
     or_seconds(config.backup_log_interval, 5)
 }
 
-/// A store's guard, which fails once the first value is dropped.
+/// Returns a token and a store's guard. The guard fails once the token is dropped.
 pub fn guard_until_dropped() -> (Arc<()>, Guard) {
     let awaited = Arc::new(());
     let weak = Arc::downgrade(&awaited);
@@ -84,8 +86,8 @@ pub async fn on_store_thread<T: Send + 'static>(
     done.map_err(|error| error.to_string())?.map_err(|error| error.message().to_owned())
 }
 
-/// Checks `--backup-url` and `--backup-recipient`, which `config` keeps as text. A start checks them
-/// too; this lets a program report them like other invalid flags.
+/// Checks `--backup-url` and `--backup-recipient`, which `config` keeps as text. A start checks
+/// them too; this lets a program report them like other invalid flags.
 ///
 /// # Errors
 /// What is wrong with one of them.
@@ -112,18 +114,21 @@ pub fn start(
     registry: &Registry,
 ) -> Result<(Member, Option<Service>), Error> {
     let Some(BackupFlags(location, mut settings)) = flags else { return Ok((member, None)) };
+
     match Origin::load(&**disk, &config.member_dir()) {
         Ok(Some(origin)) => origin.configure(&mut settings),
         Ok(None) => {}
         Err(error) => tracing::error!(%error, "cannot tell which timeline this cluster continues"),
     }
     settings.restored = offline::restore::note::load(&**disk, &config.member_dir());
+
     tracing::info!(url = %location, encrypted = settings.recipients.encrypts(),
         "starting continuous backup");
     let clock = Arc::new(RealClock::new());
     let disk = Arc::clone(disk);
     let source = Source::new(member.node().clone(), settings, clock, disk, config.wal_path())
         .recording_in(resolve(&config.member_dir()), location.to_string());
+
     match Service::start(source, location) {
         Ok(service) => {
             service.monitor().register(registry);

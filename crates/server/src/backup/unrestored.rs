@@ -20,7 +20,7 @@ use types::locked;
 
 use crate::backup::continuous_backup::guard_until_dropped;
 
-/// The wait between two looks at the store doubles from the first to the second.
+/// The bounds of the interval between listings of the store. It doubles each time.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 
@@ -48,6 +48,8 @@ impl Unrestored {
         let location = Location::parse(&config.backup_url).ok()?;
         let disk = Arc::clone(disk);
         let member_dir = config.member_dir();
+
+        // Record the empty start, so that the report survives a restart.
         let is_new = match joiner {
             Some(joiner) => joiner.has_bootstrapped(),
             None => config.cluster_state == ClusterState::New,
@@ -58,6 +60,7 @@ impl Unrestored {
                 tracing::warn!(%error, "failed to record that the cluster started empty");
             }
         }
+
         let Ok(Some(Origin::Empty(start_ms))) = Origin::load(&*disk, &member_dir) else {
             return None;
         };
@@ -70,7 +73,7 @@ impl Unrestored {
         Some(Arc::new(watch))
     }
 
-    /// The older timelines at the last look.
+    /// The older timelines in the last listing.
     pub fn timelines(&self) -> MutexGuard<'_, Vec<String>> {
         locked(&self.timelines)
     }
@@ -91,12 +94,14 @@ impl Unrestored {
             // The cluster's own timeline is older than an initial member that starts late.
             let Some(own) = Timeline::parse(&self.monitor.status().timeline) else { continue };
             interval = INTERVAL_MAX.min(2 * interval);
+
             let location = self.location.clone();
             let start_ms = self.start_ms;
             let (_awaited, guard) = guard_until_dropped();
             let look = move || newest::unrestored(&Remote::new(location, guard)?, own, start_ms);
             // The uploader reports a store that fails.
             let Some(Ok(found)) = node.blocking(look).await else { continue };
+
             let before = std::mem::replace(&mut *self.timelines(), found.clone());
             if found.is_empty() {
                 return self.finish();

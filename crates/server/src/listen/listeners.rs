@@ -83,6 +83,7 @@ impl Listeners {
         let mut sockets: Vec<Bound> = Vec::new();
         for url in urls {
             let acceptor = security.acceptor(kind, url)?;
+
             // As in Go, `http://` and `https://` can share a client address.
             let shared = sockets.iter_mut().find(|bound| {
                 matches!(kind, ListenerKind::Client) && is_same_socket(&bound.urls[0], url)
@@ -96,6 +97,8 @@ impl Listeners {
                 });
                 continue;
             };
+
+            // The socket serves both if exactly one of the two URLs has TLS.
             if let (Security::Plain, Some(acceptor)) | (Security::Tls(acceptor), None) =
                 (bound.security.clone(), acceptor)
             {
@@ -138,6 +141,7 @@ impl Listeners {
                 )
             }));
         }
+
         while tasks.join_next().await.is_some() {}
     }
 
@@ -241,18 +245,22 @@ impl ClientListeners {
             stream_window,
             ..limits
         };
-        // A WebSocket outlives the task of its connection, but keeps its permit.
+
+        // A WebSocket outlives the task of its connection, but keeps its permit. So all WebSockets
+        // have closed once all permits are free.
         let mut stopped = stop.clone();
         let drain_timeout = limits.drain_timeout;
         let websockets_closed = async move {
             let _ = stopped.wait_for(|stop| *stop).await;
             let _ = tokio::time::timeout(drain_timeout, connections.acquire_many(permits)).await;
         };
+
         let traffic = if self.http.0.is_empty() { Traffic::GrpcAndHttp } else { Traffic::Grpc };
         // In Go, `net/http` serves the TLS connections of a shared listener, and allows all pings.
         let includes_tls = traffic == Traffic::Grpc;
         let ping_policy = Some(PingPolicy { min_time: self.ping_min_time, includes_tls });
         let grpc_limits = Limits { ping_policy, ..limits.clone() };
+
         tokio::join!(
             self.grpc.serve(traffic, routes.clone(), grpc_limits, stop.clone(), job.clone()),
             self.http.serve(Traffic::Http, routes, limits, stop, job),

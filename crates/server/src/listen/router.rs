@@ -108,9 +108,11 @@ impl Routes {
         let api = Arc::clone(api);
         let sleep = |duration| Box::pin(tokio::time::sleep(duration)) as BoxFuture<'static, ()>;
         let budget = RequestBudget::new(node.memory(), api.counters(), sleep);
+
         let command_line = environment.command_line.clone();
         let variables = move || metrics::debug_variables(&command_line);
         let endpoints = Endpoints::new(Arc::clone(&api), registry.clone(), variables);
+
         let settings = rpc::Settings {
             request_bytes_max: usize::try_from(config.max_request_bytes).unwrap_or(usize::MAX),
             slow_call: config.warning_unary_request_duration,
@@ -121,6 +123,7 @@ impl Routes {
             let metrics = Arc::new(GatewayMetrics(grpc.clone()));
             Gateway::new(Arc::clone(&api), settings.request_bytes_max, metrics)
         });
+
         Self(Arc::new(Handlers {
             api,
             grpc,
@@ -144,7 +147,8 @@ impl Routes {
         self.0.budget.stream_window()
     }
 
-    /// The handlers of one connection: its HTTP service, and the function that opens its gRPC calls.
+    /// The handlers of one connection: its HTTP service, and the function that opens its gRPC
+    /// calls.
     ///
     /// Only HTTP/2 is gRPC, as in Go: a browser must not get past the host whitelist by setting the
     /// content type.
@@ -236,6 +240,7 @@ impl Router {
         if let Some(refusal) = self.refusal(&head, &call) {
             return refusal.map(boxed);
         }
+
         let origin = self.handlers.access.allowed_origin(&head);
         let mut response = match call {
             // No other origin may read its pages, so it gets no CORS headers.
@@ -263,6 +268,7 @@ impl Router {
             }
             Call::Endpoint => self.serve_endpoint(&head).await.map(boxed),
         };
+
         if let Some(origin) = origin {
             access::add_cors_headers(response.headers_mut(), origin);
         }
@@ -304,6 +310,8 @@ impl Router {
         }
 
         let refusal = if self.connection.is_tls {
+            // As in Go, the gateway does not authenticate by certificate, and refuses a client that
+            // would rely on that.
             let expects_certificate_auth = matches!(call, Call::Gateway { path, .. } if path != "/v3")
                 && self.remote.common_name().is_some_and(|name| !name.is_empty())
                 && self.handlers.api.is_auth_enabled();
@@ -359,7 +367,8 @@ impl hyper::service::Service<Request<RequestBody>> for Router {
 
     fn call(&self, request: Request<RequestBody>) -> Self::Future {
         let (head, body) = request.into_parts();
-        // All of the v2 API waits. Even whether it is served depends on the member's state.
+        // During an outage every v2 request waits before it is routed, because the member's state
+        // decides even whether the v2 API serves it.
         let is_v2 = self.handlers.v2.is_some() && head.uri.path().starts_with("/v2/");
         if is_v2 && self.handlers.api.outage().is_some() {
             let router = self.clone();
@@ -370,6 +379,7 @@ impl hyper::service::Service<Request<RequestBody>> for Router {
                 }
             });
         }
+
         let call = self.route(&head, body);
         let mut router = self.clone();
         // Every route takes the certificate's user from here, never from the connection.

@@ -37,6 +37,8 @@ impl TransportSecurity {
     pub fn load(config: &Config, disk: &Arc<dyn Disk>, run: Run) -> Result<Self, Error> {
         let load = |mut options: Options, side, settings: &Tls, urls: &[Url]| {
             let is_auto = settings.auto && !has_certificate(&settings.options);
+            // A dry run generates no certificate, so it must not require one that a start would
+            // create.
             if is_auto && run == Run::Dry && !pair_exists(&options, &**disk) {
                 options.cert_file = None;
                 options.key_file = None;
@@ -152,7 +154,8 @@ impl TransportSecurity {
             }
         };
 
-        // Returns the pause before the next refresh. After a panic, the last good files stay in use.
+        // Returns the pause before the next refresh. After a panic, the last good files stay in
+        // use.
         let refresh = move || match job.attempt_blocking(&refresh_all) {
             Ok(()) => {
                 job.succeeded();
@@ -194,6 +197,7 @@ fn effective_options(
         tracing::warn!("ignoring {side} auto TLS since certs given");
         return Ok(given.clone());
     }
+
     let cipher_settings = Options {
         cipher_suites: given.cipher_suites.clone(),
         min_version: given.min_version,
@@ -206,6 +210,7 @@ fn effective_options(
              CA file, the CRL and the allowed names"
         );
     }
+
     let (dir, hosts, years) = auto_tls_settings(config, side, urls);
     let Options { cert_file, key_file, insecure_skip_verify, .. } = match run {
         Run::Real => tls::self_signed(disk, &RealClock::new(), &dir, &hosts, years)?,

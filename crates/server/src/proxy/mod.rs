@@ -38,10 +38,12 @@ pub async fn serve(
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
         started = Box::pin(start(config, disk)) => started?,
     };
+
     // Each client's request has its own connection to a member.
     let shared = httpd::proxy_descriptors(2);
     let descriptors = Some(Descriptors::new(shared, ListenerKind::Client, listeners.0.len()));
     let limits = Limits { descriptors, ..Limits::default() };
+
     let mut tasks = JoinSet::new();
     for Bound { urls, listener, security } in listeners.0 {
         for url in urls {
@@ -51,6 +53,7 @@ pub async fn serve(
         let service = move |connection| routes::service(&routes, &connection);
         tasks.spawn(httpd::serve(listener, security, service, limits.clone(), stop.clone()));
     }
+
     on_ready();
     tokio::select! {
         _ = tasks.join_all() => Ok(()),
@@ -136,6 +139,7 @@ async fn peer_urls(config: &Config, file: &ClusterFile) -> Result<Vec<String>, E
         );
         return Ok(urls);
     }
+
     let cluster = Box::pin(discovery::get_cluster(config)).await.map_err(|error| match error {
         // The proxy did not try to join, so the advice for members does not apply.
         discovery::Error::Service(cause) => Error::Start(cause.to_string()),
@@ -146,6 +150,7 @@ async fn peer_urls(config: &Config, file: &ClusterFile) -> Result<Vec<String>, E
         let reason = "a proxy needs --initial-cluster, --discovery or --discovery-srv";
         return Err(Error::Start(reason.to_owned()));
     }
+
     urls.sort();
     tracing::info!("peer-urls[]" = json_strings(&urls), "proxy using peer URLS");
     Ok(urls)

@@ -17,6 +17,8 @@ pub enum Role {
 }
 
 impl Role {
+    /// Chooses the role of a server, as Go does after `identifyDataDirOrDie`.
+    ///
     /// # Errors
     /// If the data directory has both a member's and a proxy's data, a newer format, or only an
     /// unfinished restore.
@@ -32,6 +34,7 @@ impl Role {
                 return Err(StartError { error: Error::Fatal(error.to_string()), cause });
             }
         };
+
         tracing::info!("data-dir" = %config.data_dir.display(), "dir-type" = name,
             "server has already been initialized");
         if role == Self::Member && config.proxy.mode != ProxyMode::Off {

@@ -56,15 +56,18 @@ impl Routes {
         if let Some(refusal) = httpd::head::refuse_malformed(&head) {
             return refusal.map(ResponseBody::Left);
         }
+
         if head.uri.path() == "/metrics" {
             let mut response = httpd::reply::metrics(&head, self.registry.render().into()).await;
             let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
             response.headers_mut().insert(CONTENT_TYPE, kind);
             return response.map(ResponseBody::Left);
         }
+
         if self.is_readonly && head.method != Method::GET {
             return respond(StatusCode::NOT_IMPLEMENTED);
         }
+
         let origin = self.access.allowed_origin(&head);
         let mut response = match head.method {
             Method::OPTIONS => respond(StatusCode::OK),

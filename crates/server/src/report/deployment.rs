@@ -154,6 +154,7 @@ impl api::Deployment for Deployment {
 
         self.trials.check(check);
         let trial = check.trial.get_or_insert_default();
+        // The peers' context is the last. That of the clients is missing without a TLS listener.
         let mut lists =
             self.contexts.iter().map(|context| crate::report::trial::revocations(context));
         trial.peer_revocations = lists.next_back();

@@ -143,8 +143,8 @@ impl Features {
         }
     }
 
-    /// Spawns the work that needs the cluster. The result resolves once the member is ready, and has
-    /// done what must precede its clients.
+    /// Spawns the work that needs the cluster. The result resolves once the member is ready, and
+    /// has done what must precede its clients.
     pub fn finish_start(
         &self,
         config: &Config,

@@ -49,8 +49,10 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Starts an instance, like Go's `StartEtcd` and in its order. Peers are served in
-    /// `peer_runtime`, everything else in the current runtime.
+    /// Starts an instance, like Go's `StartEtcd` and in its order: the listeners, the member, and
+    /// then `servePeers`, `serveClients` and `serveMetrics`.
+    ///
+    /// Peers are served in `peer_runtime`, everything else in the current runtime.
     pub async fn start(
         config: &Config,
         environment: &Environment,
@@ -86,10 +88,12 @@ impl Instance {
             on_ready();
             std::future::pending().await
         };
+
         tokio::select! {
             biased;
             failure = node.failed() => {
-                // Any file operation may fail on such a directory before the periodic check does.
+                // On a lost directory, any file operation may fail before the periodic check
+                // notices the loss. So the directory decides, and not the kind of failure.
                 if self.member.has_lost_directory() {
                     ExitReason::LostDirectory(failure)
                 } else {
@@ -131,7 +135,7 @@ impl Instance {
         self.clients.finished().await;
         block_in_place(|| self.features.stop_backup());
 
-        // Only now: the calls needed the peers.
+        // The peer listeners close last, because the calls in flight needed a quorum.
         self.others.close.send_replace(true);
         block_in_place(|| self.member.stop());
         self.others.finished().await;
@@ -144,8 +148,8 @@ impl Instance {
         }
     }
 
-    /// Sends the clients to other members before a repair. A write that is on its way then gets a
-    /// refusal, which its client can repeat, and not a broken connection.
+    /// Sends the clients to other members before a repair. A write in flight then gets a
+    /// refusal instead of a broken connection, so its client can repeat it.
     pub async fn leave_for_repair(&mut self) {
         self.member.node().outages().set(Outage::Repairing, true);
         self.probe_sockets = None;

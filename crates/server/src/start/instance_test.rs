@@ -95,7 +95,8 @@ async fn wait_until_served_by(members: usize, client: &Client) {
     .await;
 }
 
-/// Takes each member out of service in turn. No write may fail or be repeated, and no event be lost.
+/// Takes each member out of service in turn. No write may fail or be repeated, and no event be
+/// lost.
 async fn assert_unnoticed(cluster: &Cluster, client: &Client) {
     wait_until_served_by(3, client).await;
     let mut watch = client.watch("k").await.unwrap();

@@ -17,8 +17,8 @@ use crate::options::{is_first_start, options};
 use crate::start::{joining, startup_log};
 use crate::{StartError, memory, threads};
 
-/// Starts the member and its peer transport, which runs in `peer_runtime`. Blocks the calling thread
-/// while it loads the data directory.
+/// Starts the member and its peer transport, which runs in `peer_runtime`. Blocks the calling
+/// thread while it loads the data directory.
 ///
 /// # Errors
 /// If the member cannot start.

@@ -1,9 +1,20 @@
 //! From a configuration to a running member, and from there to its exit or its restart.
 //!
-//! `supervisor` runs one `instance` after another. `Instance::start` lists the `steps` of a start, and
-//! the optional `features` hang off those steps. `member` opens the member, after `joining` if it has
-//! `--join` or restores itself. `unopened` serves the listeners during a join or a repair, and
-//! while `replaced_directory` delays an exit.
+//! A start has these steps. Go etcd's name for each is in brackets.
+//!
+//! 1. The program's `main` (`Main`) parses the flags, and calls `Server::start_with_cause`, which
+//!    spawns the server's thread. That thread runs one `instance` after another (`supervisor`).
+//! 2. `Supervisor::serve` (`startEtcdOrProxyV2`) chooses between member and proxy by the kind of
+//!    data directory (`identifyDataDirOrDie`).
+//! 3. `Instance::start` (`StartEtcd`) calls the `steps`. The first two validate the flags and bind
+//!    the listeners.
+//! 4. `member::start` calls `node::open` (`NewServer`). That opens the backend, chooses between a
+//!    first start, a restart and a forced start, and starts the transport.
+//! 5. The last three steps serve the listeners (`servePeers`, `serveClients`, `serveMetrics`).
+//!
+//! The optional `features` hang off those steps. A member with `--join`, or one that restores
+//! itself, goes through `joining` before `node::open`. `unopened` serves the listeners during a
+//! join or a repair, and while `replaced_directory` delays an exit.
 
 mod bootstrap_defrag;
 mod deleted_mount;

@@ -27,8 +27,8 @@ const UNCHANGED_CHECKS_MIN: u32 = 10;
 const EMPTY_CHECKS_MAX: u32 = 30;
 /// The checks from one query of the other members to the next. Each may hash a password.
 const CHECKS_PER_QUERY: u32 = 5;
-/// The same as [`EMPTY_CHECKS_MAX`] for a deleted mount. It leaves time for a restore on the host,
-/// which the next container would otherwise start in.
+/// The number of consecutive checks of a deleted mount, beyond which the process exits. It leaves
+/// time for a restore on the host, so that the next container does not start in an unfinished one.
 const UNREACHABLE_CHECKS_MAX: u32 = 60;
 /// How deep empty directories are searched. A deeper one counts as a file.
 const DEPTH_MAX: usize = 8;
@@ -220,6 +220,7 @@ struct FileState {
 impl CopyProgress {
     /// Fails with the reason to wait.
     fn check(&mut self, disk: &dyn Disk, paths: &Paths) -> Result<(), String> {
+        // A missing file or an unreadable directory leaves the progress reset.
         let previous = std::mem::take(self);
         let mut files = Vec::new();
         for dir in [paths.member(), &paths.snap, &paths.wal] {

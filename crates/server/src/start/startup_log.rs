@@ -29,6 +29,7 @@ pub fn log(config: &Config, disk: &dyn Disk) {
     } else {
         (&*config.initial_cluster, discovery::token(config).to_owned())
     };
+
     let election_ticks = u32::try_from(config.election_ticks()).unwrap_or(u32::MAX);
     let (compaction_mode, compaction_interval) = compaction(config.auto_compaction);
     tracing::info!(
@@ -68,6 +69,7 @@ pub fn log(config: &Config, disk: &dyn Disk) {
         "v2-deprecation" = V2_DEPRECATION,
         "starting an etcd server"
     );
+
     if IS_UNOPTIMIZED {
         tracing::info!(
             "this is an unoptimized build; for real load or measurements, build with --release"

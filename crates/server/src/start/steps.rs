@@ -1,5 +1,5 @@
-//! The six steps of `Instance::start`, in their order. [`Startup`] carries what the first three share,
-//! and [`Started`] what the last three do.
+//! The six steps of `Instance::start`, in their order. The first three are methods of [`Startup`],
+//! and the last three of [`Started`].
 
 use std::sync::Arc;
 
@@ -93,7 +93,8 @@ impl<'a> Startup<'a> {
         let (mut features, mut security) = validation::for_start(config, disk)?;
         security.monitor(&registry, &jobs);
 
-        // Before the listeners are bound, since they log the certificates that they refuse.
+        // The audit log opens before the listeners are bound, since they write refused certificates
+        // to it.
         features.open_outputs(config, &registry, &mut security, &jobs)?;
 
         Ok(Self {
@@ -117,8 +118,8 @@ impl<'a> Startup<'a> {
         Ok(Sockets { peers, clients, metrics })
     }
 
-    /// Opens the member, starts the features that need it, and builds the handlers. This is where Go
-    /// calls `NewServer` and `EtcdServer.Start`.
+    /// Opens the member, starts the features that need it, and builds the handlers. This is where
+    /// Go calls `NewServer` and `EtcdServer.Start`.
     pub async fn start_member(
         self,
         peers: Listeners,
@@ -179,7 +180,7 @@ impl<'a> Startup<'a> {
         let node = member.node();
         node.jobs().adopt(&jobs);
         node.jobs().adopt(diagnostics::log_jobs());
-        // Until `serve_when_ready` finds that the member has caught up.
+        // `serve_when_ready` clears this once the member has caught up.
         node.outages().set(Outage::NotReady, true);
 
         let sources = Sources {
@@ -239,8 +240,10 @@ fn client_limits(config: &Config, node: &Node) -> Limits {
     Limits { drain_timeout: config.request_timeout(), availability, ..listeners::limits(config) }
 }
 
-/// Sets `ready` once the member has `started`, and its data is confirmed.
-/// Runs `serve` from then on, or after [`START_GRACE`].
+/// Sets `ready` once the member has `started` and its data is confirmed.
+///
+/// Runs `serve` from then on. If that takes longer than [`START_GRACE`], `serve` begins anyway, so
+/// that probes get a response.
 pub async fn serve_when_ready(
     node: Node,
     started: impl Future<Output = ()>,
@@ -257,16 +260,18 @@ pub async fn serve_when_ready(
         node.outages().set(Outage::NotReady, false);
         node.outages().wait_for(|_| !node.outages().has(Outage::Unconfirmed)).await;
 
-        // Before the lines, because a probe that follows them must succeed.
+        // Set before the log lines, because a probe that follows them must succeed.
         let _ = ready.set(());
         // Testcontainers for Node waits for this status.
         tracing::info!(service = "", status = "SERVING", "grpc service status changed");
         tracing::info!("ready to serve client requests");
     };
+
     let serve = async {
         if unless_stopped(closed.clone(), tokio::time::timeout(START_GRACE, ready.wait())).await {
             serve.await;
         }
     };
+
     tokio::join!(unless_stopped(closed.clone(), set_ready), serve);
 }

@@ -1,6 +1,7 @@
-//! The thread that owns a server: it runs one [`Instance`] after another until one exits for a
-//! reason other than corruption that a peer can repair, or a replacement or a lost directory that `--join`
-//! can undo.
+//! The thread that owns a server. It runs one [`Instance`] after another.
+//!
+//! A new instance follows if a peer can repair the member's data, or if `--join` can bring back a
+//! member that was replaced or has lost its directory. Any other exit stops the server.
 //!
 //! Invariant: an instance has joined its threads and dropped its runtimes, and with them its files
 //! and sockets, before the next one starts.
@@ -29,7 +30,7 @@ use crate::{Environment, Error, Handle, StartError, memory};
 const STACK_BYTES: usize = 8 << 20;
 /// How long a stop waits for blocking tasks. One can hang, for example in a DNS lookup.
 const STOP_TASKS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same before a repair, where a task that still reads the database would hold its lock.
+/// The same before a restart. A task that still reads the database would hold its lock.
 const REPAIR_TASKS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The entry point of the library.
@@ -75,11 +76,13 @@ impl Server {
             started,
         };
         let is_aborted = Arc::clone(&supervisor.is_aborted);
+
         let thread = std::thread::Builder::new()
             .name("server".to_owned())
             .stack_size(STACK_BYTES)
             .spawn(|| supervisor.run())
             .map_err(|error| Error::Fatal(format!("start the server's thread: {error}")))?;
+
         match has_started.recv() {
             Ok(()) => Ok(Handle {
                 status: status_receiver,
@@ -88,6 +91,7 @@ impl Server {
                 thread: Some(thread),
             }),
             Err(_) => {
+                // The supervisor has exited without a start, and has left the reason in the status.
                 let Status { error, cause, .. } = status_receiver.borrow().clone();
                 Err(StartError { error: error.unwrap_or(Error::Stopped), cause })
             }
@@ -101,7 +105,7 @@ struct Supervisor {
     status: watch::Sender<Status>,
     stop: watch::Receiver<bool>,
     is_aborted: Arc<AtomicBool>,
-    /// Set from the first repair on, which every later instance begins with.
+    /// Set once a repair has begun. It stays set for all later instances.
     repair_began: Arc<SetOnce<()>>,
     /// Unblocks [`Server::start`].
     started: SyncSender<()>,
@@ -141,9 +145,10 @@ impl Supervisor {
         }
     }
 
-    /// Starts a member or a proxy, like Go's `startEtcdOrProxyV2`, and runs it until it has to exit or
-    /// to restart.
+    /// Starts a member or a proxy, like Go's `startEtcdOrProxyV2`, and runs it until it has to exit
+    /// or to restart.
     async fn serve(&self, runtimes: &Runtimes) -> Next {
+        // Go's `identifyDataDirOrDie`: an existing data directory decides the role.
         let role = match Role::choose(&self.config, &*self.environment.disk) {
             Ok(Role::Proxy) => return self.serve_proxy().await,
             Ok(role) => role,
@@ -167,7 +172,9 @@ impl Supervisor {
             Err(failed) if role.falls_back(&failed.error) => return self.serve_proxy().await,
             Err(error) => return self.fail(error),
         };
+
         takeover_flags::forget_if_removed(&self.config, &*self.environment.disk);
+        // Recorded now, because after an unmount the paths lead to another file system.
         let volumes = Volumes::of(&*self.environment.disk, &self.config.paths());
 
         // Only the first instance has a receiver.
@@ -187,6 +194,7 @@ impl Supervisor {
         volumes: Volumes,
     ) -> Next {
         let next = match reason {
+            // `Handle::abort` skips the graceful steps.
             ExitReason::Requested if self.is_aborted.load(Ordering::SeqCst) => Next::Exit,
             ExitReason::Requested | ExitReason::Removed => {
                 return Box::pin(self.stop_gracefully(instance, reason)).await;
@@ -208,6 +216,7 @@ impl Supervisor {
                 self.fail(Error::Fatal(reason))
             }
         };
+
         instance.abort().await;
         next
     }

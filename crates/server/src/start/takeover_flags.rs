@@ -1,6 +1,7 @@
 //! Ignores the flags of a finished takeover that were left in a unit file.
 //!
-//! They are cleared in the configuration, because the backup, the repair and `--join` read them too.
+//! They are cleared in the configuration, because the backup, the repair and `--join` read them
+//! too.
 
 use config::Config;
 use data_dir::state_file::StateFile;

@@ -1,7 +1,8 @@
 //! A dry run of a start, for `etcd --check-config`.
 //!
-//! It adds the checks that a running member has passed for good: those of its process, its role and
-//! its first start. A start makes them where Go etcd does, with the functions that are called here.
+//! Besides `Validation::load`, it makes the checks that the doctor's trial omits because a running
+//! member has passed them: those of the process, the role and a first start. A real start calls the
+//! same functions, at the places where Go etcd makes these checks.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -55,6 +56,7 @@ pub fn check_config(config: &Config, disk: &Arc<dyn Disk>) -> ConfigCheck {
     errors.extend(validation.errors.iter().map(ToString::to_string));
 
     let mut is_restart_harmful = false;
+    // A hazard must not keep a stopped member from starting, so any doubt counts as stopped.
     if !hazards.is_empty() {
         match hazards::is_member_running(config, &*validation.disk) {
             Ok(is_running) => is_restart_harmful = is_running,
@@ -92,9 +94,11 @@ fn check_member(validation: &mut Validation, config: &Config) -> Vec<String> {
         }
         hazards.extend(security.expired_files(config));
     }
+
     validation.step(|_| Ok(descriptors::client_connections_max()?));
     validation.step(|_| check_data_access(config).map_err(refusal));
 
+    // Only a first start needs `--initial-cluster`, and not with discovery or `--join`.
     let is_first_start = options::is_first_start(config, &*validation.disk);
     if is_first_start && config.discovery.is_none() && config.join.is_none() {
         validation.step(|_| Ok(check_initial_cluster(config)?));

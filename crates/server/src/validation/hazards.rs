@@ -1,8 +1,8 @@
-//! Hazards: settings with which a member starts, but loses data, causes an outage, or closes the way
-//! back to Go etcd. Every other doubt of `--check-config` is only a warning.
+//! Hazards: settings with which a member starts, but loses data, causes an outage, or closes the
+//! way back to Go etcd. Every other doubt of `--check-config` is only a warning.
 //!
-//! Invariant: a hazard fails the check only while a member runs on the directory. The check may be a
-//! unit's `ExecStartPre`, where it must not keep a stopped member from starting.
+//! Invariant: a hazard fails the check only while a member runs on the directory. The check may be
+//! a unit's `ExecStartPre`, where it must not keep a stopped member from starting.
 
 use std::io;
 
@@ -29,7 +29,8 @@ pub fn of_data(config: &Config, disk: &dyn Disk) -> Vec<String> {
             .push("force-new-cluster is set, so a start can remove all other members".to_owned());
     }
 
-    // The running quota is unknown here. If the database exceeds that too, it has the alarm.
+    // The running member's quota is unknown here. A database that exceeds that one too already
+    // has the NOSPACE alarm, and so a restart does no new harm.
     if let Some(size) = size_unless_full(disk, &config.paths()) {
         hazards.extend(exceeded_quota(config.quota, size));
     }
@@ -52,7 +53,8 @@ pub fn exceeded_quota(quota: Quota, size: u64) -> Option<String> {
     }
 }
 
-/// Whether a member runs on the data directory, also if the configuration moves its WAL out of there.
+/// Whether a member runs on the data directory, also if the configuration moves its WAL out of
+/// there.
 pub fn is_member_running(config: &Config, disk: &dyn Disk) -> io::Result<bool> {
     let default_wal = Paths::new(&config.data_dir, None).wal;
     Ok(is_wal_in_use(disk, &config.wal_path())? || is_wal_in_use(disk, &default_wal)?)

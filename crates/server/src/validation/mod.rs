@@ -1,8 +1,8 @@
 //! The validation of a configuration and its files. A start, `etcd --check-config` and the trial of
 //! `etcdctl doctor` all run [`Validation::load`], so a new check belongs there.
 //!
-//! Invariant: a dry run binds, dials, locks and writes nothing, and reads no pipe. For the files that
-//! a start would create, `access` predicts the result. A prediction never stops a real start.
+//! Invariant: a dry run binds, dials, locks and writes nothing, and reads no pipe. For the files
+//! that a start would create, `access` predicts the result. A prediction never stops a real start.
 
 pub mod access;
 mod check;
@@ -67,7 +67,8 @@ impl Validation {
     }
 
     /// Checks a member's settings, and loads their files. A member that is `running` reloads and
-    /// reports its TLS files and its quota file anyway, so those count only if their settings differ.
+    /// reports its TLS files and its quota file anyway, so those count only if their settings
+    /// differ.
     pub fn load(&mut self, config: &Config, running: Option<&Config>) -> Loaded {
         self.step(|disk| check_data_dir(config, &**disk));
 
@@ -100,11 +101,13 @@ impl Validation {
         if self.dry.is_none() && !self.errors.is_empty() {
             return None;
         }
+
         let pipes_before = self.pipes().len();
         let result = step(&self.disk);
         if self.pipes().len() > pipes_before {
             return None;
         }
+
         match result {
             Ok(value) => Some(value),
             Err(error) => {

@@ -192,6 +192,7 @@ fn lookup_failure(name: &str, error: &str) -> String {
 
 async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerResponse, String> {
     let url = request.url.parse().map_err(|error: peer::UrlError| error.to_string())?;
+
     let mut headers = HeaderMap::new();
     let value = |text: &str| HeaderValue::from_str(text).map_err(|error| error.to_string());
     if let Some(cluster) = request.cluster {
@@ -206,6 +207,7 @@ async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerRespo
     if let Some(content_type) = content_type {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     }
+
     let http_request = Request {
         method: match request.method {
             Method::Get => http::Method::GET,
@@ -219,6 +221,7 @@ async fn send_request(client: &Client, request: PeerRequest) -> Result<PeerRespo
         response_bytes_max: RESPONSE_BYTES_MAX,
     };
     let response = client.send(http_request).await.map_err(|error| error.to_string())?;
+
     let header = |name| response.headers.get(name).and_then(|value| value.to_str().ok());
     let cluster = header(CLUSTER_ID);
     Ok(PeerResponse {

@@ -95,12 +95,15 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
         };
         let text_reply =
             |status, line: &str| ready(Ok(reply::error(status, line).map(PeerBody::Whole)));
+
+        // Joining members query each other, so the report is served before there is a member.
         if path == join::REPORT_PATH
             && parts.method == http::Method::GET
             && let Some(report) = self.service.joiner.as_deref().and_then(Joiner::report)
         {
             return Box::pin(text_reply(StatusCode::OK, &report));
         }
+
         let Some((node, transport)) = self.service.member.get() else {
             return Box::pin(text_reply(
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -108,11 +111,15 @@ impl hyper::service::Service<Request<RequestBody>> for PeerRouter {
             ));
         };
         let request = Request::from_parts(parts, body);
+
+        // Raft's requests stay in the peers' runtime.
         if path == "/raft" || path.starts_with("/raft/") {
             note_foreign_sender(node, request.headers());
             let transport = transport.clone();
             return Box::pin(async move { Ok(transport.serve(request).await.map(PeerBody::Raft)) });
         }
+
+        // All others move to the clients' runtime, where they cannot delay a heartbeat.
         let node = node.clone();
         let transport = transport.clone();
         let guard = self.guard.clone();
@@ -153,6 +160,7 @@ async fn serve_endpoint(
     let Some(rule) = peer_api::rule_for(&path) else {
         return reply::not_found();
     };
+
     match guard.check(node, transport, rule.access, &path).await {
         Verdict::Admitted => {}
         Verdict::Refused => {
@@ -168,6 +176,7 @@ async fn serve_endpoint(
             );
         }
     }
+
     let (method, name) = match rule.method {
         Method::Get => (http::Method::GET, "GET"),
         Method::Post => (http::Method::POST, "POST"),
@@ -179,6 +188,7 @@ async fn serve_endpoint(
         }
         return reply;
     }
+
     let collecting = Limited::new(body, BODY_BYTES_MAX).collect();
     let Ok(collected) = tokio::time::timeout(BODY_TIMEOUT, collecting).await else {
         return reply::error(StatusCode::REQUEST_TIMEOUT, "error reading body");
@@ -190,6 +200,7 @@ async fn serve_endpoint(
         }
         Err(_) => return reply::error(StatusCode::BAD_REQUEST, "error reading body"),
     };
+
     let header = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok());
     // A malformed ID becomes 0, which matches no cluster.
     let cluster = header(CLUSTER_ID)
@@ -204,7 +215,9 @@ async fn serve_endpoint(
         body: Some(("", body)),
         timeout: REQUEST_TIMEOUT,
     };
+
     let mut reply = to_http(node.serve_peer(request).await);
+    // The doctor's trial checks which member it has reached.
     if parts.headers.contains_key(MEMBER_ID_HEADER)
         && let Ok(id) = HeaderValue::from_str(&node.ids().1.to_string())
     {

@@ -1,4 +1,5 @@
-//! How the console reaches the other members' client listeners, and where it sends a visitor's token.
+//! How the console reaches the other members' client listeners, and where it sends a visitor's
+//! token.
 
 use std::net::IpAddr;
 

@@ -73,6 +73,7 @@ pub fn register(registry: &Registry) {
         samples.add("_sum", &[], 0.0);
         samples.add("_count", &[], 0.0);
     });
+
     register_version_gauge(registry, "go_info", "The toolchain that built this server.", "version");
     register_version_gauge(
         registry,
@@ -80,6 +81,7 @@ pub fn register(registry: &Registry) {
         "The toolchain that built this server.",
         "server_go_version",
     );
+
     registry.gauge_fn("go_threads", "Threads of the process.", || {
         process::threads().unwrap_or_default()
     });

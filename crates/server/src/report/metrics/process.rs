@@ -14,6 +14,7 @@ pub fn register(registry: &Registry) {
     };
     let gauge =
         |name, help, value: fn() -> Option<f64>| optional(registry, name, help, Kind::Gauge, value);
+
     counter("process_cpu_seconds_total", "CPU time used, user and system, in seconds.", || {
         Some(Stat::read()?.cpu_seconds())
     });
@@ -22,6 +23,7 @@ pub fn register(registry: &Registry) {
         "Process start time, in seconds since the Unix epoch.",
         || Some(boot_time()? + Stat::read()?.start_seconds()),
     );
+
     gauge("process_resident_memory_bytes", "Resident memory of the process, in bytes.", || {
         Some(Stat::read()?.resident_bytes())
     });
@@ -31,10 +33,12 @@ pub fn register(registry: &Registry) {
     gauge("process_virtual_memory_max_bytes", "Virtual memory limit, in bytes.", || {
         limit(Resource::As)
     });
+
     gauge("process_max_fds", "Limit on open file descriptors.", || limit(Resource::Nofile));
     gauge("os_fd_limit", "Limit on open file descriptors.", || limit(Resource::Nofile));
     gauge("process_open_fds", "Number of open file descriptors.", open_descriptors);
     gauge("os_fd_used", "Number of open file descriptors.", open_descriptors);
+
     counter(
         "process_network_receive_bytes_total",
         "IP bytes received in the network namespace of the process.",

@@ -34,16 +34,19 @@ pub async fn dial_peers(
             );
             let error = match (dialed, lookup) {
                 (Ok(()), _) => String::new(),
+                // A failed lookup is the cause of the failed dial.
                 (Err(_), Err(failed_lookup)) => failed_lookup.to_string(),
                 (Err(error), Ok(_)) => error,
             };
             Dial { member_id, url, error }
         }));
     }
+
     join_all(dials).await
 }
 
-/// Sends a request, because in TLS 1.3 only the response shows that the peer accepts the certificate.
+/// Sends a request, because in TLS 1.3 only the response shows that the peer accepts the
+/// certificate.
 async fn dial(
     connector: &Arc<dyn Connector>,
     url: &str,
@@ -62,12 +65,14 @@ async fn dial(
         timeout,
         response_bytes_max: RESPONSE_BYTES_MAX,
     };
+
     // A new client has no pooled connection.
     let response = Client::new(Arc::clone(connector)).send(request).await;
     let response = response.map_err(|error| match error {
         Error::Connect { source, .. } => source.to_string(),
         error => error.to_string(),
     })?;
+
     let id = |name| membership::ids::parse(response.headers.get(name)?.to_str().ok()?);
     match (id(CLUSTER_ID_HEADER), id(MEMBER_ID_HEADER)) {
         _ if response.status != StatusCode::OK => Err(format!("status {}", response.status)),

@@ -13,7 +13,8 @@ use config::Config;
 
 use crate::memory;
 
-/// A smaller loss of memory fits the budgets' headroom. A virtual machine's total can vary by itself.
+/// A smaller loss of memory fits the budgets' headroom. A virtual machine's total can vary by
+/// itself.
 const MEMORY_LOSS_PERCENT_MIN: u64 = 10;
 
 pub struct HostLimits {

@@ -18,6 +18,7 @@ pub fn shared(config: &Config, tokens: &str) -> BTreeMap<String, String> {
         Some(AutoCompaction::Periodic(period)) => duration(period),
         Some(AutoCompaction::Revision(count)) => format!("{count} revisions"),
     };
+
     let mut settings = vec![
         ("quota-backend-bytes", quota),
         ("max-request-bytes", config.max_request_bytes.to_string()),
@@ -28,11 +29,12 @@ pub fn shared(config: &Config, tokens: &str) -> BTreeMap<String, String> {
         ("auto-compaction-retention", retention),
         ("enable-v2", config.enable_v2.to_string()),
         ("auth-token", tokens.to_owned()),
-        // A start refuses a URL with credentials.
+        // The URL holds no secret, because a start refuses one with credentials.
         ("backup-url", config.backup_url.trim_end_matches('/').to_owned()),
     ];
+
     if !config.backup_url.is_empty() {
-        // Public keys: a start refuses anything else.
+        // These hold no secret either: a start accepts only public keys.
         let keys = config.backup_recipient.split(',').map(str::trim).filter(|it| !it.is_empty());
         settings.push(("backup-recipient", Vec::from_iter(BTreeSet::from_iter(keys)).join(",")));
         let policy = format!("{:?}", config.restore_from_backup).to_lowercase();
@@ -43,6 +45,7 @@ pub fn shared(config: &Config, tokens: &str) -> BTreeMap<String, String> {
         let prefixes = BTreeSet::from_iter(audit.reads.iter().map(String::as_str));
         settings.push(("audit-reads", Vec::from_iter(prefixes).join(",")));
     }
+
     settings.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
@@ -55,6 +58,7 @@ pub fn changes(
     let shared_now = shared(now, tokens_now);
     let shared_next = shared(next, tokens_next);
     let shared = shared_now.iter().map(|(name, it)| (&**name, shared_next.get(name) != Some(it)));
+
     let is_forced = now.force_new_cluster || now.has_stale_takeover_flags;
     let own = [
         ("work-dir", now.work_dir != next.work_dir),
@@ -72,6 +76,7 @@ pub fn changes(
         ("max-cluster-version", now.max_cluster_version != next.max_cluster_version),
         ("force-new-cluster", !is_forced && next.force_new_cluster),
     ];
+
     shared.chain(own).filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
 }
 

@@ -52,8 +52,9 @@ pub fn try_next(running: &Config, disk: &Arc<dyn Disk>, node: &Node) -> NextStar
     NextStart { config, tokens: loaded.tokens.map(|it| it.describe()), errors }
 }
 
-/// The harm that the edits of the configuration file would do. A hazard that the member already runs
-/// with does not count: its correction needs a restart, and may be in flags that this process cannot see.
+/// The harm that the edits of the configuration file would do. A hazard that the member already
+/// runs with does not count: its correction needs a restart, and may be in flags that this process
+/// cannot see.
 pub fn new_hazards(running: &Config, next: &Config, node: &Node) -> Vec<String> {
     let mut hazards = next.hazards.clone();
     hazards.retain(|hazard| !running.hazards.contains(hazard));
@@ -73,7 +74,9 @@ pub fn keeps_members(next: &Config, disk: &dyn Disk, node: &Node) -> bool {
     if !next.force_new_cluster && !next.has_stale_takeover_flags {
         return true;
     }
-    // A sole member takes over again. Its files do not show that it is alone while it locks them.
+
+    // A sole member takes over again. While the member locks its files, they do not show that it is
+    // alone, so this counts the members in its view.
     let has_peers = node.view().cluster.members().count() > 1;
     has_peers && (next.has_stale_takeover_flags || ignores_force_flags(next, disk))
 }

@@ -52,6 +52,7 @@ pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner
         None => None,
     };
     let Some(join) = &join else { return Ok(None) };
+
     let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect();
     let host = GrpcHost::new(config, join, disk);
     let token = config.initial_cluster_token.clone();
@@ -66,6 +67,7 @@ pub fn joiner(config: &Config, disk: &Arc<dyn Disk>) -> Result<Option<Arc<Joiner
         initial_cluster: join.initial_cluster.clone().map(|cluster| (cluster, token)),
         probe_timeout: host.probe_timeout,
     };
+
     let mut joiner = Joiner::new(settings, Box::new(host), Arc::clone(disk))?;
     if let Some(policy) = policy {
         joiner = joiner.with_backup(restore::backup(config, policy)?);
@@ -113,8 +115,8 @@ pub async fn check_replacement(
     Ok(())
 }
 
-/// Waits until a member without a WAL has joined, may bootstrap, or has restored the backup. Then sets
-/// its identity in `options`.
+/// Waits until a member without a WAL has joined, may bootstrap, or has restored the backup. Then
+/// sets its identity in `options`.
 pub async fn prepare(
     joiner: &Joiner,
     disk: &Arc<dyn Disk>,
@@ -158,6 +160,7 @@ pub fn promote(
 ) -> impl Future<Output = ()> + use<> {
     let (running, finished) = oneshot::channel::<()>();
     let timeout = config.request_timeout();
+
     if let Some(joiner) = joiner {
         let node = node.clone();
         let stop = stop.clone();
@@ -169,8 +172,10 @@ pub fn promote(
                 }
             };
             unless_stopped(stop, promoted).await;
+            // Ends the wait of the returned future. Without a joiner, the sender drops on return.
             drop(running);
         });
     }
+
     async move { _ = tokio::time::timeout(timeout, finished).await }
 }
