@@ -21,6 +21,7 @@ const HARMFUL_IF_RESTART: &str = "unless this is a first start or a recovery, it
 /// that fails for the same reason, or 1 if a restart would do harm.
 pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Disk>) -> ExitCode {
     print_logged_warnings();
+
     let hazards = parsed.as_ref().map(|config| &config.hazards[..]).unwrap_or_default();
     for notice in notices {
         // Hazards are printed below.
@@ -55,6 +56,7 @@ pub fn run(parsed: Result<&Config, Error>, notices: &[Notice], disk: &Arc<dyn Di
             check.errors
         }
     };
+
     for error in &errors {
         print("Error", error);
     }

@@ -106,6 +106,7 @@ fn read(reader: &mut impl BufRead) -> io::Result<Option<Request>> {
     if head.read_line(&mut line)? == 0 {
         return Ok(None);
     }
+
     let mut words = line.split_ascii_whitespace();
     let (Some(method), Some(target), Some(version)) = (words.next(), words.next(), words.next())
     else {
@@ -114,12 +115,14 @@ fn read(reader: &mut impl BufRead) -> io::Result<Option<Request>> {
     let method = method.to_owned();
     let target = target.to_owned();
     let mut is_last = version == "HTTP/1.0";
+
     let mut length = 0;
     loop {
         let mut header = String::new();
         if head.read_line(&mut header)? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+        // The empty line after the headers has no colon.
         let Some((name, value)) = header.split_once(':') else { break };
         match (name.to_ascii_lowercase().as_str(), value.trim()) {
             ("content-length", value) => {
@@ -130,6 +133,7 @@ fn read(reader: &mut impl BufRead) -> io::Result<Option<Request>> {
             _ => {}
         }
     }
+
     if length > BODY_BYTES_MAX {
         return Err(io::ErrorKind::InvalidData.into());
     }

@@ -1,6 +1,7 @@
 //! The `etcd` program: flags, logger, signals and exit code around the `server` library.
 //!
-//! [`main`] takes the disk as an argument, so that tests can run the same program on one that fails.
+//! [`main`] takes the disk as an argument, so that tests can run the same program on one that
+//! fails.
 
 mod check_config;
 #[cfg(feature = "failpoints")]
@@ -25,7 +26,9 @@ use env::Disk;
 use server::{DryDisk, Environment, read_config_file};
 
 /// Reads the process's arguments and environment, and runs a subcommand, or the server on `disk`,
-/// until it exits. The counterpart of Go's `etcdmain.Main`.
+/// until it exits.
+///
+/// This is Go's `etcdmain.Main`. The start continues in `run::run`.
 #[must_use]
 pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
     #[cfg(feature = "failpoints")]
@@ -33,13 +36,18 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         println!("{reason}");
         return ExitCode::FAILURE;
     }
+
     Build { commit: option_env!("OXETCD_GIT_SHA"), source: Some(env!("OXETCD_SOURCE")) }.install();
     let _flush = logs::FlushOnDrop;
-    // First, because reading the configuration or opening a log can block.
+    // The signals come first, because reading the configuration or opening a log can block.
     let Some(signals) = run::prepare_process() else { return ExitCode::FAILURE };
+
     if let Some(code) = subcommand::dispatch(std::env::args_os().skip(1).collect()) {
         return code;
     }
+
+    // The parser takes text. `check_encoding` later refuses a setting that this conversion has
+    // changed or dropped.
     let raw_arguments: Vec<OsString> = std::env::args_os().collect();
     let raw_variables: Vec<(OsString, OsString)> = std::env::vars_os().collect();
     let arguments: Vec<String> =
@@ -48,7 +56,9 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
         .iter()
         .filter_map(|(name, value)| Some((name.to_str()?.to_owned(), value.to_str()?.to_owned())))
         .collect();
+
     let is_check = config::is_check(&arguments);
+    // A check must not read a pipe, whose content is meant for the start.
     let read_file = &|path: &str| match is_check {
         true => read_config_file(&DryDisk::new(Arc::clone(&disk)), path),
         false => read_config_file(&*disk, path),
@@ -99,11 +109,13 @@ pub fn main(disk: Arc<dyn Disk>) -> ExitCode {
             if let Err(error) = logs::install(&config.logging) {
                 return refuse_log(&notices, &error);
             }
+
             notices.iter().for_each(Notice::log);
             go_variables::log_ignored();
             if config.listen_client_http_urls.is_empty() {
                 log_single_port();
             }
+
             let command_line = config::redact_arguments(&arguments);
             // Go looks for the setting anywhere in the variable.
             let http2_debug =

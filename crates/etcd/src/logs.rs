@@ -49,6 +49,7 @@ pub fn install(logging: &Logging) -> Result<(), Error> {
         sinks: Vec::new(),
         quiet: QUIET.to_vec(),
     });
+
     let mut queues = Vec::new();
     for output in &logging.outputs {
         match LogQueue::start(sink(output)?) {
@@ -61,13 +62,15 @@ pub fn install(logging: &Logging) -> Result<(), Error> {
         }
     }
     QUEUES.get_or_init(|| queues);
+
     let print_directly = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if print_panic(panic).is_err() {
             print_directly(panic);
         }
     }));
-    // As in Go. journald has its own rate limit.
+
+    // As in Go, lines for the journal are not sampled. journald has its own rate limit.
     if logging.outputs != [LogOutput::Journal] {
         logger.enable_sampling();
     }

@@ -47,6 +47,7 @@ fn summary(config: &Config) -> String {
     let [clients, peers] = [&config.listen_client_urls, &config.listen_peer_urls]
         .map(|urls| Vec::from_iter(urls.iter().map(ToString::to_string)).join(", "));
     let data = std::path::absolute(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
+
     let mut http = config.listen_client_http_urls.iter().chain(&config.listen_client_urls);
     let console_url = if config.enable_ui { http.next() } else { None };
     let console = match console_url {
@@ -61,6 +62,7 @@ fn summary(config: &Config) -> String {
         }
         None => "off; add --enable-ui".into(),
     };
+
     format!(
         "\noxetcd {}: member {:?} is ready.\n  \
          Clients:  {clients}\n  \
