@@ -46,6 +46,7 @@ impl Member {
         let ports = complete_urls(&mut flags)?;
         let arguments = flags.iter().map(|(name, value)| format!("--{name}={value}"));
         let mut config = config::from_flags(arguments)?;
+
         let mut temporary = None;
         if let Some(data_dir) = data_dir {
             config.data_dir = data_dir;
@@ -54,9 +55,12 @@ impl Member {
             let parent = temporary.insert(TempDir::with_prefix("oxetcd-")?);
             config.data_dir = parent.path().join("data");
         }
+
         let lock = directory::lock(&config.data_dir)?;
+        // Checked before the start, which creates the WAL directory.
         let has_new_peer_port = config.wal_path().exists()
             && given_peer_urls.as_ref() != flags.get("initial-advertise-peer-urls");
+
         let handle = server::Server::start(config.clone())?;
         let config = Box::new(config);
         Ok(Self {
