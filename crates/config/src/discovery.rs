@@ -164,6 +164,7 @@ pub(crate) fn check(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Erro
     let invalid = |text: &str| Err(Error::Invalid(text.to_owned()));
     let has = |text: &str| !text.is_empty();
     let endpoints = endpoints(flags);
+
     let is_static = !initial_cluster(flags).is_empty();
     let sources =
         [is_static, has(&flags.discovery), has(&flags.discovery_srv), !endpoints.is_empty()];
@@ -180,12 +181,14 @@ pub(crate) fn check(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Erro
              discovery-cacert, discovery-user, discovery-password) are set",
         );
     }
+
     if has(&flags.discovery_token) == endpoints.is_empty() {
         return invalid("both --discovery-token and --discovery-endpoints must be set");
     }
     if endpoints.iter().any(String::is_empty) {
         return invalid("--discovery-endpoints must not contain empty endpoints");
     }
+
     let (user, password) = credentials(flags);
     if user.is_empty() != password.is_empty() {
         let text = "v3 discovery authenticates only with both --discovery-user and a password";

@@ -23,6 +23,7 @@ pub fn apply(
     let mut notices = Vec::new();
     let given = flags.set_flags().filter(|flag| flag.has_variable());
     let given: BTreeSet<String> = given.map(|flag| flag.variable()).collect();
+
     let mut used = BTreeSet::new();
     let mut fault = None;
     for flag in crate::flag::all().filter(|flag| flag.has_variable()) {
@@ -33,13 +34,17 @@ pub fn apply(
         let Some(value) = value(variables, &name).filter(|value| !value.is_empty()) else {
             continue;
         };
+
+        // As a flag, `ETCD_VERSION` would print the version and exit.
         if flag.name == "version" {
             notices.push(Notice::SpecialVariable { value: redact_setting(flag.name, value) });
             used.insert(name);
             continue;
         }
+
         let shown = redact_setting(flag.name, value);
-        // Go 3.5's default, which is left in generated files. Only the flag refuses it, as in 3.7.
+        // Generated files still have Go 3.5's default, so the variable accepts it. The flag refuses
+        // it, as in Go 3.7.
         let is_old_default = flag.name == Flag::v2_deprecation.name && value == "not-yet";
         let value = if is_old_default { "write-only" } else { value };
         match flags.set(flag, value) {
@@ -51,6 +56,7 @@ pub fn apply(
         }
         used.insert(name);
     }
+
     for (name, value) in variables.iter().filter(|(name, _)| !used.contains(name)) {
         if given.contains(name) {
             return Err((notices, Error::ConflictingVariable { name: name.clone() }));
@@ -60,6 +66,7 @@ pub fn apply(
             notices.push(Notice::VariableUnknown { variable: format!("{name}={value}") });
         }
     }
+
     match fault {
         Some(fault) => Err((notices, fault)),
         None => Ok(notices),

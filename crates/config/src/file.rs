@@ -110,12 +110,14 @@ pub fn apply(
         let warning = "ignored the configuration file's YAML documents after the first";
         notices.push(Notice::Warning(warning.to_owned()));
     }
+
     let mut reader = Reader { source, notices, settings: Vec::new() };
     match first {
         Value::Null => {}
         Value::Map(entries) => reader.section("", &entries)?,
         _ => return Err(invalid(explain("invalid configuration file", &start(source), MAP_FORM))),
     }
+
     let mut settings = reader.settings;
     // Go reports a bad feature gate before any other bad value.
     settings.sort_by_key(|setting| setting.flag.kind != Kind::Gates);
@@ -125,6 +127,7 @@ pub fn apply(
             flags.unitless.insert(setting.flag.name);
         }
     }
+
     // With a file, the default advertised URLs stay valid whatever the client listeners are.
     flags.given.insert(Flag::advertise_client_urls.name);
     Ok(())
@@ -174,6 +177,7 @@ impl Reader<'_> {
                 let name = flag.map_or("", |flag| flag.name);
                 invalid(explain(message, &redact_setting(name, &self.show(node)), expected))
             };
+
             if KEY_PATHS.iter().any(|(key_path, _)| key_path.starts_with(&inner)) {
                 match &node.value {
                     Value::Map(entries) => self.section(&inner, entries)?,
@@ -264,6 +268,8 @@ pub fn intended(path: &str) -> Option<Intended> {
     if let Some(flag) = flag.filter(|flag| flag.status != Status::Ignored) {
         return Some(key_of(flag).map_or(Intended::FlagWithoutKey(flag.name), Intended::Key));
     }
+
+    // No flag has this name, so look for a key that is a few typos away.
     let keys = flag::all().filter(|flag| flag.status != Status::Ignored).filter_map(key_of);
     let sections = KEY_PATHS.iter().filter_map(|(key_path, _)| Some(key_path.rsplit_once('.')?.0));
     let distances = keys.chain(sections).map(|key| (strsim::damerau_levenshtein(&path, key), key));
@@ -308,6 +314,7 @@ fn set(flags: &mut Flags, setting: &Setting) -> Result<(), FileError> {
         }
         _ => {}
     }
+
     flags.set(setting.flag, text).map_err(|error| {
         let Setting { flag, path, line, .. } = setting;
         let expected = flag.kind.expected();

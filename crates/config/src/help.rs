@@ -90,12 +90,14 @@ pub fn help_text() -> String {
         Common flags:\n"
         .to_owned();
     out.extend(COMMON.map(|(flag, help)| format!("  --{:<29}{help}\n", flag.name)));
+
     for (title, flags) in flag::groups() {
         write!(out, "\n{title}:\n").expect("writing to a string cannot fail");
         for flag in flags {
             write_flag(&mut out, flag);
         }
     }
+
     out.push_str("\nFeature gates (AllAlpha and AllBeta set all gates of a stage):\n");
     for (name, stage, is_on) in FeatureGates::default().with_stages() {
         let Some(gate) = Gate::named(name) else { continue };
@@ -103,6 +105,7 @@ pub fn help_text() -> String {
         writeln!(out, "  {name}={is_on} ({stage})\n    {}.{remark}", gate.help())
             .expect("writing to a string cannot fail");
     }
+
     out.push_str("\nGo etcd refuses the flags that are marked \"oxetcd only\".\n");
     out.push_str(
         "\nEach flag can also be set by a variable: --snapshot-count by ETCD_SNAPSHOT_COUNT.\n",

@@ -9,13 +9,15 @@ use crate::{environment, file, join};
 /// The settings that decide where a member looks for its data.
 const LOCATING: [&str; 3] = [Flag::name.name, Flag::data_dir.name, Flag::wal_dir.name];
 
-/// One sentence for each of the `arguments` and `variables` that differs from the configuration file.
+/// One sentence for each of the `arguments` and `variables` that differs from the configuration
+/// file.
 pub fn beside_file(
     arguments: &Flags,
     variables: &[(String, String)],
     file: &Flags,
     config: &Config,
 ) -> Vec<String> {
+    // A value also has its effect if it equals what the configuration derives from the file.
     let data_dir = config.data_dir.clone();
     let initial_cluster = config.initial_cluster.clone();
     let derived = Flags { data_dir, initial_cluster, ..file.clone() };
@@ -23,6 +25,7 @@ pub fn beside_file(
         Some(&(gate, is_on)) => config.feature_gates.is_on(gate) != is_on,
         None => !(flag.is_equal)(given, file) && !(flag.is_equal)(given, &derived),
     };
+
     let mut ignored = Vec::new();
     let mut from_variables = Flags::new();
     let work_beside_file = [Flag::check_config.name, Flag::config_file.name, Flag::version.name];
@@ -30,6 +33,7 @@ pub fn beside_file(
         if arguments.is_set(flag) && differs(flag, arguments) {
             ignored.push(describe(&format!("--{}", flag.name), flag));
         }
+
         // The packaged unit always sets these two variables.
         if flag.name == Flag::name.name || (flag.name == Flag::data_dir.name && file.is_set(flag)) {
             continue;
@@ -81,6 +85,7 @@ pub fn among(flags: &Flags) -> impl Iterator<Item = String> {
         let is_ignored = applies && !(flag.is_equal)(flags, &defaults);
         is_ignored.then(|| format!("--{} has no effect {why}", flag.name))
     });
+
     let others = [
         (flags.given.contains("config"), "--config has no effect; did you mean --config-file?"),
         (
@@ -94,6 +99,7 @@ pub fn among(flags: &Flags) -> impl Iterator<Item = String> {
     ];
     let others =
         others.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned());
+
     let replaced = flags.replaced.iter();
     let replaced =
         replaced.map(|name| format!("{name} is set more than once; only its last value counts"));

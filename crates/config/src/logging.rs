@@ -66,10 +66,12 @@ impl Logging {
                 );
             }
         }
+
         let name = &flags.log_level;
         let levels = "one of debug, info, warn, error, panic, fatal";
         let level = name.parse::<Level>().or_else(|error| refuse(error, name, levels))?;
         let level = if flags.debug { Level::Debug } else { level };
+
         let format = match flags.log_format.as_str() {
             "json" | "" => Format::Json,
             "console" => Format::Console,
@@ -82,9 +84,11 @@ impl Logging {
                 );
             }
         };
+
         let names = &flags.log_outputs;
         let files = names.iter().filter(|name| !OTHER_OUTPUTS.contains(&name.as_str())).count();
         let rotates = flags.enable_log_rotation;
+        // The rotation settings also apply to the audit log, so that file suffices.
         let has_nothing_to_rotate = files == 0 && flags.audit_log.is_none();
         if rotates && (files > 1 || has_nothing_to_rotate) {
             return refuse(
@@ -93,6 +97,7 @@ impl Logging {
                 "exactly one file",
             );
         }
+
         let mut rotation = None;
         if rotates {
             rotation = Some(rotation::parse(&flags.log_rotation_config_json)?);
@@ -127,9 +132,11 @@ fn outputs(names: &[String], rotation: Option<Rotation>) -> Result<Vec<LogOutput
         );
         return refuse(text, &names.join(","), "systemd/journal alone");
     }
+
     if names.iter().any(|name| name == "/dev/null") {
         return Ok(vec![LogOutput::Nowhere]);
     }
+
     let mut outputs = Vec::new();
     for name in names {
         outputs.push(match name.as_str() {

@@ -73,17 +73,20 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
             return Outcome::Exit { code: 2, stdout: String::new(), stderr: unknown_flag(&name) };
         }
     };
+
     // An empty variable in a script must not turn a check into a start.
     if rest.is_empty() && !flags.is_set(&Flag::check_config) && has_check_word(arguments) {
         let stderr = format!("the flag before --check-config needs a value\n{USAGE}");
         return Outcome::Exit { code: 2, stdout: String::new(), stderr };
     }
+
     if rest.is_empty() && flags.version {
         let plain = environment::value(&context.variables, "OXETCD_PLAIN_VERSION");
         let is_plain = !matches!(plain, None | Some("" | "0" | "false"));
         let stdout = if is_plain { go_version_text() } else { version_text() };
         return Outcome::Exit { code: 0, stdout, stderr: String::new() };
     }
+
     let mut notices = Vec::new();
     let outcome = match rest.first() {
         Some(extra) => {
@@ -107,6 +110,7 @@ pub fn parse(arguments: &[String], context: &ParseContext<'_>) -> Outcome {
             None => configure_from_flags(&mut flags, context, &mut notices),
         },
     };
+
     notices.push(Notice::Running { arguments: crate::redact_arguments(arguments) });
     match outcome {
         Ok(config) => Outcome::Start { config: Box::new(config), notices },
@@ -203,10 +207,12 @@ fn configure_from_file(
         .map_err(|error| file::FileError::Refused(Error::Invalid(error)))?;
     file::apply(flags, &content, notices)?;
     let mut config = configure(flags, context, notices).map_err(file::FileError::Refused)?;
+
     config.hazards.extend(hazards::beside_file(&arguments, &context.variables, flags));
     notices.push(Notice::FileUsed { path: path.to_owned() });
     let ignored = ignored::beside_file(&arguments, &context.variables, flags, &config);
     notices.extend(ignored.iter().cloned().map(Notice::Warning));
+
     let path = path.to_owned();
     let default_host = context.default_host.clone();
     Ok(Config { file: Some(crate::ConfigFile { path, default_host, ignored }), ..config })
@@ -237,8 +243,10 @@ fn configure(
     if flags.is_set(&ENABLE_V2V3) {
         notices.push(Notice::Warning("--experimental-enable-v2v3 has no effect".to_owned()));
     }
+
     let logging = validate::check(flags, &gates, notices)?;
     let auto_compaction = validate::auto_compaction(flags)?;
+
     let mut config = Config::from_flags(flags, logging, gates, auto_compaction);
     config.root_password_variable = environment::root_password_variable(&context.variables);
     config.misspelled_settings = misspelled::among(notices, flags);
@@ -246,11 +254,13 @@ fn configure(
         config.misspelled_settings.extend(hazards::short_retention(flags));
     }
     config.hazards = hazards::among(flags, notices);
+
     warn_of_deprecated_flags(flags, notices);
     notices.extend(ignored::among(flags).map(Notice::Warning));
     if config.name == DEFAULT_NAME {
         notices.push(Notice::DefaultName { name: config.name.clone() });
     }
+
     complete(&mut config, context, notices);
     Ok(config)
 }
@@ -336,6 +346,7 @@ fn complete(config: &mut Config, context: &ParseContext<'_>, notices: &mut Vec<N
             notices.push(Notice::DefaultHost { host: host.clone() });
         }
     }
+
     // As in etcd, the default initial cluster is recomputed if the name is set, but not if only the
     // URLs are.
     if config.name != DEFAULT_NAME && config.initial_cluster == DEFAULT_INITIAL_CLUSTER {
@@ -345,6 +356,7 @@ fn complete(config: &mut Config, context: &ParseContext<'_>, notices: &mut Vec<N
         let pairs: Vec<String> = config.advertise_peer_urls.iter().map(pair).collect();
         config.initial_cluster = pairs.join(",");
     }
+
     if config.data_dir.as_os_str().is_empty() {
         let data_dir = format!("{}.etcd", config.name);
         config.data_dir = data_dir.clone().into();

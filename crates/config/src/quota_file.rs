@@ -23,6 +23,7 @@ pub fn parse_quotas(content: &[u8]) -> Result<Vec<Quota>, String> {
         format!("line {line}: the text is not UTF-8")
     })?;
     let source = source.trim_start_matches('\u{feff}');
+
     let mut quotas = Vec::new();
     let mut lines = BTreeMap::new();
     let documents = yaml::parse_strictly(source).map_err(|error| {
@@ -34,6 +35,7 @@ pub fn parse_quotas(content: &[u8]) -> Result<Vec<Quota>, String> {
     if documents.iter().all(|document| matches!(document.value, Value::Null)) {
         return Err("the file is empty; write [] for no quotas".to_owned());
     }
+
     for document in documents {
         let entries = match &document.value {
             Value::Null => continue,
@@ -71,11 +73,13 @@ fn parse_entry(entry: &Node, source: &str) -> Result<Quota, String> {
             parse(text).filter(|it| *it > 0).ok_or_else(|| at(key, &cause()))
         };
         let count = |text: &str| text.trim().replace('_', "").parse().ok();
+
         match &*name {
             "prefix" => prefix = text,
             "bytes" => limits.bytes = Some(limit(display::parse_size, SIZE_FORM)?),
             "keys" => limits.keys = Some(limit(count, COUNT_FORM)?),
             "writes-per-second" => limits.writes_per_second = Some(limit(count, COUNT_FORM)?),
+            // In `{keys: 50,000}`, YAML reads `000` as the next key.
             _ if name.starts_with(|c: char| c.is_ascii_digit()) => {
                 return Err(at(key, &format!("a number has a comma before \"{name}\"")));
             }
@@ -84,6 +88,7 @@ fn parse_entry(entry: &Node, source: &str) -> Result<Quota, String> {
             }
         }
     }
+
     let prefix = prefix.ok_or_else(|| at(entry, "the entry needs a prefix"))?;
     let quota = Quota { prefix, limits };
     let cause = if quota.prefix.len() > PREFIX_BYTES_MAX {

@@ -90,6 +90,7 @@ pub fn check(flags: &Flags) -> Result<(), Error> {
             );
         }
     }
+
     if !max.is_empty() && version(min) > version(max) {
         return refuse(
             format!("min version ({min}) is greater than max version ({max})"),
@@ -97,6 +98,7 @@ pub fn check(flags: &Flags) -> Result<(), Error> {
             &format!("at least {min}"),
         );
     }
+
     if min == "TLS1.3" && !list(&flags.cipher_suites).is_empty() {
         return refuse(
             "cipher suites cannot be configured when only TLS1.3 is enabled",

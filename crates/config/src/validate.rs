@@ -41,6 +41,7 @@ pub fn check(
     discovery::check(flags, notices)?;
     crate::join::check(flags)?;
     check_times(flags)?;
+
     // The default advertised URLs do not apply once the client listeners are set. A proxy
     // advertises nothing.
     let listens = flags.is_set(&Flag::listen_client_urls);
@@ -48,6 +49,7 @@ pub fn check(
     if listens && !flags.is_set(&Flag::advertise_client_urls) && !may_be_proxy {
         return Err(Error::AdvertiseClientUrlsMissing);
     }
+
     match flags.auto_compaction_mode.as_str() {
         "periodic" | "revision" => {}
         "" => return refuse("undefined auto-compaction-mode", "", MODES),
@@ -55,6 +57,7 @@ pub fn check(
             return refuse(format!("unknown auto-compaction-mode {}", quote(other)), other, MODES);
         }
     }
+
     check_tracing(flags)?;
     check_leases(gates, notices)?;
     if flags.compact_hash_check_time.0 <= 0 {
@@ -65,11 +68,13 @@ pub fn check(
             "a positive duration",
         );
     }
+
     check_backup(flags, notices)?;
     if flags.force_new_cluster_bump_amount > 0 && !flags.force_new_cluster {
         let text = "--force-new-cluster-bump-amount has no effect without --force-new-cluster";
         notices.push(Notice::Warning(text.to_owned()));
     }
+
     crate::security::check(flags)?;
     check_auth(flags, notices)?;
     let learners = flags.max_learners;
@@ -95,6 +100,7 @@ fn check_backup(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
             notices.push(Notice::Warning(text));
         }
     }
+
     let intervals = [
         (Flag::backup_full_interval, flags.backup_full_interval),
         (Flag::backup_log_interval, flags.backup_log_interval),
@@ -105,6 +111,7 @@ fn check_backup(flags: &Flags, notices: &mut Vec<Notice>) -> Result<(), Error> {
             return refuse(format!("--{name} is too short"), &interval.to_string(), expected);
         }
     }
+
     let retention = flags.backup_retention;
     if retention.0 < 0 {
         return refuse("--backup-retention is negative", &retention.to_string(), "0 or more");
@@ -118,6 +125,7 @@ fn check_urls(flags: &Flags) -> Result<(), Error> {
     check_listeners(&flags.listen_client_urls)?;
     check_listeners(&flags.listen_client_http_urls)?;
     check_listeners(&flags.listen_metrics_urls)?;
+
     let peers = &flags.advertise_peer_urls;
     check_advertised(peers).map_err(|fault| {
         let form = "must be \"host:port\"";
@@ -131,6 +139,7 @@ fn check_urls(flags: &Flags) -> Result<(), Error> {
         let urls = quote(join(clients));
         Error::Invalid(format!("--advertise-client-urls {urls} {form} ({fault})"))
     })?;
+
     check_split(flags)?;
     let has_certificate = flags.auto_tls || flags.cert_file.is_some() || flags.key_file.is_some();
     if !has_certificate && let Some(url) = flags.listen_metrics_urls.iter().find(|url| url.is_tls())
@@ -188,6 +197,7 @@ fn check_times(flags: &Flags) -> Result<(), Error> {
     const POSITIVE: &str = "a positive number of milliseconds";
     let heartbeat = flags.heartbeat.as_millis() as u64;
     let election = flags.election.as_millis() as u64;
+
     if heartbeat == 0 {
         return refuse(
             format!("--heartbeat-interval must be >0 (set to {heartbeat}ms)"),
@@ -202,6 +212,7 @@ fn check_times(flags: &Flags) -> Result<(), Error> {
             POSITIVE,
         );
     }
+
     if heartbeat.saturating_mul(5) > election {
         let message = format!(
             "--election-timeout[{election}ms] should be at least as 5 times as \
@@ -290,6 +301,8 @@ pub fn auto_compaction(flags: &Flags) -> Result<Option<AutoCompaction>, Error> {
     let retention = &flags.auto_compaction_retention;
     let retention = if retention.is_empty() { "0" } else { retention };
     let revisions = flags.auto_compaction_mode == "revision";
+
+    // `amount` is in revisions or in nanoseconds.
     let count = retention.parse::<i64>().ok().filter(|count| *count >= 0);
     let amount = match count {
         Some(count) if revisions => count,
@@ -305,6 +318,7 @@ pub fn auto_compaction(flags: &Flags) -> Result<Option<AutoCompaction>, Error> {
             }
         },
     };
+
     if amount == 0 {
         return Ok(None);
     }

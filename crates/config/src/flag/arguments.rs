@@ -60,6 +60,7 @@ impl Flags {
                 "--name=value",
             )));
         }
+
         let (name, given) = match name.split_once('=') {
             Some((name, value)) => (name, Some(value)),
             None => (name, None),
@@ -68,6 +69,7 @@ impl Flags {
             let help = matches!(name, "help" | "h");
             return Err(if help { FlagError::Help } else { FlagError::Unknown(name.to_owned()) });
         };
+
         let kind = flag.kind;
         let (text, rest, label) = match (given, rest.split_first()) {
             (Some(value), _) if kind.is_switch() => (value, rest, "boolean value"),
@@ -79,7 +81,8 @@ impl Flags {
                 return Err(FlagError::Usage(explain(message, "", &kind.expected())));
             }
         };
-        // As in Go, a further `--feature-gates` adds to the earlier ones, and does not replace them.
+
+        // As in Go, a further `--feature-gates` adds to the earlier ones.
         let mut earlier_gates = Vec::new();
         if kind == Kind::Gates {
             self.given.remove(flag.name);
@@ -111,6 +114,7 @@ impl Flags {
         if let Status::Gate(gate) = flag.status {
             self.legacy_gates.insert(flag.name, (gate, bool::parse(text)?));
         } else if let Some(alias) = self.alias_in_use_with(flag) {
+            // Both names are set. The current name wins, whichever comes first.
             let mut updated = self.clone();
             (flag.store)(&mut updated, text)?;
             let differs = !(flag.is_equal)(&updated, self);
@@ -128,6 +132,7 @@ impl Flags {
                 self.replaced.insert(flag.name);
             }
         }
+
         self.given.insert(flag.name);
         Ok(())
     }

@@ -22,6 +22,7 @@ pub fn parse(json: &str) -> Result<Rotation, Error> {
             return refuse(message, json, "a JSON object");
         }
     };
+
     let find = |key: &str| {
         let mut set = object.iter().filter(|(_, value)| !value.is_null());
         set.find(|(name, _)| name.eq_ignore_ascii_case(key)).map(|(_, value)| value)
@@ -36,12 +37,14 @@ pub fn parse(json: &str) -> Result<Rotation, Error> {
         Some(value) if !value.is_i64() => invalid(key, value, "an integer"),
         value => Ok(value.and_then(Value::as_u64).filter(|limit| *limit > 0)),
     };
+
     // Go accepts a negative size and then drops every line.
     if let Some(size) = find("maxsize")
         && size.as_i64().is_some_and(i64::is_negative)
     {
         return invalid("maxsize", size, "0 or more megabytes");
     }
+
     Ok(Rotation {
         bytes_max: limit("maxsize")?.unwrap_or(DEFAULT_MEGABYTES).saturating_mul(1 << 20),
         age_max: limit("maxage")?.map(|days| Duration::from_secs(days.saturating_mul(86_400))),
