@@ -30,6 +30,7 @@ pub async fn find(
     let name = member.map_or("", |config| &config.name);
     let own_urls = member.iter().flat_map(|config| &config.advertise_peer_urls);
     let own_urls: Vec<String> = own_urls.map(ToString::to_string).collect();
+
     let mut sets = [Vec::new(), Vec::new()];
     let mut errors = Vec::new();
     for (scheme, set) in ["https", "http"].into_iter().zip(&mut sets) {
@@ -47,14 +48,17 @@ pub async fn find(
         errors.extend(error);
     }
     errors.dedup();
+
     let entries = name_members(&sets, name);
     let has_member = member.is_none() || sets.iter().flatten().any(|peer| peer.is_local);
     if !errors.is_empty() && (entries.is_empty() || !has_member) {
         tracing::warn!(error = errors.join("\n"), "failed to resolve during SRV discovery");
     }
+
     if entries.is_empty() {
         return Err(Error::Setup(errors.join("\n")));
     }
+
     for node in &entries {
         tracing::info!(node, "got bootstrap from DNS for etcd-server");
     }
@@ -78,6 +82,7 @@ fn name_members(sets: &[Vec<Peer>; 2], local_name: &str) -> Vec<String> {
         }
         let first = all.iter().position(|other| other.host == peer.host && is_dual(&peer.host));
         let number = first.unwrap_or(position);
+        // The local member may itself have a number for its name.
         let number = if number.to_string() == local_name { all.len() } else { number };
         format!("{number}={}", peer.url)
     };

@@ -56,6 +56,7 @@ pub fn log_failure(config: &Config, cause: &ServiceError) {
         }
         _ => (config::redact_url(crate::token(config)), None),
     };
+
     match cause {
         ServiceError::DuplicateId => {
             tracing::warn!(name = config.name, "discovery-token" = token, error = %cause,

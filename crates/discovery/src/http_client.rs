@@ -76,6 +76,7 @@ impl HttpClient {
         if !form.is_empty() {
             request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         }
+
         let stream = match &self.proxy {
             None => self.connect(uri).await?,
             Some(proxy) if is_https(uri) => {
@@ -84,6 +85,7 @@ impl HttpClient {
                 self.secure(uri, tunnel).await?
             }
             Some(proxy) => {
+                // A proxy for plain HTTP needs the absolute URL in the request line.
                 request = request.uri(format!("{}{path}", origin(uri)));
                 if let Some(credentials) = authorization(proxy) {
                     request = request.header(PROXY_AUTHORIZATION, credentials);
@@ -91,6 +93,7 @@ impl HttpClient {
                 self.connect(proxy).await?
             }
         };
+
         let request = request.body(full_body(form.to_owned().into()))?;
         let mut connection = Connection::new(stream).await?;
         let (head, body) = connection.send(request).await?.into_parts();
@@ -160,7 +163,8 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    /// Sends a GET through a proxy that gives `responses`. Returns the result and the request heads.
+    /// Sends a GET through a proxy that gives `responses`. Returns the result and the request
+    /// heads.
     async fn through_proxy(url: &str, responses: &[&str]) -> (Result<Bytes, String>, Vec<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client =

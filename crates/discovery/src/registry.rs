@@ -96,10 +96,12 @@ pub async fn find<R: Registry>(
     own: Option<&Registration>,
 ) -> Result<InitialCluster, ServiceError> {
     if let Some(own) = own {
+        // Fails if the token is full, before the registration would be added to it.
         read(registry, Some(own)).await?;
         retry("register member itself", || registry.register(own)).await?;
         tracing::info!(memberInfo = own.value, "register member itself successfully");
     }
+
     let mut logged = BTreeSet::new();
     let mut last_revision = None;
     loop {
@@ -109,15 +111,19 @@ pub async fn find<R: Registry>(
                 tracing::info!(peer = id, memberInfo = value, "found peer from {}", R::NAME);
             }
         }
+
         let found = members.len();
         if found == size {
             tracing::info!("found-peers" = found, "found all needed peers from {}", R::NAME);
             return to_cluster(&members, R::INVALID_URL);
         }
+
+        // A watch that keeps returning without a change must not cause a busy loop.
         if last_revision == Some(revision) {
             tokio::time::sleep(IDLE_PAUSE).await;
         }
         last_revision = Some(revision);
+
         let needed = size - found;
         tracing::info!(
             clusterSize = size,

@@ -47,7 +47,9 @@ impl Token {
             },
             user: (!name.is_empty() && !password.is_empty()).then_some(User { name, password }),
         };
-        // Loaded here for an https endpoint too, since it records why a handshake fails.
+
+        // The client would load TLS for an https endpoint by itself. It is loaded here because
+        // `describe` needs it to report why a handshake fails.
         let mut options = settings.tls.clone();
         if options.is_none()
             && let Some(first) = settings.endpoints.first()
@@ -57,6 +59,7 @@ impl Token {
         }
         let tls = options.map(Tls::load).transpose();
         let tls = tls.map_err(|error| ServiceError::Other(error.to_string()))?;
+
         let client = match &tls {
             Some(tls) => Client::with_tls(config, tls.clone()).await,
             None => Client::new(config).await,
@@ -68,6 +71,7 @@ impl Token {
                 return Err(ServiceError::Other(text));
             }
         };
+
         let prefix = prefix(&settings.token);
         Ok(Self {
             client: client.with_timeout(settings.request_timeout),
@@ -110,10 +114,12 @@ impl Registry for Token {
         let size = self.check(self.client.get(size_key).await, size_key, message).await?;
         let size = size.kvs.first().ok_or(ServiceError::SizeNotFound)?;
         let size = registry::parse_size(&String::from_utf8_lossy(&size.value))?;
+
         let message = "failed to get cluster members from discovery service";
         let mut range =
             self.check(self.client.get(Keys::prefix(prefix)).await, prefix, message).await?;
         range.kvs.sort_by_key(|kv| kv.create_revision);
+
         let mut members = Vec::new();
         for kv in &range.kvs {
             let key = String::from_utf8_lossy(&kv.key);
@@ -126,6 +132,7 @@ impl Registry for Token {
                     "invalid peer info returned from discovery service");
             }
         }
+
         let revision = range.header.map_or(0, |header| header.revision.unsigned_abs());
         Ok(State { size, members, revision })
     }
