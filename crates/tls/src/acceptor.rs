@@ -127,12 +127,15 @@ impl Acceptor {
                 Failure::Refused("tls: handshake did not finish: i/o timeout".into())
             }
         };
+
         attempt.log(self.kind, &failure);
         if let (Some(denials), Failure::Refused(error), [leaf, ..]) =
             (&self.denials, &failure, attempt.presented())
         {
             denials.record(remote, leaf, error);
         }
+
+        // Drain the connection, so that the client reads the alert and not a reset.
         if let Some(stream) = attempt.refused {
             tokio::select! {
                 _ = tokio::time::timeout(LINGER_TIMEOUT, drain(stream)) => {}
@@ -165,12 +168,14 @@ impl Acceptor {
                     None => error.into(),
                 }
             })?;
+
         if let Err(reason) = self.check_client(attempt.presented(), attempt.remote).await {
             // Without close_notify the client would report a truncated stream.
             let _ = stream.shutdown().await;
             attempt.refused = Some(stream.into_inner().0);
             return Err(Failure::Refused(reason));
         }
+
         if let Some(verifier) = &attempt.verifier {
             let presented = verifier.presented();
             let roots = verifier.roots();
@@ -237,6 +242,7 @@ impl<S> Attempt<S> {
         let addresses = |leaf: &Certificate| {
             telemetry::json_strings(leaf.ip_addresses().iter().map(ToString::to_string))
         };
+
         match failure {
             Failure::Disconnected(error) => tracing::debug!(
                 "remote-addr" = remote,

@@ -27,6 +27,7 @@ pub async fn check(certificate: &Certificate, address: IpAddr) -> Result<(), Str
         Err(mismatch) if names.is_empty() => return Err(mismatch),
         Err(_) => {}
     }
+
     // The lookups run concurrently, so that one slow name does not use up the deadline.
     let mut lookups = JoinSet::new();
     for name in names.iter().filter(|name| !name.is_empty() && !name.starts_with("*.")) {
@@ -36,6 +37,7 @@ pub async fn check(certificate: &Certificate, address: IpAddr) -> Result<(), Str
         }));
     }
     lookups.spawn(has_reverse_name(address, names.to_vec()));
+
     let mut detail = String::new();
     while let Some(result) = lookups.join_next().await {
         match result.unwrap_or_else(|error| Err(error.into())) {
@@ -47,8 +49,9 @@ pub async fn check(certificate: &Certificate, address: IpAddr) -> Result<(), Str
     Err(format!("tls: \"{address}\" does not match any of DNSNames {names:?}{detail}"))
 }
 
-/// Whether any reverse name of `address` matches a pattern. The C library knows every configured name
-/// service, but returns only the first name. The others come from `/etc/hosts` or DNS, as in Go.
+/// Whether any reverse name of `address` matches a pattern. The C library knows every configured
+/// name service, but returns only the first name. The others come from `/etc/hosts` or DNS, as in
+/// Go.
 ///
 /// Boxed, so that the resolver is compiled once and not in every crate that awaits a handshake.
 fn has_reverse_name(

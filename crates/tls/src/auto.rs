@@ -42,6 +42,7 @@ pub fn self_signed(
     let options = self_signed_options(dir, years)?;
     let cert_file = dir.join(CERT_FILE);
     let key_file = dir.join(KEY_FILE);
+
     if !exists(disk, &cert_file)? || !exists(disk, &key_file)? {
         create(disk, clock, dir, hosts, years)?;
     } else if let Ok((leaf, _)) = pem_file::chain(&reload::read(disk, &cert_file)?)
@@ -122,6 +123,7 @@ fn create(
         "certificate-validity-bound-not-after" = format_time(not_after as i64),
         "automatically generate certificates"
     );
+
     disk.create_dir_all(dir).map_err(Error::io("mkdir", dir))?;
     let cert_file = dir.join(CERT_FILE);
     let key_file = dir.join(KEY_FILE);
@@ -130,6 +132,7 @@ fn create(
         ("key", stage(disk, &key_file, &key)?, &key_file),
         ("cert", stage(disk, &cert_file, &certificate)?, &cert_file),
     ];
+
     // The certificate is removed first and renamed last, so no crash leaves a mismatched pair.
     if exists(disk, &cert_file)? {
         let removed = disk.remove_file(&cert_file).and_then(|()| disk.sync_dir(dir));

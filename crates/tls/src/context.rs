@@ -74,6 +74,7 @@ impl Context {
                 "AllowedCNs and AllowedHostnames are mutually exclusive (cns={names:?}, hostnames={hosts:?})"
             )));
         }
+
         let identity =
             load_identity(&*disk, "KeyFile and CertFile", &options.cert_file, &options.key_file)?;
         let client_identity = match pem.identity {
@@ -88,6 +89,7 @@ impl Context {
                 &options.client_key_file,
             )?,
         };
+
         let roots = match pem.roots {
             Some(roots) => {
                 Some(Reloading::fixed([(Path::new("<trusted CA>"), roots)], parse_roots))
@@ -102,6 +104,7 @@ impl Context {
                 pem_file::revocation_list(&file).map_err(|why| Error::content(path, why))
             })
         });
+
         Ok(Arc::new(Self {
             protocols: Protocols::new(&options)?,
             options,

@@ -53,11 +53,13 @@ impl Context {
             let (_, failure) = file.reload(&*self.disk);
             defects.extend(failure.map(|reason| Defect::new(file.path(), reason, false)));
         }
+
         let served = self.identity.iter().map(|file| (file, Purpose::Server));
         let dialing = self.client_identity.iter().map(|file| (file, Purpose::Client));
         for (file, purpose) in served.chain(dialing) {
             let (identity, failure) = file.reload(&*self.disk);
             defects.extend(failure.map(|reason| Defect::new(file.path(), reason, false)));
+
             let Some((leaf, others)) = identity.certificates.split_first() else { continue };
             if self.now() < leaf.not_before() {
                 let start = format_time(leaf.not_before());

@@ -125,6 +125,7 @@ pub fn private_key(file: &[u8]) -> Result<Arc<dyn SigningKey>, String> {
         }
         .to_owned());
     };
+
     let der = block.der.as_slice();
     [
         PrivateKeyDer::Pkcs1(der.into()),
@@ -174,6 +175,7 @@ pub fn roots(file: &[u8]) -> Result<(Vec<Certificate>, Vec<String>), String> {
 pub fn revocation_list(file: &[u8]) -> Result<RevocationList, String> {
     let mut list = RevocationList::default();
     let Err(not_der) = list.add(file) else { return Ok(list) };
+
     // Skipping a list would lift its revocations, so byte order marks and indentation hide none.
     let text = String::from_utf8_lossy(file).replace('\u{feff}', "");
     let text = String::from_iter(text.lines().flat_map(|line| [line.trim_start(), "\n"]));
@@ -182,6 +184,7 @@ pub fn revocation_list(file: &[u8]) -> Result<RevocationList, String> {
     if blocks.is_empty() || blocks.len() != starts {
         return Err(not_der.to_string());
     }
+
     // Go and released versions start with such a file.
     if let Some(reason) = skipped(text.as_bytes()) {
         tracing::error!(reason, "ignored a part of a CRL file, and any revocations in that part");

@@ -70,8 +70,8 @@ impl<T, const N: usize> Reloading<T, N> {
         self.paths.first().expect("N is at least 1")
     }
 
-    /// Reads the files again, which blocks. Returns the last good value, and the reason if it is not
-    /// current.
+    /// Reads the files again, which blocks. Returns the last good value, and the reason if it is
+    /// not current.
     pub fn reload(&self, disk: &dyn Disk) -> (Arc<T>, Option<String>) {
         if !self.is_fixed {
             self.parse_if_changed(disk);
@@ -99,6 +99,8 @@ impl<T, const N: usize> Reloading<T, N> {
             }
             Err(error) => {
                 let error = error.to_string();
+                // New content is parsed only once. A failed read recurs at every reload, so it is
+                // logged only when its error changes.
                 if digest.is_some() || state.failure.as_ref() != Some(&error) {
                     tracing::warn!(%path, error, "failed to reload TLS file");
                 }

@@ -20,7 +20,8 @@ struct Shared {
 }
 
 impl ReloadQueue {
-    /// Waits for `reload`, or for the queued one, which must do the same. A panic also ends the wait.
+    /// Waits for `reload`, or for the queued one, which must do the same. A panic also ends the
+    /// wait.
     pub async fn run(&self, reload: impl FnOnce() + Send + 'static) {
         let _closed = self.enqueue(reload).changed().await;
     }

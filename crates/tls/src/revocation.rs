@@ -108,6 +108,7 @@ impl Context {
         let Some(file) = &self.crl else { return };
         let (list, _) = file.reload(&*self.disk);
         let roots = self.reload_roots();
+
         let is_retired = |ca: &Certificate| {
             list.contains(ca) && roots.iter().all(|root| root.raw_subject() != ca.raw_subject())
         };
@@ -115,10 +116,12 @@ impl Context {
             connection.serials.iter().any(|serial| list.serials.contains(serial))
                 || connection.authorities.iter().any(is_retired)
         };
+
         let mut open = self.connections.lock();
         open.retain(|connection| !connection.close.is_closed());
         let revoked = Vec::from_iter(open.extract_if(.., is_revoked));
         drop(open);
+
         for Connection { remote, serials, close, .. } in revoked {
             // The client may have left in the meantime.
             let _ = close.send(());

@@ -61,6 +61,7 @@ impl Protocols {
                 "min version (TLS1.3) is greater than max version (TLS1.2)".into(),
             ));
         }
+
         let mut provider = default_provider();
         provider.kx_groups = vec![
             kx_group::X25519MLKEM768,
@@ -75,6 +76,7 @@ impl Protocols {
                     && (names.is_empty() || names.iter().any(|name| is_named(suite, name)))
             }
         });
+
         let mut versions = vec![&TLS13, &TLS12];
         versions.retain(|&version| provider.cipher_suites.iter().any(|it| it.version() == version));
         if versions.is_empty() {
@@ -82,6 +84,7 @@ impl Protocols {
                 "none of the cipher suites {names:?} is supported for TLS1.2, and TLS1.3 is disabled"
             )));
         }
+
         let mut dropped = names.clone();
         dropped.retain(|name| UNSUPPORTED_SUITES.contains(&name.as_str()));
         if !dropped.is_empty() {

@@ -86,8 +86,10 @@ impl Verifier {
         let parsed = parsed.collect::<Result<Vec<_>, _>>().map_err(|error| {
             self.refuse(BAD_CERTIFICATE, format!("tls: failed to parse certificate: {error}"))
         })?;
+        // Recorded before any check, so that the log line of a refusal can name the certificate.
         let chain = self.presented.get_or_init(|| parsed);
         let (leaf, others) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
+
         leaf.key()
             .check_usable()
             .map_err(|why| self.refuse(BAD_CERTIFICATE, format!("tls: {why}")))?;
@@ -96,6 +98,7 @@ impl Verifier {
                 self.refuse(alert, format!("tls: failed to verify certificate: {why}"))
             })?;
         }
+
         if !self.is_allowed(leaf) {
             let options = &self.context.options;
             let reason = format!(
@@ -105,6 +108,7 @@ impl Verifier {
             );
             return Err(self.refuse(BAD_CERTIFICATE, reason));
         }
+
         // Unlike Go, dials check revocation too: raft sends entries over connections that it dials.
         if self.host.is_some() {
             self.context

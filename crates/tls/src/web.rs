@@ -100,6 +100,7 @@ impl ServerCertVerifier for WebTrust {
         let leaf = parse(leaf)?;
         let others = others.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
         leaf.key().check_usable().map_err(refuse)?;
+
         if !self.insecure_skip_verify {
             leaf.check_host(&host.to_str()).map_err(refuse)?;
             let now = self.clock.wall().unix_seconds().cast_signed();
@@ -108,6 +109,7 @@ impl ServerCertVerifier for WebTrust {
             let mut verified = verify(&self.added);
             if verified.is_err() && self.uses_system_roots {
                 let by_system = verify(self.system.get_or_init(pem_file::system_roots));
+                // If both fail, the error of the added roots is reported, provided there are any.
                 verified = if self.added.is_empty() { by_system } else { by_system.or(verified) };
             }
             verified.map_err(refuse)?;

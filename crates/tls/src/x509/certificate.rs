@@ -63,6 +63,7 @@ impl Certificate {
         if !input.is_empty() {
             return Err(malformed);
         }
+
         let signed = outer.element(SEQUENCE).ok_or(Malformed("malformed tbs certificate"))?;
         let mut tbs = Reader(signed).sequence().ok_or(malformed)?;
         let version = read_version(&mut tbs).ok_or(Malformed("malformed version"))?;
@@ -72,6 +73,7 @@ impl Certificate {
         if outer.content(SEQUENCE) != Some(algorithm) {
             return Err(Malformed("inner and outer signature algorithm identifiers don't match"));
         }
+
         let issuer = Name::read(&mut tbs).ok_or(Malformed("malformed issuer"))?;
         let validity = tbs.sequence().and_then(|mut times| times.time().zip(times.time()));
         let (not_before, not_after) = validity.ok_or(Malformed("malformed validity"))?;
@@ -83,6 +85,7 @@ impl Certificate {
             )?,
             _ => Extensions::default(),
         };
+
         let signature = outer.aligned_bits().ok_or(Malformed("malformed signature"))?;
         Ok(Self(Arc::new(Fields {
             der: der.to_vec(),

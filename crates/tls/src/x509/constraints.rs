@@ -46,6 +46,7 @@ impl NameConstraints {
         if names.count().saturating_mul(permitted.count() + excluded.count()) > COMPARISONS_MAX {
             return Err("too many names and constraints to compare".to_owned());
         }
+
         let fault = |form: &str, name: &str, why: &str| format!("{form} {name:?} {why}");
         for name in &names.dns {
             let is_excluded = |domain: &String| wildcard_covers(name, domain);
@@ -54,6 +55,7 @@ impl NameConstraints {
                 .and_then(|()| apply(&[], &excluded.dns, is_excluded))
                 .map_err(|why| fault("DNS name", name, why))?;
         }
+
         for ip in &names.ips {
             // An IPv4-mapped address would match as IPv4 but be constrained as IPv6.
             let is_constrained = !permitted.networks.is_empty() || !excluded.networks.is_empty();
@@ -63,11 +65,13 @@ impl NameConstraints {
                 })
                 .map_err(|why| fault("IP address", &ip.to_string(), why))?;
         }
+
         for email in &names.emails {
             require(split_mailbox(email).is_some())
                 .and_then(|()| apply(&permitted.emails, &excluded.emails, |it| admits(it, email)))
                 .map_err(|why| fault("email address", email, why))?;
         }
+
         for authority in &names.uri_hosts {
             let host = authority.split(':').next().unwrap_or_default();
             require(!host.is_empty() && !host.starts_with('[') && host.parse::<IpAddr>().is_err())
@@ -188,9 +192,11 @@ pub fn uri_authority(uri: &str) -> Option<&str> {
     if uri.contains(|it: char| it.is_ascii_control()) || !uri.split('%').skip(1).all(is_escape) {
         return None;
     }
+
     let consists_of = |text: &str, extra: &str| {
         text.chars().all(|it| it.is_ascii_alphanumeric() || extra.contains(it))
     };
+    // A colon ends a scheme only if it precedes the path, the query and the fragment.
     let rest = match uri.split_once(':').filter(|(head, _)| !head.contains(['/', '?', '#'])) {
         Some((scheme, rest)) => {
             let starts_with_letter = scheme.starts_with(|it: char| it.is_ascii_alphabetic());
@@ -201,13 +207,16 @@ pub fn uri_authority(uri: &str) -> Option<&str> {
         }
         None => uri,
     };
+
     let Some(rest) = rest.strip_prefix("//") else { return Some("") };
     let authority = rest.split(['/', '?', '#']).next()?;
     let (user, authority) = authority.rsplit_once('@').unwrap_or(("", authority));
+    // The colons of an IPv6 literal without a port are no separator.
     let (host, port) = match authority.rsplit_once(':') {
         Some(parts) if !authority.ends_with(']') => parts,
         _ => (authority, ""),
     };
+
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(literal) => literal.parse::<std::net::Ipv6Addr>().is_ok(),
         None => consists_of(host, "-._~!$&'()*+,;="),

@@ -132,6 +132,7 @@ impl<'a> Reader<'a> {
             (tens.is_ascii_digit() && ones.is_ascii_digit())
                 .then(|| (tens - b'0') * 10 + (ones - b'0'))
         };
+
         let (digits, offset_minutes) = match *text {
             [ref digits @ .., b'Z'] => (digits, 0),
             [ref digits @ .., sign @ (b'+' | b'-'), h0, h1, m0, m1] => {
@@ -148,9 +149,11 @@ impl<'a> Reader<'a> {
             }
             _ => return None,
         };
+
         let (pairs, []) = digits.as_chunks::<2>() else { return None };
         let mut numbers = pairs.iter().map(number).collect::<Option<Vec<u8>>>()?;
         if tag == UTC_TIME {
+            // RFC 5280 puts two-digit years from 50 on into the 20th century.
             numbers.insert(0, if *numbers.first()? >= 50 { 19 } else { 20 });
             // Seconds are optional in this form.
             if numbers.len() == 6 {
@@ -159,6 +162,7 @@ impl<'a> Reader<'a> {
         } else if tag != GENERALIZED_TIME {
             return None;
         }
+
         let [century, year, month, day, hour, minute, second] = numbers.try_into().ok()?;
         let year = i32::from(century) * 100 + i32::from(year);
         let date = Date::from_calendar_date(year, Month::try_from(month).ok()?, day).ok()?;

@@ -80,6 +80,7 @@ impl Extensions {
             let mut entry = list.sequence()?;
             Some((entry.oid()?, entry.flag()?, Reader(entry.content(OCTET_STRING)?)))
         });
+
         let mut extensions = Self::default();
         let mut seen = BTreeSet::new();
         for (oid, is_critical, value) in entries.ok_or(Malformed("malformed extension"))? {
@@ -87,6 +88,7 @@ impl Extensions {
                 return Err(Malformed("certificate contains duplicate extensions"));
             }
             let is_handled = match oid.strip_prefix(STANDARD) {
+                // The subject's and the authority's key identifier.
                 Some([14 | 35]) if is_critical => {
                     return Err(Malformed("key identifier incorrectly marked critical"));
                 }

@@ -68,6 +68,7 @@ fn decode_string(tag: u8, bytes: &[u8]) -> Option<String> {
     let latin1_if = |is_allowed: fn(&u8) -> bool| {
         bytes.iter().all(is_allowed).then(|| bytes.iter().copied().map(char::from).collect())
     };
+
     match tag {
         UTF8 => String::from_utf8(bytes.to_vec()).ok(),
         NUMERIC => latin1_if(|byte| byte.is_ascii_digit() || *byte == b' '),

@@ -61,6 +61,7 @@ impl<'a> Search<'a> {
         let child = *path.last().expect("a path starts with the leaf");
         let roots = self.roots.iter().map(|root| (&*root.0, true));
         let intermediates = self.intermediates.iter().map(|it| (&*it.0, false));
+
         let mut failure = Invalid::UnknownAuthority(String::new());
         for (issuer, is_root) in roots.chain(intermediates) {
             if issuer.subject.raw != child.issuer.raw {
@@ -72,9 +73,11 @@ impl<'a> Search<'a> {
                     "signature check attempts limit reached while verifying certificate chain",
                 ));
             }
+            // Certificates that sign each other would otherwise form a loop.
             if path.iter().any(|known| is_same_entity(known, issuer)) {
                 continue;
             }
+
             let result = check_signature(child, issuer, is_root).and_then(|()| {
                 check_issuer(issuer, path.len() - 1, self.now)?;
                 path.push(issuer);
@@ -178,6 +181,8 @@ fn check_path(path: &[&Fields], purpose: Purpose) -> Result<(), Invalid> {
             })?;
         }
     }
+
+    // A path of only a trusted leaf has no policies to check.
     let [leaf, intermediates @ .., _root] = path else { return Ok(()) };
     let downwards = intermediates.iter().rev();
     let downwards = downwards.map(|ca| (&ca.extensions.policies, ca.subject.raw == ca.issuer.raw));
