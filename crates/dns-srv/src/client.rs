@@ -66,6 +66,7 @@ pub async fn discover_endpoints(
     if insecure {
         return Ok(found);
     }
+
     tracing::info!("srv-server" = domain, ?endpoints, "validating discovered SRV endpoints");
     let mut valid = Vec::new();
     let mut errors = Vec::new();
@@ -75,6 +76,7 @@ pub async fn discover_endpoints(
             Err(error) => errors.push(format!("{} {error}", go_format::quote(&endpoint.url))),
         }
     }
+
     let endpoints = urls(&valid);
     if errors.is_empty() {
         tracing::info!(

@@ -28,11 +28,13 @@ pub async fn get_cluster(
     service_name: &str,
     peer_urls: &[String],
 ) -> Result<Vec<Peer>, Error> {
+    // A record may name the local member by another host name, so the two are compared by address.
     let mut own = BTreeMap::new();
     for url in peer_urls {
         let (own_scheme, host) = url.split_once("://").unwrap_or(("", url));
         own.insert(address(dns, host).await.map_err(Error::OwnUrl)?, (own_scheme, url));
     }
+
     let service = crate::service("etcd-server", scheme, service_name);
     let failed = |cause| Error::Cluster { service: service.clone(), cause };
     let mut peers = Vec::new();
@@ -54,5 +56,6 @@ pub async fn get_cluster(
             }
         }
     }
+
     if peers.is_empty() { Err(failed(last_error)) } else { Ok(peers) }
 }
