@@ -106,6 +106,7 @@ impl Lookups {
         if let Entry::Occupied(started) = self.hosts().entry(host.to_owned()) {
             return Ok(join(started));
         }
+
         let permit = self.permits.acquire().await.map_err(io::Error::other)?;
         let (result, receiver) = watch::channel(None);
         match self.hosts().entry(host.to_owned()) {
@@ -113,6 +114,7 @@ impl Lookups {
             Entry::Occupied(started) => return Ok(join(started)),
             Entry::Vacant(entry) => entry.insert(Lookup { result, late: None }),
         };
+
         let mut ongoing =
             Ongoing { lookups: self, host: host.to_owned(), began: (self.now)(), found: None };
         // Run the whole lookup on its own thread: the first caller may give up first, and other

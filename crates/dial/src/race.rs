@@ -39,6 +39,7 @@ async fn first_connection(
     if let [address] = addresses[..] {
         return connect_from(source, address).await;
     }
+
     let mut addresses = alternate_families(addresses).into_iter();
     let mut attempts = JoinSet::new();
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "no such host");
@@ -46,9 +47,12 @@ async fn first_connection(
         if let Some(address) = addresses.next() {
             attempts.spawn(connect_from(source, address));
         }
+
+        // The next address is dialed after a failure, or once the stagger has passed.
         let Ok(attempt) = tokio::time::timeout(DIAL_STAGGER, attempts.join_next()).await else {
             continue;
         };
+        // No dial is pending and no address is left.
         let Some(attempt) = attempt else { return Err(failure) };
         match attempt.map_err(io::Error::other).flatten() {
             Ok(stream) => return Ok(stream),

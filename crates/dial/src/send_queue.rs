@@ -80,6 +80,7 @@ fn request(local: SocketAddr, remote: SocketAddr) -> Vec<u8> {
         SocketAddr::V4(_) => (AF_INET, 0),
         SocketAddr::V6(remote) => (AF_INET6, remote.scope_id()),
     };
+
     let sequence_and_sender = [0; 8];
     let all_states = [0xff; 4];
     let no_cookie = [0xff; 8];
