@@ -79,11 +79,13 @@ impl LogQueue {
         let state = self.0.queued.wait_while(self.lock(), |state| state.lines.is_empty());
         let next = state.unwrap_or_else(PoisonError::into_inner).lines.pop_front();
         let Some(Line { level, caller, text }) = next else { return };
+
         let record = Record { level, caller: &caller, line: &text };
         if let Err(panic) = job.attempt_blocking(|| output.write_record(record)) {
             // The line is lost, and the output counts as stalled meanwhile.
             std::thread::sleep(panic.pause);
         }
+
         let mut state = self.lock();
         state.bytes -= text.len();
         state.progress = Instant::now();
@@ -113,6 +115,7 @@ impl Sink for LogQueue {
             let waited = self.0.written.wait_timeout(state, rest);
             (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         }
+
         let is_idle = state.bytes == 0;
         state.bytes += line.len();
         state.lines.push_back(Line { level, caller: caller.to_owned(), text: line.to_owned() });

@@ -71,11 +71,15 @@ impl AuditSearch {
             // A copy, as `copytruncate` makes it, has the same first line.
             rotated.remove(&current.identity);
         }
+
         // Forgets the removed files.
         self.index.retain(|identity, _| {
             rotated.contains_key(identity)
                 || current.as_ref().is_some_and(|it| it.identity == *identity)
         });
+
+        // Search from the newest line back, because a restore can make the member use a revision
+        // again.
         let backups = rotated.values().rev().filter_map(|path| Lines::open_rotated(path));
         let mut authors = Vec::new();
         for lines in current.map(Ok).into_iter().chain(backups) {
@@ -88,10 +92,13 @@ impl AuditSearch {
                             authors.push(author);
                         }
                     }
+                    // Earlier lines with higher revisions were undone by a restore.
                     Hit::Start(revision) => wanted.retain(|it| *it <= revision),
                 }
             }
-            // The few lines of a new file may all be late ones.
+
+            // Stop once the wanted revisions are all above this file's. The current file does not
+            // count: lines are only roughly in order, and its few lines may all be late ones.
             let highest = match index.blocks.iter().filter_map(|it| Some(it.revisions?.1)).max() {
                 Some(highest) if index.is_complete => highest,
                 _ => i64::MAX,
@@ -114,6 +121,7 @@ impl AuditSearch {
                 names.insert(name);
             }
         }
+
         let mut files = BTreeMap::new();
         // In this order a file comes before its compressed copy, which may be unfinished.
         for name in names {
@@ -145,12 +153,14 @@ impl FileIndex {
         if !self.is_complete {
             tail = Some(self.blocks.pop().unwrap_or_default().start);
         }
+
         for block in &self.blocks {
             let is_wanted = |(low, high): (i64, i64)| wanted.range(low..=high).next().is_some();
             if block.has_start || block.revisions.is_some_and(is_wanted) {
                 lines.scan(block.start, wanted, &mut hits)?;
             }
         }
+
         if let Some(mut start) = tail {
             loop {
                 let block = lines.scan(start, wanted, &mut hits)?;
@@ -220,16 +230,19 @@ impl Lines {
         hits: &mut Vec<Hit>,
     ) -> io::Result<Block> {
         if self.form == Form::Gzip {
+            // A compressed file cannot seek, so the lines before the block are skipped.
             let gap = start.saturating_sub(self.offset);
             io::copy(&mut self.reader.by_ref().take(gap), &mut io::sink())?;
         } else if start != self.offset {
             self.reader = reader(&self.file, self.form, start)?;
         }
+
         let mut block = Block { start, end: start, ..Block::default() };
         let mut line = Vec::new();
         while block.end - start < BLOCK_BYTES {
             line.clear();
             self.reader.by_ref().take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut line)?;
+            // The end of the file, or a line that is still being written.
             if !line.ends_with(b"\n") && line.len() < LINE_BYTES_MAX {
                 break;
             }
@@ -249,6 +262,7 @@ impl Lines {
                 None => {}
             }
         }
+
         self.offset = block.end;
         Ok(block)
     }

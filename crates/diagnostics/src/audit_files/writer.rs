@@ -1,5 +1,5 @@
-//! The thread that takes the audit log's lines to their destination. It polls, so a request costs no
-//! wake-up and no system call.
+//! The thread that takes the audit log's lines to their destination. It polls, so a request costs
+//! no wake-up and no system call.
 //!
 //! Invariant: the `Lost` lines add up to the lost lines, once the destination works again.
 
@@ -63,6 +63,7 @@ impl AuditWriter {
                 Box::new(move |lines| check_room(&path).and_then(|()| file.append_whole(lines)))
             }
         };
+
         let (flushes, requests) = sync_channel(FLUSHES_MAX);
         let output =
             Output { log, append, lines: String::new(), written: 0, marked: 0, is_losing: false };

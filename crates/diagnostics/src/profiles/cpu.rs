@@ -33,11 +33,13 @@ fn sample(duration: Duration, canceled: &Receiver<()>) -> io::Result<Vec<u8>> {
             return Err(io::Error::other("cpu profiling already in use"));
         }
     };
+
     let profiler = ProfilerGuardBuilder::default().frequency(HERTZ).blocklist(&NOT_UNWOUND).build();
     let profiler = profiler.map_err(|error| {
         let folder = std::env::temp_dir();
         io::Error::other(format!("{error}; the profiler must be able to write to {folder:?}"))
     })?;
+
     let ticks_before = cpu_ticks();
     if canceled.recv_timeout(duration) != Err(RecvTimeoutError::Timeout) {
         return Err(io::ErrorKind::Interrupted.into());
