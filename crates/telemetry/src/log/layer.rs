@@ -153,12 +153,15 @@ impl<S: Subscriber> Layer<S> for Logger {
         if !self.is_enabled(event.metadata()) {
             return;
         }
+
         let mut fields = Fields::new(self.format);
         event.record(&mut fields);
+        // The field `zap-level` overrides the level, because `tracing` has none above `error`.
         let level = fields.level().unwrap_or_else(|| (*event.metadata().level()).into());
         if level < self.level.get() {
             return;
         }
+
         let time = self.time.now();
         if level >= Level::Warn {
             let mut repeats = locked(&self.repeats);
@@ -174,6 +177,7 @@ impl<S: Subscriber> Layer<S> for Logger {
                 return;
             }
         }
+
         let caller = caller(event.metadata());
         let head = Head { time, level, caller: &caller };
         let line = fields.line(self.format, &head);
