@@ -312,7 +312,8 @@ impl Router {
         let refusal = if self.connection.is_tls {
             // As in Go, the gateway does not authenticate by certificate, and refuses a client that
             // would rely on that.
-            let expects_certificate_auth = matches!(call, Call::Gateway { path, .. } if path != "/v3")
+            let is_for_gateway = matches!(call, Call::Gateway { path, .. } if path != "/v3");
+            let expects_certificate_auth = is_for_gateway
                 && self.remote.common_name().is_some_and(|name| !name.is_empty())
                 && self.handlers.api.is_auth_enabled();
             if !expects_certificate_auth {
