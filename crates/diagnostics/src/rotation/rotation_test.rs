@@ -127,3 +127,17 @@ fn cleanup_runs_again_after_a_panic() {
     assert_eq!(job.status().panics, 1);
     assert_eq!(names(folder.path()), ["etcd-2026-01-02T00-00-00.000.log"]);
 }
+
+#[test]
+fn each_rotation_wakes_the_idle_cleanup() {
+    let folder = Folder::new("cleanup-wakes").unwrap();
+    let settings = Rotation { backups_max: Some(1), ..KEEP_ALL };
+    let mut file = RotatingFile::open(&folder.path().join("etcd.log"), settings).unwrap();
+
+    // The cleanup at the start can serve only one of these rotations.
+    for _ in 0..6 {
+        file.write_all(b"full line\n").unwrap();
+        harness::poll::until("one backup is left", || names(folder.path()).len() <= 2);
+    }
+    assert_eq!(names(folder.path()).len(), 2);
+}
