@@ -153,3 +153,57 @@ fn fill(
         _ => return,
     };
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_response_of_the_same_version_states_the_peers_contents() {
+        let digest = Digest { revision: 7, ..Digest::default() };
+        let response = |version, has_digests: bool, values| {
+            let digests = has_digests.then(|| Digests { data: digest, members: 1 }.into());
+            Some(Ok(DigestResponse { version, digests, values, ..DigestResponse::default() }))
+        };
+        let refusal = |status| Some(Err(PeerError::Refused { status, text: String::new() }));
+        let holds = |values| Vote::Holds(Contents { digest, values });
+
+        for (response, has_chunk, expected) in [
+            (response(Digest::VERSION, true, None), false, holds(None)),
+            (response(Digest::VERSION, true, Some(9)), true, holds(Some(9))),
+            // The peer has compacted the values, or has not applied the index.
+            (response(Digest::VERSION, true, None), true, Vote::OtherIndex),
+            (response(Digest::VERSION, false, None), false, Vote::OtherIndex),
+            // A later release, a faulty digest, and Go etcd.
+            (response(Digest::VERSION + 1, true, None), false, Vote::Unsupported),
+            (response(0, true, None), false, Vote::Unsupported),
+            (refusal(404), false, Vote::Unsupported),
+            (refusal(403), false, Vote::Refused),
+            (refusal(500), false, Vote::Failed),
+            (None, false, Vote::Failed),
+        ] {
+            let mut ballot = Ballot { vote: Vote::Failed, ..Ballot::default() };
+            fill(&mut ballot, response.clone(), 1, has_chunk);
+            assert_eq!(ballot.vote, expected, "{response:?}");
+            assert!(!ballot.has_other_members);
+        }
+    }
+
+    #[test]
+    fn ballot_has_the_peers_outages_and_notes_another_member_list() {
+        let digests = Some(Digests { data: Digest::default(), members: 2 }.into());
+        let response = DigestResponse {
+            version: Digest::VERSION,
+            digests,
+            is_restored: true,
+            is_unconfirmed: true,
+            is_diverged: true,
+            ..DigestResponse::default()
+        };
+
+        let mut ballot = Ballot::default();
+        fill(&mut ballot, Some(Ok(response)), 1, false);
+        assert!(ballot.is_restored && ballot.is_unconfirmed && ballot.is_diverged);
+        assert!(ballot.has_other_members);
+    }
+}

@@ -93,3 +93,28 @@ impl DiskGuard {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_holds_the_wal_from_the_start_and_again_once_it_advances() {
+        assert_eq!(BackupHold::new(false).first(), None);
+        let mut hold = BackupHold::new(true);
+        assert_eq!(hold.first(), Some(Index(0)));
+
+        hold.awaited = Index(9);
+        // Each case has the needed index, the abandoned one, and what a trim keeps and waits for.
+        for (needed, abandoned, kept, lagging) in [
+            (5, None, Some(5), Some(5)),
+            (5, Some(5), None, None),
+            (8, Some(5), Some(8), Some(8)),
+            (9, Some(5), Some(9), None),
+        ] {
+            hold.needed = Some(Index(needed));
+            hold.abandoned = abandoned.map(Index);
+            assert_eq!((hold.first(), hold.lagging_at()), (kept.map(Index), lagging.map(Index)));
+        }
+    }
+}

@@ -320,6 +320,7 @@ impl DiskSpace {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sync::testing::woken_by;
 
     /// An entry that costs 100 bytes.
     fn entry(index: u64) -> Entry {
@@ -374,6 +375,26 @@ mod tests {
             }
             assert!(second.now_or_never().is_some(), "{event}");
         }
+    }
+
+    #[test]
+    fn sleeping_request_is_woken_by_whatever_refuses_it() {
+        let space = DiskSpace::default();
+
+        let alarm = space.room().until(|| (space.alarm_raised_at() == Index(7)).then_some(()));
+        woken_by(alarm, || space.on_alarm_raised(Index(7)));
+
+        let pause = space.room().until(|| (space.standing() == Standing::Paused).then_some(()));
+        woken_by(pause, || _ = space.change_standing(|_| Standing::Paused));
+    }
+
+    #[test]
+    fn sleeping_measurement_is_woken_by_appended_bytes_and_by_a_refusal() {
+        let space = DiskSpace::default();
+        space.allow(0, Allowance { clients: 0, peers: 0, essential: 0 }, 1, 100);
+
+        woken_by(space.measurement_due(), || space.on_append(&[entry(1)]));
+        woken_by(space.measurement_due(), || space.on_refusal(100));
     }
 
     #[test]

@@ -88,3 +88,20 @@ impl Outages {
 const fn bit(outage: Outage) -> u32 {
     1 << outage as u32
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sync::testing::woken_by;
+
+    #[test]
+    fn sleeping_waiter_is_woken_by_each_reason_even_if_another_comes_first() {
+        let outages = Outages::new(&Registry::new());
+        for applies in [true, false] {
+            for &outage in Outage::ALL {
+                let changed = outages.wait_for(|_| outages.has(outage) == applies);
+                assert_eq!(woken_by(changed, || outages.set(outage, applies)), outages.current());
+            }
+        }
+    }
+}

@@ -122,3 +122,22 @@ impl Signals {
         self.sync_micros.load(Relaxed)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sync::testing::woken_by;
+
+    #[test]
+    fn sleeping_core_and_its_sleeping_callers_are_woken() {
+        let signals = Signals::default();
+        woken_by(signals.woken(), || signals.request(|requests| requests.is_prompted = true));
+        woken_by(signals.stepped(), || signals.publish(&Conclusions::default()));
+
+        for successor in [None, Some(MemberId(2)), Some(MemberId(2))] {
+            let stop = Resignation { term: Term(2), cause: Cause::Stopping, candidates: vec![] };
+            let announce = || signals.announce_successor(successor);
+            assert_eq!(woken_by(signals.successor(stop), announce), successor);
+        }
+    }
+}

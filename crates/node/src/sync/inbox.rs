@@ -349,9 +349,13 @@ impl<T, C> Inbox<T, C> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use futures_util::FutureExt;
+    use harness::poll::until;
 
     use super::*;
+    use crate::sync::testing::woken_by;
 
     const PEER_BYTES_MAX: usize = 64 << 20;
 
@@ -449,17 +453,55 @@ mod tests {
     }
 
     #[test]
-    fn a_waiting_consumer_is_woken() {
-        let inbox: Inbox<_> = Inbox::new(1, PEER_BYTES_MAX);
-        std::thread::scope(|scope| {
-            let consumer = scope.spawn(|| {
-                let mut items = Vec::new();
-                inbox.drain(&mut items, None);
-                items
-            });
-            inbox.push(7);
-            assert_eq!(consumer.join().expect("no panic"), [7]);
-        });
+    fn sleeping_consumer_is_woken_by_each_kind_of_item_and_by_the_close() {
+        let events: [fn(&Inbox<u8>); 6] = [
+            |inbox| inbox.push(7),
+            |inbox| inbox.push_report(7),
+            |inbox| inbox.try_push(7).unwrap(),
+            |inbox| inbox.try_push_urgent(7).unwrap(),
+            |inbox| inbox.try_push_peer(7, 1, Urgency::Response).unwrap(),
+            Inbox::close,
+        ];
+        let never = Idle { wake_on: WakeOn::Anything, held_until: None, due: Monotonic(1 << 60) };
+
+        for is_parked in [false, true] {
+            for event in events {
+                let inbox = Arc::new(Inbox::new(1, PEER_BYTES_MAX));
+                let shared = Arc::clone(&inbox);
+                let consumer = std::thread::spawn(move || {
+                    if is_parked {
+                        shared.park(Box::new(()), never, &env::RealClock::new());
+                    }
+                    let mut items = Vec::new();
+                    shared.drain(&mut items, None);
+                    items
+                });
+                until("the consumer sleeps", || inbox.lock().waiting.is_some());
+
+                event(&inbox);
+                until("the consumer wakes", || consumer.is_finished());
+                let expected = if inbox.is_closed() { vec![] } else { vec![7] };
+                assert_eq!(consumer.join().unwrap(), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn sleeping_producer_is_woken_when_the_work_is_drained() {
+        let inbox: Inbox<_> = Inbox::new(0, PEER_BYTES_MAX);
+        inbox.try_push_peer(1, PEER_BYTES_MAX / 2, Urgency::Work).unwrap();
+
+        woken_by(inbox.wait_for_room(), || inbox.drain(&mut Vec::new(), None));
+        assert!(inbox.has_room());
+    }
+
+    #[test]
+    fn sleeping_caller_is_woken_when_its_item_is_abandoned() {
+        let inbox: Inbox<_> = Inbox::new(0, 0);
+        let (item, result) = tokio::sync::oneshot::channel::<()>();
+        inbox.push(item);
+
+        assert!(woken_by(result, || inbox.abandon()).is_err());
     }
 
     #[test]

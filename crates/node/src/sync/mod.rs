@@ -3,6 +3,8 @@
 mod inbox;
 mod parking;
 mod published;
+#[cfg(test)]
+pub(crate) mod testing;
 mod waiters;
 
 pub(crate) use self::inbox::{Idle, Inbox, PushError, Urgency, WakeOn};

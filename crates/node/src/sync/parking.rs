@@ -112,6 +112,20 @@ mod tests {
     }
 
     #[test]
+    fn sleeping_thread_without_an_alarm_is_woken_when_the_consumer_is_back() {
+        let steps = lend(WakeOn::Anything, |inbox, _, idle| {
+            // This has the effect of an alarm that passes during the loan.
+            inbox.arrived.notify_one();
+            harness::poll::until("the thread sleeps again", || inbox.lock().alarm.is_none());
+
+            inbox.restore(Box::new(1), idle);
+            harness::poll::until("the thread sets its alarm", || inbox.lock().alarm.is_some());
+            inbox.close();
+        });
+        assert_eq!(steps, 1);
+    }
+
+    #[test]
     fn earlier_deadline_wakes_the_thread() {
         lend(WakeOn::Anything, |inbox, consumer, idle| {
             inbox.restore(consumer, Idle { due: Monotonic::default(), ..idle });

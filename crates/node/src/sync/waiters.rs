@@ -128,6 +128,17 @@ impl<T> Drop for Waiter<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sync::testing::woken_by;
+
+    #[test]
+    fn sleeping_waiter_is_woken_by_its_result_its_deadline_and_the_close() {
+        let waiters = Waiters::default();
+        let wait = async |id| waiters.register_until(id, Some(Monotonic(5))).wait().await;
+
+        assert_eq!(woken_by(wait(1), || waiters.complete(1, "done")), Some("done"));
+        assert_eq!(woken_by(wait(2), || _ = waiters.expire(Monotonic(5), || "late")), Some("late"));
+        assert_eq!(woken_by(wait(3), || waiters.close()), None);
+    }
 
     #[test]
     fn result_reaches_its_waiter_once() {

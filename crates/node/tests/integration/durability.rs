@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use data_dir::Paths;
+use env::{Rng as _, SeededRng};
 use harness::poll::DEADLINE;
 use node::peer_api::{Alone, Network};
 use node::stepped::Worker;
@@ -13,6 +15,7 @@ use proto::error::Error as EtcdError;
 use simenv::{Fault, Operation, SimDisk};
 use types::Index;
 
+use crate::support::follower::{self, Follower};
 use crate::support::stepped::{COMMITTING, SteppedMember, WITHOUT_WAL};
 use crate::support::{self, get_here, put, put_request, soon};
 
@@ -137,4 +140,44 @@ async fn stepped_commit_waits_for_the_wal() {
 
     member.work(&[Worker::Log, Worker::Commit]).await;
     assert_eq!(database_index(&member.disk), index);
+}
+
+/// The commit index that a power cut would leave in the WAL.
+fn durable_commit_index(disk: &SimDisk, paths: &Paths) -> Index {
+    let files = Arc::new(disk.crash(disk.operations()).nothing());
+    let options = wal::Options::new(Arc::new(env::RealClock::new()));
+    let start = proto::walpb::Snapshot::default();
+    let (_, contents, _) = wal::Wal::recover(files, &paths.wal, &start, options).unwrap();
+    Index(contents.hard_state.commit)
+}
+
+/// A follower applies entries before it has synced them, so only the commit's wait orders the files.
+#[tokio::test]
+async fn database_is_never_ahead_of_the_synced_wal_in_any_order_of_the_workers() {
+    for (seed, wal_dir) in [(1, None), (2, Some(Path::new("/wal")))] {
+        let paths = Paths::new(Path::new("/data"), wal_dir);
+        let options = Options { paths, snapshot_count: 10_000, ..follower::options() };
+        let mut follower = Follower::start(&options).await;
+        let mut rng = SeededRng::new(seed);
+        let mut committed = Index(0);
+        let mut commits = 0;
+
+        for step in 0..144 {
+            if step % 12 == 0 {
+                follower.replicate(&put_request("k", "v"));
+                follower.member.commit();
+                follower.member.work(&[Worker::Raft]).await;
+            }
+            let worker = Worker::ALL[rng.below(4) as usize];
+            follower.member.work(&[worker]).await;
+
+            let disk = &follower.member.disk;
+            if worker == Worker::Commit && database_index(disk) > committed {
+                committed = database_index(disk);
+                commits += 1;
+                assert!(committed <= durable_commit_index(disk, &options.paths), "at step {step}");
+            }
+        }
+        assert!(commits >= 5, "only {commits} commits");
+    }
 }

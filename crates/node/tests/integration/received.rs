@@ -14,6 +14,7 @@ use snap::Snapshots;
 use types::Index;
 
 use crate::support::follower::{Follower, options};
+use crate::support::stepped::{asleep, woken};
 use crate::support::{get_here, put_request};
 use crate::tokens::enabling;
 use crate::watches::from_now;
@@ -159,6 +160,28 @@ async fn watcher_learns_of_the_events_that_a_received_database_has_compacted() {
     let mut next = || stream.next().now_or_never().flatten().unwrap();
     assert!(next().created);
     assert_eq!(next().compact_revision, 4);
+}
+
+#[tokio::test]
+async fn sleeping_read_and_compaction_are_woken_by_a_received_database() {
+    let transfer = Transfer::new().await;
+    let mut follower = Follower::start(&options()).await;
+    let node = follower.member.node();
+    let compaction = asleep(async move { node.maintenance().compacted(4).await }).await;
+
+    // The read gets an index that only the received database has.
+    let node = follower.member.node();
+    let read = asleep(async move { node.linearize().await }).await;
+    follower.member.settle().await;
+    let entries = follower.network.take(MessageType::ReadIndex).pop().unwrap().entries;
+    let index = transfer.index().get();
+    follower.receive(Message { index, entries, ..follower.message(MessageType::ReadIndexResp) });
+    follower.member.settle().await;
+    assert!(!read.is_finished() && !compaction.is_finished());
+
+    transfer.install_in(&mut follower);
+    assert_eq!(woken("the read", read).await, Ok(()));
+    assert_eq!(woken("the compaction", compaction).await, Ok(()));
 }
 
 /// The entries that the database replaces may have changed a password.

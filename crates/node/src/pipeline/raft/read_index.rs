@@ -134,6 +134,10 @@ impl<T> Reads<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use env::{Rng as _, SeededRng};
+
     use super::*;
 
     fn at(millis: u64) -> Monotonic {
@@ -182,6 +186,47 @@ mod tests {
         assert!(reads.is_late(at(600)) && reads.retry(2, at(600)) && !reads.is_late(at(600)));
         assert_eq!(reads.complete(1, at(700)), Some(vec!['a']));
         assert_eq!(reads.complete(2, at(700)), Some(vec!['b']));
+    }
+
+    /// Raft's rule: a read may use only an index that was requested after the read arrived. Here a
+    /// read and a round are both named by their step, so the rule is that the read is the lower.
+    #[test]
+    fn each_read_is_served_once_by_a_round_that_began_after_it_arrived() {
+        const STEPS: u64 = 200;
+        let is_abandoned: fn(&u64) -> bool = |read| read % 5 == 0;
+
+        for seed in 0..100 {
+            let mut rng = SeededRng::new(seed);
+            let mut reads = Reads::new(is_abandoned);
+            let mut unserved = BTreeSet::new();
+            // Some seeds get so few responses that their rounds reach the bound.
+            let responses_in_100 = 1 + seed / 2;
+
+            for step in 1..STEPS {
+                if rng.below(100) < responses_in_100 {
+                    // A response may be late or repeated, or belong to another request.
+                    let round = step.saturating_sub(rng.below(8));
+                    for read in reads.complete(round, at(step)).unwrap_or_default() {
+                        assert!(read < round && unserved.remove(&read), "seed {seed}");
+                    }
+                    continue;
+                }
+                match rng.below(6) {
+                    0 => _ = reads.retry(step, at(step)),
+                    1 | 2 => reads.begin(step, at(step)),
+                    _ => {
+                        reads.add(step);
+                        unserved.insert(step);
+                    }
+                }
+                assert!(reads.rounds.len() <= ROUNDS_MAX);
+            }
+
+            reads.retry(STEPS, at(STEPS));
+            let served = reads.complete(STEPS, at(STEPS)).unwrap_or_default();
+            unserved.retain(|read| !is_abandoned(read));
+            assert_eq!(served, Vec::from_iter(unserved), "seed {seed}");
+        }
     }
 
     #[test]

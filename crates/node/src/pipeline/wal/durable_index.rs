@@ -15,6 +15,9 @@ pub struct DurableIndex {
 struct State {
     index: Index,
     is_closed: bool,
+    /// Set under the lock that the wait releases, so a test that sees it knows the waiter sleeps.
+    #[cfg(test)]
+    has_had_waiter: bool,
 }
 
 impl State {
@@ -46,8 +49,52 @@ impl DurableIndex {
     /// Blocks until the WAL is durable up to `index`. Returns `false` if it never will be.
     pub fn wait(&self, index: Index) -> bool {
         let state = locked(&self.state);
-        let waits = |state: &mut State| state.blocks(index);
+        let waits = |state: &mut State| {
+            #[cfg(test)]
+            {
+                state.has_had_waiter = true;
+            }
+            state.blocks(index)
+        };
         let state = self.reached.wait_while(state, waits).unwrap_or_else(PoisonError::into_inner);
         state.index >= index
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use harness::poll::until;
+
+    use super::*;
+
+    #[test]
+    fn sleeping_waiter_learns_whether_its_index_was_reached_before_the_close() {
+        // Each case has the advances, whether a close follows, and the result of a wait for 5.
+        for (advances, closes, expected) in [
+            (&[5][..], false, true),
+            (&[4, 6], false, true),
+            (&[6, 4], true, true),
+            (&[4], true, false),
+            (&[], true, false),
+        ] {
+            let durable = Arc::new(DurableIndex::default());
+            let shared = Arc::clone(&durable);
+            let waiter = std::thread::spawn(move || shared.wait(Index(5)));
+            until("the waiter sleeps", || locked(&durable.state).has_had_waiter);
+            assert!(durable.would_block(Index(5)));
+
+            for index in advances {
+                durable.advance(Index(*index));
+            }
+            if closes {
+                durable.close();
+            }
+
+            assert!(!durable.would_block(Index(5)));
+            until("the waiter wakes", || waiter.is_finished());
+            assert_eq!(waiter.join().unwrap(), expected, "after {advances:?}");
+        }
     }
 }

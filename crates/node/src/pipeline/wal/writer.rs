@@ -471,3 +471,7 @@ fn covering(known: HardState, snapshot: &Snapshot) -> HardState {
 #[cfg(test)]
 #[path = "writer_test.rs"]
 mod tests;
+
+#[cfg(test)]
+#[path = "model_test.rs"]
+mod model_tests;

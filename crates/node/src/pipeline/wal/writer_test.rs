@@ -11,7 +11,7 @@ fn entry(index: u64) -> Entry {
     Entry { index, term: 2, data: vec![7; 700].into(), ..Entry::default() }
 }
 
-fn snapshot_at(index: u64) -> Box<Snapshot> {
+pub(super) fn snapshot_at(index: u64) -> Box<Snapshot> {
     let conf_state = ConfState { voters: vec![1], ..ConfState::default() };
     let metadata = SnapshotMetadata { conf_state, index, term: 2 };
     Box::new(Snapshot { data: vec![b'{', b'}'].into(), metadata })
@@ -132,7 +132,7 @@ fn snapshot_record_and_flush_share_the_sync_of_appends() {
     assert_eq!((round.done.len(), round.syncs.len()), (3, 1));
 }
 
-fn simulated_log(dir: &Path) -> (WalWriter, Arc<simenv::SimDisk>) {
+pub(super) fn simulated_log(dir: &Path) -> (WalWriter, Arc<simenv::SimDisk>) {
     let disk = Arc::new(simenv::SimDisk::new());
     let clock = Arc::new(RealClock::new());
     disk.put_dir(dir);

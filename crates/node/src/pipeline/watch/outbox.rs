@@ -84,3 +84,21 @@ impl Outbox {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use super::*;
+    use crate::sync::testing::woken_by;
+
+    #[test]
+    fn sleeping_reader_is_woken_by_a_response_and_by_the_close() {
+        let outbox = Outbox::default();
+        let take = || poll_fn(|context| outbox.poll_take(context));
+        let push = || outbox.push(vec![WatchResponse::default()], Monotonic(0)).unwrap().wake();
+
+        assert_eq!(woken_by(take(), push).unwrap().responses.len(), 1);
+        assert!(woken_by(take(), || outbox.close()).is_none());
+    }
+}

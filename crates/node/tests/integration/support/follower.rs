@@ -1,17 +1,17 @@
 //! A stepped member of a cluster of three. The test plays both of its peers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use env::Monotonic;
-use node::Options;
 use node::peer_api::{
     Alone, Database, Identity, Incoming, Network, PeerRequest, PeerResponse, Peers, ResolveFuture,
     ResponseFuture,
 };
+use node::{Node, Options};
 use prost::Message as _;
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::{Entry, Message, MessageType};
@@ -31,6 +31,9 @@ pub struct Recorder {
     responses: Arc<Mutex<BTreeMap<String, PeerResponse>>>,
     /// The paths of the requests that hang, if they do.
     hung: Arc<Mutex<Option<Vec<String>>>>,
+    /// The members that serve the requests to a URL.
+    servers: Arc<Mutex<BTreeMap<String, Node>>>,
+    connected: Arc<Mutex<BTreeSet<MemberId>>>,
 }
 
 impl Recorder {
@@ -62,6 +65,21 @@ impl Recorder {
         self.responses.lock().unwrap().insert(path.to_owned(), response);
     }
 
+    /// Passes the requests for `url` to `node` from now on.
+    pub fn serve_with(&self, url: &str, node: Node) {
+        self.servers.lock().unwrap().insert(url.to_owned(), node);
+    }
+
+    /// Reports a peer as connected since the clock's start, or as disconnected.
+    pub fn set_connected(&self, id: MemberId, is_connected: bool) {
+        let mut connected = self.connected.lock().unwrap();
+        if is_connected {
+            connected.insert(id);
+        } else {
+            connected.remove(&id);
+        }
+    }
+
     /// Lets all further requests hang.
     pub fn hang(&self) {
         *self.hung.lock().unwrap() = Some(Vec::new());
@@ -78,6 +96,9 @@ impl Network for Recorder {
         if let Some(hung) = &mut *self.hung.lock().unwrap() {
             hung.push(request.path);
             return Box::pin(std::future::pending());
+        }
+        if let Some(node) = self.servers.lock().unwrap().get(&request.url).cloned() {
+            return Box::pin(async move { Ok(node.serve_peer(request).await) });
         }
         if let Some(response) = self.responses.lock().unwrap().get(&request.path) {
             return Box::pin(std::future::ready(Ok(response.clone())));
@@ -106,8 +127,8 @@ impl Peers for Recorder {
         self.send(vec![message]);
     }
 
-    fn active_since(&self, _: MemberId) -> Option<Monotonic> {
-        None
+    fn active_since(&self, id: MemberId) -> Option<Monotonic> {
+        self.connected.lock().unwrap().contains(&id).then_some(Monotonic(0))
     }
 
     fn add_peer(&self, _: MemberId, _: &[String]) {}

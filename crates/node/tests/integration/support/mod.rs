@@ -2,6 +2,7 @@
 
 pub mod cluster;
 pub mod follower;
+pub mod leader;
 pub mod metered;
 pub mod stall;
 pub mod stepped;

@@ -67,6 +67,28 @@ impl Tasks for SimTasks {
     }
 }
 
+/// Spawns `wait`, and returns once it is asleep. The task is polled again only after a wake-up.
+pub async fn asleep<F: Future<Output: Send> + Send + 'static>(wait: F) -> JoinHandle<F::Output> {
+    let task = tokio::spawn(wait);
+    run_woken_tasks().await;
+    assert!(!task.is_finished(), "the wait finished before its event");
+    task
+}
+
+/// The result of a task that an event has woken. No time passes, so no timer can end its wait.
+pub async fn woken<T>(what: &str, task: JoinHandle<T>) -> T {
+    run_woken_tasks().await;
+    assert!(task.is_finished(), "{what} is still asleep");
+    task.await.unwrap()
+}
+
+/// The runtime has one thread, so each yield runs tasks that are ready. These may wake others.
+async fn run_woken_tasks() {
+    for _ in 0..8 {
+        tokio::task::yield_now().await;
+    }
+}
+
 /// A stepped member and its clock.
 pub struct SteppedMember {
     member: Box<SteppedNode>,
