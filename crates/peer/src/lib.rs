@@ -44,6 +44,8 @@ mod stream_kind;
 mod stream_writer;
 mod transport;
 mod unlisted_source;
+#[cfg(test)]
+mod waits_test;
 
 pub use address::{Address, PeerUrl};
 pub use chunks::Chunks;
