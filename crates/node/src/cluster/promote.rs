@@ -29,46 +29,59 @@ impl ClusterService {
         id: MemberId,
         token: Option<String>,
     ) -> Result<Vec<Member>, Status> {
+        let request = Promotion { id, token };
         let attempts = async {
             loop {
                 match self.promote_as_leader(id).await {
                     Err(error) if error == EtcdError::NotLeader.into() => {}
                     result => return result,
                 }
-                if token.is_none() && self.state.view().auth.is_enabled() {
+
+                // The leader would refuse a forwarded request that has no token.
+                if request.token.is_none() && self.state.view().auth.is_enabled() {
                     return Err(EtcdError::NotLeader.into());
                 }
+
                 self.state.wait_for_leader().await;
-                let leader = self.state.raft_status().leader;
-                let settings = self.context.settings();
-                for url in self.state.leader_urls() {
-                    let client = self.context.peer_client(settings.request_timeout);
-                    let request = Promotion { id, token: token.clone() };
-                    let forwarded = client.query_url(routes::PROMOTE, &url, &request);
-                    // A deposed leader responds soon, unless it is frozen.
-                    let deposed = async {
-                        self.state.leader_leaves(leader).await;
-                        self.context.sleep(2 * settings.election).await;
-                    };
-                    let response = tokio::select! {
-                        biased;
-                        response = forwarded => response,
-                        () = deposed => return Err(EtcdError::TimeoutDueToLeaderFail.into()),
-                    };
-                    match response {
-                        Ok(list) => return Ok(list.members),
-                        Err(failure) => {
-                            if let Some(refusal) = failure.promotion_refusal() {
-                                return Err(refusal.into());
-                            }
-                            tracing::debug!(%failure, "the leader did not promote the member");
-                        }
-                    }
+                if let Some(members) = self.forward_promotion(&request).await? {
+                    return Ok(members);
                 }
                 self.context.sleep(RETRY_INTERVAL).await;
             }
         };
         self.raft.with_request_timeout(attempts).await
+    }
+
+    /// Sends a promotion to each of the leader's URLs in turn, and returns the members after it.
+    /// Returns `None` if no URL has accepted or rejected it, so that it should be retried.
+    async fn forward_promotion(&self, request: &Promotion) -> Result<Option<Vec<Member>>, Status> {
+        let leader = self.state.raft_status().leader;
+        let settings = self.context.settings();
+
+        for url in self.state.leader_urls() {
+            let client = self.context.peer_client(settings.request_timeout);
+            let forwarded = client.query_url(routes::PROMOTE, &url, request);
+            // A deposed leader responds soon, unless it is frozen.
+            let deposed = async {
+                self.state.leader_leaves(leader).await;
+                self.context.sleep(2 * settings.election).await;
+            };
+            let response = tokio::select! {
+                biased;
+                response = forwarded => response,
+                () = deposed => return Err(EtcdError::TimeoutDueToLeaderFail.into()),
+            };
+
+            let failure = match response {
+                Ok(list) => return Ok(Some(list.members)),
+                Err(failure) => failure,
+            };
+            if let Some(refusal) = failure.promotion_refusal() {
+                return Err(refusal.into());
+            }
+            tracing::debug!(%failure, "the leader did not promote the member");
+        }
+        Ok(None)
     }
 
     /// Promotes a learner as the leader.
